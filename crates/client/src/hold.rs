@@ -132,8 +132,8 @@ impl Client {
         call.await.map(GroupHold::from_wire)
     }
 
-    /// Replaces the state of the held group, which outlasts the hold and the messages. At most 256 KiB; an
-    /// empty state removes it.
+    /// Replaces the state of the held group, which outlasts the hold and the messages. At most 1 MiB, or
+    /// 256 KiB below feature level 10; an empty state removes it.
     ///
     /// # Errors
     /// [`Error::is_hold_lost`], and as [`Transaction::commit`](crate::Transaction::commit).

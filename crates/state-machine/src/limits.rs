@@ -206,8 +206,9 @@ pub const CONTINUATION_WAIT_MS: u64 = 5_000;
 
 /// Largest state of an ordering group, bytes.
 pub const GROUP_STATE_BYTES_MAX: usize = 64 * 1024;
-/// The same for a state that the holder of the group sets. Its deliveries do not carry the state.
-pub const HELD_STATE_BYTES_MAX: usize = 256 * 1024;
+/// The same for a state that the holder of the group sets. Its deliveries do not carry the state, but those
+/// of consumers without a hold do, so it must fit into one response with the largest message.
+pub const HELD_STATE_BYTES_MAX: usize = 1024 * 1024;
 /// Group states that a queue of any size may keep. Further ones count in its `bytes_max`.
 pub const GROUP_STATES_ALLOWANCE: u64 = 100_000;
 /// What each further one counts in addition to its key and state, bytes: about the memory around them.
@@ -358,13 +359,15 @@ const _: () = assert!(SETTLE_STEPS_MAX >= 32 * WINDOW_MESSAGES_MAX as usize);
 const _: () = assert!(TOKEN_RANGES < COUNTER_END / TOKENS_PER_QUEUE);
 const _: () = assert!(SETTLE_OUTCOMES_MAX >= SETTLE_RESULTS_MIN + WINDOW_MESSAGES_MAX as usize);
 
-/// The limits of one message that depend on the feature level.
+/// The limits of one message, and of the state of its group, that depend on the feature level.
 #[derive(Clone, Copy, Debug)]
 pub struct MessageLimits {
     /// Up to [`HEADERS_BYTES_MAX`].
     pub headers_bytes: usize,
     /// Up to [`HEADER_CHANGES_BYTES_MAX`].
     pub header_changes_bytes: u64,
+    /// Up to [`HELD_STATE_BYTES_MAX`].
+    pub held_state_bytes: usize,
     /// Up to [`PAYLOAD_OVERHEAD_BYTES_MAX`].
     pub overhead_bytes: u64,
     /// Up to [`PRIORITY_MAX`].
@@ -379,6 +382,7 @@ impl MessageLimits {
             return Self {
                 headers_bytes: 64 * 1024,
                 header_changes_bytes: 48 * 1024,
+                held_state_bytes: 256 * 1024,
                 overhead_bytes: 128 * 1024,
                 priority: 31,
             };
@@ -386,6 +390,7 @@ impl MessageLimits {
         Self {
             headers_bytes: HEADERS_BYTES_MAX,
             header_changes_bytes: HEADER_CHANGES_BYTES_MAX,
+            held_state_bytes: HELD_STATE_BYTES_MAX,
             overhead_bytes: PAYLOAD_OVERHEAD_BYTES_MAX,
             priority: PRIORITY_MAX,
         }

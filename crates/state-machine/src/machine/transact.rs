@@ -106,7 +106,7 @@ impl Machine {
             }
         }
         for held in &command.held_states {
-            let key = self.served_queue(held.uid)?.check_held_state(held, self.now_ms)?;
+            let key = self.served_queue(held.uid)?.check_held_state(held, self.apply_time())?;
             state_updates.entry(held.uid).or_default().insert(key, &held.state);
         }
         // Checked together, since several consumers of one queue may take part.

@@ -22,7 +22,7 @@ type UsesFeature = fn(Table, &Bytes) -> Result<bool, LoadError>;
 const FEATURES: &[(u32, &str, UsesFeature)] = &[
     (GROUP_MODES_LEVEL, "group modes and ordered acks", needs_group_modes_level),
     (ENDS_LEVEL, "fixed expiries, retroactive settings and dead letters at a receive", needs_ends_level),
-    (MESSAGE_LIMITS_LEVEL, "high priorities and large changes of headers", needs_message_limits_level),
+    (MESSAGE_LIMITS_LEVEL, "high priorities, large states and header changes", needs_message_limits_level),
     (NAMED_TARGETS_LEVEL, "dead letters for want of a target", needs_named_targets_level),
     (FILTER_OPTIONS_LEVEL, "dead letters of failed filters", needs_filter_options_level),
     (HOLDS_LEVEL, "held groups, changed headers and deferred deliveries", needs_holds_level),
@@ -87,6 +87,10 @@ fn needs_message_limits_level(table: Table, value: &Bytes) -> Result<bool, LoadE
             let row: PageStateRow = decode(value, "state row")?;
             let mut changes = row.messages.iter().filter_map(|message| message.header_changes.as_ref());
             changes.any(|changes| changes.bytes() > older.header_changes_bytes)
+        }
+        Table::GroupStates => {
+            let row: GroupStateRow = decode(value, "row of a group's state")?;
+            row.state.len() > older.held_state_bytes
         }
         _ => false,
     })

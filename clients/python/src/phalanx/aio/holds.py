@@ -83,7 +83,7 @@ class HoldCalls:
         return GroupHold.from_wire(hold)
 
     async def set_group_state(self, queue: str, consumer_id: bytes, state: bytes) -> None:
-        """Replaces the state of the held group, at most 256 KiB. An empty state removes it.
+        """Replaces the state of the held group, at most 1 MiB. An empty state removes it.
 
         :raises HoldLost: the hold has ended.
         """

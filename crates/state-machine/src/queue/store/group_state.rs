@@ -17,7 +17,7 @@ use crate::ids::{TimestampMs, Token};
 use crate::invariants::ensure;
 use crate::limits::{
     GROUP_KEY_BYTES_MAX, GROUP_STATE_BYTES_MAX, GROUP_STATE_OVERHEAD_BYTES, GROUP_STATES_ALLOWANCE,
-    GROUP_STATES_BYTES_ALLOWANCE, HELD_STATE_BYTES_MAX,
+    GROUP_STATES_BYTES_ALLOWANCE, HELD_STATE_BYTES_MAX, MessageLimits,
 };
 use crate::machine::LoadError;
 use crate::queue::Queue;
@@ -201,16 +201,17 @@ impl Queue {
     ///
     /// # Errors
     /// `HoldLost`, or `Invalid` if the state is too long.
-    pub(crate) fn check_held_state(&self, held: &HeldState, now_ms: TimestampMs) -> Result<Bytes, Rejection> {
-        if held.state.len() > HELD_STATE_BYTES_MAX {
-            let text = format!("a state of {} bytes, at most {HELD_STATE_BYTES_MAX}", held.state.len());
+    pub(crate) fn check_held_state(&self, held: &HeldState, now: ApplyTime) -> Result<Bytes, Rejection> {
+        let bytes_max = MessageLimits::at(now.level).held_state_bytes;
+        if held.state.len() > bytes_max {
+            let text = format!("a state of {} bytes, at most {bytes_max}", held.state.len());
             return Err(Rejection::Invalid(text));
         }
-        Ok(self.live_hold(held.consumer, now_ms)?.1.group.clone())
+        Ok(self.live_hold(held.consumer, now.ms)?.1.group.clone())
     }
 
     pub(crate) fn set_held_state(&mut self, held: &HeldState, now: ApplyTime) {
-        if let Ok(key) = self.check_held_state(held, now.ms) {
+        if let Ok(key) = self.check_held_state(held, now) {
             self.group_states.put(key, &held.state, now.wall.wall_ms(now.ms).max(1));
         }
     }

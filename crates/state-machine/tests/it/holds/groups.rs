@@ -3,7 +3,7 @@
 use HoldAction::{Acquire, Release, Renew};
 use SettleAction::{Ack, Extend, Nack};
 use phalanx_state_machine::command::{HeldState, PullWaiting};
-use phalanx_state_machine::feature_level::HOLDS_LEVEL;
+use phalanx_state_machine::feature_level::{HOLDS_LEVEL, MESSAGE_LIMITS_LEVEL};
 use phalanx_state_machine::limits::{HELD_STATE_BYTES_MAX, PULLS_PER_COMMAND_MAX};
 use phalanx_state_machine::restore::Translator;
 
@@ -85,6 +85,15 @@ fn only_a_live_holder_sets_the_state_and_a_late_copy_does_not_undo_a_later_one()
         assert_eq!(world.acquire(BOB, "a").state, "second");
         assert_eq!(world.peek(), []);
     }
+}
+
+#[test]
+fn a_state_that_older_nodes_cannot_load_needs_the_feature_level() {
+    const OLDER_BYTES_MAX: usize = 256 * 1024;
+    let mut world = World::at_level(MESSAGE_LIMITS_LEVEL - 1, false, QueueSettings::default());
+    world.acquire(ANN, "a");
+    world.transact(state(ANN, vec![1; OLDER_BYTES_MAX])).unwrap();
+    assert!(is_invalid(world.transact(state(ANN, vec![1; OLDER_BYTES_MAX + 1]))));
 }
 
 #[test]
