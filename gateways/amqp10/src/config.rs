@@ -2,9 +2,13 @@
 
 use phalanx_gateway::config::{ConfigError, require_namespace, require_within};
 use phalanx_gateway_amqp10_kit::hosts;
+use phalanx_gateway_amqp10_kit::transactions::CONNECTION_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
 use crate::NodeKind;
+
+/// The highest `transaction_bytes`. A commit has two minutes to stage its messages.
+const TRANSACTION_BYTES_MAX: i128 = 1024 * 1024 * 1024;
 
 /// Settings of the gateway.
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -25,6 +29,8 @@ pub struct Settings {
     pub auto_create: bool,
     /// What clients are told. A silent one is closed after twice as long.
     pub idle_timeout_ms: u32,
+    /// What the open transactions of one connection may hold, with 1 KiB added for each step.
+    pub transaction_bytes: usize,
 }
 
 impl Default for Settings {
@@ -37,6 +43,7 @@ impl Default for Settings {
             default_node: NodeKind::Queue,
             auto_create: true,
             idle_timeout_ms: 60_000,
+            transaction_bytes: CONNECTION_BYTES_MAX,
         }
     }
 }
@@ -46,6 +53,8 @@ impl Settings {
         require_namespace("gateway.amqp10.namespace", &self.namespace)?;
         hosts::check("gateway.amqp10.hosts", &self.hosts)?;
         require_within("gateway.amqp10.idle_timeout_ms", self.idle_timeout_ms.into(), 1_000..=86_400_000)?;
+        let allowed = CONNECTION_BYTES_MAX as i128..=TRANSACTION_BYTES_MAX;
+        require_within("gateway.amqp10.transaction_bytes", self.transaction_bytes as i128, allowed)?;
         Ok(())
     }
 }

@@ -20,6 +20,9 @@ use crate::nodes::ConnectionNodes;
 use crate::rabbitmq::HostConnection;
 use crate::{Amqp10Gateway, Settings};
 
+/// So many connections can use all of `transaction_bytes` at once, if the node has the memory.
+const FULL_CONNECTION_COUNT: usize = 4;
+
 pub(crate) struct State {
     pub(crate) settings: Settings,
     pub(crate) node: NodeSettings,
@@ -68,6 +71,7 @@ impl State {
     pub(crate) fn new(settings: Settings, context: &GatewayContext) -> Self {
         let callers = &context.callers;
         let metrics = GatewayMetrics::new(&context.metrics);
+        let transaction_bytes = settings.transaction_bytes.saturating_mul(FULL_CONNECTION_COUNT);
         Self {
             settings,
             node: context.node.clone(),
@@ -80,7 +84,7 @@ impl State {
             names: Names::new(callers.own()),
             shutdown: context.shutdown.clone(),
             memory: context.node.memory.pool("delivery", Some(&metrics.delivery_bytes)),
-            transaction_memory: context.node.memory.pool("transactions", None),
+            transaction_memory: context.node.memory.pool_up_to("transactions", transaction_bytes, None),
             intake: Intake {
                 publisher: Publisher::new(context.node.memory.pool("calls", None), context.shutdown.clone()),
                 memory: context.node.memory.pool("encoded", None),

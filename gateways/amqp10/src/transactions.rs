@@ -3,7 +3,7 @@
 use phalanx_amqp10_wire::Value;
 use phalanx_client::limits::SEND_MESSAGES_MAX;
 use phalanx_gateway_amqp10_kit::connection::Link;
-use phalanx_gateway_amqp10_kit::transactions::{self, CONNECTION_BYTES_MAX, Step, TransactionSettings};
+use phalanx_gateway_amqp10_kit::transactions::{self, Step, TransactionSettings};
 
 use crate::{Condition, Error, Scope, rabbitmq};
 
@@ -12,7 +12,7 @@ pub(crate) async fn serve(scope: &Scope, link: &mut Link) -> Result<(), Error> {
         // A JMS session declares the next transaction when one ends, however long it is idle then.
         duration_max: None,
         step_count_max: SEND_MESSAGES_MAX,
-        bytes_max: CONNECTION_BYTES_MAX,
+        bytes_max: scope.state.settings.transaction_bytes,
         memory: &scope.state.transaction_memory,
         sent: &scope.state.metrics.sent,
         is_logged_in: &|caller| !caller.revoked.is_cancelled(),

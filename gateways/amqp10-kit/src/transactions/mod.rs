@@ -22,7 +22,7 @@ pub use coordinator::serve;
 pub use open::Transactions;
 pub use work::{SettleStep, Step};
 
-/// The steps of all open transactions of one connection.
+/// The steps of all open transactions of one connection, unless a single one may be larger.
 pub const CONNECTION_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Whether the connection still has the login or a token of this caller.

@@ -1,7 +1,7 @@
 //! The open transactions of a connection. Any of its links can add to them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,9 +22,11 @@ use crate::{Condition, Error};
 /// Open transactions of one connection.
 const OPEN_COUNT_MAX: usize = 1_024;
 
+#[derive(Default)]
 pub struct Transactions {
     open: Mutex<BTreeMap<Bytes, OpenTransaction>>,
-    memory: MemoryPool,
+    /// Its size follows from the settings, which the first declare brings.
+    memory: OnceLock<MemoryPool>,
 }
 
 struct OpenTransaction {
@@ -54,12 +56,6 @@ struct TrackedId {
 impl AsRef<[u8]> for TrackedId {
     fn as_ref(&self) -> &[u8] {
         &self.txn_id
-    }
-}
-
-impl Default for Transactions {
-    fn default() -> Self {
-        Self { open: Mutex::default(), memory: MemoryPool::new(CONNECTION_BYTES_MAX, None) }
     }
 }
 
@@ -97,10 +93,12 @@ impl Transactions {
         }
         // A client that has reconnected may still use an id of its last connection, so ids do not repeat.
         let txn_id = Bytes::from(format!("{:032x}", rand::random::<u128>()));
+        let bytes_max = settings.bytes_max.max(CONNECTION_BYTES_MAX);
+        let memory = self.memory.get_or_init(|| MemoryPool::new(bytes_max, None));
         let transaction = OpenTransaction {
             declared_at: Instant::now(),
             held: HeldLeases::new(),
-            work: Ok(Work::new(&self.memory, settings)),
+            work: Ok(Work::new(memory, settings)),
             refusal: None,
             outstanding_count: 0,
             in_progress: Arc::default(),

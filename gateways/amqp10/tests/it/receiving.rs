@@ -22,7 +22,10 @@ pub struct Scenario {
 
 impl Scenario {
     pub async fn with(settings: QueueSettings) -> Self {
-        let fixture = Fixture::start().await;
+        Self::on(Fixture::start().await, settings).await
+    }
+
+    pub async fn on(fixture: Fixture, settings: QueueSettings) -> Self {
         let admin = fixture.native.admin();
         admin.create_queue("dead", QueueSettings::default()).await.unwrap();
         admin

@@ -8,14 +8,15 @@ use phalanx_amqp10_wire::{
     Value,
 };
 use phalanx_client::QueueSettings;
-use phalanx_gateway::Peer;
+use phalanx_gateway::{OpenDirectory, Peer};
+use phalanx_gateway_amqp10::Settings;
 use phalanx_gateway_testkit::amqp10::Received;
 use tokio::time::sleep;
 
 use crate::nodes::create_temporary;
 use crate::receiving::{Scenario, bodies, counted};
 use crate::sending::{condition_of, with_duplicate_id, with_properties};
-use crate::support::{RawClient, message, receiver, sender};
+use crate::support::{Fixture, RawClient, message, receiver, sender};
 
 struct Transaction {
     coordinator: u16,
@@ -374,6 +375,21 @@ async fn a_transaction_beyond_its_memory_or_the_room_of_its_queue_is_rolled_back
         assert_eq!(condition_of(transaction.discharge(&mut test, false).await), "amqp:transaction:rollback");
         assert!(test.drain(1).await.is_empty());
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_setting_allows_larger_transactions() {
+    let mut settings = Settings::default();
+    settings.transaction_bytes *= 2;
+    let fixture = Fixture::start_with(settings, OpenDirectory).await;
+    let mut test = Scenario::on(fixture, QueueSettings::default()).await;
+    let transaction = Transaction::declare(&mut test).await;
+    let payload = message(&"x".repeat(1_000_000)).to_bytes();
+    for _ in 0..70 {
+        transaction.send(&mut test, payload.clone()).await;
+    }
+    assert_eq!(transaction.discharge(&mut test, false).await, DeliveryState::Accepted);
+    assert_eq!(test.fixture.native.admin().queue_info("in").await.unwrap().ready, 70);
 }
 
 #[tokio::test(start_paused = true)]
