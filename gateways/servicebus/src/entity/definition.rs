@@ -3,7 +3,7 @@
 use phalanx_client::Annotations;
 
 use super::dead_letter::DEAD_LETTER_SUFFIX;
-use super::table::{Property, READ_ONLY};
+use super::table::{MESSAGE_MAX_KIB, Property, READ_ONLY};
 use super::{AuthorizationRule, EntityKind, PROPERTIES, Properties, Tier};
 use crate::Error;
 use crate::address::{EntityPath, strip_segment};
@@ -88,6 +88,13 @@ impl Definition {
             if wanted.enable_partitioning && is_resized && wanted.max_size_mib <= STANDARD_PARTITION_MAX_MIB {
                 wanted.max_size_mib *= STANDARD_PARTITION_COUNT;
             }
+        }
+        // Azure takes up to 102,400, so the bounds alone would not tell its users what is wrong.
+        if wanted.max_message_size_kib > MESSAGE_MAX_KIB {
+            return Err(Error::argument(format!(
+                "'MaxMessageSizeInKilobytes' can be at most {MESSAGE_MAX_KIB} in Phalanx, which replicates a \
+                 message in one piece. Store larger bodies elsewhere, and send a reference."
+            )));
         }
         for property in PROPERTIES {
             // An object of another protocol may keep a value that could not be set here.

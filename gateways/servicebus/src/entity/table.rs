@@ -23,7 +23,7 @@ const RECEIVED_FROM: &[EntityKind] = &[Queue, Subscription];
 const LOCK_MAX_S: u64 = 12 * 3_600;
 const WINDOW_MAX_S: u64 = 7 * 86_400;
 const SIZE_MAX_MIB: u64 = 1024 * 1024;
-const MESSAGE_MAX_KIB: u64 = 16 * 1024;
+pub(super) const MESSAGE_MAX_KIB: u64 = 16 * 1024;
 const COUNT_MAX: u64 = i32::MAX as u64;
 const FORWARDING: SettingEffect = Different("see [forwarding](#forwarding)");
 

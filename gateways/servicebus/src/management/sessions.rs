@@ -7,7 +7,8 @@ use super::{Arguments, Call, Response, done, respond};
 use crate::transactions::{self, Step};
 use crate::{Condition, Error, sessions};
 
-const STATE_BYTES_MAX: usize = 256 * 1024;
+/// The limit of the engine, and the default size of a message in the tier Premium.
+const STATE_BYTES_MAX: usize = 1024 * 1024;
 /// Most session ids in one response.
 const PAGE_SIZE: usize = 1_000;
 
@@ -25,7 +26,10 @@ pub(super) async fn set_state(call: &Call<'_>) -> Response {
     let owner = call.session_owner()?;
     let state = call.body.binary("session-state")?.map_or(&[][..], |state| state);
     if state.len() > STATE_BYTES_MAX {
-        let reason = format!("A session state of {} bytes: at most {STATE_BYTES_MAX}.", state.len());
+        let reason = format!(
+            "A session state of {} bytes: at most {STATE_BYTES_MAX}, because states are kept in memory.",
+            state.len()
+        );
         return Err(Error::new(Condition::MessageSizeExceeded, reason));
     }
     // A transaction must not keep the whole request in memory.

@@ -18,8 +18,8 @@ use crate::{Condition, Error, Scope};
 const DURATION_MAX: Duration = Duration::from_secs(120);
 /// Steps of one transaction. Azure allows 100 messages.
 const STEP_COUNT_MAX: usize = 1_024;
-/// Bytes of these steps: what one entry of the log can send.
-const BYTES_MAX: usize = 20 * 1024 * 1024;
+/// Bytes of these steps: room for 100 messages of the default size, 1 MiB.
+const BYTES_MAX: usize = 128 * 1024 * 1024;
 
 pub(crate) async fn serve(scope: &Scope, link: &mut Link, is_logged_in: LoginCheck<'_>) -> Result<(), Error> {
     let settings = TransactionSettings {

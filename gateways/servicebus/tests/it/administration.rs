@@ -69,7 +69,7 @@ async fn what_cannot_have_its_effect_is_refused_with_the_reason_and_leaves_nothi
     for (path, properties, reason) in [
         ("a", "LockDuration=P25D", "between PT1S and PT12H"),
         ("a", "MaxDeliveryCount=0", "between 1 and"),
-        ("a", "MaxMessageSizeInKilobytes=102400", "16384"),
+        ("a", "MaxMessageSizeInKilobytes=102400", "at most 16384 in Phalanx, which replicates"),
         ("a", "MaxSizeInMegabytes=1 MaxMessageSizeInKilobytes=2048", "must fit"),
         ("a", "IsAnonymousAccessible=true", "access rules"),
         ("a", "Status=Restoring", "ReceiveDisabled"),

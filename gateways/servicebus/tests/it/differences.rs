@@ -129,7 +129,10 @@ async fn a_large_session_state_is_refused() {
     fixture.create("Queue", "q", WITH_SESSIONS).await;
     let mut client = fixture.connect().await;
     client.attach(session_receiver("q", Some("ann"))).await.unwrap();
-    let body = session("ann").with("session-state", Bytes::from(vec![7; 256 * 1024 + 1]));
+    let largest = Bytes::from(vec![7; 1024 * 1024]);
+    client.manage("q", "set-session-state", session("ann").with("session-state", largest.clone())).await;
+    assert_eq!(crate::sessions::state_of(&mut client, "q", "ann").await, Some(largest));
+    let body = session("ann").with("session-state", Bytes::from(vec![7; 1024 * 1024 + 1]));
     let refusal = client.manage("q", "set-session-state", body).await;
     assert_eq!(refusal.condition, "amqp:link:message-size-exceeded");
 }

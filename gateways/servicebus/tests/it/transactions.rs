@@ -292,6 +292,18 @@ async fn a_transaction_sends_to_a_hundred_queues() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_transaction_sends_a_hundred_messages_that_exceed_a_log_entry() {
+    let mut controller = Controller::start().await;
+    let payload = message(&"x".repeat(256_000)).to_bytes();
+    for _ in 0..100 {
+        let id = controller.send(payload.clone()).await;
+        assert_eq!(condition_of(controller.client.outcome(controller.sender, id).await), "");
+    }
+    assert_eq!(controller.discharge(false).await, COMMITTED);
+    assert_eq!(controller.fixture.native.admin().queue_info("out").await.unwrap().ready, 100);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_commit_fails_if_others_have_taken_the_room_of_its_send() {
     let mut controller = Controller::start().await;
     let large = "x".repeat(600_000);
