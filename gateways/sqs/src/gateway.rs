@@ -196,7 +196,7 @@ impl SqsGateway {
         match protocol {
             Protocol::Json | Protocol::Query(Dialect::Sqs) => actions::run(&call, action, input).await,
             Protocol::Query(Dialect::Sns) => {
-                sns::run(&call, action, input).await.map_err(sns::errors::translate)
+                sns::run(&call, action, input).await.map_err(|error| sns::errors::translate(action, error))
             }
         }
     }

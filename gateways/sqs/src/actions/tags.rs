@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::call::{Answer, Call};
 use crate::queue::store;
 use crate::wire::Input;
-use crate::wire::errors::{ApiError, INVALID_PARAMETER_VALUE};
+use crate::wire::errors::{ApiError, ErrorType, INVALID_PARAMETER_VALUE};
 use crate::wire::input::missing;
 
 /// Begins the annotation of a tag.
@@ -64,6 +64,15 @@ pub(crate) fn read(annotations: &Annotations) -> BTreeMap<&str, String> {
 /// # Errors
 /// If there are too many, or one is too long.
 pub(crate) fn add(tags: BTreeMap<String, String>, annotations: &mut Annotations) -> Result<(), ApiError> {
+    add_with(tags, annotations, INVALID_PARAMETER_VALUE)
+}
+
+/// Adds tags for a service that has an error of its own for too many.
+pub(crate) fn add_with(
+    tags: BTreeMap<String, String>,
+    annotations: &mut Annotations,
+    too_many: ErrorType,
+) -> Result<(), ApiError> {
     for (key, value) in tags {
         if key.is_empty() || key.chars().count() > KEY_CHARS_MAX || value.chars().count() > VALUE_CHARS_MAX {
             return Err(INVALID_PARAMETER_VALUE.with(format!(
@@ -74,7 +83,7 @@ pub(crate) fn add(tags: BTreeMap<String, String>, annotations: &mut Annotations)
         annotations.insert(format!("{ANNOTATION}{key}"), value.into());
     }
     if read(annotations).len() > TAGS_MAX {
-        return Err(INVALID_PARAMETER_VALUE.with(format!("Too many tags: at most {TAGS_MAX} are allowed.")));
+        return Err(too_many.with(format!("Too many tags: at most {TAGS_MAX} are allowed.")));
     }
     Ok(())
 }

@@ -26,8 +26,11 @@ pub(super) fn topic_error(error: Error) -> ApiError {
 }
 
 /// Every error of an action passes here, so that none of the code shared with SQS shows its codes.
-pub(crate) fn translate(ApiError { error, message }: ApiError) -> ApiError {
+pub(crate) fn translate(action: &str, ApiError { error, message }: ApiError) -> ApiError {
+    // These actions declare another error for a missing topic, and programs catch its type.
+    let is_about_tags = matches!(action, "TagResource" | "UntagResource" | "ListTagsForResource");
     let mut error = match error {
+        errors::QUEUE_DOES_NOT_EXIST | TOPIC_NOT_FOUND if is_about_tags => errors::TAGGED_RESOURCE_NOT_FOUND,
         errors::INVALID_PARAMETER_VALUE | errors::MISSING_PARAMETER | errors::INVALID_MESSAGE_CONTENTS => {
             TOPIC_INVALID_PARAMETER
         }

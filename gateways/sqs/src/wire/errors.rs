@@ -97,6 +97,8 @@ errors! {
 errors! {
     TOPIC_INVALID_PARAMETER: "InvalidParameterException", "InvalidParameter", 400;
     TOPIC_NOT_FOUND: "NotFoundException", "NotFound", 404;
+    TAGGED_RESOURCE_NOT_FOUND: "ResourceNotFoundException", "ResourceNotFound", 404;
+    TAG_LIMIT_EXCEEDED: "TagLimitExceededException", "TagLimitExceeded", 400;
     PARAMETER_VALUE_INVALID: "InvalidParameterValueException", "ParameterValueInvalid", 400;
     AUTHORIZATION_ERROR: "AuthorizationErrorException", "AuthorizationError", 403;
     SUBSCRIPTION_LIMIT_EXCEEDED: "SubscriptionLimitExceededException", "SubscriptionLimitExceeded", 403;

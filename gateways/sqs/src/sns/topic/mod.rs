@@ -24,7 +24,7 @@ use crate::config::is_region;
 use crate::queue::name;
 use crate::region::naming::{plain, region_in};
 use crate::region::{self, RegionalName, Service};
-use crate::wire::errors::TOPIC_NOT_FOUND;
+use crate::wire::errors::{TAG_LIMIT_EXCEEDED, TOPIC_NOT_FOUND};
 use crate::wire::{ApiError, Input};
 
 /// Name of a topic, characters.
@@ -39,7 +39,7 @@ pub(super) async fn create(call: &Call, mut input: Input) -> Result<Answer, ApiE
         return Err(invalid("Topic Name"));
     }
     let mut annotations = new_annotations(&topic_name, input.text_map("Attributes")?)?;
-    tags::add(read_tags(&mut input)?, &mut annotations)?;
+    tags::add_with(read_tags(&mut input)?, &mut annotations, TAG_LIMIT_EXCEEDED)?;
     let address = call.address(&call.account, &topic_name).map_err(|_| no_topic())?;
     let location = RegionalName::new(call, Service::Sns, &address).reserve().await.map_err(topic_error)?;
     check_qualified_length(&location.name)?;
@@ -218,7 +218,7 @@ pub(super) async fn set_attributes(call: &Call, mut input: Input) -> Result<Answ
 pub(super) async fn tag(call: &Call, mut input: Input) -> Result<Answer, ApiError> {
     let topic = topic_address(call, &mut input, "ResourceArn").await?;
     let tags = read_tags(&mut input)?;
-    edit(&topic, |annotations| tags::add(tags, annotations)).await
+    edit(&topic, |annotations| tags::add_with(tags, annotations, TAG_LIMIT_EXCEEDED)).await
 }
 
 pub(super) async fn untag(call: &Call, mut input: Input) -> Result<Answer, ApiError> {
