@@ -8,11 +8,11 @@ use http::header::{CONTENT_TYPE, HOST, USER_AGENT};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
 use phalanx_client::Client;
-use phalanx_gateway::http::{Guard, HttpLimits, Login, Refusal, ResponseBody, Surface};
+use phalanx_gateway::http::{Guard, HttpLimits, HttpServer, Login, Refusal, ResponseBody, Surface};
 use phalanx_gateway::message_ids::{MessageIdCache, uuid};
 use phalanx_gateway::metrics::Metrics;
 use phalanx_gateway::publish::Publisher;
-use phalanx_gateway::{Callers, FeatureLevel, IncomingClients};
+use phalanx_gateway::{Callers, FeatureLevel, IncomingClients, accept};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -101,7 +101,8 @@ impl SqsGateway {
         };
         let guard = Guard::new(Surface::SignedApi, Login::of(&self.0.callers), refuse);
         let shutdown = self.0.shutdown.clone();
-        let memory = self.0.settings.memory.clone();
+        let server = HttpServer::new(guard, http_limits, &self.0.settings.memory, shutdown.clone())
+            .with_refusals(refuse_body);
         let adopting = move_runner::adopt_abandoned(Arc::clone(&self.0));
         let creating_key = sender::create_key(Arc::clone(&self.0));
         let relaying = sns::relay::run_all(Arc::clone(&self.0));
@@ -109,8 +110,9 @@ impl SqsGateway {
             let gateway = self.clone();
             async move { gateway.answer(request).await }
         };
-        let serving =
-            phalanx_gateway::http::serve(incoming, service, guard, http_limits, memory, shutdown.clone());
+        let slots = Arc::new(Semaphore::new(limits::CONNECTIONS_MAX));
+        let serve = move |accepted| server.clone().serve(accepted, service.clone());
+        let serving = accept(incoming, slots, &shutdown, serve);
         tokio::join!(
             serving,
             relaying,
@@ -279,6 +281,14 @@ fn refuse(refusal: Refusal) -> Response<Bytes> {
     let mut response = Response::new(Bytes::from(text));
     *response.status_mut() = StatusCode::FORBIDDEN;
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(xml::CONTENT_TYPE));
+    response
+}
+
+/// The protocol is not known, and only an empty body passes the parsers of both. After a parse error, the SDK
+/// for JavaScript 3.600 does not retry status 503.
+fn refuse_body(status: StatusCode) -> Response<Bytes> {
+    let mut response = Response::new(Bytes::new());
+    *response.status_mut() = status;
     response
 }
 

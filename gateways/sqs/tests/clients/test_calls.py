@@ -2,10 +2,12 @@
 
 import json
 import subprocess
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 from phalanx_harness import TIMEOUT_S, Cluster, wait_until
+from plain import PlainClient
 from sdk import connect, endpoint_of, queue_arn
 
 
@@ -33,6 +35,11 @@ def test_a_fifo_queue_keeps_the_order_and_drops_duplicates(check):
 
 def test_a_topic_delivers_to_a_queue_and_its_settings_read_back(check):
     check("topic")
+
+
+def test_a_request_that_is_not_read_gets_no_text_that_sdks_cannot_parse(nodes):
+    with closing(PlainClient(nodes.gateway_ports[1])) as client:
+        assert client.send("SendMessage", b"", length=2**40).read() == (413, b"")
 
 
 def test_dead_letters_reach_a_queue_that_was_made_anew(nodes):
