@@ -191,7 +191,7 @@ registry! {
         PRIORITY = "phalanx-amqp10-priority",
         /// The property `user-id`, which a gateway has compared with the sender's login.
         USER_ID = "phalanx-amqp10-user-id",
-        /// `PERSISTENT` or `NON_PERSISTENT`. Messages of Service Bus and of other protocols have none.
+        /// `PERSISTENT` or `NON_PERSISTENT`. Messages of Azure's SDKs and of other protocols have none.
         DELIVERY_MODE = "phalanx-amqp10-delivery-mode",
         /// The annotations that receivers have added with the outcome `modified`: an encoded AMQP map.
         ANNOTATIONS = "phalanx-amqp10-annotations",

@@ -10,9 +10,11 @@ use phalanx_client::{ChannelSettings, Id};
 use phalanx_gateway::config::NodeSettings;
 use phalanx_gateway::metrics::Metrics;
 use phalanx_gateway::{
-    Accepted, Callers, GatewayContext, Interfaces, Listener, ListenerSpec, MemoryBudget, ObjectServer,
-    ObjectSlot, Peer, PortState, Protocol, Starter, Transport,
+    Accepted, Callers, Gateway as _, GatewayContext, Interfaces, Listener, ListenerSpec, MemoryBudget,
+    ObjectServer, ObjectSlot, Peer, PortState, Protocol, Starter, Transport,
 };
+use phalanx_gateway_amqp10::{Amqp10Gateway, Settings as Amqp10Settings};
+use phalanx_gateway_servicebus::ServiceBusGateway;
 use phalanx_server::config::Limits;
 use phalanx_server::net::descriptors::{DescriptorBudget, Share};
 use phalanx_server::net::tcp;
@@ -140,6 +142,18 @@ impl Services {
             self.tasks.spawn(serving);
         }
         ObjectServer::new(&slots, surroundings.node.is_dev)
+    }
+}
+
+/// The gateway for AMQP 1.0 serves the JMS clients of Service Bus. If it is off, it is added without a port.
+pub(crate) fn add_jms_gateway(opened: &mut Vec<OpenGateway>) {
+    let is_open = |name: &str| opened.iter().any(|gateway| gateway.protocol.name == name);
+    if is_open(ServiceBusGateway::NAME) && !is_open(Amqp10Gateway::NAME) {
+        opened.push(OpenGateway {
+            protocol: Protocol::of::<Amqp10Gateway>(),
+            start: Box::new(|context| Amqp10Gateway::start(Amqp10Settings::default(), context)),
+            listeners: Vec::new(),
+        });
     }
 }
 

@@ -11,6 +11,7 @@
 //! | `message/` | an AMQP message as a message of Phalanx, and back |
 //! | `send/`, `delivery/`, `transactions/` | batches; transfers and outcomes; the coordinator |
 //! | `rabbitmq/` | what the gateway for AMQP 0-9-1 offers: its exchanges and queues |
+//! | `service_bus_jms.rs` | what the gateway for Service Bus offers for its JMS clients |
 //! | `errors.rs` | the error of all handlers |
 //!
 //! This crate knows the protocol and the public API of Phalanx. It does not know what an address means.
@@ -28,6 +29,7 @@ pub mod port;
 pub mod rabbitmq;
 pub mod send;
 pub mod service_bus;
+pub mod service_bus_jms;
 pub mod sql;
 pub mod topics;
 pub mod transactions;

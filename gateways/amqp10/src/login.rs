@@ -9,6 +9,7 @@ use phalanx_gateway::{Caller, Credentials, Gateway as _, LoginError, LoginOrigin
 use phalanx_gateway_amqp10_kit::hosts;
 use phalanx_gateway_amqp10_kit::port::forced;
 use phalanx_gateway_amqp10_kit::rabbitmq::Login;
+use phalanx_gateway_amqp10_kit::service_bus_jms::BusNamespace;
 
 use crate::{Amqp10Gateway, Scope, Settings, State, rabbitmq};
 
@@ -22,17 +23,21 @@ pub(crate) async fn admit(
     login: Option<Login>,
     peer: &Peer,
     open: &Open,
+    service_bus: Option<Arc<dyn BusNamespace>>,
 ) -> Result<Scope, Error> {
     let login = match login {
         Some(login) => login,
         None => Login { caller: log_in_without_sasl(state, peer).await?, is_imported: false },
     };
     let is_imported = login.is_imported;
-    let namespace = namespace_of(&state.settings, open.hostname.as_deref().unwrap_or_default());
+    let namespace = match &service_bus {
+        Some(bus) => bus.name(),
+        None => namespace_of(&state.settings, open.hostname.as_deref().unwrap_or_default()),
+    };
     if require_namespace("hostname", namespace).is_err() {
         return Err(Error::new(condition::INVALID_FIELD, "What follows 'vhost:' is no name of a namespace."));
     }
-    let scope = Scope::new(state, namespace, login, open.clone());
+    let scope = Scope::new(state, namespace, login, open.clone(), service_bus.clone());
     if !may_connect(&scope, Some("amqp10/open")) {
         return Err(denied(&scope));
     }

@@ -52,6 +52,10 @@ pub(crate) fn decode(scope: &Scope, transfer: &Incoming, overrides: Overrides) -
     }
     let (mut sent, body_sections) = AmqpMessage::decode_keeping_body(&transfer.payload)?;
     overrides.apply(&mut sent);
+    if scope.connection.service_bus.is_some() {
+        // Service Bus takes any user-id, so none may be stored as checked.
+        sent.properties.get_or_insert_default().user_id = None;
+    }
     let user = &scope.caller.user;
     // Without access rules, a client that has not logged in is `guest`, as in RabbitMQ.
     let is_guest = user.is_empty() && !scope.state.callers.directory().is_proof_required();
@@ -70,6 +74,8 @@ pub(crate) fn decode(scope: &Scope, transfer: &Incoming, overrides: Overrides) -
 impl DeliveryForm {
     pub(crate) fn new(scope: &Scope, queue: &SourceQueue) -> Self {
         let product = scope.connection.open.properties.get("product").and_then(Value::as_str);
+        // On Service Bus, the body that an SDK has sent stays a `BytesMessage`.
+        let product = product.filter(|_| scope.connection.service_bus.is_none());
         Self { ids: None, queue: queue.clone(), is_for_jms: product.is_some_and(|name| name.contains("JMS")) }
     }
 

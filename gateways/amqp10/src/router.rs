@@ -28,7 +28,7 @@ async fn serve_connection(state: Arc<State>, client: &mut OpenClient) -> Option<
     let is_imported = client.imported_login.is_some();
     let caller = client.imported_login.clone().or_else(|| client.login.clone());
     let proven = caller.map(|caller| Login { caller, is_imported });
-    let admitted = login::admit(&state, proven, &client.peer, &client.open);
+    let admitted = login::admit(&state, proven, &client.peer, &client.open, client.service_bus.clone());
     let scope = match state.shutdown.run_until_cancelled(Box::pin(admitted)).await {
         Some(Ok(scope)) => scope,
         Some(Err(error)) => return client.refuse(error).await,
@@ -88,6 +88,11 @@ async fn serve_links(
 }
 
 async fn serve_link(scope: Scope, mut link: Link) {
+    if let Some(bus) = &scope.connection.service_bus
+        && bus.claims_link(link.attach())
+    {
+        return bus.serve_link(link).await;
+    }
     let metrics = &scope.state.metrics;
     let _counted = GaugeGuard::new(&metrics.links);
     if let Err(error) = handler(&scope, &mut link).await
@@ -101,7 +106,9 @@ async fn serve_link(scope: Scope, mut link: Link) {
 fn handler<'a>(scope: &'a Scope, link: &'a mut Link) -> BoxFuture<'a, Result<(), Error>> {
     match link.attach().role {
         _ if link.attach().is_coordinator() => Box::pin(transactions::serve(scope, link)),
-        _ if management::is_addressed(link.attach()) => Box::pin(management::serve(scope, link)),
+        _ if scope.connection.service_bus.is_none() && management::is_addressed(link.attach()) => {
+            Box::pin(management::serve(scope, link))
+        }
         Role::Sender => Box::pin(send::serve(scope, link)),
         Role::Receiver => Box::pin(receive::serve(scope, link)),
     }

@@ -57,7 +57,8 @@ impl Filters {
         let has_options = !self.selector.is_empty() && scope.state.level.has_reached(OPTIONS_LEVEL).await?;
         let translate = if let Some(name) = source
             && self.selector.contains("JMSPriority")
-            && Box::pin(scope.state.names.service_bus_entity(&scope.namespace, name)).await?.is_some()
+            && (scope.connection.service_bus.is_some()
+                || Box::pin(scope.state.names.service_bus_entity(&scope.namespace, name)).await?.is_some())
         {
             jms::translate_for_entity
         } else {

@@ -12,6 +12,7 @@ use phalanx_gateway_amqp10_kit::clients::{Clients, ListedClient};
 use phalanx_gateway_amqp10_kit::names::Names;
 use phalanx_gateway_amqp10_kit::rabbitmq::{Broker, Listing, Login};
 use phalanx_gateway_amqp10_kit::send::{Intake, Recovery};
+use phalanx_gateway_amqp10_kit::service_bus_jms::BusNamespace;
 use phalanx_gateway_amqp10_kit::transactions::Transactions;
 use tokio_util::sync::CancellationToken;
 
@@ -49,6 +50,8 @@ pub(crate) struct ConnectionState {
     /// As the client has sent it. Its container id is the client id.
     pub(crate) open: Open,
     pub(crate) rabbitmq: HostConnection,
+    /// Set for a JMS client of Service Bus, whose addresses name its entities.
+    pub(crate) service_bus: Option<Arc<dyn BusNamespace>>,
     /// Cancelled when the connection has ended.
     pub(crate) ended: CancellationToken,
     pub(crate) nodes: ConnectionNodes,
@@ -97,13 +100,24 @@ impl State {
 }
 
 impl Scope {
-    pub(crate) fn new(state: &Arc<State>, namespace: &str, login: Login, open: Open) -> Self {
+    pub(crate) fn new(
+        state: &Arc<State>,
+        namespace: &str,
+        login: Login,
+        open: Open,
+        service_bus: Option<Arc<dyn BusNamespace>>,
+    ) -> Self {
         let Login { caller, is_imported } = login;
         let rabbitmq = HostConnection::new(is_imported);
         Self {
             state: Arc::clone(state),
             access: phalanx_gateway::Scope::new(&state.callers, namespace, caller),
-            connection: Arc::new(ConnectionState { open, rabbitmq, ..ConnectionState::default() }),
+            connection: Arc::new(ConnectionState {
+                open,
+                rabbitmq,
+                service_bus,
+                ..ConnectionState::default()
+            }),
         }
     }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use phalanx_client::{AccessAction, Client, Message};
+use phalanx_gateway_amqp10_kit::service_bus_jms::BusEntity;
 
 use crate::{Scope, nodes, rabbitmq};
 
@@ -25,6 +26,8 @@ pub(crate) struct SourceQueue {
     pub(crate) is_exclusive: bool,
     /// With this, deliveries and outcomes are those of RabbitMQ.
     pub(crate) rabbitmq: Option<Arc<rabbitmq::Node>>,
+    /// With this, they are those of Service Bus. For a subscription of this gateway, it is the topic.
+    pub(crate) entity: Option<Arc<dyn BusEntity>>,
     pub(crate) screen: Option<Screen>,
 }
 

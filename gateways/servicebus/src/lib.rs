@@ -7,6 +7,7 @@
 //! | `router/` | which handler serves a link; the link pairs for requests and responses |
 //! | `auth/` | SAS tokens, and who calls on a link or in an HTTP request |
 //! | `send`, `receive`, `locks`, `message` | the path of messages |
+//! | `jms.rs`, `rest/` | entities for the clients of JMS; messages over HTTP |
 //! | `sessions`, `transactions`, `management` | sessions, the coordinator, and `$management` |
 //! | `address.rs`, `entity`, `rules` | queues, topics, subscriptions and their rules as objects of Phalanx |
 //! | `objects/` | what operators see, export and apply |
@@ -27,6 +28,7 @@ mod errors;
 #[doc(hidden)]
 pub mod fuzzing;
 mod inspect;
+mod jms;
 mod listener;
 mod locks;
 mod management;
@@ -34,6 +36,7 @@ mod message;
 mod metrics;
 mod objects;
 mod receive;
+mod rest;
 mod router;
 mod rules;
 mod send;

@@ -1,23 +1,25 @@
-//! Each port serves AMQP, WebSocket and the administration API. There are two only because the SDKs have
-//! different default ports for them.
+//! Each port serves AMQP, WebSocket and HTTP. There are two only because the SDKs have different default
+//! ports for them.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{Request, Response};
 use phalanx_amqp10_wire::{Attach, Open, Settings};
+use phalanx_gateway::MemoryPool;
 use phalanx_gateway::http::{HttpLimits, HttpServer, Login, ResponseBody};
 use phalanx_gateway_amqp10_kit::hosts;
 use phalanx_gateway_amqp10_kit::port::{self, CONNECTIONS_MAX, Claim, Endpoint};
 
 use crate::address::path_of;
 use crate::connection::Budgets;
-use crate::{State, admin, auth, errors};
+use crate::{State, admin, auth, errors, rest};
 
 /// The SDK for Python sends no heartbeat while its program works.
 const IDLE_TIMEOUT_MS: u32 = 240_000;
+/// Azure takes no larger message or batch over HTTP in any tier.
 const HTTP_LIMITS: HttpLimits =
-    HttpLimits { connections: CONNECTIONS_MAX, body_bytes: 256 * 1024, body_copies: 3 };
+    HttpLimits { connections: CONNECTIONS_MAX, body_bytes: 1024 * 1024, body_copies: 3 };
 /// The mechanism of SASL with which the SDKs for .NET say that tokens follow.
 const CBS_MECHANISM: &str = "MSSBCBS";
 /// Parts of the `product` or `user-agent` of Microsoft's clients, in lower case.
@@ -47,7 +49,11 @@ pub(crate) fn endpoint(state: Arc<State>) -> Endpoint {
         claim: Some(state.clone()),
         http: Some(Box::new(move |accepted| {
             let state = Arc::clone(&state);
-            Box::pin(http.clone().serve(accepted, move |request| administer(Arc::clone(&state), request)))
+            let memory = http.response_memory().clone();
+            let heads = rest::HeadRecorder::default();
+            let accepted = heads.watch(accepted);
+            let service = move |request| respond(Arc::clone(&state), request, heads.take(), memory.clone());
+            Box::pin(http.clone().serve(accepted, service))
         })),
     }
 }
@@ -68,8 +74,19 @@ impl Claim for State {
     }
 }
 
-async fn administer(state: Arc<State>, request: Request<Bytes>) -> Response<ResponseBody> {
-    let response = Box::pin(admin::serve(Arc::clone(&state), request)).await;
-    state.metrics.requests.with_label_values(&["administration", response.status().as_str()]).inc();
+async fn respond(
+    state: Arc<State>,
+    request: Request<Bytes>,
+    head: Vec<u8>,
+    response_memory: MemoryPool,
+) -> Response<ResponseBody> {
+    let (api, response) = match rest::Route::parse(request.method(), request.uri().path()) {
+        Some(route) => {
+            let call = rest::Call { route, request, head, response_memory };
+            ("messages", Box::pin(rest::serve(&state, call)).await)
+        }
+        None => ("administration", Box::pin(admin::serve(Arc::clone(&state), request)).await),
+    };
+    state.metrics.requests.with_label_values(&[api, response.status().as_str()]).inc();
     response
 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use phalanx_gateway::config::NodeSettings;
 use phalanx_gateway::message_ids::MessageIdCache;
 use phalanx_gateway::publish::Publisher;
-use phalanx_gateway::{Caller, Callers, FeatureLevel, Gateway as _, GatewayContext, MemoryPool};
+use phalanx_gateway::{Caller, Callers, FeatureLevel, Gateway as _, GatewayContext, Interfaces, MemoryPool};
 use phalanx_gateway_amqp10_kit::clients::{Clients, ListedClient};
 use phalanx_gateway_amqp10_kit::send::{Intake, Recovery};
 use phalanx_gateway_amqp10_kit::transactions::Transactions;
@@ -19,6 +19,7 @@ pub(crate) struct State {
     pub(crate) settings: Settings,
     pub(crate) node: NodeSettings,
     pub(crate) callers: Callers,
+    pub(crate) interfaces: Interfaces,
     pub(crate) clients: Arc<Clients>,
     pub(crate) entities: crate::entity::Entities,
     pub(crate) level: FeatureLevel,
@@ -58,6 +59,7 @@ impl State {
             settings,
             node: context.node.clone(),
             callers: callers.clone(),
+            interfaces: context.interfaces.clone(),
             clients: Arc::new(Clients::new(ServiceBusGateway::NAME, context)),
             entities: crate::entity::Entities::default(),
             level: FeatureLevel::new(callers.own()),

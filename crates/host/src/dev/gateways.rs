@@ -18,7 +18,7 @@ use toml::Table;
 use super::selection::{PortWish, Selection, listener_name};
 use super::tls::DevTls;
 use crate::config::read_keys;
-use crate::services::{OpenGateway, OpenListener, Surroundings, share_port};
+use crate::services::{OpenGateway, OpenListener, Surroundings, add_jms_gateway, share_port};
 use crate::{Binder, Config, Error, PROTOCOLS, Services};
 
 /// The keys without which no configuration loads.
@@ -93,6 +93,7 @@ impl DevGateways {
                 let section = sections.get(protocol.name).and_then(toml::Value::as_table).cloned();
                 gateways.open_one(binder, protocol, section.unwrap_or_default(), &options).await?;
             }
+            add_jms_gateway(&mut gateways.opened);
             Ok(gateways)
         })
     }

@@ -18,7 +18,7 @@ const DEFAULT_PRIORITY: u8 = 4;
 const PRIORITY_MAX: u8 = 31;
 const PERSISTENT: &str = "PERSISTENT";
 const NON_PERSISTENT: &str = "NON_PERSISTENT";
-const DELIVERY_TIME: &str = "x-opt-delivery-time";
+pub const DELIVERY_TIME: &str = "x-opt-delivery-time";
 const DELIVERY_DELAY: &str = "x-opt-delivery-delay";
 const MESSAGE_TYPE: &str = "x-opt-jms-msg-type";
 const TEXT_MESSAGE: i8 = 5;
@@ -66,6 +66,24 @@ pub fn to_native(
     message.delay = delay_ms.map(Duration::from_millis);
     message.deliver_at = due_ms.map(|due_ms| SystemTime::UNIX_EPOCH + Duration::from_millis(due_ms));
     Ok(message)
+}
+
+/// Lets selectors see the JMS headers of a message that Service Bus stores. Its priority gets no effect.
+pub fn add_selector_fields(sent: &AmqpMessage, message: &mut Message, with_priority: bool) {
+    let header = sent.header.as_ref();
+    let mode = if header.is_some_and(|header| header.durable) { PERSISTENT } else { NON_PERSISTENT };
+    message.headers.insert(DELIVERY_MODE.to_owned(), Bytes::from(mode));
+    if with_priority {
+        let priority = header.and_then(|header| header.priority).unwrap_or(DEFAULT_PRIORITY);
+        add_number(message, PRIORITY, i64::from(priority));
+    }
+    let Some(properties) = &sent.properties else { return };
+    if let Some(time_ms) = properties.creation_time {
+        add_number(message, CREATION_TIME, time_ms);
+    }
+    if let Some(number) = properties.group_sequence {
+        add_number(message, GROUP_SEQUENCE, i64::from(number.cast_signed()));
+    }
 }
 
 /// Takes the effect from the priority of a result of [`to_native`]. Receivers and selectors still see it.

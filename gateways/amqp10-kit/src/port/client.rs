@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 use super::login::{self, Handshake};
 use super::{Claim, Endpoint, Port, forced, stopping};
 use crate::connection::{Connection, ConnectionEvent, Link};
+use crate::service_bus_jms::BusNamespace;
 
 /// Time for SASL and the open frame.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(20);
@@ -27,6 +28,8 @@ pub struct OpenClient {
     /// Instead of `login`, for a password from RabbitMQ, which opens less.
     pub imported_login: Option<Caller>,
     pub open: Open,
+    /// Set by [`Self::serve_jms`].
+    pub service_bus: Option<Arc<dyn BusNamespace>>,
     shutdown: CancellationToken,
     /// The gateways that may still claim it by its first link.
     claimants: Vec<Arc<Endpoint>>,
@@ -68,6 +71,7 @@ pub(super) async fn serve(port: &Port, Accepted { socket, peer }: Accepted) {
         shutdown,
         claimants,
         handover: None,
+        service_bus: None,
     };
     loop {
         let _counted = GaugeGuard::new(&endpoint.connections);
@@ -105,6 +109,14 @@ impl OpenClient {
             }
             None => Ok(link),
         }
+    }
+
+    /// Lets the general gateway serve a JMS client of Service Bus, whose open frame is not answered yet.
+    /// Errors keep the conditions of Service Bus.
+    pub async fn serve_jms(&mut self, general: &Endpoint, namespace: Arc<dyn BusNamespace>) -> Option<Error> {
+        self.service_bus = Some(namespace);
+        self.connection.reconfigure(general.settings.clone(), &general.budgets);
+        Arc::clone(&general.service).serve(self).await
     }
 
     /// Returns the error for a client that this gateway does not admit. If it may be another gateway's, that

@@ -7,7 +7,7 @@ mod client;
 mod greeting;
 mod login;
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -16,7 +16,7 @@ use phalanx_amqp10_wire::{Attach, Error, Map, Open, Settings, Value, condition};
 use phalanx_gateway::config::NodeSettings;
 use phalanx_gateway::http::Login;
 use phalanx_gateway::metrics::IntGauge;
-use phalanx_gateway::{Accepted, Callers, GatewayContext};
+use phalanx_gateway::{Accepted, Callers, GatewayContext, Interfaces};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
@@ -69,6 +69,9 @@ pub trait Claim: Send + Sync {
     fn claims_first_link(&self, attach: &Attach) -> bool;
 }
 
+/// The gateway without a claim. Weak, because it holds the interfaces in which this is offered.
+struct GeneralEndpoint(Weak<Endpoint>);
+
 /// The gateways of one port. Never empty.
 struct Port {
     endpoints: Vec<Arc<Endpoint>>,
@@ -78,8 +81,18 @@ struct Port {
 
 /// Serves the gateway's ports until the shutdown, and then lets connections finish.
 pub fn serve(endpoint: Endpoint, context: GatewayContext) -> BoxFuture<'static, ()> {
-    let GatewayContext { listeners, callers, shutdown, .. } = context;
+    let GatewayContext { listeners, callers, shutdown, interfaces, .. } = context;
     let endpoint = Arc::new(endpoint);
+    if endpoint.claim.is_none() {
+        interfaces.offer(Arc::new(GeneralEndpoint(Arc::downgrade(&endpoint))));
+    }
+    if listeners.is_empty() {
+        // It only serves the clients that another gateway hands over.
+        return Box::pin(async move {
+            shutdown.cancelled().await;
+            drop(endpoint);
+        });
+    }
     let ports = listeners.into_iter().map(|(_, listener)| {
         let endpoints = listener.shared.get::<Mutex<Vec<Arc<Endpoint>>>>();
         endpoints.lock().push(Arc::clone(&endpoint));
@@ -92,6 +105,11 @@ pub fn serve(endpoint: Endpoint, context: GatewayContext) -> BoxFuture<'static, 
         };
         phalanx_gateway::accept(incoming, Arc::new(Semaphore::new(CONNECTIONS_MAX)), &shutdown, serve).await;
     })
+}
+
+/// The gateway of this process that serves JMS, whichever ports it has.
+pub fn general_endpoint(interfaces: &Interfaces) -> Option<Arc<Endpoint>> {
+    interfaces.find::<GeneralEndpoint>()?.0.upgrade()
 }
 
 /// The settings that all gateways of a node have in common.

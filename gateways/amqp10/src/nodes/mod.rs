@@ -1,6 +1,7 @@
 //! What the source or the target of a link stands for, and whether the caller may use it.
 
 mod ibm;
+mod service_bus;
 mod source;
 mod target;
 mod temporary;

@@ -6,7 +6,7 @@ use phalanx_gateway_amqp10_kit::connection::Link;
 use phalanx_gateway_amqp10_kit::names::{Node, TEMPORARY_PREFIX, can_be_native};
 
 use super::temporary::{self, TemporaryNode};
-use super::{ibm, require_while_attached, resolve};
+use super::{ibm, require_while_attached, resolve, service_bus};
 use crate::address::{Address, MqLightAddress, NodeKind};
 use crate::selector::{Filters, decline_no_local};
 use crate::subscriptions::{self, Request, Subscriber};
@@ -30,6 +30,13 @@ pub(crate) async fn source(scope: &Scope, link: &Link, reply: &mut Attach) -> Re
         return Ok(Source { queue, subscriber: Some(subscriber), temporary: None });
     };
     if !terminus.dynamic {
+        if let Some(bus) = service_bus::namespace_for(scope, terminus.address.as_deref().unwrap_or_default())
+        {
+            let filters = Filters::of(terminus)?;
+            let (subscriber, queue) =
+                Box::pin(service_bus::source(scope, &*bus, link, terminus, filters)).await?;
+            return Ok(Source { queue: Some(queue), subscriber, ..Source::default() });
+        }
         return Box::pin(named_source(scope, link, terminus)).await;
     }
     let kind = NodeKind::of_capabilities(&terminus.capabilities);
@@ -105,7 +112,11 @@ async fn named_source(scope: &Scope, link: &Link, terminus: &mut Terminus) -> Re
     Ok(Source { queue: Some(queue), subscriber: Some(subscriber), temporary: None })
 }
 
-async fn selector_for(scope: &Scope, filters: &Filters, queue: Option<&str>) -> Result<String, Error> {
+pub(super) async fn selector_for(
+    scope: &Scope,
+    filters: &Filters,
+    queue: Option<&str>,
+) -> Result<String, Error> {
     let (options, condition) = filters.translated(scope, queue).await?;
     Ok(format!("{options}{condition}"))
 }

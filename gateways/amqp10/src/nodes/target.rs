@@ -8,9 +8,10 @@ use phalanx_client::{AccessAction, Message};
 use phalanx_gateway_amqp10_kit::connection::Link;
 use phalanx_gateway_amqp10_kit::message::jms;
 use phalanx_gateway_amqp10_kit::names::{Node, REFRESH_WAIT, TEMPORARY_PREFIX, copies, is_guarded};
+use phalanx_gateway_amqp10_kit::service_bus_jms::BusEntity;
 
 use super::temporary::TemporaryNode;
-use super::{ibm, require, resolve};
+use super::{ibm, require, resolve, service_bus};
 use crate::address::NodeKind;
 use crate::overrides::Overrides;
 use crate::subscriptions::publisher_mark;
@@ -34,6 +35,8 @@ enum Destination {
     NativeTopic(Arc<str>),
     /// A queue or topic of Service Bus.
     Entity(Arc<str>),
+    /// A queue or topic for a client of Service Bus, which prepares the messages itself.
+    ServiceBus(Arc<dyn BusEntity>),
     TopicString(String),
     RabbitMq(rabbitmq::Node),
 }
@@ -75,6 +78,11 @@ pub(crate) async fn relay_target(scope: &Scope, to: &str, jms_dest: Option<i64>)
 }
 
 async fn named_target(scope: &Scope, text: &str, kind: Option<NodeKind>) -> Result<Target, Error> {
+    if let Some(bus) = service_bus::namespace_for(scope, text) {
+        let entity = bus.open(text, kind == Some(NodeKind::Topic), AccessAction::Send).await?;
+        let destination = Destination::ServiceBus(entity);
+        return Ok(Target { destination, overrides: Overrides::default(), temporary: None });
+    }
     if let Some(node) = rabbitmq::Node::find(scope, text, kind).await? {
         return Ok(Target {
             destination: Destination::RabbitMq(node),
@@ -144,6 +152,10 @@ impl Target {
         if let Destination::RabbitMq(node) = &self.destination { Some(node) } else { None }
     }
 
+    pub(crate) fn service_bus(&self) -> Option<&Arc<dyn BusEntity>> {
+        if let Destination::ServiceBus(entity) = &self.destination { Some(entity) } else { None }
+    }
+
     pub(crate) fn topic_string(&self) -> Option<&str> {
         if let Destination::TopicString(topic) = &self.destination { Some(topic) } else { None }
     }
@@ -152,7 +164,10 @@ impl Target {
         match &self.destination {
             Destination::Queue(name) => name.starts_with(TEMPORARY_PREFIX),
             Destination::TopicString(topic) => topic.starts_with(TEMPORARY_PREFIX),
-            Destination::NativeTopic(_) | Destination::Entity(_) | Destination::RabbitMq(_) => false,
+            Destination::NativeTopic(_)
+            | Destination::Entity(_)
+            | Destination::ServiceBus(_)
+            | Destination::RabbitMq(_) => false,
         }
     }
 
@@ -162,6 +177,9 @@ impl Target {
             Destination::RabbitMq(node) => node.session.route(&node.address, message).await,
             Destination::Queue(name) => direct_route(scope, name, message),
             Destination::NativeTopic(name) => direct_route(scope, name, marked(message)),
+            Destination::ServiceBus(entity) => {
+                direct_route(scope, &Arc::from(entity.name()), marked(message))
+            }
             Destination::Entity(name) => {
                 direct_route(scope, name, Box::pin(for_entity(scope, name, marked(message))).await?)
             }

@@ -11,6 +11,7 @@ use phalanx_client::{AccessAction, MessageState, Peek, PeekPage, Peeked, unix_ms
 use phalanx_gateway_amqp10_kit::browse::priority_bands;
 use phalanx_gateway_amqp10_kit::connection::{Link, LinkEvent};
 use phalanx_gateway_amqp10_kit::delivery::{check_blocked, check_refusal};
+use phalanx_gateway_amqp10_kit::service_bus_jms::BusForm;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
@@ -27,6 +28,8 @@ struct Browser<'a> {
     scope: &'a Scope,
     queue: &'a SourceQueue,
     form: DeliveryForm,
+    /// Replaces `form` for a client of Service Bus.
+    bus_form: Option<Box<dyn BusForm>>,
     /// The sequences of the current round.
     round: Range<u64>,
     /// A filter for each priority that this round has not finished.
@@ -46,10 +49,15 @@ pub(super) async fn serve(
     let info = Box::pin(scope.own_client().admin().queue_info(&queue.name)).await?;
     let mut form = DeliveryForm::new(scope, queue);
     form.load_ids(scope, info.queue.uid).await?;
+    let bus_form = match &queue.entity {
+        Some(entity) => Some(entity.form().await?),
+        None => None,
+    };
     let mut browser = Browser {
         scope,
         queue,
         form,
+        bus_form,
         round: 0..0,
         bands: VecDeque::new(),
         next_sequence: 0,
@@ -191,6 +199,9 @@ impl Browser<'_> {
     }
 
     fn encode(&self, peeked: &Peeked) -> Bytes {
+        if let Some(form) = &self.bus_form {
+            return form.browsed(peeked);
+        }
         let history = History {
             sequence: peeked.sequence,
             enqueued_ms: unix_ms(peeked.enqueued),

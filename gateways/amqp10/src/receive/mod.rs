@@ -20,6 +20,7 @@ use phalanx_gateway_amqp10_kit::connection::Link;
 use phalanx_gateway_amqp10_kit::delivery::{
     Action, Decline, Encoder, Leases, LinkFeed, consumer_name, deliver,
 };
+use phalanx_gateway_amqp10_kit::service_bus_jms::BusForm;
 use tokio_util::sync::CancellationToken;
 
 use crate::message::{DeliveryForm, History};
@@ -42,6 +43,8 @@ struct LinkEncoder<'a> {
     scope: &'a Scope,
     queue: &'a SourceQueue,
     form: DeliveryForm,
+    /// Replaces `form` for a client of Service Bus. It is read anew for each batch.
+    bus_form: Option<Box<dyn BusForm>>,
     outcomes: &'a LinkOutcomes<'a>,
 }
 
@@ -114,7 +117,13 @@ async fn consume(
     });
     link.accept(reply);
     let outcomes = LinkOutcomes::new(scope, link, queue, leases, mode != GroupMode::Ordered);
-    let encoder = LinkEncoder { scope, queue, form: DeliveryForm::new(scope, queue), outcomes: &outcomes };
+    let encoder = LinkEncoder {
+        scope,
+        queue,
+        form: DeliveryForm::new(scope, queue),
+        bus_form: None,
+        outcomes: &outcomes,
+    };
     let source = LinkFeed {
         feed: &feed,
         client: leases.client(),
@@ -233,6 +242,9 @@ fn source_error(error: ClientError) -> Error {
 
 impl Encoder for LinkEncoder<'_> {
     fn encode(&self, received: &ReceivedMessage) -> (Bytes, Bytes) {
+        if let Some(form) = &self.bus_form {
+            return (DeliveryTag::of(received).to_bytes(), form.received(received));
+        }
         let history = History {
             sequence: received.sequence,
             enqueued_ms: received.enqueued_ms,
@@ -244,6 +256,10 @@ impl Encoder for LinkEncoder<'_> {
 
     fn prepare<'a>(&'a mut self, batch: &'a [ReceivedMessage]) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async {
+            if let Some(entity) = &self.queue.entity {
+                self.bus_form = Some(entity.form().await?);
+                return Ok(());
+            }
             match batch.iter().find(|received| self.form.needs_ids_for(&received.message)) {
                 Some(received) => self.form.load_ids(self.scope, received.queue_uid.unwrap_or(0)).await,
                 None => Ok(()),

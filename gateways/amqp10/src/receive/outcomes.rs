@@ -78,6 +78,11 @@ impl<'a> LinkOutcomes<'a> {
         tag: DeliveryTag,
         outcome: Option<&DeliveryState>,
     ) -> Result<Settlement, Error> {
+        if let (Some(entity), Some(outcome)) = (&self.queue.entity, outcome)
+            && let Some(settlement) = entity.settlement(outcome).await?
+        {
+            return Ok(settlement);
+        }
         if matches!(outcome, Some(DeliveryState::Rejected(_)))
             && Box::pin(self.rejects.are_parked(self.scope, self.link, self.queue)).await
         {

@@ -148,6 +148,10 @@ async fn read<'a>(
         Some(target) => target,
         None => relay.target(scope, &sent).await?,
     };
+    if let Some(entity) = target.service_bus() {
+        drop(sent);
+        return Ok((target, entity.prepare(&transfer.payload).await?));
+    }
     // On the relay, only the decoded message has told its address.
     if target.overrides != overrides {
         sent = message::decode(scope, transfer, target.overrides)?;

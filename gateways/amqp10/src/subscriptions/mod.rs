@@ -89,6 +89,22 @@ pub(crate) async fn of_service_bus(
     Ok((is_subscription && own.is_none()).then_some(name))
 }
 
+/// The name that a durable subscriber asks for, unless this gateway has made that subscription for its topic.
+pub(crate) async fn new_durable_name<'a>(
+    scope: &Scope,
+    link_name: &'a str,
+    request: &Request,
+) -> Result<Option<&'a str>, Error> {
+    if !request.lifetime.is_durable() {
+        return Ok(None);
+    }
+    let own = lookup::find(scope, &request.key).await?;
+    let stored = own.and_then(|own| Annotation::read(&own.subscription.annotations));
+    let topic = &request.annotation.definition.topic;
+    let exists = stored.is_some_and(|stored| stored.definition.topic.eq_ignore_ascii_case(topic));
+    Ok((!exists).then(|| shared_name(link_name)))
+}
+
 /// For an attach without a source: the durable subscription that the link's name stands for. JMS
 /// unsubscribes by closing such a link, so it must be the only one.
 pub(crate) async fn resume(

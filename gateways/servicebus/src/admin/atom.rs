@@ -111,7 +111,7 @@ pub(super) fn empty_response() -> Response<ResponseBody> {
     Response::new(String::new().into())
 }
 
-pub(super) fn error(status: StatusCode, why: &str) -> Response<ResponseBody> {
+pub(crate) fn error(status: StatusCode, why: &str) -> Response<ResponseBody> {
     let code = status.as_u16();
     let detail = Element::leaf("Detail", format!("SubCode={code}00. {why}"));
     let error = Element::new("Error").with_children([Element::leaf("Code", code), detail]);

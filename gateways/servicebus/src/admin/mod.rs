@@ -16,8 +16,12 @@ use http::{Method, Request, Response, StatusCode};
 use phalanx_gateway::http::ResponseBody;
 
 use crate::{Error, Scope, State, auth};
+pub(crate) use atom::error as error_response;
 pub(crate) use description::read_definition;
 use route::Route;
+
+/// The largest description of an entity or a rule.
+const BODY_BYTES_MAX: usize = 256 * 1024;
 
 type Outcome = Result<Response<ResponseBody>, Error>;
 
@@ -35,6 +39,10 @@ pub(crate) async fn serve(state: Arc<State>, request: Request<Bytes>) -> Respons
 }
 
 async fn dispatch(state: &Arc<State>, request: Request<Bytes>) -> Outcome {
+    if request.body().len() > BODY_BYTES_MAX {
+        let why = format!("A description has at most {BODY_BYTES_MAX} bytes.");
+        return Ok(atom::error(StatusCode::PAYLOAD_TOO_LARGE, &why));
+    }
     let path = route::decode_path(request.uri().path())?;
     if path.is_empty() && request.method() == Method::GET {
         return Ok(atom::root_feed());
@@ -53,7 +61,7 @@ async fn dispatch(state: &Arc<State>, request: Request<Bytes>) -> Outcome {
         (&Method::PUT, Route::Rule(path, name)) => Box::pin(rule_entries::put(call, path, name)).await,
         (&Method::DELETE, Route::Rule(path, name)) => Box::pin(rule_entries::delete(call, path, name)).await,
         (method, _) => {
-            let why = format!("{method} is not allowed here. Messages are sent and received over AMQP.");
+            let why = format!("{method} is not allowed here. Messages are at ENTITY/messages.");
             Ok(atom::error(StatusCode::METHOD_NOT_ALLOWED, &why))
         }
     }

@@ -29,6 +29,18 @@ pub(crate) async fn authorize_http(
     header: &str,
     path: &str,
 ) -> Result<Scope, Error> {
+    let path = path.trim_matches('/');
+    let need = Need { path: path.to_lowercase(), owner: owner_of(path), right: Some(Right::Manage) };
+    authorize_request(state, request, header, &need).await
+}
+
+/// The caller whom the token in `header` proves for this need.
+pub(crate) async fn authorize_request(
+    state: &Arc<State>,
+    request: &Request<Bytes>,
+    header: &str,
+    need: &Need,
+) -> Result<Scope, Error> {
     let text = |name| request.headers().get(name).and_then(|value| value.to_str().ok());
     let namespace = state.settings.namespace_of(text("host").unwrap_or_default());
     let anonymous = Scope::new(state, namespace, Caller::default());
@@ -37,10 +49,8 @@ pub(crate) async fn authorize_http(
     }
     let token = text(header)
         .ok_or_else(|| Error::unauthorized(format!("MissingToken: the request has no header {header}.")))?;
-    let path = path.trim_matches('/');
-    let need = Need { path: path.to_lowercase(), owner: owner_of(path), right: Some(Right::Manage) };
     let origin = LoginOrigin::of_request(PROTOCOL, request.extensions());
-    let grant = Box::pin(verify::verify(&anonymous, token, &need, origin)).await?;
+    let grant = Box::pin(verify::verify(&anonymous, token, need, origin)).await?;
     Ok(anonymous.with_caller(grant.caller))
 }
 

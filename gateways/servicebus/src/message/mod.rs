@@ -4,7 +4,7 @@
 mod dead_letter;
 mod delivered;
 mod sent;
-mod ttl;
+pub(crate) mod ttl;
 
 use phalanx_amqp10_wire::Message as AmqpMessage;
 use phalanx_gateway_amqp10_kit::message as amqp;
@@ -14,16 +14,16 @@ pub(crate) use dead_letter::{DEAD_LETTER_DESCRIPTION, DEAD_LETTER_REASON, with_d
 pub(crate) use delivered::DeliveryForm;
 pub(crate) use sent::to_native;
 
-const PARTITION_KEY: &str = "x-opt-partition-key";
-const SCHEDULED_ENQUEUE_TIME: &str = "x-opt-scheduled-enqueue-time";
+pub(crate) const PARTITION_KEY: &str = "x-opt-partition-key";
+pub(crate) const SCHEDULED_ENQUEUE_TIME: &str = "x-opt-scheduled-enqueue-time";
 
-const SEQUENCE_NUMBER: &str = "x-opt-sequence-number";
-const ENQUEUE_SEQUENCE_NUMBER: &str = "x-opt-enqueue-sequence-number";
-const ENQUEUED_TIME: &str = "x-opt-enqueued-time";
-const LOCKED_UNTIL: &str = "x-opt-locked-until";
-const LOCK_TOKEN: &str = "x-opt-lock-token";
+pub(crate) const SEQUENCE_NUMBER: &str = "x-opt-sequence-number";
+pub(crate) const ENQUEUE_SEQUENCE_NUMBER: &str = "x-opt-enqueue-sequence-number";
+pub(crate) const ENQUEUED_TIME: &str = "x-opt-enqueued-time";
+pub(crate) const LOCKED_UNTIL: &str = "x-opt-locked-until";
+pub(crate) const LOCK_TOKEN: &str = "x-opt-lock-token";
 const MESSAGE_STATE: &str = "x-opt-message-state";
-const DEAD_LETTER_SOURCE: &str = "x-opt-deadletter-source";
+pub(crate) const DEAD_LETTER_SOURCE: &str = "x-opt-deadletter-source";
 
 /// What only the server says. A client that sends a received message again sends these with it.
 const SERVER_ANNOTATIONS: [&str; 7] = [

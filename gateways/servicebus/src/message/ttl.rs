@@ -9,11 +9,11 @@ use phalanx_amqp10_wire::Message as AmqpMessage;
 const TIME_MS_MAX: u64 = 253_402_300_799_999;
 
 /// The message's own or that of its entity, whichever is shorter.
-pub(super) fn effective(message: &AmqpMessage, default_ttl: Option<Duration>) -> Option<Duration> {
+pub(crate) fn effective(message: &AmqpMessage, default_ttl: Option<Duration>) -> Option<Duration> {
     requested_ms(message).map(Duration::from_millis).into_iter().chain(default_ttl).min()
 }
 
-pub(super) fn write(message: &mut AmqpMessage, ttl: Duration, start_ms: u64) {
+pub(crate) fn write(message: &mut AmqpMessage, ttl: Duration, start_ms: u64) {
     let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
     message.header.get_or_insert_default().ttl = Some(ttl_ms.try_into().unwrap_or(u32::MAX));
     let properties = message.properties.get_or_insert_default();

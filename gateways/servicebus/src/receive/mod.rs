@@ -24,16 +24,13 @@ use outcomes::LinkOutcomes;
 /// Serves a link that asks for no session.
 pub(crate) async fn serve(scope: &Scope, address: &Address, link: &mut Link) -> Result<(), Error> {
     let entity = source(scope, address).await?;
-    if entity.properties.requires_session {
-        let reason = format!("'{address}' requires sessions: a non-sessionful receiver cannot be created.");
-        return Err(Error::not_allowed(reason));
-    }
+    refuse_sessions(&entity)?;
     if let Some(source) = &link.attach().source {
         // Ignoring either would take messages that the client means to leave.
         let has_filter = source.filter.iter().any(|(_, filter)| !filter.is_null());
         if has_filter || source.distribution_mode.as_deref() == Some("copy") {
             let reason =
-                "A receiver can neither filter nor browse. Use the rules of a subscription, or peek.";
+                "Only JMS clients with a login filter or browse. Use the rules of a subscription, or peek.";
             return Err(Error::new(Condition::NotImplemented, reason));
         }
     }
@@ -145,6 +142,16 @@ async fn open_feed(
 /// In an outage the releases outlast the link, or messages that nobody has seen would stay locked.
 fn close_feed(feed: Feed) {
     tokio::spawn(async move { feed.flush().await });
+}
+
+/// For a receiver that names no session.
+pub(crate) fn refuse_sessions(entity: &Entity) -> Result<(), Error> {
+    let address = &entity.address;
+    if entity.properties.requires_session {
+        let reason = format!("'{address}' requires sessions: a non-sessionful receiver cannot be created.");
+        return Err(Error::not_allowed(reason));
+    }
+    Ok(())
 }
 
 pub(crate) fn check_source(entity: &Entity) -> Result<(), Error> {

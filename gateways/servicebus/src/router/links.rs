@@ -63,7 +63,7 @@ async fn route(router: &Router, link: &mut Link) -> Result<(), Error> {
     while_authorized(router, &handle, &scope, Some(&need), handler).await
 }
 
-fn address_of(attach: &Attach) -> Option<&str> {
+pub(super) fn address_of(attach: &Attach) -> Option<&str> {
     match attach.role {
         Role::Sender => {
             attach.properties.get(TRANSFER_DESTINATION).and_then(Value::as_str).or(attach.target_address())

@@ -1,5 +1,6 @@
 //! A connection to Service Bus, from its login to its end.
 
+mod jms;
 mod links;
 mod requests;
 mod responses;
@@ -10,11 +11,12 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use phalanx_amqp10_wire::Error as AmqpError;
 use phalanx_gateway::{Caller, LoginOrigin};
-use phalanx_gateway_amqp10_kit::port::{OpenClient, Service, forced};
+use phalanx_gateway_amqp10_kit::port::{OpenClient, Service, forced, general_endpoint};
 use tokio::sync::Semaphore;
 
 use crate::auth::{Grants, PROTOCOL};
 use crate::{Scope, State};
+use jms::JmsNamespace;
 pub(crate) use requests::Request;
 use responses::ResponseLinks;
 
@@ -40,15 +42,8 @@ impl Service for State {
 async fn run(state: Arc<State>, client: &mut OpenClient) -> Option<AmqpError> {
     let namespace = state.settings.namespace_of(client.open.hostname.as_deref().unwrap_or_default());
     let scope = Scope::new(&state, namespace, Caller::default());
-    let listed = state.clients.open(client, namespace, client.login.as_ref().unwrap_or(&scope.caller));
-    scope.connection.listed.get_or_init(|| Arc::downgrade(&listed));
-    let mut closed = listed.guard.closed();
-    let shared = Arc::clone(&scope.connection);
-    client.connection.track_work = Box::new(move |txn_id| shared.transactions.track(txn_id));
-    let shared = Arc::clone(&scope.connection);
-    client.connection.track_request = Box::new(move |payload| shared.transactions.track_request(payload));
     let origin = LoginOrigin { protocol: PROTOCOL, address: client.peer.address };
-    let grants = Grants::new(scope, client.login.clone(), origin);
+    let grants = Grants::new(scope.clone(), client.login.clone(), origin);
     let router = Arc::new(Router {
         state,
         grants,
@@ -56,6 +51,19 @@ async fn run(state: Arc<State>, client: &mut OpenClient) -> Option<AmqpError> {
         request_slots: Semaphore::new(OPEN_REQUESTS_MAX),
         cbs_slots: Semaphore::new(links::ANONYMOUS_LINK_COUNT_MAX),
     });
+    if let Some(namespace) = JmsNamespace::of(&router, client)
+        && let Some(general) = general_endpoint(&router.state.interfaces)
+    {
+        return client.serve_jms(&general, Arc::new(namespace)).await;
+    }
+    let listed =
+        router.state.clients.open(client, &scope.namespace, client.login.as_ref().unwrap_or(&scope.caller));
+    scope.connection.listed.get_or_init(|| Arc::downgrade(&listed));
+    let mut closed = listed.guard.closed();
+    let shared = Arc::clone(&scope.connection);
+    client.connection.track_work = Box::new(move |txn_id| shared.transactions.track(txn_id));
+    let shared = Arc::clone(&scope.connection);
+    client.connection.track_request = Box::new(move |payload| shared.transactions.track_request(payload));
     let mut without_token = pin!(router.grants.watch());
     loop {
         let next = tokio::select! {

@@ -29,7 +29,7 @@ impl Destination {
     }
 
     /// Leaves the access rules to the send itself.
-    pub(super) async fn resolve(scope: &Scope, address: &Address) -> Result<Self, Error> {
+    pub(crate) async fn resolve(scope: &Scope, address: &Address) -> Result<Self, Error> {
         Self::new(scope, entity::resolve(scope, address).await?).await
     }
 

@@ -138,7 +138,7 @@ async fn a_large_session_state_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_receivers_of_jms_are_refused() {
+async fn only_jms_selects_browses_and_subscribes() {
     let mut links = Links::to_queue("").await;
     links.fixture.create("Topic", "t", "").await;
     let mut selecting = receiver("q");
@@ -154,7 +154,6 @@ async fn the_receivers_of_jms_are_refused() {
 async fn unsupported_http_requests_are_refused() {
     let fixture = Fixture::start().await;
     fixture.create("Queue", "q", "").await;
-    assert_eq!(call(&fixture, "POST /q/messages", "m").await.status, 405);
     for option in ["$filter", "$orderby"] {
         assert_eq!(call(&fixture, &format!("GET /$Resources/queues?{option}=a"), "").await.status, 400);
     }

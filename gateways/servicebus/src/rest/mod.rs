@@ -1,0 +1,141 @@
+//! Messages over HTTP. They are converted to AMQP, so entities treat them like those of the SDKs.
+
+mod head;
+mod incoming;
+mod outgoing;
+mod receive;
+mod route;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::{Request, Response, StatusCode};
+use phalanx_client::Message;
+use phalanx_gateway::MemoryPool;
+use phalanx_gateway::http::ResponseBody;
+use phalanx_gateway::publish::SendRequest;
+
+use crate::address::Address;
+use crate::auth::{self, Need};
+use crate::entity::{Entity, Right};
+use crate::locks::{self, Action, LockToken, Settlement};
+use crate::send::Destination;
+use crate::{Condition, Error, Scope, State, admin, errors};
+pub(crate) use head::HeadRecorder;
+use route::Operation;
+pub(crate) use route::Route;
+
+const BROKER_PROPERTIES: &str = "brokerproperties";
+/// Headers that belong to HTTP, and so are no properties of a message in either direction.
+const RESERVED_HEADERS: [&str; 30] = [
+    "accept",
+    "authorization",
+    BROKER_PROPERTIES,
+    "cache-control",
+    "connection",
+    "cookie",
+    "date",
+    "expect",
+    "forwarded",
+    "host",
+    "http2-settings",
+    "keep-alive",
+    "location",
+    "origin",
+    "pragma",
+    "range",
+    "referer",
+    "refresh",
+    "server",
+    "set-cookie",
+    "strict-transport-security",
+    "te",
+    "trailer",
+    "transfer-encoding",
+    "upgrade",
+    "user-agent",
+    "via",
+    "www-authenticate",
+    "x-ms-retrypolicy",
+    "x-real-ip",
+];
+const RESERVED_HEADER_PREFIXES: [&str; 7] =
+    ["accept-", "access-control-", "content-", "if-", "proxy-", "sec-", "x-forwarded-"];
+
+type Outcome = Result<Response<ResponseBody>, Error>;
+
+pub(crate) struct Call {
+    pub(crate) route: Route,
+    pub(crate) request: Request<Bytes>,
+    /// The request's head as it was written.
+    pub(crate) head: Vec<u8>,
+    pub(crate) response_memory: MemoryPool,
+}
+
+pub(crate) async fn serve(state: &Arc<State>, call: Call) -> Response<ResponseBody> {
+    dispatch(state, &call).await.unwrap_or_else(|error| {
+        // This API has these two the other way round than `$management`.
+        let status = match error.condition {
+            Condition::NotFound | Condition::ResourceDeleted => StatusCode::GONE,
+            Condition::MessageLockLost => StatusCode::NOT_FOUND,
+            other => errors::status(other),
+        };
+        admin::error_response(status, &error.description)
+    })
+}
+
+async fn dispatch(state: &Arc<State>, call: &Call) -> Outcome {
+    let Route { address, operation, path } = &call.route;
+    let right = if *operation == Operation::Send { Right::Send } else { Right::Listen };
+    let need = Need::new(address, Some(right)).at(path);
+    let scope = auth::authorize_request(state, &call.request, "authorization", &need).await?;
+    match *operation {
+        Operation::Send => Box::pin(send(&scope, call)).await,
+        Operation::Receive { locks } => Box::pin(receive::serve(&scope, call, locks)).await,
+        Operation::Settle(lock, action) => {
+            let entity = source(&scope, address).await?;
+            settle(&scope, &entity, lock, action).await?;
+            Ok(empty_response(StatusCode::OK))
+        }
+        Operation::Renew(lock) => {
+            let entity = source(&scope, address).await?;
+            Box::pin(locks::renew(&scope, &entity, &[lock])).await?;
+            Ok(empty_response(StatusCode::OK))
+        }
+    }
+}
+
+async fn send(scope: &Scope, call: &Call) -> Outcome {
+    let destination = Destination::of(scope, &call.route.address).await?;
+    let mut messages: Vec<Message> = Vec::new();
+    for payload in incoming::read(&call.request, &call.head)? {
+        messages.extend(destination.prepare(&payload, 0)?);
+    }
+    let request = SendRequest::new(&scope.client, scope.caller.name.as_deref(), &destination.entity.name);
+    let sent = scope.state.intake.publisher.send(request, messages).await?.sent;
+    scope.state.metrics.sent.inc_by(sent.len() as u64);
+    Ok(empty_response(StatusCode::CREATED))
+}
+
+async fn source(scope: &Scope, address: &Address) -> Result<Arc<Entity>, Error> {
+    let entity = Box::pin(crate::receive::source(scope, address)).await?;
+    crate::receive::refuse_sessions(&entity)?;
+    Ok(entity)
+}
+
+async fn settle(scope: &Scope, entity: &Arc<Entity>, lock: LockToken, action: Action) -> Result<(), Error> {
+    let settlements = [(lock, Settlement::from(action))];
+    Box::pin(locks::settle(scope, entity, &settlements)).await.into_iter().collect()
+}
+
+fn empty_response(status: StatusCode) -> Response<ResponseBody> {
+    let mut response = Response::new(ResponseBody::default());
+    *response.status_mut() = status;
+    response
+}
+
+/// `name` is in lower case.
+fn is_property(name: &str) -> bool {
+    !RESERVED_HEADERS.contains(&name)
+        && !RESERVED_HEADER_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+}
