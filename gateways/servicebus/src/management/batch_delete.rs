@@ -18,7 +18,7 @@ pub(super) async fn delete(call: &Call<'_>) -> Response {
     }
     let owner = call.receiver()?;
     let query = Peek {
-        group: call.body.text("session-id")?.map(sessions::group_of).unwrap_or_default(),
+        group: call.session_id()?.as_deref().map(sessions::group_of).unwrap_or_default(),
         sent_until: call.body.time("enqueued-time-utc")?,
         state: Some(MessageState::Ready),
         body_bytes_max: Some(0),

@@ -95,11 +95,20 @@ pub(crate) async fn handle(scope: &Scope, address: &Address, request: Request) -
 }
 
 impl Call<'_> {
+    /// The session that the request is about. To peek or receive, Go's SDK names only its link.
+    fn session_id(&self) -> Result<Option<String>, Error> {
+        if let Some(id) = self.body.text("session-id")? {
+            return Ok(Some(id.to_owned()));
+        }
+        let link_name = self.link_name.filter(|_| self.entity.properties.requires_session);
+        link_name.map(|name| self.scope.connection.sessions.id_of_link(&self.entity, name)).transpose()
+    }
+
     /// Who has the lock of the session that the request names.
     fn session_owner(&self) -> Result<LockOwner, Error> {
         crate::sessions::check_enabled(&self.entity)?;
-        let id = self.body.required("session-id", Arguments::text)?;
-        self.scope.connection.sessions.owner(&self.entity, id, self.link_name)
+        let id = self.session_id()?.ok_or_else(|| Error::argument("The request lacks 'session-id'."))?;
+        self.scope.connection.sessions.owner(&self.entity, &id, self.link_name)
     }
 
     /// For whom the request locks messages.

@@ -28,7 +28,7 @@ pub(super) async fn peek(call: &Call<'_>) -> Response {
     }
     let mut query = Peek {
         max_messages: count as u32,
-        group: body.text("session-id")?.map(sessions::group_of).unwrap_or_default(),
+        group: call.session_id()?.as_deref().map(sessions::group_of).unwrap_or_default(),
         // All other messages of a topic belong to its subscriptions.
         state: (entity.kind == EntityKind::Topic).then_some(MessageState::Delayed),
         body_bytes_max: omits_body.then_some(0),

@@ -1,11 +1,11 @@
-//! Which link of a connection has which session. Requests to `$management` name only the session.
+//! Which link of a connection has which session. Requests to `$management` name the session or its link.
 
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 
 use crate::entity::Entity;
-use crate::locks::LockOwner;
+use crate::locks::{LockOwner, lock_lost};
 use crate::{Condition, Error};
 
 /// The uid of an entity, and a session id.
@@ -42,6 +42,13 @@ impl HeldSessions {
                 Err(Error::new(Condition::SessionLockLost, reason))
             }
         }
+    }
+
+    pub(crate) fn id_of_link(&self, entity: &Entity, link_name: &str) -> Result<String, Error> {
+        let holders = self.0.lock();
+        let held =
+            holders.iter().find(|((uid, _), holder)| *uid == entity.uid && holder.link_name == link_name);
+        held.map(|((_, id), _)| id.clone()).ok_or_else(|| lock_lost(entity))
     }
 
     pub(super) fn register(

@@ -115,8 +115,15 @@ async fn deliver(
     let id = id_of(&hold.group);
     let mut reply = link.reply();
     if let Some(source) = &mut reply.source {
-        source.filter.remove(SESSION_FILTER);
-        source.filter.push(Value::symbol(SESSION_FILTER), id.as_str());
+        // Go's SDK decodes only a described value, and the others only a bare one. Each asks in its form.
+        let granted = match source.filter.remove(SESSION_FILTER) {
+            Some(Value::Described(mut asked)) => {
+                asked.value = Value::from(id.as_str());
+                Value::Described(asked)
+            }
+            _ => Value::from(id.as_str()),
+        };
+        source.filter.push(Value::symbol(SESSION_FILTER), granted);
     }
     let locked_until = TICKS_AT_UNIX_EPOCH + hold.deadline_ms.cast_signed() * TICKS_PER_MS;
     reply.properties.push(Value::symbol(LOCKED_UNTIL), locked_until);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use phalanx_amqp10_wire::{Attach, DeliveryState, Map, Message, Properties, SenderSettleMode, Value};
 
-use crate::management::{numbers, text_of};
+use crate::management::{fields, numbers, text_of};
 use crate::support::{Fixture, RawClient, message, receiver, sender};
 
 pub const WITH_SESSIONS: &str = "<LockDuration>PT5S</LockDuration><RequiresSession>true</RequiresSession>";
@@ -169,4 +169,38 @@ async fn the_list_has_each_session_with_messages_or_a_state_once() {
         }
         assert_eq!(ids.len(), count);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_is_granted_in_the_form_of_its_filter() {
+    let (_fixture, mut client) = start().await;
+    send(&mut client, "q", &[("ann", "1")]).await;
+    let described = |value: Value| Value::described(0x0013_7000_000C, value);
+    for (asked, granted) in [
+        (Value::Null, Value::from("ann")),
+        (described(Value::Null), described("ann".into())),
+        (described("bob".into()), described("bob".into())),
+    ] {
+        let mut attach = receiver("q");
+        attach.source.as_mut().unwrap().filter.push(Value::symbol(FILTER), asked);
+        let link = client.begin_attach(attach).await;
+        let source = client.attached(link).await.unwrap().source.unwrap();
+        assert_eq!(source.filter.get(FILTER), Some(&granted));
+        client.detach(link).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_name_of_a_link_stands_for_its_session_while_it_holds_that() {
+    let (_fixture, mut client) = start().await;
+    send(&mut client, "q", &[("ann", "1"), ("bob", "x")]).await;
+    let link = client.attach(session_receiver("q", Some("ann"))).await.unwrap();
+    let properties = Map::new()
+        .with("operation", "com.microsoft:peek-message")
+        .with("associated-link-name", format!("link-{link}"));
+    let body = Value::from(Map::new().with("from-sequence-number", 0).with("message-count", 9));
+    let response = client.request("q/$management", properties.clone(), body.clone(), None).await;
+    assert_eq!(fields(&response, "message").len(), 1);
+    client.detach(link).await;
+    assert_eq!(client.request("q/$management", properties, body, None).await.condition, LOCK_LOST);
 }
