@@ -1,16 +1,20 @@
 //! The links that carry requests to `$cbs` and to the `$management` of an entity.
 
+use std::time::Duration;
+
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use http::StatusCode;
 use phalanx_amqp10_wire::{Body, DeliveryState, Map, Message, Role, Value};
+use phalanx_client::AccessAction;
+use tokio::time::timeout;
 
 use super::Router;
 use super::responses::Response;
-use crate::address::Address;
+use crate::address::{Address, EntityPath};
 use crate::auth::Need;
 use crate::connection::{Incoming, Link, LinkEvent, LinkHandle};
-use crate::entity::Right;
+use crate::entity::{self, Right};
 use crate::{Condition, Error, management};
 
 /// Requests that a link may send ahead of their responses.
@@ -20,6 +24,8 @@ const CBS_REQUEST_BYTES_MAX: u64 = 32 * 1024;
 /// Values in one request. A decoded value can take 32 times its bytes.
 const CBS_VALUE_COUNT_MAX: usize = 256;
 const MANAGEMENT_VALUE_COUNT_MAX: usize = 64 * 1024;
+/// A token must be renewed also while the catalog is unavailable.
+const AUDIENCE_LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// All other operations of `$management` are those of receivers.
 const SENDER_OPERATIONS: [&str; 2] =
     ["com.microsoft:schedule-message", "com.microsoft:cancel-scheduled-message"];
@@ -109,7 +115,27 @@ async fn put_token(router: &Router, request: &Request) -> Result<Response, Error
             Error::argument("put-token needs the property name, and the token as its body.")
         })?;
     router.grants.put(audience, token).await?;
+    if timeout(AUDIENCE_LOOKUP_TIMEOUT, Box::pin(is_missing(router, audience))).await.unwrap_or(false) {
+        return Err(Error::not_found(audience));
+    }
     Ok(Response::success(StatusCode::ACCEPTED, Value::Null))
+}
+
+/// Azure reports a missing queue or topic already for its token, and Go's SDK recognises it only there.
+/// In doubt, and for a caller who may not know, the link gives the answer.
+async fn is_missing(router: &Router, audience: &str) -> bool {
+    // Some SDKs do not escape a name in this URL, so these characters have two readings.
+    let is_plain_url = audience.contains("://") && !audience.contains(['%', '?']);
+    let Some(address) = Address::parse(audience).filter(|_| is_plain_url) else { return false };
+    let Ok(scope) = router.grants.authorize(Some(&Need::new(&address, None))) else { return false };
+    if !scope.allows(AccessAction::Observe, &address.entity.engine_name()) {
+        return false;
+    }
+    // Python calls any refused token a failed login, so it learns of a missing subscription from its link.
+    // Go also puts a token for `$management`, before it attaches.
+    let path = if address.is_management { address.entity } else { EntityPath::new(&address.entity.name) };
+    let found = entity::resolve(&scope, &Address::from(path)).await;
+    found.is_err_and(|error| error.condition == Condition::NotFound)
 }
 
 async fn manage(router: &Router, address: &Address, request: Request) -> Result<Response, Error> {

@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use phalanx_amqp10_wire::{
     Attach, AttachTarget, Coordinator, DeliveryState, Map, SaslCode, TransactionRequest, Transfer, condition,
 };
-use phalanx_client::{AccessAction, QueueSettings};
+use phalanx_client::{AccessAction, QueueSettings, TopicSettings};
 use phalanx_gateway::{AccessKey, Caller, Directory, LoginError, Peer, Resource};
 use phalanx_gateway_servicebus::Settings;
 use ring::hmac;
@@ -280,5 +280,22 @@ async fn a_user_and_a_token_of_the_same_name_cannot_share_a_transaction() {
         let id = client.transfer(link, transfer, message("x").to_bytes()).await;
         let accepted = state(Some(Box::new(DeliveryState::Accepted)));
         assert_eq!(client.outcome(link, id).await == accepted, is_accepted, "{queue}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_valid_token_is_told_that_its_entity_is_missing() {
+    let (fixture, mut client, _) = start().await;
+    fixture.native.admin().create_topic("events", TopicSettings::default()).await.unwrap();
+    assert_eq!(put(&mut client, "missing", &signed("ann", "guess", "localhost", 100)).await, 401);
+    for (path, status) in [
+        ("missing", 404),
+        ("missing/subscriptions/s", 404),
+        ("events/subscriptions/missing", 202),
+        ("events/subscriptions/missing/$management", 404),
+        ("JOBS/$DeadLetterQueue/$management", 202),
+        ("", 202),
+    ] {
+        assert_eq!(put(&mut client, path, &token("localhost")).await, status, "{path}");
     }
 }
