@@ -9,8 +9,8 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use phalanx_formats::document;
 use phalanx_gateway::http::ResponseBody;
 
-use super::Call;
 use super::route::Paging;
+use super::{Call, dotnet};
 use crate::Error;
 use crate::xml::Element;
 
@@ -45,7 +45,16 @@ impl Call {
         format!("{scheme}://{}/{}", self.host(), utf8_percent_encode(path, ESCAPED_IN_PATH))
     }
 
-    pub(super) fn entry(&self, path: &str, title: &str, updated: SystemTime, content: Element) -> Element {
+    pub(super) fn entry(
+        &self,
+        path: &str,
+        title: &str,
+        updated: SystemTime,
+        mut content: Element,
+    ) -> Element {
+        if dotnet::is_caller(self.request.headers()) {
+            dotnet::adapt(&mut content);
+        }
         let url = self.url("https", path);
         Element::new("entry").with_attribute("xmlns", ATOM_NAMESPACE).with_children([
             Element::leaf("id", &url),

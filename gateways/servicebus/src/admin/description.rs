@@ -12,6 +12,11 @@ use crate::xml::Element;
 
 /// The version of the API from which on a topic has the counts of its filters.
 const FILTER_COUNTS_VERSION: &str = "2024-05";
+/// The annotations with the scheme in which each target was given. Stored: see `tests/stored/`.
+const FORWARD_SCHEME: &str = "servicebus.forward-scheme";
+const DEAD_LETTER_SCHEME: &str = "servicebus.dead-letter-scheme";
+/// The first is for a target that was given as a name.
+const SCHEMES: [&str; 5] = ["sb", "https", "http", "amqps", "amqp"];
 
 /// Reads the body of a `PUT`. Elements may come in any order and case. An update keeps the rules.
 pub(crate) fn read_definition(body: &[u8], path: &EntityPath, is_update: bool) -> Result<Definition, Error> {
@@ -42,16 +47,26 @@ pub(crate) fn read_definition(body: &[u8], path: &EntityPath, is_update: bool) -
             _ => return Err(Error::argument(format!("'{:.64}' cannot have elements.", element.name))),
         }
     }
+    for (name, key) in [("ForwardTo", FORWARD_SCHEME), ("ForwardDeadLetteredMessagesTo", DEAD_LETTER_SCHEME)]
+    {
+        if let Some(target) = description.child_text(name).filter(|target| !target.is_empty()) {
+            let (scheme, _) = target.trim().split_once("://").unwrap_or_default();
+            definition.annotations.insert(key.to_owned(), known_scheme(scheme.as_bytes()).into());
+        }
+    }
     Ok(definition)
 }
 
 pub(super) async fn entry_of(call: &Call, mut entity: Entity) -> Result<Element, Error> {
     let runtime = RuntimeState::read(&call.scope, &entity).await?;
+    // Programs compare a target with what they have set.
+    let [forward_scheme, dead_letter_scheme] = [FORWARD_SCHEME, DEAD_LETTER_SCHEME]
+        .map(|key| entity.annotations.get(key).map_or(SCHEMES[0], |stored| known_scheme(stored)));
     let properties = &mut entity.properties;
     let written = properties.forward_dead_letters_to.take();
     let target = runtime.forward_dead_letters_to.as_deref().map(|name| entity::spelled(name, written));
-    properties.forward_dead_letters_to = target.map(|name| call.url("sb", &name));
-    properties.forward_to = properties.forward_to.take().map(|name| call.url("sb", &name));
+    properties.forward_dead_letters_to = target.map(|name| call.url(dead_letter_scheme, &name));
+    properties.forward_to = properties.forward_to.take().map(|name| call.url(forward_scheme, &name));
 
     let mut description = atom::description(element_name(entity.kind));
     for property in PROPERTIES.iter().filter(|property| property.kinds.contains(&entity.kind)) {
@@ -71,6 +86,10 @@ pub(super) async fn entry_of(call: &Call, mut entity: Entity) -> Result<Element,
     let path = &entity.address.entity;
     let title = path.subscription.as_ref().unwrap_or(&path.name);
     Ok(call.entry(&path.to_string(), title, entity.updated, description))
+}
+
+fn known_scheme(given: &[u8]) -> &'static str {
+    SCHEMES.into_iter().find(|scheme| scheme.as_bytes().eq_ignore_ascii_case(given)).unwrap_or(SCHEMES[0])
 }
 
 fn element_name(kind: EntityKind) -> &'static str {

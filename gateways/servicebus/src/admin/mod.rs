@@ -3,6 +3,7 @@
 mod atom;
 pub(crate) mod authorization_rules;
 mod description;
+mod dotnet;
 mod entities;
 mod route;
 mod rule_entries;

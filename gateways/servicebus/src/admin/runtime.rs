@@ -10,6 +10,8 @@ use crate::xml::Element;
 use crate::{Condition, Error, Scope, rules};
 
 const COUNTS_NAMESPACE: &str = "http://schemas.microsoft.com/netservices/2011/06/servicebus";
+/// `DateTime.MinValue` of .NET.
+const NEVER_ACCESSED: &str = "0001-01-01T00:00:00Z";
 
 #[derive(Default)]
 pub(super) struct RuntimeState {
@@ -22,6 +24,7 @@ pub(super) struct RuntimeState {
     bytes: u64,
     /// The last use that has left a trace. The engine stores no time of use.
     accessed: Option<SystemTime>,
+    has_had_messages: bool,
     /// It is a setting of the dead-letter queue.
     pub(super) forward_dead_letters_to: Option<String>,
 }
@@ -49,7 +52,7 @@ impl RuntimeState {
             Element::leaf("EntityAvailabilityStatus", "Available"),
             atom::time("CreatedAt", entity.created),
             atom::time("UpdatedAt", entity.updated),
-            atom::time("AccessedAt", self.accessed.map_or(entity.updated, |time| time.max(entity.updated))),
+            self.accessed_at(entity),
             Element::new("CountDetails")
                 .with_attribute("xmlns:d2p1", COUNTS_NAMESPACE)
                 .with_children(details),
@@ -64,6 +67,14 @@ impl RuntimeState {
         elements
     }
 
+    fn accessed_at(&self, entity: &Entity) -> Element {
+        // In Azure, creating a subscription counts as an access. Creating a queue or topic does not.
+        if self.accessed.is_none() && !self.has_had_messages && entity.kind != EntityKind::Subscription {
+            return Element::leaf("AccessedAt", NEVER_ACCESSED);
+        }
+        atom::time("AccessedAt", self.accessed.map_or(entity.updated, |time| time.max(entity.updated)))
+    }
+
     async fn fill(&mut self, scope: &Scope, entity: &Entity) -> Result<(), ClientError> {
         let admin = scope.own_client().admin();
         if entity.kind == EntityKind::Topic {
@@ -71,6 +82,7 @@ impl RuntimeState {
             self.bytes = info.bytes;
             self.subscription_count = info.subscriptions;
             self.scheduled_count = admin.scheduled_count(&entity.name).await?;
+            self.has_had_messages = info.published_total > 0 || self.scheduled_count > 0;
             if info.bytes > 0 {
                 self.accessed = newest_send(scope, entity).await?;
             }
@@ -78,6 +90,7 @@ impl RuntimeState {
         }
         let info = admin.queue_info(&entity.name).await?;
         self.bytes = info.bytes;
+        self.has_had_messages = info.sent_total > 0;
         self.accessed = info.last_consumer_left;
         if info.consumers.iter().any(|consumer| consumer.attached) {
             self.accessed = Some(SystemTime::now());

@@ -102,8 +102,7 @@ impl Definition {
                 continue;
             }
             if property.is_fixed && before.is_some() {
-                let (name, noun) = (property.name, self.kind.noun());
-                return Err(Error::argument(format!("'{name}' of an existing {noun} cannot be changed.")));
+                return Err(self.unchangeable(property.name));
             }
             property.check_bounds(&mut wanted).map_err(Error::argument)?;
         }
@@ -132,6 +131,16 @@ impl Definition {
             return Ok(());
         };
         Err(Error::argument(format!("The name '{name:.300}' is not valid: {why}.")))
+    }
+
+    /// In Azure's words: only they tell a program that it must create the entity anew.
+    fn unchangeable(&self, name: &str) -> Error {
+        let kind = self.kind;
+        let why = match name {
+            "EnablePartitioning" => format!("Partitioning cannot be changed for {kind:?}."),
+            _ => format!("The value for the {name} property of an existing {kind:?} cannot be changed."),
+        };
+        Error::argument(format!("{why} '{name}' is set at creation."))
     }
 
     fn applied_to(&self, mut properties: Properties) -> Result<Properties, Error> {

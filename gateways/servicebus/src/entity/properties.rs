@@ -8,6 +8,7 @@ use phalanx_client::Annotations;
 use serde::{Deserialize, Serialize};
 
 use super::{PROPERTIES, duration};
+use crate::address::path_of;
 
 /// A JSON object of texts, by the names that the administration API has. Stored: see `tests/stored/`.
 pub(super) const ANNOTATION: &str = "servicebus.entity";
@@ -171,7 +172,9 @@ impl Field<'_> {
             Self::SpanOrNever(value) => *value = Some(span()?).filter(|span| *span < duration::NEVER),
             Self::Text(value) => *value = Some(given.to_owned()),
             Self::Target(value) => {
-                *value = Some(crate::address::path_of(text).into_owned()).filter(|name| !name.is_empty());
+                // Java's SDK takes `sb://HOST/q` for a name, and sends `https://HOST/sb://HOST/q`.
+                let path = path_of(text);
+                *value = Some(path_of(&path).into_owned()).filter(|name| !name.is_empty());
             }
             Self::State(value) => {
                 let all = [Status::Active, Status::Disabled, Status::SendDisabled, Status::ReceiveDisabled];

@@ -79,7 +79,9 @@ pub(crate) fn lock_lost(entity: &Entity) -> Error {
             "The session lock has expired. Accept the session again.",
         );
     }
-    let reason = "The lock supplied is invalid: it has expired, or the message was already settled.";
+    // Programs look for these words.
+    let reason = "The lock supplied is invalid. Either the lock expired, or the message has already been \
+                  removed from the queue.";
     Error::new(Condition::MessageLockLost, reason)
 }
 

@@ -9,7 +9,7 @@ use phalanx_client::headers::{schedule, servicebus, sqs};
 use phalanx_client::{Message, ParkedReason, PeekState, Peeked, ReceivedMessage, unix_ms};
 use phalanx_gateway::message_ids::MessageIds;
 
-use super::dead_letter::DeadLetter;
+use super::dead_letter::{DEAD_LETTER_DESCRIPTION, DEAD_LETTER_REASON, DeadLetter};
 use super::{
     ENQUEUE_SEQUENCE_NUMBER, ENQUEUED_TIME, LOCK_TOKEN, LOCKED_UNTIL, MESSAGE_STATE, PARTITION_KEY,
     SCHEDULED_ENQUEUE_TIME, SEQUENCE_NUMBER, amqp, remove_server_annotations, scheduled_ms, ttl,
@@ -110,6 +110,7 @@ impl DeliveryForm {
     fn show(&self, message: &Message, broker: &BrokerProperties) -> AmqpMessage {
         let mut shown = amqp::from_native(message);
         remove_server_annotations(&mut shown);
+        normalize_types(&mut shown);
         apply_times_of_rules(&mut shown, message);
         self.add_ids(&mut shown, message, broker.sequence);
 
@@ -197,6 +198,35 @@ fn encode(mut shown: AmqpMessage, stored: &Message) -> Bytes {
     }
     shown.encode(&mut buffer);
     buffer.freeze()
+}
+
+/// The SDKs cast these values, and Go's panics at another type. Any client of AMQP can have set them.
+fn normalize_types(shown: &mut AmqpMessage) {
+    let annotations = &mut shown.message_annotations;
+    if annotations.get(SCHEDULED_ENQUEUE_TIME).is_some_and(|time| time.as_timestamp().is_none())
+        && let Some(time_ms) = annotations.remove(SCHEDULED_ENQUEUE_TIME).and_then(|time| time.as_i64())
+    {
+        annotations.push(Value::symbol(SCHEDULED_ENQUEUE_TIME), Value::Timestamp(time_ms));
+    }
+    normalize_strings(annotations, &[PARTITION_KEY]);
+    normalize_strings(&mut shown.application_properties, &[DEAD_LETTER_REASON, DEAD_LETTER_DESCRIPTION]);
+}
+
+fn normalize_strings(map: &mut Map, names: &[&str]) {
+    map.0.retain_mut(|(key, value)| {
+        if matches!(value, Value::String(_)) || key.as_str().is_none_or(|name| !names.contains(&name)) {
+            return true;
+        }
+        if value.is_null() {
+            return false;
+        }
+        *value = Value::from(match (sessions::text_of(value), value.as_i64()) {
+            (Some(text), _) => text.to_owned(),
+            (None, Some(number)) => number.to_string(),
+            (None, None) => format!("{value:?}"),
+        });
+        true
+    });
 }
 
 /// The queue does not tell receivers these times, so an action that changes them also writes them down.

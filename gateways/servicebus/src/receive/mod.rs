@@ -148,7 +148,11 @@ fn close_feed(feed: Feed) {
 pub(crate) fn refuse_sessions(entity: &Entity) -> Result<(), Error> {
     let address = &entity.address;
     if entity.properties.requires_session {
-        let reason = format!("'{address}' requires sessions: a non-sessionful receiver cannot be created.");
+        // Programs look for these words, to try again with a session.
+        let reason = format!(
+            "It is not possible for an entity that requires sessions to create a non-sessionful message \
+             receiver. Accept a session of '{address}'."
+        );
         return Err(Error::not_allowed(reason));
     }
     Ok(())

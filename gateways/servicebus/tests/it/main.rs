@@ -12,6 +12,7 @@ mod receiving;
 mod rest;
 mod rules;
 mod scheduling;
+mod sdk_forms;
 mod sending;
 mod sessions;
 mod stored;

@@ -1,0 +1,72 @@
+//! Responses have a form that the SDK of each language can parse.
+
+use std::collections::BTreeMap;
+
+use phalanx_amqp10_wire::{DeliveryState, Value};
+
+use crate::administration::{assert_has, call, update, xml};
+use crate::support::{Fixture, entry, message, receiver, sender};
+
+#[tokio::test(start_paused = true)]
+async fn a_target_keeps_its_scheme_and_may_come_wrapped_in_another_url() {
+    let fixture = Fixture::start().await;
+    fixture.create("Queue", "t", "").await;
+    let targets = "ForwardTo=https://localhost/t ForwardDeadLetteredMessagesTo=sb://localhost/t";
+    fixture.create("Queue", "q", &xml(targets)).await;
+    assert_has(&fixture, "q", targets).await;
+
+    let stored: BTreeMap<&str, &str> =
+        serde_json::from_str(include_str!("../stored/forward-schemes-10.json")).unwrap();
+    let annotations = fixture.native.admin().queue_info("q").await.unwrap().queue.annotations;
+    for (key, scheme) in stored {
+        assert_eq!(annotations[key], scheme);
+    }
+
+    for (given, shown) in [("t", "sb"), ("https://localhost/sb://localhost/t", "https")] {
+        assert_eq!(update(&fixture, "q", &entry("Queue", &xml(&format!("ForwardTo={given}")))).await, 200);
+        assert_has(&fixture, "q", &format!("ForwardTo={shown}://localhost/t")).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_or_topic_has_no_time_of_access_until_it_is_used() {
+    let fixture = Fixture::start().await;
+    let never = "AccessedAt=0001-01-01T00:00:00Z";
+    for (kind, name) in [("Queue", "q"), ("Topic", "t")] {
+        fixture.create(kind, name, "").await;
+        assert_has(&fixture, name, never).await;
+        fixture.native.send(name, ["m"]).await.unwrap();
+        assert!(!call(&fixture, &format!("GET /{name}"), "").await.text.contains(&xml(never)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_dotnet_is_shown_the_shortest_duration_of_azure_for_a_shorter_one() {
+    let fixture = Fixture::start().await;
+    fixture.create("Queue", "q", &xml("AutoDeleteOnIdle=PT1M")).await;
+    assert_has(&fixture, "q", "AutoDeleteOnIdle=PT1M").await;
+    let agent = "user-agent: azsdk-net-Messaging.ServiceBus/7.20.1";
+    let text = fixture.gateway.http("GET /$Resources/Queues", &[agent], "").await.text;
+    assert!(text.contains(&xml("AutoDeleteOnIdle=PT5M")), "{text}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_the_sdks_cast_is_delivered_with_their_type() {
+    let fixture = Fixture::start().await;
+    fixture.create("Queue", "q", "").await;
+    let mut sent = message("m");
+    sent.message_annotations.push(Value::symbol("x-opt-scheduled-enqueue-time"), Value::Long(5));
+    sent.message_annotations.push(Value::symbol("x-opt-partition-key"), Value::symbol("key"));
+    sent.application_properties.push("DeadLetterReason", Value::Int(404));
+    sent.application_properties.push("DeadLetterErrorDescription", Value::Null);
+    let mut client = fixture.connect().await;
+    let link = client.attach(sender("q")).await.unwrap();
+    assert_eq!(client.send(link, &sent).await, DeliveryState::Accepted);
+
+    let link = client.attach(receiver("q")).await.unwrap();
+    let shown = client.drain(link, 1).await.remove(0).message;
+    assert_eq!(shown.message_annotations.get("x-opt-scheduled-enqueue-time"), Some(&Value::Timestamp(5)));
+    assert_eq!(shown.message_annotations.get("x-opt-partition-key"), Some(&Value::from("key")));
+    assert_eq!(shown.application_properties.get("DeadLetterReason"), Some(&Value::from("404")));
+    assert_eq!(shown.application_properties.get("DeadLetterErrorDescription"), None);
+}
