@@ -69,11 +69,19 @@ fn read_entity(object: &Object<'_>, kind: EntityKind, topic: Option<&str>) -> Re
 }
 
 fn fill(definition: &mut Definition, object: &Object<'_>) -> Result<(), Error> {
-    object.allow_only(match definition.kind {
-        EntityKind::Topic => &["Name", "Properties", "Subscriptions"],
-        EntityKind::Subscription => &["Name", "Properties", "Rules"],
-        _ => &["Name", "Properties"],
-    })?;
+    let mut keys = match definition.kind {
+        EntityKind::Topic => vec!["Name", "Properties", "Subscriptions"],
+        EntityKind::Subscription => vec!["Name", "Properties", "Rules"],
+        _ => vec!["Name", "Properties"],
+    };
+    // Some files have properties beside the name. Those below `Properties` are set later, and so win.
+    for property in PROPERTIES {
+        if let Some(text) = object.text(property.name)? {
+            definition.set(property.name, &text)?;
+            keys.push(property.name);
+        }
+    }
+    object.allow_only(&keys)?;
     definition.check_name()?;
     if let Some(properties) = object.get("Properties") {
         let properties = Object::new(properties, "Properties")?;

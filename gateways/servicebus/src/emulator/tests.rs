@@ -24,6 +24,10 @@ fn a_file_means_the_same_however_it_was_saved() {
             .into_bytes(),
         SAMPLE.replace("true }", "\"True\", \"Status\": null, }").replace(": 3", ": \"3\"").into_bytes(),
         SAMPLE.replace("PT20S", "00:00:20").replace("Label", "Subject").into_bytes(),
+        SAMPLE
+            .replace(r#""MaxDeliveryCount": 3,"#, "")
+            .replace(r#""billing","#, r#""billing", "MaxDeliveryCount": 3, "LockDuration": "PT9S","#)
+            .into_bytes(),
     ] {
         assert_eq!(meaning(&saved), expected);
     }
