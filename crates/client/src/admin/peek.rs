@@ -124,7 +124,7 @@ pub struct Peeked {
     pub attempts: u32,
     /// Further deliveries that may have been attempts: a consumer was lost with several messages in flight.
     pub unproven_attempts: u32,
-    /// Why the message is parked; `None` if it is not.
+    /// Why the message is parked; `None` if it is not. One that is leased with `keep_parked` stays deferred.
     pub parked: Option<ParkedReason>,
     /// Why the last lease ended; `None` if none has.
     pub returned: Option<ReturnReason>,
@@ -327,7 +327,8 @@ impl Peeked {
             }
             v1::PeekedState::Unspecified => PeekState::Other,
         };
-        let parked = (state == PeekState::Parked).then(|| match peeked.parked_reason() {
+        let has_reason = state == PeekState::Parked || peeked.parked_reason() == v1::ParkedReason::Deferred;
+        let parked = has_reason.then(|| match peeked.parked_reason() {
             v1::ParkedReason::MaxDeliveries => ParkedReason::MaxDeliveries,
             v1::ParkedReason::Deferred => ParkedReason::Deferred,
             v1::ParkedReason::TargetDeleted => ParkedReason::TargetDeleted,

@@ -167,3 +167,19 @@ async fn a_deferred_dead_letter_is_not_in_the_transfer_dead_letter_queue() {
     assert_eq!(client.manage("q/$Transfer/$DeadLetterQueue", BY_SEQUENCE, numbers(&[1])).await.status, 404);
     assert_eq!(texts(&client.manage("q/$DeadLetterQueue", BY_SEQUENCE, numbers(&[1])).await), ["dead"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_deferred_message_is_peeked_as_deferred_while_it_is_locked() {
+    let fixture = Fixture::start().await;
+    fixture.create("Queue", "q", "").await;
+    fixture.native.send("q", ["m"]).await.unwrap();
+    let mut client = fixture.connect().await;
+    let link = client.attach(receiver("q")).await.unwrap();
+    let received = client.drain(link, 1).await;
+    client.settle(&received[0], deferral()).await;
+    assert_eq!(client.manage("q", BY_SEQUENCE, numbers(&[1])).await.status, 200);
+    let body = Map::new().with("from-sequence-number", 0).with("message-count", 1);
+    let peeked = fields(&client.manage("q", "peek-message", body).await, "message");
+    let shown = Message::decode(peeked[0].as_binary().unwrap()).unwrap();
+    assert_eq!(shown.message_annotations.get("x-opt-message-state"), Some(&Value::Int(1)));
+}
