@@ -10,6 +10,12 @@ const ADMINISTRATOR: &str = "administrator";
 const MONITORING: &str = "monitoring";
 const POLICYMAKER: &str = "policymaker";
 
+/// Why a user with these tags may do less than in RabbitMQ.
+pub(super) fn warning(tags: &[String]) -> Option<&'static str> {
+    let is_impersonator = tags.iter().any(|tag| tag == "impersonator");
+    is_impersonator.then_some("the tag 'impersonator' has no effect: another's user_id is refused")
+}
+
 /// Asks a user with a password from RabbitMQ for the tag that a path needs there. The rules apply as well.
 pub(super) fn admit(call: &Call<'_>, path: &[&str]) -> Result<()> {
     let Some(tags) = &call.imported_tags else { return Ok(()) };

@@ -49,6 +49,9 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
                 ));
             }
             users.put(&known, name, &fields, users.read_hash(name, &fields).await?).await?;
+            if let Some(warning) = tags::warning(&fields.tags()?) {
+                tracing::warn!(user = ?name, "{warning}");
+            }
             Ok(Reply::stored(!known.contains_key(*name)))
         }
         ("DELETE", [name]) => {

@@ -7,6 +7,7 @@ use http::StatusCode;
 use crate::management::fields::Fields;
 use crate::management::permissions;
 use crate::management::reply::{ApiError, Result};
+use crate::management::tags;
 use crate::management::users::{UserList, Users, hash_refusal};
 
 pub(super) struct AccessImport {
@@ -55,6 +56,7 @@ impl AccessImport {
         if !item.object("limits")?.0.is_empty() {
             lacks.push("the limits have no effect".to_owned());
         }
+        lacks.extend(tags::warning(&item.tags()?).map(str::to_owned));
         Ok(lacks)
     }
 

@@ -113,3 +113,13 @@ async fn users_without_permissions_are_found_and_deleted_together() {
     fixture.call(r#"204 POST users/bulk-delete {"users":["bob","nobody","ann","bob"]}"#).await;
     assert_eq!(fixture.call("200 GET users").await, json!([]));
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_impersonator_is_reported_and_cannot_forge_a_user_id() {
+    let fixture = Fixture::start().await;
+    let document = json!({"users": [{"name": "guest", "tags": ["impersonator"]}]});
+    let report = fixture.call(&format!("200 POST definitions {document}")).await;
+    assert!(report.to_string().contains("impersonator"), "{report}");
+    let message = json!({"payload": "", "properties": {"user_id": "ann"}});
+    fixture.call(&format!("400 POST exchanges/%2F/amq.direct/publish {message}")).await;
+}
