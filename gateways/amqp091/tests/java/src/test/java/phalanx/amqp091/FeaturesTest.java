@@ -5,6 +5,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import com.rabbitmq.client.AMQP;
 import com.rabbitmq.client.Channel;
+import com.rabbitmq.client.ConnectionFactory;
 import com.rabbitmq.client.Delivery;
 import com.rabbitmq.client.GetResponse;
 import com.rabbitmq.client.ShutdownSignalException;
@@ -26,6 +27,21 @@ class FeaturesTest extends RabbitScenario {
     @BeforeEach
     void openChannel() throws IOException {
         channel = publishing.createChannel();
+    }
+
+    @Test
+    void theExampleOfTheManualSendsItsMessage() throws Exception {
+        var url = "amqp://guest:guest@" + CLUSTER.address(1) + "/%2F";
+        var factory = new ConnectionFactory();
+        factory.setUri(url);
+        try (var connection = factory.newConnection()) {
+            var channel = connection.createChannel();
+            channel.confirmSelect();
+            channel.queueDeclare("orders", true, false, false, null);
+            channel.basicPublish("", "orders", null, "three anvils".getBytes());
+            channel.waitForConfirmsOrDie();
+        }
+        assertEquals("three anvils", text(consuming.createChannel().basicGet("orders", true).getBody()));
     }
 
     @Test
