@@ -3,6 +3,7 @@ package phalanx.amqp10;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertNotEquals;
 
+import jakarta.jms.DeliveryMode;
 import jakarta.jms.JMSContext;
 import jakarta.jms.JMSException;
 import jakarta.jms.Message;
@@ -12,6 +13,7 @@ import java.util.List;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 import java.util.stream.IntStream;
+import org.apache.qpid.jms.JmsConnectionFactory;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 
@@ -251,6 +253,28 @@ class SessionsTest extends JmsScenario {
             client.commit();
         }
         expectOnly(consumer);
+    }
+
+    @Test
+    void theProducersOfOneSessionKeepTheirCommonOrder() throws Exception {
+        var bodies = "0 1 2 3 4 5 6 7 8 9".split(" ");
+        var consumer = context.createConsumer(queue);
+        // Not `factory`, whose sends wait for each other.
+        try (var connection = new JmsConnectionFactory("amqp://" + CLUSTER.address(1)).createConnection()) {
+            for (int mode : List.of(Session.SESSION_TRANSACTED, Session.AUTO_ACKNOWLEDGE)) {
+                var session = connection.createSession(mode);
+                var producers = List.of(session.createProducer(queue), session.createProducer(queue));
+                for (int index = 0; index < bodies.length; index++) {
+                    var producer = producers.get(index % producers.size());
+                    producer.setDeliveryMode(DeliveryMode.NON_PERSISTENT);
+                    producer.send(session.createTextMessage(bodies[index]));
+                }
+                if (session.getTransacted()) {
+                    session.commit();
+                }
+                expectOnly(consumer, bodies);
+            }
+        }
     }
 
     @Test
