@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use phalanx_client::headers::amqp10::{TOPIC_COPY, TREE_KEY};
 use phalanx_client::{AccessAction, Client, Error as ClientError, Message, ResourceKind, TopicSettings};
-use phalanx_gateway::{Caller, Callers, LookupCache, RESERVED_PREFIX, Resource, Retention};
+use phalanx_gateway::{Caller, Callers, FeatureLevel, LookupCache, RESERVED_PREFIX, Resource, Retention};
 
 use crate::service_bus::Entity;
 use crate::topics::{self, TREE};
@@ -30,6 +30,8 @@ pub const BODY_BYTES_MAX: u64 = 4 * 1024 * 1024;
 const CACHED_NAMES_MAX: usize = 16_384;
 /// Nodes rely on it: they hold back the first subscriptions of a new topic until its absence has expired.
 const CACHE_AGE_MAX: Duration = Duration::from_secs(1);
+/// From this feature level on, every node does so.
+const HOLD_BACK_LEVEL: u32 = 10;
 /// How long a publisher waits for the catalog before it goes on with what it knew.
 pub const REFRESH_WAIT: Duration = Duration::from_millis(200);
 const NAME_BYTES_MAX: usize = 255;
@@ -50,6 +52,14 @@ pub enum Node {
     TopicString(String),
 }
 
+/// Which topic of Phalanx stands for a topic string.
+#[derive(Clone)]
+struct NativeTopicLookup {
+    name: Option<String>,
+    /// The nodes hold back the readers of any topic that is created after this lookup.
+    holds_readers_back: bool,
+}
+
 type KindLookup = Result<Option<ResourceKind>, Error>;
 type EntityLookup = Result<Option<Entity>, Error>;
 
@@ -60,6 +70,9 @@ pub struct Names {
     kinds: LookupCache<(String, String), KindLookup>,
     /// The same for the entities of Service Bus alone.
     entities: LookupCache<(String, String), EntityLookup>,
+    /// By namespace and topic string. The age counts from the request, which precedes the topic's creation.
+    absent_topics: LookupCache<(String, String), Result<NativeTopicLookup, Error>>,
+    level: FeatureLevel,
 }
 
 impl Alias {
@@ -88,7 +101,13 @@ impl Names {
         let retention =
             |read: &EntityLookup| if read.is_ok() { Retention::Keep } else { Retention::KeepEarlier };
         let entities = LookupCache::new(CACHED_NAMES_MAX, CACHE_AGE_MAX, retention);
+        let retention = |read: &Result<NativeTopicLookup, Error>| match read {
+            Ok(NativeTopicLookup { name: None, holds_readers_back: true }) => Retention::Keep,
+            _ => Retention::Discard,
+        };
         Self {
+            level: FeatureLevel::new(own.clone()),
+            absent_topics: LookupCache::new(CACHED_NAMES_MAX, CACHE_AGE_MAX, retention),
             own,
             kinds: kinds.counting_age_from_response().sharing_refresh(),
             entities: entities.counting_age_from_response().sharing_refresh(),
@@ -240,22 +259,23 @@ impl Names {
     /// As [`Self::native_topic`], for each message. While the catalog is slow, an expired entry may say that
     /// there is a topic, but not that there is none: subscribers of a new one would miss the message.
     async fn recent_native_topic(&self, namespace: &str, topic: &str) -> Result<Option<String>, Error> {
-        if can_be_native(topic) {
-            let key = (namespace.to_owned(), topic.to_owned());
-            let read = || self.read_kind(namespace, topic);
-            if self.kinds.get_or_stale(&key, REFRESH_WAIT, read).await? == Some(ResourceKind::Topic)
-                || self.kinds.get(&key, read).await? == Some(ResourceKind::Topic)
-            {
-                return Ok(Some(topic.to_owned()));
-            }
+        if can_be_native(topic) && self.recent_kind(namespace, topic).await? == Some(ResourceKind::Topic) {
+            return Ok(Some(topic.to_owned()));
         }
-        let Some(name) = other_case(topic) else { return Ok(None) };
-        if self.recent_entity(namespace, &name).await?.is_some_and(|entity| entity.is_topic) {
+        if let Some(name) = other_case(topic)
+            && self.recent_entity(namespace, &name).await?.is_some_and(|entity| entity.is_topic)
+        {
             return Ok(Some(name));
         }
-        let key = (namespace.to_owned(), name.clone());
-        let entity = self.entities.get(&key, || Box::pin(self.read_entity(namespace, &name))).await?;
-        Ok(entity.filter(|entity| entity.is_topic).map(|_| name))
+        let key = (namespace.to_owned(), topic.to_owned());
+        Ok(self.absent_topics.get(&key, || self.read_native_topic(namespace, topic)).await?.name)
+    }
+
+    async fn read_native_topic(&self, namespace: &str, topic: &str) -> Result<NativeTopicLookup, Error> {
+        // This must hold before the topic is looked for.
+        let holds_readers_back = self.level.is_at_least(HOLD_BACK_LEVEL).await
+            && self.recent_kind(namespace, TREE).await?.is_some();
+        Ok(NativeTopicLookup { name: self.native_topic(namespace, topic).await?, holds_readers_back })
     }
 
     async fn read_entity(&self, namespace: &str, name: &str) -> EntityLookup {

@@ -307,6 +307,7 @@ impl ReplicaManager {
             has_due_messages: self.effect_router.has_due_messages_of(id),
             outgoing_count,
             diverged_index,
+            known_uid_max: Default::default(),
             stop,
             traces: self.traces.clone(),
             applied_index,

@@ -63,6 +63,8 @@ pub struct ReplicaFields {
     /// Index of the entry at which this replica's state last differed from its leader's; 0: it agreed at the
     /// last comparison.
     pub diverged_index: Arc<AtomicU64>,
+    /// Of the catalog: no gateway takes a topic with this uid or a lower one for absent any more.
+    pub known_uid_max: AtomicU64,
     /// Cancelled when this replica ends, with the node or because it is moved to another one.
     pub stop: CancellationToken,
     /// Records the spans of traced messages; `None`: no traces are made.

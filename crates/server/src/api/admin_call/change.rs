@@ -57,7 +57,11 @@ impl<Q: UnaryMessage> AdminCall<'_, Q> {
 async fn change(replica: &Replica, deadline: Instant, command: CommandKind) -> Result<QueueEntry, Status> {
     let is_deletion = matches!(command, CommandKind::DeleteQueue(_));
     wait_founded(replica, deadline).await?;
-    new_topic::wait_before(replica, &command).await;
+    let subscribed = new_topic::subscribed_by(&command);
+    // The subscription must not exist earlier, because other clients could find it and rely on it.
+    if let Some((namespace, topic)) = &subscribed {
+        new_topic::wait_for_publishers(replica, namespace, topic).await;
+    }
     let row = match submit(replica, deadline, command).await? {
         Reply::Queue(row) => *row,
         other => return Err(status::unexpected_reply(other)),
@@ -86,7 +90,11 @@ async fn change(replica: &Replica, deadline: Instant, command: CommandKind) -> R
         // Records can describe routes to the queue, and the caller's next send may arrive at any gateway.
         tokio::time::sleep(ROUTING_STALENESS_MAX).await;
     }
-    new_topic::wait_after(replica, &row).await;
+    // A new leader may not have applied the topic's creation before.
+    if let Some((namespace, topic)) = &subscribed {
+        new_topic::wait_for_publishers(replica, namespace, topic).await;
+    }
+    new_topic::wait_if_retaining(replica, &row).await;
     Ok(row)
 }
 

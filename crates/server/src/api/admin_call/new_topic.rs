@@ -3,6 +3,7 @@
 //! A name in the topic tree needs no topic. So gateways cache that none has its name, and publish only
 //! to [`TOPIC_TREE_NAME`]. Waiting that out here serves all protocols, and costs a publish nothing.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use phalanx_state_machine::catalog::QueueEntry;
@@ -11,25 +12,24 @@ use phalanx_state_machine::limits::TOPIC_TREE_NAME;
 
 use crate::replica::Replica;
 
-/// Gateways cache an absence for 1 s. The rest allows for the way of the response that has reported it.
-const ABSENCE_AGE_MAX_MS: u64 = 1_200;
+/// Gateways cache an absence for 1 s from their request. The rest allows for the rates of clocks.
+const ABSENCE_AGE_MAX: Duration = Duration::from_millis(1_100);
 
-/// A subscription or binding must not exist earlier, because other clients could find it and rely on it.
-pub(super) async fn wait_before(replica: &Replica, command: &CommandKind) {
+/// The namespace and the name of the topic that gets a subscription or binding by this command.
+pub(super) fn subscribed_by(command: &CommandKind) -> Option<(String, String)> {
     let create = match command {
         CommandKind::CreateQueue(create) => create,
         CommandKind::CreateAnnotated(create) => &create.queue,
-        _ => return,
+        _ => return None,
     };
-    if matches!(create.kind(), QueueKind::Subscription | QueueKind::Binding) {
-        let namespace =
-            if create.topic_namespace.is_empty() { &create.namespace } else { &create.topic_namespace };
-        wait_for_publishers(replica, namespace, &create.topic).await;
-    }
+    let namespace =
+        if create.topic_namespace.is_empty() { &create.namespace } else { &create.topic_namespace };
+    matches!(create.kind(), QueueKind::Subscription | QueueKind::Binding)
+        .then(|| (namespace.clone(), create.topic.clone()))
 }
 
 /// A topic that retains messages can be read without a subscription.
-pub(super) async fn wait_after(replica: &Replica, row: &QueueEntry) {
+pub(super) async fn wait_if_retaining(replica: &Replica, row: &QueueEntry) {
     let retains = row.settings.retain_ms > 0 || row.settings.retain_bytes > 0 || row.settings.compact;
     // Kafka's partitions, such as `orders~0`, are created by the hundred.
     if row.kind() == QueueKind::Topic && retains && !row.name.contains('~') {
@@ -37,19 +37,20 @@ pub(super) async fn wait_after(replica: &Replica, row: &QueueEntry) {
     }
 }
 
-async fn wait_for_publishers(replica: &Replica, namespace: &str, topic: &str) {
+pub(super) async fn wait_for_publishers(replica: &Replica, namespace: &str, topic: &str) {
     // These stand for no topic string.
     if topic == TOPIC_TREE_NAME || topic.starts_with('~') {
         return;
     }
-    let created_ms = replica.group.read(|machine| {
+    let last_uid = replica.group.read(|machine| {
         let catalog = machine.catalog_state()?;
         catalog.lookup(namespace, TOPIC_TREE_NAME)?;
-        Some(catalog.lookup(namespace, topic)?.created_ms)
+        let is_known = catalog.lookup(namespace, topic)?.uid <= replica.known_uid_max.load(Ordering::Relaxed);
+        (!is_known).then(|| catalog.last_uid())
     });
-    let Some(created_ms) = created_ms else { return };
-    let age_ms = replica.clock.wall_clock().wall_ms(replica.clock.now_ms()).saturating_sub(created_ms);
-    if age_ms < ABSENCE_AGE_MAX_MS {
-        tokio::time::sleep(Duration::from_millis(ABSENCE_AGE_MAX_MS - age_ms)).await;
+    // The topic's time of creation would not do: it is that of the proposal, and the commit can take long.
+    if let Some(last_uid) = last_uid {
+        tokio::time::sleep(ABSENCE_AGE_MAX).await;
+        replica.known_uid_max.fetch_max(last_uid, Ordering::Relaxed);
     }
 }

@@ -72,3 +72,33 @@ async fn nobody_waits_in_a_namespace_without_topic_strings() {
     subscribe_to_new_topic(&fixture.native).await;
     assert!(began_at.elapsed() < Duration::from_secs(1));
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_absence_from_before_the_first_topic_string_is_not_relied_on() {
+    let cluster = MemoryCluster::start().await;
+    let native = cluster.client(1);
+    let mut settings = Settings::default();
+    settings.auto_create = false;
+    let gateway = GatewayHandle::start::<Amqp10Gateway>(&native, settings, OpenDirectory);
+    let mut publisher = RawClient::new(gateway.socket(Peer::default())).open("localhost").await;
+    assert!(publisher.attach(sender("queue://news")).await.is_err());
+    subscribe_to_new_topic(&native).await;
+    let link = publisher.attach(sender("topic://news")).await.unwrap();
+    assert_eq!(publisher.send(link, &message("m")).await, DeliveryState::Accepted);
+    assert_eq!(backlog(&native).await, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_first_subscription_of_a_topic_waits() {
+    let fixture = Fixture::start().await;
+    fixture.connect().await.attach(sender("topic://news")).await.unwrap();
+    subscribe_to_new_topic(&fixture.native).await;
+    let began_at = Instant::now();
+    let admin = fixture.native.admin();
+    admin
+        .extended()
+        .create_subscription("news", "more", Extended::default(), None, Annotations::new())
+        .await
+        .unwrap();
+    assert!(began_at.elapsed() < Duration::from_secs(1));
+}
