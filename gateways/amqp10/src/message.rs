@@ -110,6 +110,9 @@ impl DeliveryForm {
             node.session.convert(&self.queue.name, message, &mut shown);
         }
         let annotations = &mut shown.message_annotations;
+        if self.queue.is_quorum && history.failed_attempts > 0 {
+            annotations.insert(Value::symbol("x-delivery-count"), i64::from(history.failed_attempts));
+        }
         for (name, header) in DEAD_LETTER_ANNOTATIONS {
             annotations.0.retain(|(key, _)| key.as_str() != Some(name));
             if let Some(text) = dead_letter_header(message, header) {

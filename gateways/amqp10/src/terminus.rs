@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use phalanx_client::{AccessAction, Client, Message};
+use phalanx_gateway_amqp10_kit::delivery::RetryDelay;
 use phalanx_gateway_amqp10_kit::service_bus_jms::BusEntity;
 
 use crate::{Scope, nodes, rabbitmq};
@@ -28,6 +29,9 @@ pub(crate) struct SourceQueue {
     pub(crate) rabbitmq: Option<Arc<rabbitmq::Node>>,
     /// With this, they are those of Service Bus. For a subscription of this gateway, it is the topic.
     pub(crate) entity: Option<Arc<dyn BusEntity>>,
+    /// It is a quorum queue, at one of RabbitMQ's addresses.
+    pub(crate) is_quorum: bool,
+    pub(crate) retry_delay: Option<RetryDelay>,
     pub(crate) screen: Option<Screen>,
 }
 

@@ -17,8 +17,9 @@ use crate::{AmqpGateway, ReplyCode, ReplyError};
 use listing::ListedConnection;
 use session::Amqp10Session;
 
-/// RabbitMQ's clients refuse a lower one. With a higher one they would use filters of streams.
-const VERSION: &str = "4.0.0";
+/// RabbitMQ's clients use direct reply-to from this one on. With 4.3 they would wait to be told which
+/// single active consumer is the active one.
+const VERSION: &str = "4.2.0";
 
 impl Broker for AmqpGateway {
     fn properties(&self) -> Map {

@@ -7,14 +7,16 @@ use phalanx_amqp10_wire::Message as Amqp10Message;
 use phalanx_client::{Client, Message};
 use phalanx_gateway::publish::Sender;
 use phalanx_gateway_amqp10_kit::Error;
-use phalanx_gateway_amqp10_kit::rabbitmq::{self, Address, Response};
+use phalanx_gateway_amqp10_kit::delivery::RetryDelay;
+use phalanx_gateway_amqp10_kit::rabbitmq::{self, Address, AttachedQueue, Replies, Response};
 use phalanx_gateway_amqp10_kit::send::PendingTransfer;
 
 use super::publish::exchange_and_key;
 use crate::codec::FieldTable;
+use crate::connection::Account;
 use crate::gateway::GatewayState;
 use crate::publish::ReplyAddress;
-use crate::topology::{Destination, QueueDeclaration, Session};
+use crate::topology::{DelayedRetry, Destination, QueueDeclaration, Session};
 use crate::{ReplyError, management, message};
 
 const ATTACH: &str = "amqp10/attach";
@@ -42,6 +44,14 @@ impl Amqp10Session {
         let declaration =
             QueueDeclaration { durable, exclusive: false, auto_delete: false, arguments: &NO_ARGUMENTS };
         Box::pin(queues.declare(name, declaration)).await.map(drop)
+    }
+
+    fn retry_delay(&self, queue: &str, declared: DelayedRetry) -> RetryDelay {
+        let session = self.session.clone();
+        let queue = queue.to_owned();
+        Arc::new(move |is_failure: bool, earlier_failures: u32| {
+            session.queues().retry_delay(&queue, declared, is_failure, earlier_failures)
+        })
     }
 
     /// Binds a new queue, and returns its name.
@@ -94,17 +104,32 @@ impl rabbitmq::Session for Amqp10Session {
         Box::pin(self.copies(address, message))
     }
 
-    fn attach_receiver<'a>(&'a self, address: &'a Address, is_durable: bool) -> Response<'a, String> {
+    fn attach_receiver<'a>(&'a self, address: &'a Address, is_durable: bool) -> Response<'a, AttachedQueue> {
         Box::pin(async move {
             match address {
                 Address::Queue(name) | Address::DeclaredQueue(name) => {
                     self.session.check_read(name, ATTACH)?;
                     self.require_queue(address, name, is_durable).await?;
-                    Ok(self.session.queues().check(name).await?.name)
+                    let status = self.session.queues().check(name).await?;
+                    let retry_delay = status.retry.map(|declared| self.retry_delay(name, declared));
+                    Ok(AttachedQueue { name: status.name, is_quorum: status.is_quorum, retry_delay })
                 }
-                Address::ExchangeV1 { name, key: Some(key) } => Ok(self.subscribe(name, key).await?),
+                Address::ExchangeV1 { name, key: Some(key) } => {
+                    let name = self.subscribe(name, key).await?;
+                    Ok(AttachedQueue { name, is_quorum: false, retry_delay: None })
+                }
                 _ => Err(Error::argument("An exchange is no source. Bind a queue, and use /queues/QUEUE.")),
             }
+        })
+    }
+
+    fn attach_requester(&self) -> Response<'_, Replies> {
+        Box::pin(async move {
+            let account = Account::new(&self.gateway.retained_memory);
+            let mut inbox = self.gateway.replies.open_inbox(account).await?;
+            let queue = inbox.address.to_string();
+            let messages = futures::stream::poll_fn(move |context| inbox.poll_next(context));
+            Ok(Replies { queue, messages: Box::pin(messages) })
         })
     }
 
@@ -130,7 +155,7 @@ impl rabbitmq::Session for Amqp10Session {
     }
 
     fn manage(&self, request: Amqp10Message) -> BoxFuture<'_, Amqp10Message> {
-        Box::pin(management::amqp10::respond(&self.session, request))
+        Box::pin(management::amqp10::respond(&self.session, &self.gateway.replies, request))
     }
 
     fn locked_out<'a>(&'a self, queue: Option<&'a str>) -> BoxFuture<'a, ()> {

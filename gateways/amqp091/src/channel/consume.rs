@@ -209,6 +209,7 @@ impl Channel {
             is_exclusive: method.exclusive,
             prefetch: if method.no_ack { 0 } else { self.prefetch },
             timeout: queue.timeout,
+            retry: queue.retry,
             auto_deleter: queue.auto_delete.then(|| Arc::clone(connection)),
             state: ConsumerState::Active,
             unacked_count: 0,
@@ -274,8 +275,17 @@ impl Channel {
             });
             let queue = Arc::clone(&consumer.queue);
             let queue_uid = consumer.feed.queue_uid();
-            self.unacked
-                .push(tag, Unacked { queue, queue_uid, origin, delivered_at, timeout: consumer.timeout });
+            let unacked = Unacked {
+                queue,
+                queue_uid,
+                origin,
+                delivered_at,
+                timeout: consumer.timeout,
+                retry: consumer.retry,
+                attempt: delivery.attempt(),
+                has_failed: false,
+            };
+            self.unacked.push(tag, unacked);
         }
         let count = deliveries.len();
         self.last_delivery_tag += count as u64;

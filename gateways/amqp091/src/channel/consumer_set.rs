@@ -20,7 +20,7 @@ use super::source::DeliverySource;
 use crate::codec::method::BasicConsume;
 use crate::connection::Connection;
 use crate::limits::UNACKED_MAX;
-use crate::topology::DeclaredTimeout;
+use crate::topology::{DeclaredTimeout, DelayedRetry};
 
 /// What one consumer delivers in a turn, unless a single message is larger.
 const RUN_MESSAGES_MAX: usize = 256;
@@ -61,6 +61,7 @@ pub(super) struct QueueConsumer {
     pub(super) prefetch: u16,
     pub(super) source: DeliverySource,
     pub(super) timeout: Option<DeclaredTimeout>,
+    pub(super) retry: Option<DelayedRetry>,
     /// If the queue is deleted with its last consumer: who does that.
     pub(super) auto_deleter: Option<Arc<Connection>>,
     pub(super) state: ConsumerState,

@@ -148,9 +148,12 @@ impl Channel {
             let unacked = Unacked {
                 queue,
                 queue_uid: Some(status.uid),
+                attempt: delivery.attempt(),
                 origin: Origin::Get(delivery_tag, Box::new(delivery)),
                 delivered_at: Instant::now(),
                 timeout: status.timeout,
+                retry: status.retry,
+                has_failed: false,
             };
             self.unacked.push(delivery_tag, unacked);
         }

@@ -268,10 +268,10 @@ impl Channel {
                 self.settle(ack.delivery_tag, ack.multiple, Disposition::Ack)
             }
             Command::Method(Method::BasicNack(nack)) => {
-                Box::pin(self.nack(nack.delivery_tag, nack.multiple, nack.requeue)).await
+                Box::pin(self.nack(nack.delivery_tag, nack.multiple, nack.requeue, false)).await
             }
             Command::Method(Method::BasicReject(reject)) => {
-                Box::pin(self.nack(reject.delivery_tag, false, reject.requeue)).await
+                Box::pin(self.reject(reject.delivery_tag, reject.requeue)).await
             }
             // Boxed, so that an idle channel does not carry the state of every call to the cluster.
             Command::Method(method) => Box::pin(self.call(method)).await,

@@ -5,8 +5,9 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 
-use phalanx_client::{Client, Error, Id};
+use phalanx_client::{Client, Error, Id, SettleItem};
 use phalanx_gateway::is_transient;
 
 use super::consumer_set::Credit;
@@ -28,26 +29,42 @@ pub(super) type LastNacks = HashMap<Arc<str>, Option<u64>>;
 type Step = ((Arc<str>, Option<u64>), Vec<Unacked>);
 
 impl Channel {
-    pub(super) async fn nack(&mut self, tag: u64, multiple: bool, requeue: bool) -> Result<(), ReplyError> {
+    pub(super) async fn nack(
+        &mut self,
+        tag: u64,
+        multiple: bool,
+        requeue: bool,
+        has_failed: bool,
+    ) -> Result<(), ReplyError> {
         let disposition = Disposition::refusal(requeue);
-        if self.transaction.is_some() {
-            return self.settle(tag, multiple, disposition);
+        if let Some(earlier_count) = self.transaction.as_ref().map(|open| open.settles.len()) {
+            self.settle(tag, multiple, disposition)?;
+            if let Some(open) = &mut self.transaction {
+                open.settles[earlier_count..].iter_mut().for_each(|(_, one, _)| one.has_failed = has_failed);
+            }
+            return Ok(());
         }
         let deliveries = if multiple {
             let last_tag = self.last_of_multiple(tag)?;
-            self.take_up_to(last_tag)
+            self.take_up_to(last_tag, has_failed)
         } else {
-            vec![self.unacked.remove(tag).ok_or_else(|| unknown_tag(tag))?]
+            let unacked = self.unacked.remove(tag).ok_or_else(|| unknown_tag(tag))?;
+            vec![Unacked { has_failed, ..unacked }]
         };
         self.nack_in_order(deliveries, disposition).await;
         Ok(())
+    }
+
+    /// For a delayed retry, `basic.reject` is a failure, and `basic.nack` is none.
+    pub(super) async fn reject(&mut self, tag: u64, requeue: bool) -> Result<(), ReplyError> {
+        self.nack(tag, false, requeue, true).await
     }
 
     pub(super) async fn recover(&mut self, requeue: bool) -> Result<(), ReplyError> {
         if !requeue {
             return Err(not_implemented("requeue=false"));
         }
-        let deliveries = self.take_up_to(u64::MAX);
+        let deliveries = self.take_up_to(u64::MAX, false);
         self.nack_in_order(deliveries, Disposition::Requeue).await;
         Ok(())
     }
@@ -60,7 +77,7 @@ impl Channel {
         self.consumers.cancel_all();
         // The nacks below end what this has left, and change nothing for the rest.
         self.return_jointly().await;
-        let deliveries = self.take_up_to(u64::MAX);
+        let deliveries = self.take_up_to(u64::MAX, true);
         for (_, of_consumer) in self.steps_of(deliveries) {
             self.nack_together(of_consumer, Disposition::Requeue);
         }
@@ -89,12 +106,14 @@ impl Channel {
 
     /// Returns in one step what several consumers hold of one queue, as RabbitMQ does when a channel ends.
     async fn return_jointly(&mut self) {
-        let mut by_queue = BTreeMap::<_, Vec<(Id, u64)>>::new();
+        let mut by_queue = BTreeMap::<_, Vec<(Id, SettleItem)>>::new();
         for unacked in self.unacked.values() {
             let lease = match unacked.origin {
                 Origin::Consumer(credit) => Some((credit.holder, credit.token)),
                 Origin::Get(tag, _) => self.receivers.lease_of(tag),
             };
+            let delay = self.retry_delay(unacked, true);
+            let lease = lease.map(|(holder, token)| (holder, SettleItem::nack(token, delay)));
             by_queue.entry((Arc::clone(&unacked.queue), unacked.queue_uid)).or_default().extend(lease);
         }
         by_queue.retain(|_, leases| leases.iter().any(|(holder, _)| *holder != leases[0].0));
@@ -128,8 +147,10 @@ impl Channel {
         }
     }
 
-    fn take_up_to(&mut self, last_tag: u64) -> Vec<Unacked> {
-        std::iter::from_fn(|| self.unacked.pop_up_to(last_tag)).map(|(_, unacked)| unacked).collect()
+    fn take_up_to(&mut self, last_tag: u64, has_failed: bool) -> Vec<Unacked> {
+        std::iter::from_fn(|| self.unacked.pop_up_to(last_tag))
+            .map(|(_, unacked)| Unacked { has_failed, ..unacked })
+            .collect()
     }
 
     fn steps_of(&self, deliveries: Vec<Unacked>) -> Vec<Step> {
@@ -144,17 +165,37 @@ impl Channel {
     }
 
     fn nack_together(&mut self, of_consumer: Vec<Unacked>, disposition: Disposition) {
+        let is_requeue = disposition == Disposition::Requeue;
         let first = of_consumer.first().and_then(credit_of);
         if let Some(consumer) = first.and_then(|credit| self.consumers.get(credit.consumer_id)) {
-            let credits = of_consumer.iter().filter_map(credit_of);
-            consumer.feed.settle_together(credits.map(|credit| disposition.item(credit.token)));
+            let item_of = |unacked: &Unacked| {
+                let token = credit_of(unacked)?.token;
+                Some(if is_requeue {
+                    SettleItem::nack(token, self.retry_delay(unacked, unacked.has_failed))
+                } else {
+                    disposition.item(token)
+                })
+            };
+            consumer.feed.settle_together(of_consumer.iter().filter_map(item_of));
         }
         for unacked in of_consumer {
-            match credit_of(&unacked) {
-                Some(credit) => self.consumers.settle(credit, None),
-                None => self.settle_now(unacked, disposition),
+            if let Some(credit) = credit_of(&unacked) {
+                self.consumers.settle(credit, None);
+                continue;
+            }
+            let delay = self.retry_delay(&unacked, unacked.has_failed).unwrap_or_default();
+            if let Origin::Get(tag, delivery) = unacked.origin {
+                let settlement = if is_requeue { delivery.nack(delay) } else { disposition.apply(*delivery) };
+                self.receivers.settled(tag, Some(settlement));
             }
         }
+    }
+
+    /// A queue has one count of attempts, so the earlier returns are taken to be of the same kind as this.
+    fn retry_delay(&self, unacked: &Unacked, is_failure: bool) -> Option<Duration> {
+        let earlier_failures = if is_failure { unacked.attempt.saturating_sub(1) } else { 0 };
+        let queues = self.connection.session.queues();
+        queues.retry_delay(&unacked.queue, unacked.retry?, is_failure, earlier_failures)
     }
 }
 
@@ -166,10 +207,10 @@ pub(super) fn credit_of(unacked: &Unacked) -> Option<Credit> {
 }
 
 /// A retry after an unknown outcome is safe: it fails if the leases have ended.
-async fn requeue_atomically(client: &Client, queue: &str, leases: &[(Id, u64)]) -> Result<(), Error> {
+async fn requeue_atomically(client: &Client, queue: &str, leases: &[(Id, SettleItem)]) -> Result<(), Error> {
     let mut joint = client.transaction();
-    for &(holder, token) in leases {
-        joint = joint.settle_as(queue, holder, Disposition::Requeue.item(token));
+    for &(holder, item) in leases {
+        joint = joint.settle_as(queue, holder, item);
     }
     joint.commit().await.map(drop)
 }

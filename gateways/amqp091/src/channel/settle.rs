@@ -10,7 +10,7 @@ use super::consumer_set::Credit;
 use super::{Channel, precondition_failed};
 use crate::error::ReplyError;
 use crate::events::Event;
-use crate::topology::DeclaredTimeout;
+use crate::topology::{DeclaredTimeout, DelayedRetry};
 
 /// A delivery that the client holds. The gateway keeps its lease, not its message.
 pub(super) struct Unacked {
@@ -20,6 +20,11 @@ pub(super) struct Unacked {
     pub(super) origin: Origin,
     pub(super) delivered_at: Instant,
     pub(super) timeout: Option<DeclaredTimeout>,
+    pub(super) retry: Option<DelayedRetry>,
+    /// 1 for the first delivery of its message.
+    pub(super) attempt: u32,
+    /// Set with each requeue: whether a delayed retry takes that for a failure.
+    pub(super) has_failed: bool,
 }
 
 /// How the client got a delivery.

@@ -10,6 +10,7 @@ use super::reply::{ApiError, Result};
 use super::{exchanges, queues};
 use crate::config::node_name;
 use crate::message::amqp10::values;
+use crate::publish::{DirectReplies, ReplyAddress};
 use crate::topology::arguments::{self, Arguments};
 use crate::topology::records::Binding;
 use crate::topology::{Destination, QueueDeclaration, QueueStatus, Session};
@@ -19,10 +20,10 @@ type Response = (StatusCode, Value);
 
 const NO_CONTENT: Response = (StatusCode::NO_CONTENT, Value::Null);
 
-pub(crate) async fn respond(session: &Session, request: Message) -> Message {
+pub(crate) async fn respond(session: &Session, replies: &DirectReplies, request: Message) -> Message {
     let Properties { message_id, subject, to, .. } = request.properties.unwrap_or_default();
     let answered =
-        answer(session, &subject.unwrap_or_default(), &to.unwrap_or_default(), &request.body).await;
+        answer(session, replies, &subject.unwrap_or_default(), &to.unwrap_or_default(), &request.body).await;
     let (status, body) = answered.unwrap_or_else(|ApiError { status, reason }| match status {
         StatusCode::UNAUTHORIZED => (StatusCode::FORBIDDEN, reason.into()),
         _ => (status, reason.into()),
@@ -36,11 +37,25 @@ pub(crate) async fn respond(session: &Session, request: Message) -> Message {
     }
 }
 
-async fn answer(session: &Session, method: &str, target: &str, body: &Body) -> Result<Response> {
+async fn answer(
+    session: &Session,
+    replies: &DirectReplies,
+    method: &str,
+    target: &str,
+    body: &Body,
+) -> Result<Response> {
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     let counted = |count: u32| (StatusCode::OK, Map::new().with("message_count", u64::from(count)).into());
     match (method, &path.splitn(5, '/').collect::<Vec<_>>()[..]) {
-        ("GET", ["", "queues", name]) => Ok((StatusCode::OK, describe_queue(session, &decode(name)?).await?)),
+        ("GET", ["", "queues", name]) => {
+            let name = decode(name)?;
+            let described = match ReplyAddress::parse(&name) {
+                Some(address) if replies.is_reachable(address).await => describe_requester(session, &name),
+                Some(_) => return Err(session.queues().not_found(&name).into()),
+                None => describe_queue(session, &name).await?,
+            };
+            Ok((StatusCode::OK, described))
+        }
         ("PUT", ["", "queues", name]) => declare_queue(session, &decode(name)?, body).await,
         ("DELETE", ["", "queues", name]) => {
             Ok(counted(session.queues().delete(&decode(name)?, false, false).await?))
@@ -104,6 +119,24 @@ async fn describe_queue(session: &Session, name: &str) -> Result<Value> {
         .with("leader", leader.as_str())
         .with("replicas", Value::array(Type::String, vec![leader.into()]));
     Ok(described.into())
+}
+
+/// Responders ask for the queue of a direct reply to learn whether its requester still waits. The clients
+/// need every field, and that for .NET fails on a type that it does not know.
+fn describe_requester(session: &Session, name: &str) -> Value {
+    Map::new()
+        .with("name", name)
+        .with("vhost", session.vhost())
+        .with("type", "classic")
+        .with("durable", false)
+        .with("auto_delete", true)
+        .with("exclusive", true)
+        .with("arguments", Map::new())
+        .with("message_count", 0_u64)
+        .with("consumer_count", 1_u32)
+        .with("leader", "")
+        .with("replicas", Value::array(Type::String, Vec::new()))
+        .into()
 }
 
 async fn declare_exchange(session: &Session, name: &str, body: &Body) -> Result<Response> {

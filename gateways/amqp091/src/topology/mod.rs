@@ -56,7 +56,8 @@ pub(crate) use parameters::CLUSTER_NAME;
 pub(crate) use pattern::NamePattern;
 pub(crate) use policies::PolicyTarget;
 pub(crate) use queues::{
-    ANNOTATION, DeclaredQueue, DeclaredTimeout, QueueDeclaration, QueueStatus, RESUME, is_client_queue,
+    ANNOTATION, DeclaredQueue, DeclaredTimeout, DelayedRetry, QueueDeclaration, QueueStatus, RESUME,
+    is_client_queue,
 };
 pub(crate) use records::Destination;
 use records::{Entry, HostSettings};

@@ -58,8 +58,6 @@ def describe(method):
 def describe_transfer(message, is_quorum):
     """A message of AMQP 1.0."""
     annotations = _brief(message.annotations or {})
-    # Only RabbitMQ has this annotation.
-    annotations.pop("x-delivery-count", None)
     fields = ["first_acquirer", "priority", "durable", "ttl"]
     # RabbitMQ's classic queues count no deliveries.
     if is_quorum:

@@ -46,7 +46,7 @@ PUBLISHED = [
     {"type": "amqp-1.0"},
 ]
 #: The labels of the differences that the manual lists.
-KNOWN = re.compile(r"x-delivery-count'\)$|(undeliverable|rejected) for 1.0, delivery_count$")
+KNOWN = re.compile(r"undeliverable for 1.0, delivery_count$")
 
 
 def declare(channel, queue, **arguments):

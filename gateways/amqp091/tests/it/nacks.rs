@@ -1,5 +1,7 @@
 //! The order in which nacked messages come again, or become dead letters.
 
+use std::time::Duration;
+
 use phalanx_gateway_amqp091::codec::Properties;
 use phalanx_gateway_amqp091::codec::method::*;
 use tokio::time::sleep;
@@ -76,5 +78,45 @@ async fn the_rejects_of_a_commit_go_by_the_tags_of_their_consumers_and_deliverie
         expect_method!(TxCommitOk, client.call(TxCommit {}).await);
         sleep(FORWARDED).await;
         assert_eq!(client.drain("q").await, ["a", "c", "d", "b"], "atomic: {is_atomic}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_delayed_retry_grows_with_rejects_and_a_closed_channel_but_not_with_nacks() {
+    for is_get in [true, false] {
+        let arguments = table([
+            ("x-queue-type", "quorum".into()),
+            ("x-delayed-retry-type", "all".into()),
+            ("x-delayed-retry-min", 10_000.into()),
+            ("x-delayed-retry-max", 35_000.into()),
+        ]);
+        let (fixture, mut observer) = with_work(arguments).await;
+        fixture.native.send("work", ["m"]).await.unwrap();
+        for (how, delay_secs) in [("reject", 10), ("commit", 20), ("close", 30), ("reject", 35), ("nack", 10)]
+        {
+            let mut client = fixture.gateway.connect().await;
+            if is_get {
+                client.get("work", false).await.unwrap();
+            } else {
+                client.consume("work").await;
+                client.deliveries(1).await;
+            }
+            let reject = BasicReject { delivery_tag: 1, requeue: true };
+            match how {
+                "reject" => client.send(reject).await,
+                "nack" => client.send(BasicNack { delivery_tag: 1, multiple: false, requeue: true }).await,
+                "commit" => {
+                    client.call(TxSelect {}).await;
+                    client.send(reject).await;
+                    client.call(TxCommit {}).await;
+                }
+                _ => {}
+            }
+            expect_method!(ChannelCloseOk, client.call(ChannelClose::default()).await);
+            sleep(Duration::from_secs(delay_secs - 2)).await;
+            assert_eq!(observer.ready_count("work").await, 0, "{how}");
+            sleep(Duration::from_secs(4)).await;
+            assert_eq!(observer.ready_count("work").await, 1, "{how}");
+        }
     }
 }

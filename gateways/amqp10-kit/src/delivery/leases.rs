@@ -4,13 +4,18 @@
 //! may keep some beyond the end of their link.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
-use phalanx_client::{Client, Id};
+use phalanx_client::{Client, Id, SettleItem};
 use phalanx_gateway::deliver::outlast_outage;
 use tokio::sync::Notify;
 
 use super::Action;
+
+/// How long a returned message waits, given whether this delivery has failed, and how many did before.
+pub type RetryDelay = Arc<dyn Fn(bool, u32) -> Option<Duration> + Send + Sync>;
 
 pub struct Leases {
     client: Client,
@@ -18,6 +23,7 @@ pub struct Leases {
     consumer: Id,
     /// How a message returns that the application may have seen.
     on_failure: Action,
+    retry_delay: Option<RetryDelay>,
     table: Mutex<LeaseTable>,
     transaction_ended: Notify,
 }
@@ -33,6 +39,7 @@ struct Lease {
     is_enlisted: bool,
     /// The client can give no other outcome: it has settled the delivery, or its link has ended.
     is_final: bool,
+    earlier_failures: u32,
 }
 
 impl Leases {
@@ -42,9 +49,21 @@ impl Leases {
             queue: queue.to_owned(),
             consumer,
             on_failure,
+            retry_delay: None,
             table: Mutex::default(),
             transaction_ended: Notify::new(),
         }
+    }
+
+    pub fn with_retry_delay(self, retry_delay: Option<RetryDelay>) -> Self {
+        Self { retry_delay, ..self }
+    }
+
+    /// How long the message of this lease waits if it returns now. `None`: as its queue says.
+    pub fn retry_delay(&self, token: u64, is_failure: bool) -> Option<Duration> {
+        let delay_of = self.retry_delay.as_ref()?;
+        let earlier_failures = self.table.lock().by_token.get(&token)?.earlier_failures;
+        delay_of(is_failure, earlier_failures)
     }
 
     pub fn client(&self) -> &Client {
@@ -82,15 +101,16 @@ impl Leases {
     }
 
     /// Returns the messages that no transaction has.
-    pub async fn end_link(&self, action: Action) {
+    pub async fn end_link(&self, action: Action, is_failure: bool) {
         self.table.lock().has_link_ended = true;
         let mut tokens = Vec::new();
-        self.table.lock().by_token.retain(|token, lease| {
+        for (token, lease) in &mut self.table.lock().by_token {
             lease.is_final = true;
             tokens.extend((!lease.is_enlisted).then_some(*token));
-            lease.is_enlisted
-        });
-        self.give_back(&tokens, action).await;
+        }
+        let items = self.returns_of(&tokens, action, is_failure);
+        tokens.into_iter().for_each(|token| self.remove(token));
+        self.give_back(&items).await;
     }
 
     /// For the time after [`Self::end_link`].
@@ -100,8 +120,11 @@ impl Leases {
         }
     }
 
-    pub(super) fn insert(&self, tokens: impl Iterator<Item = u64>) {
-        let leases = tokens.map(|token| (token, Lease { is_enlisted: false, is_final: false }));
+    /// Each token comes with the number of failed deliveries of its message.
+    pub(super) fn insert(&self, tokens: impl Iterator<Item = (u64, u32)>) {
+        let leases = tokens.map(|(token, earlier_failures)| {
+            (token, Lease { is_enlisted: false, is_final: false, earlier_failures })
+        });
         self.table.lock().by_token.extend(leases);
     }
 
@@ -124,20 +147,25 @@ impl Leases {
                     lease.is_final
                 })
             });
-            self.give_back(&ended, self.on_failure).await;
+            self.give_back(&self.returns_of(&ended, self.on_failure, true)).await;
         }
         ended.into_iter().for_each(|token| self.remove(token));
         self.transaction_ended.notify_one();
     }
 
     /// The last comes first, because in an ordering group a return also ends the leases behind it.
-    async fn give_back(&self, tokens: &[u64], action: Action) {
-        let mut items: Vec<_> = tokens.iter().map(|token| action.item(*token)).collect();
+    fn returns_of(&self, tokens: &[u64], action: Action, is_failure: bool) -> Vec<SettleItem> {
+        let mut items: Vec<_> =
+            tokens.iter().map(|token| action.item(*token, self.retry_delay(*token, is_failure))).collect();
         // A requeue ends no other lease, and the dead letters that it makes must keep their order.
         if action != Action::Requeue {
             items.reverse();
         }
-        let settle = |_| self.client.settle_as(&self.queue, self.consumer, &items);
+        items
+    }
+
+    async fn give_back(&self, items: &[SettleItem]) {
+        let settle = |_| self.client.settle_as(&self.queue, self.consumer, items);
         if let Err(error) = Box::pin(outlast_outage(|| !self.table.lock().has_link_ended, settle)).await {
             tracing::debug!(%error, "unsettled messages return when their consumer ends");
         }

@@ -20,7 +20,7 @@ use crate::connection::Link;
 use crate::{Condition, Error};
 use dispositions::Dispositions;
 pub use dispositions::Outcomes;
-pub use leases::Leases;
+pub use leases::{Leases, RetryDelay};
 pub use settlement::{Action, Settlement, settle_run};
 pub use transfers::LinkFeed;
 use transfers::Transfers;
@@ -47,6 +47,11 @@ pub trait Encoder: Send + Sync {
     /// `Some` if the link must not get this message.
     fn screen(&self, _received: &mut ReceivedMessage) -> Option<Decline> {
         None
+    }
+
+    /// How many earlier deliveries of the message have failed.
+    fn failures(&self, received: &ReceivedMessage) -> u32 {
+        received.attempt.saturating_sub(1)
     }
 
     /// What the client is told when the consumer's stream has ended.

@@ -1,5 +1,7 @@
 //! What a client asks for a message that it has got.
 
+use std::time::Duration;
+
 use phalanx_amqp10_wire::{DeliveryState, Map};
 use phalanx_client::{
     Client, Error, HeaderChanges, Id, RejectDetails, SettleItem, SettleOutcome, Transaction,
@@ -22,6 +24,8 @@ pub enum Action {
 #[derive(Clone, Debug)]
 pub struct Settlement {
     pub action: Action,
+    /// How long the message waits if it returns. 0: as its queue says.
+    delay_ms: u32,
     changes: Option<Box<Changes>>,
 }
 
@@ -53,10 +57,10 @@ impl Action {
         }
     }
 
-    pub(super) fn item(self, token: u64) -> SettleItem {
+    pub(super) fn item(self, token: u64, delay: Option<Duration>) -> SettleItem {
         match self {
             Self::Complete => SettleItem::ack(token),
-            Self::Abandon | Self::Requeue => SettleItem::nack(token, None),
+            Self::Abandon | Self::Requeue => SettleItem::nack(token, delay),
             Self::Release => SettleItem::release(token),
             Self::Defer | Self::Park => SettleItem::defer(token),
             Self::DeadLetter => SettleItem::reject(token),
@@ -74,7 +78,7 @@ impl Action {
 
 impl From<Action> for Settlement {
     fn from(action: Action) -> Self {
-        Self { action, changes: None }
+        Self { action, delay_ms: 0, changes: None }
     }
 }
 
@@ -86,7 +90,21 @@ impl Settlement {
         details: RejectDetails,
         bytes: usize,
     ) -> Self {
-        Self { action, changes: (bytes > 0).then(|| Box::new(Changes { headers, details, bytes })) }
+        Self {
+            action,
+            delay_ms: 0,
+            changes: (bytes > 0).then(|| Box::new(Changes { headers, details, bytes })),
+        }
+    }
+
+    /// Lets the message wait after [`Action::Abandon`] or [`Action::Requeue`].
+    pub fn with_delay(self, delay: Option<Duration>) -> Self {
+        let delay_ms = u32::try_from(delay.unwrap_or_default().as_millis()).unwrap_or(u32::MAX);
+        Self { delay_ms, ..self }
+    }
+
+    pub fn delay(&self) -> Option<Duration> {
+        (self.delay_ms > 0).then_some(Duration::from_millis(u64::from(self.delay_ms)))
     }
 
     /// Whether it changes nothing in the message, and so can share a call.
@@ -106,7 +124,7 @@ impl Settlement {
         consumer: Id,
         token: u64,
     ) -> Transaction {
-        let item = self.action.item(token);
+        let item = self.action.item(token, self.delay());
         match self.changes {
             None => transaction.settle_as(queue, consumer, item),
             Some(changes) if self.action == Action::DeadLetter => {
@@ -124,8 +142,9 @@ pub async fn settle_run(
     consumer: Id,
     run: &[(u64, &Settlement)],
 ) -> Result<Vec<SettleOutcome>, Error> {
-    let items: Vec<_> = run.iter().map(|(token, settlement)| settlement.action.item(*token)).collect();
-    let [(token, Settlement { action, changes: Some(changes) })] = run else {
+    let items: Vec<_> =
+        run.iter().map(|(token, settlement)| settlement.action.item(*token, settlement.delay())).collect();
+    let [(token, Settlement { action, changes: Some(changes), .. })] = run else {
         return client.settle_as(queue, consumer, &items).await;
     };
     let Changes { headers, details, .. } = Changes::clone(changes);

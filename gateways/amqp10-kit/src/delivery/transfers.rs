@@ -124,9 +124,9 @@ impl<'a> Transfers<'a> {
                 self.blocked_for = Duration::ZERO;
             }
             self.source.delivered.inc_by(count as u64);
-            let written = unsent.drain(..count).map(|received| received.token);
+            let written = unsent.drain(..count);
             if let Some(leases) = self.source.leases {
-                leases.insert(written);
+                leases.insert(written.map(|one| (one.token, self.source.encoder.failures(&one))));
             }
             if !matches!(result, Err(SendError::Full)) {
                 return result.or_else(check_refusal);

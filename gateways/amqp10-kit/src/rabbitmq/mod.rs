@@ -7,13 +7,16 @@ mod address;
 mod listing;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
+use futures::stream::BoxStream;
 use phalanx_amqp10_wire::{Map, Message as AmqpMessage};
 use phalanx_client::{Client, Message};
-use phalanx_gateway::{Caller, Credentials, LoginError, LoginOrigin, Scope};
+use phalanx_gateway::{Caller, Credentials, LogLimit, LoginError, LoginOrigin, Scope};
 
 use crate::Error;
+use crate::delivery::RetryDelay;
 use crate::port::OpenClient;
 use crate::send::PendingTransfer;
 pub use address::{Address, decode_segment, encode_segment};
@@ -22,6 +25,8 @@ pub use listing::Listing;
 /// The queue in which the messages of a virtual host's delayed exchanges wait. [`Session::route`] may name
 /// it, and only the gateway's own client may send to it.
 pub const DELAY_QUEUE: &str = "~gateway.amqp.delayed";
+/// The longest delay of a nack.
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(12 * 3_600);
 
 pub type Response<'a, T> = BoxFuture<'a, Result<T, Error>>;
 
@@ -29,6 +34,20 @@ pub struct Login {
     pub caller: Caller,
     /// The password is from RabbitMQ. It opens nothing but a [`Session`] (docs/adr/0056).
     pub is_imported: bool,
+}
+
+/// The queue that a receiver reads.
+pub struct AttachedQueue {
+    pub name: String,
+    pub is_quorum: bool,
+    pub retry_delay: Option<RetryDelay>,
+}
+
+/// The direct replies to one requester. Its address ends when they are dropped.
+pub struct Replies {
+    /// The name that responders send to. No queue has it.
+    pub queue: String,
+    pub messages: BoxStream<'static, Message>,
 }
 
 pub trait Broker: Send + Sync {
@@ -70,7 +89,10 @@ pub trait Session: Send + Sync {
     fn route<'a>(&'a self, address: &'a Address, message: Message) -> Response<'a, Vec<(Arc<str>, Message)>>;
 
     /// Returns the queue to read.
-    fn attach_receiver<'a>(&'a self, address: &'a Address, is_durable: bool) -> Response<'a, String>;
+    fn attach_receiver<'a>(&'a self, address: &'a Address, is_durable: bool) -> Response<'a, AttachedQueue>;
+
+    /// Gives a receiver a new address for direct reply-to.
+    fn attach_requester(&self) -> Response<'_, Replies>;
 
     /// Whether the priorities of receivers count in this queue.
     fn ranks_receivers<'a>(&'a self, queue: &'a str) -> Response<'a, bool>;
@@ -92,4 +114,15 @@ pub trait Session: Send + Sync {
 
     /// Deletes the exclusive queues.
     fn close(&self) -> BoxFuture<'_, ()>;
+}
+
+/// Shortens a delay to what a nack can have. The client cannot be told, so the log says it.
+pub fn limit_retry_delay(queue: &str, delay: Duration) -> Duration {
+    static SHORTENED: LogLimit = LogLimit::new();
+    if delay > RETRY_DELAY_MAX
+        && let Some(silent) = SHORTENED.admit()
+    {
+        tracing::warn!(queue, ?delay, limit = ?RETRY_DELAY_MAX, silent, "a delayed retry comes early");
+    }
+    delay.min(RETRY_DELAY_MAX)
 }

@@ -38,8 +38,9 @@ pub struct PendingTransfer {
 /// The answer to a transfer that has no queue.
 pub enum IfUnroutable {
     Release,
-    /// The link is attached to one queue, and ends with it.
-    ReleaseAndEndLink,
+    /// The link is attached to one queue, and ends with it. The error of the detach is the only answer,
+    /// because RabbitMQ's client for Go reports no error for a transfer that has an outcome.
+    EndLink,
     /// The queue of this name is not found.
     Reject(Arc<str>),
 }
@@ -131,16 +132,16 @@ impl PendingTransfer {
         self.pipeline.refuse(&self.transfer, self.number, error);
     }
 
-    fn unroutable(&self) -> Result<DeliveryState, Error> {
-        match &self.if_unroutable {
-            IfUnroutable::Release => {}
-            IfUnroutable::ReleaseAndEndLink => {
+    fn answer_unroutable(self) {
+        let outcome = match &self.if_unroutable {
+            IfUnroutable::Release => Ok(DeliveryState::Released),
+            IfUnroutable::EndLink => {
                 let error = Error::new(Condition::ResourceDeleted, "The target of the link was deleted.");
-                self.pipeline.link.end(error);
+                return self.pipeline.link.end(error);
             }
-            IfUnroutable::Reject(queue) => return Err(Error::not_found(queue)),
-        }
-        Ok(DeliveryState::Released)
+            IfUnroutable::Reject(queue) => Err(Error::not_found(queue)),
+        };
+        self.answer(outcome);
     }
 
     fn error_of(&self, outcome: &Outcome) -> Option<Error> {
@@ -163,7 +164,7 @@ impl OutcomeListener for PendingTransfer {
     fn finish(self: Box<Self>, outcomes: Vec<Outcome>) {
         let outcome = match self.error_of(&outcomes[0]) {
             Some(error) => Err(error),
-            None if outcomes[0] == Outcome::Unroutable => self.unroutable(),
+            None if outcomes[0] == Outcome::Unroutable => return self.answer_unroutable(),
             None => {
                 self.pipeline.intake.sent.inc_by(self.message_count);
                 Ok(DeliveryState::Accepted)

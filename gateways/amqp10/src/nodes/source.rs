@@ -4,6 +4,7 @@ use phalanx_amqp10_wire::{Attach, Map, Source as Terminus};
 use phalanx_client::AccessAction;
 use phalanx_gateway_amqp10_kit::connection::Link;
 use phalanx_gateway_amqp10_kit::names::{Node, TEMPORARY_PREFIX, can_be_native};
+use phalanx_gateway_amqp10_kit::rabbitmq::AttachedQueue;
 
 use super::temporary::{self, TemporaryNode};
 use super::{ibm, require_while_attached, resolve, service_bus};
@@ -62,10 +63,18 @@ async fn named_source(scope: &Scope, link: &Link, terminus: &mut Terminus) -> Re
     let text = terminus.address.as_deref().unwrap_or_default();
     let kind = NodeKind::of_capabilities(&terminus.capabilities);
     if let Some(node) = rabbitmq::Node::find(scope, text, kind).await? {
-        let name = node.attach_receiver(link, terminus.durable > 0).await?;
+        let AttachedQueue { name, is_quorum, retry_delay } =
+            node.attach_receiver(link, terminus.durable > 0).await?;
         decline_no_local(terminus);
-        let queue =
-            SourceQueue { name, selector, browses, rabbitmq: Some(node.into()), ..SourceQueue::default() };
+        let queue = SourceQueue {
+            name,
+            selector,
+            browses,
+            rabbitmq: Some(node.into()),
+            is_quorum,
+            retry_delay,
+            ..SourceQueue::default()
+        };
         return Ok(Source { queue: Some(queue), ..Source::default() });
     }
     let mq_light = MqLightAddress::parse(text).filter(|_| kind != Some(NodeKind::Queue));

@@ -1,6 +1,7 @@
 //! RabbitMQ's addresses. The gateway for AMQP 0-9-1 of this process says what they mean.
 
 mod connection;
+pub(crate) mod direct_reply;
 pub(crate) mod management;
 
 use std::sync::Arc;
@@ -9,7 +10,7 @@ use phalanx_client::{AccessAction, Client};
 use phalanx_gateway::Resource;
 use phalanx_gateway_amqp10_kit::connection::Link;
 use phalanx_gateway_amqp10_kit::names::is_guarded;
-use phalanx_gateway_amqp10_kit::rabbitmq::{Address, DELAY_QUEUE, Session};
+use phalanx_gateway_amqp10_kit::rabbitmq::{Address, AttachedQueue, DELAY_QUEUE, Session};
 
 use crate::address::NodeKind;
 use crate::{Error, Scope, nodes};
@@ -39,11 +40,15 @@ impl Node {
     }
 
     /// Returns the queue to read. The link ends when the caller may no longer read it.
-    pub(crate) async fn attach_receiver(&self, link: &Link, is_durable: bool) -> Result<String, Error> {
+    pub(crate) async fn attach_receiver(
+        &self,
+        link: &Link,
+        is_durable: bool,
+    ) -> Result<AttachedQueue, Error> {
         let queue = self.session.attach_receiver(&self.address, is_durable).await?;
         let session = Arc::clone(&self.session);
         let link = link.handle();
-        let name = queue.clone();
+        let name = queue.name.clone();
         tokio::spawn(async move {
             tokio::select! {
                 () = link.ended() => {}

@@ -25,8 +25,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::message::{DeliveryForm, History};
 use crate::nodes::Source;
+use crate::rabbitmq::direct_reply;
 use crate::terminus::SourceQueue;
-use crate::{Condition, Error, Scope, nodes};
+use crate::{Condition, Error, Scope, nodes, requeues};
 use outcomes::LinkOutcomes;
 use tag::DeliveryTag;
 
@@ -48,7 +49,24 @@ struct LinkEncoder<'a> {
     outcomes: &'a LinkOutcomes<'a>,
 }
 
+/// Waits through an outage: a client that restores its links after a reconnect attaches each only once.
 pub(crate) async fn serve(scope: &Scope, link: &mut Link) -> Result<(), Error> {
+    let mut outage = scope.state.intake.publisher.outage();
+    loop {
+        let result = if direct_reply::is_requested(scope, link.attach()) {
+            Box::pin(direct_reply::serve(scope, link)).await
+        } else {
+            attach_and_serve(scope, link).await
+        };
+        let is_attaching = !link.is_accepted() && !link.has_ended();
+        match result {
+            Err(error) if error.is_transient() && is_attaching && outage.wait().await => {}
+            result => return result,
+        }
+    }
+}
+
+async fn attach_and_serve(scope: &Scope, link: &mut Link) -> Result<(), Error> {
     let mut attempts_left = SUBSCRIBE_ATTEMPTS_MAX;
     loop {
         attempts_left -= 1;
@@ -73,8 +91,8 @@ async fn serve_source(scope: &Scope, link: &mut Link, reply: Attach, source: Sou
         Some(queue) => {
             let client = queue.client(scope, AccessAction::Receive);
             let consumer = process_consumer_id(scope.state.node.id);
-            let leases =
-                leases.insert(Arc::new(Leases::new(&client, &queue.name, consumer, on_failure(link))));
+            let of_link = Leases::new(&client, &queue.name, consumer, on_failure(link));
+            let leases = leases.insert(Arc::new(of_link.with_retry_delay(queue.retry_delay.clone())));
             Box::pin(consume(scope, link, reply, queue, leases)).await
         }
         None => {
@@ -133,10 +151,20 @@ async fn consume(
         delivered: &scope.state.metrics.delivered,
     };
     let result = deliver(link, source, &outcomes).await;
+    // RabbitMQ's client for Java does not notice that a link has ended for these reasons.
+    if let Err(error) = &result
+        && queue.rabbitmq.is_some()
+        && !link.has_ended()
+        && (error.is_transient()
+            || matches!(error.condition, Condition::DetachForced | Condition::ResourceLimitExceeded))
+    {
+        link.end_connection(error.clone());
+    }
     // A JMS client that closes has settled what the application saw. The rest was only prefetched.
     // RabbitMQ counts a delivery however its link ends.
     let is_released = link.is_ended_by_peer() || outcomes.on_release() == Action::Requeue;
-    leases.end_link(if is_released { outcomes.on_release() } else { leases.on_failure() }).await;
+    let action = if is_released { outcomes.on_release() } else { leases.on_failure() };
+    leases.end_link(action, !link.is_closed_by_peer()).await;
     if !leases.is_empty() && !scope.connection.ended.is_cancelled() {
         // A transaction keeps the rest, but for the client this consumer has gone.
         note_end(leases, Box::pin(feed.retire()).await);
@@ -273,6 +301,11 @@ impl Encoder for LinkEncoder<'_> {
         }
         let decline = if self.outcomes.keeps_leases { Decline::SkipFor } else { Decline::ReturnAfter };
         self.outcomes.is_undeliverable(received.sequence).then(|| decline(UNDELIVERABLE_DELAY))
+    }
+
+    fn failures(&self, received: &ReceivedMessage) -> u32 {
+        let requeues = requeues::count(&received.message, received.sequence, received.enqueued_ms);
+        received.attempt.saturating_sub(1).saturating_sub(requeues)
     }
 
     fn stream_error(&self, error: ClientError) -> Error {

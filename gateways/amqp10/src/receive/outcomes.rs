@@ -3,18 +3,20 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use phalanx_amqp10_wire::{DeliveryState, Map, ReceiverSettleMode, Value};
 use phalanx_client::headers::amqp10::ANNOTATIONS;
 use phalanx_client::limits::LARGE_HEADERS_LEVEL;
-use phalanx_client::{Error as ClientError, HeaderChanges, Peek, RejectDetails, SettleOutcome};
+use phalanx_client::{Error as ClientError, HeaderChanges, Peek, RejectDetails, SettleOutcome, unix_ms};
 use phalanx_gateway::LogLimit;
 use phalanx_gateway::deliver::outlast_outage;
 use phalanx_gateway_amqp10_kit::connection::{Disposition, Link};
 use phalanx_gateway_amqp10_kit::delivery::{Action, Leases, Outcomes, Settlement, settle_run};
 use phalanx_gateway_amqp10_kit::message::merge_annotations;
+use phalanx_gateway_amqp10_kit::rabbitmq::limit_retry_delay;
 use phalanx_gateway_amqp10_kit::send::provisional;
 use phalanx_gateway_amqp10_kit::transactions::{SettleStep, Step};
 
@@ -119,6 +121,18 @@ impl<'a> LinkOutcomes<'a> {
         })
     }
 
+    /// Adds the delayed retry of RabbitMQ's quorum queues. A time in the outcome goes before their settings.
+    fn delayed(&self, settlement: Settlement, token: u64, outcome: Option<&DeliveryState>) -> Settlement {
+        if !self.queue.is_quorum || !settlement.action.returns() {
+            return settlement;
+        }
+        let delay = match outcome.and_then(requested_delay) {
+            Some(delay) => Some(limit_retry_delay(&self.queue.name, delay)),
+            None => self.leases.retry_delay(token, settlement.action == Action::Abandon),
+        };
+        settlement.with_delay(delay)
+    }
+
     fn note_undeliverable(&self, sequence: u64) {
         let mut sequences = self.undeliverable.lock();
         if sequences.len() >= UNDELIVERABLE_COUNT_MAX {
@@ -186,7 +200,8 @@ impl<'a> LinkOutcomes<'a> {
                     HeaderChanges::new(),
                     RejectDetails::new(cause),
                     bytes,
-                );
+                )
+                .with_delay(settlement.delay());
                 self.store_as_it_is(&[(*token, &bare)]).await
             }
             (stored, _) => stored,
@@ -217,6 +232,14 @@ impl<'a> LinkOutcomes<'a> {
         }
         None
     }
+}
+
+/// The time until the `x-opt-delivery-time` of an outcome, if that is ahead.
+fn requested_delay(outcome: &DeliveryState) -> Option<Duration> {
+    let DeliveryState::Modified { message_annotations, .. } = outcome else { return None };
+    let time = message_annotations.get("x-opt-delivery-time")?;
+    let due_ms = u64::try_from(time.as_timestamp().or(time.as_i64())?).ok()?;
+    due_ms.checked_sub(unix_ms(SystemTime::now())).map(Duration::from_millis)
 }
 
 /// A settlement with the headers that it must store, if any.
@@ -263,13 +286,13 @@ impl Outcomes for LinkOutcomes<'_> {
             return None;
         }
         let settlement = match self.settlement(tag, outcome.or(default_outcome(self.link))).await {
-            Ok(settlement) => settlement,
+            Ok(settlement) => self.delayed(settlement, tag.token, outcome),
             Err(error) => return self.fail(error),
         };
         let Some(txn_id) = txn_id else { return Some((tag, settlement)) };
         if !self.scope.connection.transactions.hold(txn_id, self.leases, tag.token) {
             // Its transaction has ended, so it can only return.
-            return Some((tag, self.leases.on_failure().into()));
+            return Some((tag, self.delayed(self.leases.on_failure().into(), tag.token, None)));
         }
         self.enlist(txn_id, disposition, tag.token, settlement);
         None

@@ -88,7 +88,7 @@ async fn store(
             Ok((found, message)) => match found.rabbitmq().filter(|_| pending.txn_id().is_none()) {
                 Some(node) => {
                     if target.is_some() && node.address.queue().is_some() {
-                        pending.if_unroutable = IfUnroutable::ReleaseAndEndLink;
+                        pending.if_unroutable = IfUnroutable::EndLink;
                     }
                     pending.wait_for_path(turn, &Path::RabbitMq).await;
                     return node.session.publish(&node.address, message, pending).await;

@@ -12,6 +12,7 @@ mod native;
 mod objects;
 mod pubsub;
 mod rabbitmq_addresses;
+mod rabbitmq_receivers;
 mod shared_port;
 mod sqs;
 

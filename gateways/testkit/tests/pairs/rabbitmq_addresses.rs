@@ -17,11 +17,11 @@ use phalanx_gateway_testkit::{GatewayHandle, GatewayParts, MemoryBroker, start_n
 use tokio::time::Instant;
 
 /// `work` and `copy` are bound to `amq.fanout`. The dead letters of `work` go to `dead`.
-struct Scenario {
-    client: RawClient,
+pub struct Scenario {
+    pub client: RawClient,
     requests: u16,
     responses: u16,
-    _running: (MemoryBroker, [GatewayHandle; 2]),
+    pub _running: (MemoryBroker, [GatewayHandle; 2]),
 }
 
 fn start<G: Gateway>(native: &Client, interfaces: &Interfaces) -> GatewayHandle {
@@ -46,7 +46,7 @@ fn start<G: Gateway>(native: &Client, interfaces: &Interfaces) -> GatewayHandle 
 }
 
 impl Scenario {
-    async fn start() -> Self {
+    pub async fn start() -> Self {
         let (broker, native) = start_node().await;
         let interfaces = Interfaces::default();
         let gateways =
@@ -81,7 +81,7 @@ impl Scenario {
         assert!(response.properties.unwrap().subject.unwrap().starts_with('2'), "{:?}", response.body);
     }
 
-    async fn declare(&mut self, address: &str, arguments: Map) {
+    pub async fn declare(&mut self, address: &str, arguments: Map) {
         self.manage("PUT", address, Map::new().with("durable", true).with("arguments", arguments)).await;
     }
 
@@ -94,7 +94,7 @@ impl Scenario {
         .await;
     }
 
-    async fn send(
+    pub async fn send(
         &mut self,
         address: &str,
         message: &Message,
@@ -106,7 +106,7 @@ impl Scenario {
         self.client.outcome(link, id).await
     }
 
-    async fn receive(&mut self, address: &str) -> Received {
+    pub async fn receive(&mut self, address: &str) -> Received {
         let link = self.client.attach(receiver(address)).await.unwrap();
         self.client.flow(link, 1, false).await;
         self.client.receive(link).await
@@ -295,7 +295,7 @@ async fn a_sender_ends_with_its_queue() {
     let mut test = Scenario::start().await;
     let link = test.client.attach(sender("/queues/copy")).await.unwrap();
     test.manage("DELETE", "/queues/copy", Map::new()).await;
-    assert_eq!(test.client.send(link, &message("m")).await, DeliveryState::Released);
+    test.client.transfer(link, Transfer::default(), message("m").to_bytes()).await;
     assert_eq!(test.client.detached(link).await.unwrap().condition, condition::RESOURCE_DELETED);
 }
 
@@ -498,7 +498,7 @@ async fn the_delivery_count_has_failures_and_ended_links_of_the_present_queue() 
             DeliveryState::Modified { delivery_failed: true, undeliverable_here, message_annotations };
         test.client.settle(&received, failed).await;
     }
-    assert_eq!(test.receive("/queues/dead").await.message.header.unwrap().delivery_count, 0);
+    assert_eq!(test.receive("/queues/dead").await.message.header.unwrap().delivery_count, 1);
 }
 
 #[tokio::test(start_paused = true)]

@@ -129,7 +129,13 @@ pub(crate) fn convert_delivery(queue: &str, stored: &Message, delivery: &mut Amq
         .with(Value::symbol(annotations::ROUTING_KEY), &*key);
     merge_annotations(&mut delivery.message_annotations, route);
     if delivery.message_annotations.get(annotations::DEATHS).is_some() {
-        delivery.header.get_or_insert_default().first_acquirer = false;
+        let header = delivery.header.get_or_insert_default();
+        header.first_acquirer = false;
+        // The reject was a failed delivery, although the count of the present queue starts at 0.
+        if delivery.message_annotations.get("x-last-death-reason").and_then(Value::as_str) == Some("rejected")
+        {
+            header.delivery_count = header.delivery_count.max(1);
+        }
     }
 }
 

@@ -31,6 +31,11 @@ pub(super) const TABLE: &[Keys] = &[
         places: &[QuorumQueue, Policy],
         effect: Different("see [what differs](rabbitmq.md#what-differs). The default is 20"),
     },
+    Keys {
+        names: &["delayed-retry-type", "delayed-retry-min", "delayed-retry-max"],
+        places: &[Queue, Policy],
+        effect: Different("see [delayed retry](rabbitmq.md#delayed-retry)"),
+    },
     Keys { names: &["consumer-timeout"], places: &[Queue, Policy], effect: AsInOriginal },
     Keys { names: &["queue-type"], places: &[Queue], effect: Different("`stream` is refused") },
     Keys {

@@ -264,6 +264,7 @@ impl DeclaredQueue {
 /// Checks a value of a policy, or of the argument with `x-` before this key. The error has RabbitMQ's words.
 pub(in crate::topology) fn check_argument(key: &str, value: &Value) -> Result<(), String> {
     let is_integer = key.starts_with("max-")
+        || matches!(key, "delayed-retry-min" | "delayed-retry-max")
         || matches!(key, "expires" | "message-ttl" | "delivery-limit" | "consumer-timeout" | "phalanx-parts");
     if is_integer {
         let number =
@@ -271,7 +272,7 @@ pub(in crate::topology) fn check_argument(key: &str, value: &Value) -> Result<()
         let fault = match (key, number) {
             ("delivery-limit", _) => return Ok(()),
             (_, ..0) => "value_negative",
-            ("expires" | "phalanx-parts", 0) => "value_zero",
+            ("expires" | "phalanx-parts" | "delayed-retry-min" | "delayed-retry-max", 0) => "value_zero",
             ("max-priority", 256..) | ("phalanx-parts", 65..) => "max_value_exceeded",
             ("expires" | "message-ttl", _) if number.unsigned_abs() > EXPIRATION_MS_MAX => "value_too_large",
             _ => return Ok(()),
@@ -287,8 +288,10 @@ pub(in crate::topology) fn check_argument(key: &str, value: &Value) -> Result<()
         }
         ("overflow", Some("drop-head" | "reject-publish" | "reject-publish-dlx"))
         | ("dead-letter-strategy", Some("at-most-once" | "at-least-once"))
+        | ("delayed-retry-type", Some("disabled" | "all" | "failed" | "returned"))
         | ("queue-type", Some("classic" | "quorum" | "undefined")) => Ok(()),
         ("dead-letter-strategy", _) => Err("invalid_dlx_strategy".to_owned()),
+        ("delayed-retry-type", _) => Err("invalid_delayed_retry_type".to_owned()),
         ("overflow", _) => Err("invalid_overflow".to_owned()),
         ("queue-type", Some(kind)) => Err(format!("\"unsupported queue type '{kind}'\"")),
         (_, Some(text)) if text.len() > SHORT_STRING_BYTES_MAX => {

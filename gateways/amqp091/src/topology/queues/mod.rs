@@ -3,6 +3,7 @@
 mod consumer_timeout;
 mod declare;
 mod declared;
+mod delayed_retry;
 mod exclusive;
 mod length_limit;
 mod purge;
@@ -25,6 +26,7 @@ use declare::RECONNECT_WAIT;
 use declared::DETACHED_WAIT;
 pub(super) use declared::check_argument;
 pub(crate) use declared::{ANNOTATION, DeclaredQueue, RESUME};
+pub(crate) use delayed_retry::DelayedRetry;
 pub(super) use exclusive::{ExclusiveOwner, ExclusiveOwners};
 pub(super) use length_limit::LengthLimits;
 pub(super) use quota::{grow_share, within_quota};
@@ -45,6 +47,7 @@ pub(crate) struct QueueStatus {
     pub(crate) is_quorum: bool,
     pub(crate) auto_delete: bool,
     pub(crate) timeout: Option<DeclaredTimeout>,
+    pub(crate) retry: Option<DelayedRetry>,
     /// It was not created through another protocol.
     pub(crate) is_declared: bool,
     /// It was declared with `x-single-active-consumer`.
@@ -82,6 +85,7 @@ impl QueueStatus {
             consumers: 0,
             is_quorum: declared.as_ref().is_some_and(|declared| declared.is_quorum),
             timeout: declared.as_ref().map(DeclaredTimeout::of),
+            retry: declared.as_ref().and_then(DelayedRetry::of),
             is_declared: declared.is_some(),
             is_single_active: declared.is_some() && queue.settings.single_active,
             auto_delete: queue.settings.auto_delete,

@@ -1,0 +1,89 @@
+//! Receivers at RabbitMQ's addresses: delayed retry, direct reply-to and outages.
+
+use std::time::{Duration, SystemTime};
+
+use phalanx_amqp10_wire::{Attach, DeliveryState, Map, SenderSettleMode, Source, Value};
+use phalanx_client::unix_ms;
+use phalanx_gateway_testkit::amqp10::{message, receiver};
+use tokio::time::Instant;
+
+use crate::rabbitmq_addresses::Scenario;
+
+/// `/queues/q` has one message, and delays its retries by 4 s for each failure.
+async fn with_delayed_retry() -> Scenario {
+    let mut test = Scenario::start().await;
+    let arguments = Map::new()
+        .with("x-queue-type", "quorum")
+        .with("x-delayed-retry-type", "all")
+        .with("x-delayed-retry-min", 4_000_i64)
+        .with("x-delayed-retry-max", 60_000_i64);
+    test.declare("/queues/q", arguments).await;
+    test.send("/queues/q", &message("m"), None).await;
+    test
+}
+
+fn failed(message_annotations: Map) -> DeliveryState {
+    DeliveryState::Modified { delivery_failed: true, undeliverable_here: false, message_annotations }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_delayed_retry_grows_only_with_failures_and_the_annotation_counts_all_returns() {
+    let mut test = with_delayed_retry().await;
+    let mut held = test.receive("/queues/q").await;
+    let steps = [
+        (Some(DeliveryState::Released), 4),
+        (Some(failed(Map::new())), 4),
+        (Some(failed(Map::new())), 8),
+        (None, 8),
+    ];
+    for (count, (outcome, delay_secs)) in (1..).zip(steps) {
+        let returned_at = Instant::now();
+        if let Some(outcome) = outcome {
+            test.client.settle(&held, outcome).await;
+        }
+        test.client.detach(held.link).await;
+        held = test.receive("/queues/q").await;
+        assert!(returned_at.elapsed().as_secs().abs_diff(delay_secs) <= 1, "return {count}");
+        assert_eq!(held.message.message_annotations.get("x-delivery-count"), Some(&Value::Long(count)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_delivery_time_of_an_outcome_goes_before_the_delay_of_the_queue() {
+    let mut test = with_delayed_retry().await;
+    let held = test.receive("/queues/q").await;
+    let due_ms = unix_ms(SystemTime::now()) + 3_600_000;
+    test.client.settle(&held, failed(Map::new().with(Value::symbol("x-opt-delivery-time"), due_ms))).await;
+    test.client.idle(Duration::from_secs(30)).await;
+    test.send("/queues/q", &message("next"), None).await;
+    assert_eq!(test.receive("/queues/q").await.message.body, message("next").body);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_direct_reply_waits_for_the_credit_of_its_requester() {
+    let mut test = Scenario::start().await;
+    let capabilities = vec!["rabbitmq:volatile-queue".into()];
+    let source = Some(Source { dynamic: true, capabilities, ..Source::default() });
+    let attach = Attach { source, snd_settle_mode: SenderSettleMode::Settled, ..receiver("") };
+    let link = test.client.begin_attach(attach).await;
+    let attached = test.client.attached(link).await.unwrap();
+    let address = attached.source_address().unwrap();
+    assert!(address.starts_with("/queues/amq.rabbitmq.reply-to."), "{address}");
+    assert_eq!(test.send(address, &message("reply"), None).await, DeliveryState::Accepted);
+    test.client.flow(link, 1, false).await;
+    assert_eq!(test.client.receive(link).await.message.body, message("reply").body);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_receiver_that_attaches_during_an_outage_waits_for_its_end() {
+    let mut test = Scenario::start().await;
+    test.send("/queues/work", &message("m"), None).await;
+    let Scenario { mut client, _running: (mut broker, _gateways), .. } = test;
+    broker.crash().await;
+    let link = client.begin_attach(receiver("/queues/work")).await;
+    client.idle(Duration::from_secs(200)).await;
+    broker.restart().await.unwrap();
+    client.attached(link).await.unwrap();
+    client.flow(link, 1, false).await;
+    assert_eq!(client.receive(link).await.message.body, message("m").body);
+}
