@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Kafka's Java client and Kafka Streams use three real nodes. Run it with testing/harness/test. -->
+<!-- Kafka's Java client, Kafka Streams and Spring use three real nodes. Run it with testing/harness/test. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <parent>
@@ -35,10 +35,22 @@
       <version>${kafka.version}</version>
       <scope>test</scope>
     </dependency>
+    <dependency>
+      <groupId>org.springframework.boot</groupId>
+      <artifactId>spring-boot-autoconfigure</artifactId>
+      <version>4.1.3</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.springframework.boot</groupId>
+      <artifactId>spring-boot-kafka</artifactId>
+      <version>4.1.3</version>
+      <scope>test</scope>
+    </dependency>
   </dependencies>
 
   <profiles>
-    <!-- Tools and share consumers differ by release, so a run with -Dkafka.version leaves their tests out. -->
+    <!-- Tools, share consumers and Spring depend on the release, so -Dkafka.version leaves their tests out. -->
     <profile>
       <id>other-release</id>
       <activation>
@@ -54,6 +66,7 @@
               <testExcludes>
                 <testExclude>**/*Tool*.java</testExclude>
                 <testExclude>**/ShareGroup*.java</testExclude>
+                <testExclude>**/Spring*.java</testExclude>
               </testExcludes>
             </configuration>
           </plugin>
