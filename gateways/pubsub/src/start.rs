@@ -24,7 +24,7 @@ const LISTENER: ListenerSpec = ListenerSpec {
     title: "Google Pub/Sub",
     // That of Google's emulator.
     dev_port: 8085,
-    dev_hint: "export PUBSUB_EMULATOR_HOST={address}",
+    dev_hint: "export PUBSUB_EMULATOR_HOST={address}  # Java and .NET need code: docs/protocols/pubsub.md",
 };
 
 /// The gateway for clients of Google Cloud Pub/Sub.

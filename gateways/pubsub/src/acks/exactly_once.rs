@@ -2,7 +2,7 @@
 //!
 //! Clients differ in what they make of an id that an error does not name. Those for Python, Go and Node take
 //! it for failed under a final code, and send it again under `ABORTED`. That for Java takes it for
-//! acknowledged, from version 1.139 on only if others are named.
+//! acknowledged, from version 1.139 on only if others are named. So does that for .NET.
 
 use std::collections::HashMap;
 

@@ -14,7 +14,7 @@ use tonic::Status;
 
 use crate::acks::ConsumerId;
 use crate::grpc::{Requests, Responses};
-use crate::subscriber::Subscriber;
+use crate::subscriber::{Subscriber, is_transient};
 use crate::{Call, subscriptions};
 use request::Opening;
 use session::Session;
@@ -31,8 +31,13 @@ pub(crate) async fn streaming_pull(
 ) -> Result<(), Status> {
     let (opening, first) = Opening::read(requests).await?;
     // Boxed, so that an idle stream does not keep the memory of this step.
-    let session = Box::pin(open(call, &opening)).await?;
-    session.run(first, requests, responses).await
+    let session = Box::pin(open(call, &opening)).await.map_err(retryable)?;
+    session.run(first, requests, responses).await.map_err(retryable)
+}
+
+/// All clients reconnect after `UNAVAILABLE`. After `RESOURCE_EXHAUSTED`, the subscriber for Go stops.
+fn retryable(status: Status) -> Status {
+    if is_transient(&status) { Status::unavailable(status.message()) } else { status }
 }
 
 async fn open<'a>(call: &'a Call, opening: &Opening) -> Result<Box<Session<'a>>, Status> {
@@ -61,9 +66,23 @@ async fn open<'a>(call: &'a Call, opening: &Opening) -> Result<Box<Session<'a>>,
         if !subscriber.is_replaced_by(feed.queue_uid()) {
             let own = call.own_client(&opening.name.project)?;
             let feed = feed.reporting_stalls(own, &subscriber.subscription.queue, opening.wanted_count);
-            return Ok(Box::new(Session::new(call, Arc::new(subscriber), id, feed, opening.lease)));
+            return Ok(Box::new(Session::new(call, Arc::new(subscriber), id, feed, opening)));
         }
         feed.detach().await;
         subscriptions::forget(call, &opening.name);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tonic::Code;
+
+    use super::*;
+
+    #[test]
+    fn an_overload_ends_a_stream_with_the_code_that_all_clients_retry() {
+        let status = retryable(Status::resource_exhausted("too many calls"));
+        assert_eq!((status.code(), status.message()), (Code::Unavailable, "too many calls"));
+        assert_eq!(retryable(Status::not_found("")).code(), Code::NotFound);
     }
 }

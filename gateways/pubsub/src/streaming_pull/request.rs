@@ -23,6 +23,9 @@ pub(super) struct Opening {
     /// Libraries that extend each message as it arrives also give a client id. A program that calls the API
     /// by itself seldom does, and may extend only some.
     pub(super) sends_receipts: bool,
+    /// Whether the client expects responses without messages, as from protocol version 1 on. With
+    /// exactly-once, an older client for .NET waits for ever for its own receipt of such a response.
+    pub(super) takes_empty_responses: bool,
     pub(super) lease: Duration,
     /// The client's limit of outstanding messages, which may exceed the window.
     pub(super) wanted_count: Option<u64>,
@@ -36,7 +39,7 @@ pub(super) struct Update {
     pub(super) settlements: Vec<Settlement>,
     /// Of the ack ids.
     pub(super) bytes: usize,
-    /// The client ends the stream unless a response follows.
+    /// A client that takes empty responses ends the stream unless one follows.
     pub(super) is_ping: bool,
 }
 
@@ -50,6 +53,7 @@ impl Opening {
             name: SubscriptionName::parse(&take(&mut first.subscription))?,
             consumer_name: format!("pubsub {client_id}").trim_end().to_owned(),
             sends_receipts: !client_id.is_empty(),
+            takes_empty_responses: take(&mut first.protocol_version) > 0,
             lease: lease(first.stream_ack_deadline_seconds)?,
             wanted_count: u64::try_from(first.max_outstanding_messages).ok().filter(|count| *count > 0),
             window_messages: match take(&mut first.max_outstanding_messages) {
@@ -61,9 +65,7 @@ impl Opening {
                 limit => limit as u64,
             },
         };
-        // Older programs take the first response for one with messages.
-        let is_ping = take(&mut first.protocol_version) > 0;
-        Ok((opening, Update { is_ping, ..Update::read(first)? }))
+        Ok((opening, Update { is_ping: true, ..Update::read(first)? }))
     }
 }
 

@@ -9,7 +9,7 @@ use phalanx_gateway::deliver::{Feed, Settler, Stall, Urgency};
 use tokio::time::{Instant, Interval, MissedTickBehavior, timeout};
 use tonic::{Code, Status};
 
-use super::request::Update;
+use super::request::{Opening, Update};
 use crate::acks::{self, ConsumerId, Holder, NAMED_IDS_MIN, Pacer, Settlement};
 use crate::api::streaming_pull_response::SubscriptionProperties;
 use crate::grpc::{Requests, Responses};
@@ -37,7 +37,8 @@ pub(super) struct Session<'a> {
     lease: Duration,
     has_changed_lease: bool,
     confirmations: Option<api::StreamingPullResponse>,
-    /// A response is due even without messages.
+    takes_empty_responses: bool,
+    /// A response is due even without messages, if the client takes such responses.
     owes_response: bool,
     is_half_closed: bool,
     /// The tokens of the response that is being written.
@@ -56,18 +57,19 @@ impl<'a> Session<'a> {
         subscriber: Arc<Subscriber>,
         consumer: ConsumerId,
         feed: Feed,
-        lease: Duration,
+        opening: &Opening,
     ) -> Self {
         Self {
             call,
             subscriber,
             consumer,
-            lease,
+            lease: opening.lease,
             has_changed_lease: false,
             pacer: call.state.receipts.pacer(consumer, feed.memory()),
             feed,
             settler: Settler::default(),
             confirmations: None,
+            takes_empty_responses: opening.takes_empty_responses,
             owes_response: false,
             is_half_closed: false,
             unwritten: Vec::new(),
@@ -172,7 +174,7 @@ impl<'a> Session<'a> {
     }
 
     fn has_response(&self) -> bool {
-        self.owes_response
+        (self.owes_response && self.takes_empty_responses)
             || self.confirmations.is_some()
             || self.count_min().is_some_and(|count| self.feed.has_run(count, RESPONSE_BYTES_MAX))
     }

@@ -15,6 +15,11 @@ fn first() -> Request {
     Request { subscription: subscription(ORDERS), stream_ack_deadline_seconds: 30, ..Request::default() }
 }
 
+/// A stream whose pings are answered. Its first response may be empty.
+async fn pinging(pubsub: &PubSub, first: Request) -> PullStream {
+    pubsub.stream(Request { protocol_version: 1, ..first }).await
+}
+
 async fn next(stream: &mut PullStream) -> StreamingPullResponse {
     let response = stream.next().await.unwrap().unwrap();
     assert!(response.subscription_properties.is_some() && response.encoded_len() < 4 * MIB);
@@ -65,7 +70,7 @@ async fn a_stream_keeps_within_its_limits_and_an_ack_by_any_way_makes_room() {
         [Request { max_outstanding_messages: 1, ..first() }, Request { max_outstanding_bytes: 1, ..first() }]
     {
         pubsub.publish(ORDERS, &["a", "b"]).await;
-        let mut stream = pubsub.stream(limited).await;
+        let mut stream = pinging(&pubsub, limited).await;
         let received = take(&mut stream, 1).await;
         assert_eq!(bodies(&received), ["a"]);
         ping(&mut stream).await;
@@ -89,7 +94,7 @@ async fn a_stream_keeps_within_its_limits_and_an_ack_by_any_way_makes_room() {
 async fn leases_outlast_their_stream_and_its_gateway_until_the_deadline_that_was_asked_for_last() {
     let pubsub = start(json!({})).await;
     let leaving = pubsub.another_gateway().await;
-    let mut stream = leaving.stream(first()).await;
+    let mut stream = pinging(&leaving, first()).await;
     pubsub.publish(ORDERS, &["acked", "extended", "left"]).await;
     let received = take(&mut stream, 3).await;
     stream.send(Request { stream_ack_deadline_seconds: 15, ..Request::default() });
@@ -110,7 +115,8 @@ async fn leases_outlast_their_stream_and_its_gateway_until_the_deadline_that_was
 #[tokio::test(start_paused = true)]
 async fn a_stream_notices_exactly_once_and_then_confirms_its_acks() {
     let pubsub = start(json!({ "enableMessageOrdering": true })).await;
-    let mut stream = pubsub.stream(first()).await;
+    let mut stream = pinging(&pubsub, first()).await;
+    next(&mut stream).await;
     let mut expected = SubscriptionProperties { message_ordering_enabled: true, ..Default::default() };
     assert_eq!(ping(&mut stream).await, expected);
     let mask = "enableExactlyOnceDelivery";
@@ -129,6 +135,21 @@ async fn a_stream_notices_exactly_once_and_then_confirms_its_acks() {
     drop(stream);
     pass_seconds(60).await;
     ack(&pubsub, &last).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_without_a_protocol_version_gets_no_empty_response() {
+    let pubsub = start(json!({})).await;
+    let mut stream = pubsub.stream(first()).await;
+    stream.send(Request::default());
+    pass_seconds(1).await;
+    let mask = "enableExactlyOnceDelivery";
+    manage(&pubsub, "PATCH", "", json!({ "subscription": { mask: true }, "updateMask": mask })).await;
+    pass_seconds(12).await;
+    pubsub.publish(ORDERS, &["m"]).await;
+    let response = next(&mut stream).await;
+    assert_eq!(bodies(&response.received_messages), ["m"]);
+    assert!(response.subscription_properties.unwrap().exactly_once_delivery_enabled);
 }
 
 #[tokio::test(start_paused = true)]
@@ -161,7 +182,7 @@ async fn a_stream_ends_for_a_bad_request_and_when_its_subscription_is_deleted_or
         stream.send(bad);
         assert_eq!(stream.end().await.code(), Code::InvalidArgument);
     }
-    let mut stream = pubsub.stream(Request { protocol_version: 1, ..first() }).await;
+    let mut stream = pinging(&pubsub, first()).await;
     next(&mut stream).await;
     delete(&other).await;
     assert_eq!(stream.end().await.code(), Code::NotFound);
@@ -190,7 +211,7 @@ async fn what_a_client_does_not_read_is_given_back_in_order_and_costs_no_attempt
     assert!((6 * MIB..10 * MIB).contains(&pubsub.handle.metric(MEMORY)));
     drop(leaving);
 
-    let mut slow = pubsub.stream(first()).await;
+    let mut slow = pinging(&pubsub, first()).await;
     pass_seconds(6).await;
     assert!(pubsub.handle.metric(MEMORY) < 2 * MIB);
     assert_eq!(pubsub.native.admin().queue_info("/orders").await.unwrap().leased, 1);
@@ -226,13 +247,15 @@ async fn a_message_without_a_receipt_holds_up_its_key_only_briefly_unless_its_st
         }
         drop(stream);
         pass_seconds(6).await;
-        let mut successor = pubsub.stream(first()).await;
+        let mut successor = pinging(&pubsub, first()).await;
         assert_eq!(
             pubsub.native.admin().queue_info("/orders").await.unwrap().delivered_total,
             2 + u64::from(is_lost)
         );
         if is_lost {
             assert_eq!(bodies(&take(&mut successor, 1).await), ["on its way"]);
+        } else {
+            assert_eq!(next(&mut successor).await.received_messages, []);
         }
         ping(&mut successor).await;
     }
