@@ -19,7 +19,8 @@ sealed class FailoverTests(Namespace bus)
         var leader = bus.Leader("jobs");
         var text = bus.Text(address: bus.StartBalancer(leader, leader % 3 + 1));
         var retries = new ServiceBusRetryOptions { Mode = ServiceBusRetryMode.Fixed, MaxRetries = 100 };
-        await using var client = new ServiceBusClient(text, new() { RetryOptions = retries });
+        var options = new ServiceBusClientOptions { RetryOptions = retries };
+        await using var client = new ServiceBusClient(text, options);
         var (jobs, carts) = (new Ledger(), new Ledger());
         await using var processor = client.CreateProcessor("jobs");
         processor.ProcessMessageAsync += delivery => Record(jobs, delivery.Message);
