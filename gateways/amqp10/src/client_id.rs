@@ -48,6 +48,10 @@ pub(crate) struct ClientIdLock {
 impl ClientIdLock {
     /// `None`: the connection may share its id. Proton and rhea give all connections of a program the same.
     pub(crate) fn of(scope: &Scope) -> Option<Self> {
+        // Spring's starter for Service Bus gives one id to all listeners, in all instances of a program.
+        if scope.connection.service_bus.is_some() {
+            return None;
+        }
         let open = &scope.connection.open;
         let client_id = scope.client_id();
         let is_requested = open.desired_capabilities.iter().any(|name| name.as_str() == SOLE_CONNECTION);

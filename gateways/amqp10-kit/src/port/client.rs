@@ -16,6 +16,8 @@ use crate::service_bus_jms::BusNamespace;
 
 /// Time for SASL and the open frame.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(20);
+/// What the general gateway offers to the JMS clients of Service Bus.
+const JMS_CAPABILITIES: [&str; 3] = ["ANONYMOUS-RELAY", "SHARED-SUBS", "DELAYED_DELIVERY"];
 
 /// A client that has sent its open frame. It is accepted by the first call of [`Self::next_link`].
 pub struct OpenClient {
@@ -115,7 +117,10 @@ impl OpenClient {
     /// Errors keep the conditions of Service Bus.
     pub async fn serve_jms(&mut self, general: &Endpoint, namespace: Arc<dyn BusNamespace>) -> Option<Error> {
         self.service_bus = Some(namespace);
-        self.connection.reconfigure(general.settings.clone(), &general.budgets);
+        let mut settings = general.settings.clone();
+        settings.offered_capabilities.retain(|name| JMS_CAPABILITIES.contains(&name.as_str()));
+        settings.properties = super::own_properties();
+        self.connection.reconfigure(settings, &general.budgets);
         Arc::clone(&general.service).serve(self).await
     }
 

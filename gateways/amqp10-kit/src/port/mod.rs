@@ -117,9 +117,13 @@ pub fn settings_of(node: &NodeSettings) -> Settings {
     Settings {
         container_id: format!("phalanx-{}", node.id),
         message_bytes_max: node.request_bytes_max,
-        properties: Map::new().with(Value::symbol("product"), "Phalanx"),
+        properties: own_properties(),
         ..Settings::default()
     }
+}
+
+fn own_properties() -> Map {
+    Map::new().with(Value::symbol("product"), "Phalanx")
 }
 
 /// After this error, clients connect again.
