@@ -56,7 +56,8 @@ async fn serve_links(
     scope.connection.listed.get_or_init(|| Arc::downgrade(&listed));
     let mut closed = listed.guard.closed();
     let idle_timeout_ms = scope.state.settings.idle_timeout_ms;
-    let listing = scope.state.rabbitmq.as_ref().map(|broker| broker.list(client, scope, idle_timeout_ms));
+    let broker = scope.state.rabbitmq.as_ref().filter(|_| scope.connection.service_bus.is_none());
+    let listing = broker.map(|broker| broker.list(client, scope, idle_timeout_ms));
     let mut closed_by_api: BoxFuture<'static, String> = Box::pin(std::future::pending());
     if let Some(listing) = &listing {
         scope.connection.rabbitmq_listing.get_or_init(|| Arc::downgrade(listing));
