@@ -1,7 +1,8 @@
 // Publishes and receives with TLS and GOOGLE_APPLICATION_CREDENTIALS, for test_access.py.
 const { PubSub } = require("@google-cloud/pubsub");
 
-const pubsub = new PubSub({ apiEndpoint: process.argv[2], emulatorMode: false });
+const endpoint = process.argv[2];
+const pubsub = new PubSub({ apiEndpoint: endpoint, emulatorMode: false });
 const subscription = pubsub.subscription("node");
 subscription.on("message", (message) => {
   message.ack();

@@ -10,10 +10,12 @@ from google.api_core import exceptions
 from google.cloud import pubsub_v1
 from phalanx_harness import TIMEOUT_S
 
-options = {"client_options": {"api_endpoint": sys.argv[1]}}
-stream = pubsub_v1.SubscriberClient(**options).subscribe(
+endpoint = sys.argv[1]
+publisher = pubsub_v1.PublisherClient(client_options={"api_endpoint": endpoint})
+subscriber = pubsub_v1.SubscriberClient(client_options={"api_endpoint": endpoint})
+stream = subscriber.subscribe(
     "projects/default/subscriptions/python", lambda message: print("received", message.data.decode())
 )
-pubsub_v1.PublisherClient(**options).publish("projects/default/topics/python", b"7").result(TIMEOUT_S)
+publisher.publish("projects/default/topics/python", b"7").result(TIMEOUT_S)
 error = stream.exception(TIMEOUT_S)
 assert isinstance(error, exceptions.Unauthenticated), error

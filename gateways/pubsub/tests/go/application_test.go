@@ -54,8 +54,7 @@ type application struct {
 }
 
 // startApplication runs it until the test ends.
-func startApplication(t *testing.T, name string) *application {
-	client := connect(t)
+func startApplication(t *testing.T, client *pubsub.Client, name string) *application {
 	a := &application{name: name}
 	var running sync.WaitGroup
 	running.Go(func() { a.fail(a.publish(t.Context(), client.Publisher(topic))) })

@@ -10,6 +10,8 @@ import (
 
 	"cloud.google.com/go/pubsub/v2"
 	"cloud.google.com/go/pubsub/v2/apiv1/pubsubpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"phalanx.test/harness"
 )
 
@@ -23,9 +25,10 @@ const (
 )
 
 func TestWhileTheLeaderAndThenTheGatewayAreKilled(t *testing.T) {
-	cluster := harness.Start(t, "pubsub")
-	t.Setenv("PUBSUB_EMULATOR_HOST", cluster.Gateways[0])
-	admin := connect(t)
+	cluster := harness.Start(t, "pubsub", "--tls")
+	cluster.CreateUser("deploy", "manage", "*")
+	cluster.CreateUser("shop", "send", "orders", "receive", "/ordered", "receive", "/once")
+	admin := connectAs(t, cluster, "deploy", cluster.Gateways[0])
 	_, err := admin.TopicAdminClient.CreateTopic(t.Context(), &pubsubpb.Topic{Name: topic})
 	check(t, err)
 	createSubscription(t, admin, "ordered", &pubsubpb.Subscription{EnableMessageOrdering: true})
@@ -33,17 +36,17 @@ func TestWhileTheLeaderAndThenTheGatewayAreKilled(t *testing.T) {
 
 	// The leader comes last, so that the first kill leaves the clients' connections open.
 	leader := cluster.Leader("/ordered")
-	balancer := startBalancer(t, cluster, []int{leader%3 + 1, (leader+1)%3 + 1, leader})
-	t.Setenv("PUBSUB_EMULATOR_HOST", balancer.address)
-	ordered := startApplication(t, "ordered")
-	once := startApplication(t, "once")
+	balancer := cluster.StartBalancer(leader%3+1, (leader+1)%3+1, leader)
+	client := connectAs(t, cluster, "shop", balancer)
+	ordered := startApplication(t, client, "ordered")
+	once := startApplication(t, client, "once")
 	waitForProgress(t, ordered, once)
 
 	leader = cluster.Leader("/ordered")
 	cluster.Kill(leader)
 	waitForProgress(t, ordered, once)
 	cluster.Restart(leader)
-	cluster.Kill(int(balancer.node.Load()))
+	cluster.Kill(cluster.BalancedNode())
 	waitForProgress(t, ordered, once)
 	drain(t, cluster, ordered, once)
 
@@ -53,6 +56,18 @@ func TestWhileTheLeaderAndThenTheGatewayAreKilled(t *testing.T) {
 	})
 	t.Run("KeysKeepTheirOrder", func(t *testing.T) { expectOrder(t, ordered) })
 	t.Run("WithExactlyOnceNothingAcknowledgedReturns", func(t *testing.T) { expectFinalAcks(t, once) })
+	t.Run("WhatNoRuleAllowsIsDenied", func(t *testing.T) {
+		err := client.TopicAdminClient.DeleteTopic(t.Context(), &pubsubpb.DeleteTopicRequest{Topic: topic})
+		expectDenied(t, err)
+		expectDenied(t, client.Subscriber("foreign").Receive(t.Context(), nil))
+	})
+}
+
+func expectDenied(t *testing.T, err error) {
+	t.Helper()
+	if status.Code(err) != codes.PermissionDenied {
+		t.Errorf("not denied: %v", err)
+	}
 }
 
 func expectNoLoss(t *testing.T, a *application) {
@@ -126,14 +141,6 @@ func drain(t *testing.T, cluster *harness.Cluster, applications ...*application)
 			return info.Ready == 0 && info.Leased == 0
 		})
 	}
-}
-
-// connect uses PUBSUB_EMULATOR_HOST, with which the client looks for no credentials and no other address.
-func connect(t *testing.T) *pubsub.Client {
-	client, err := pubsub.NewClient(t.Context(), "default")
-	check(t, err)
-	t.Cleanup(func() { client.Close() })
-	return client
 }
 
 // createSubscription makes one that gets only the messages of the application with this name.
