@@ -52,10 +52,10 @@ pub enum Node {
     TopicString(String),
 }
 
-/// Which topic of Phalanx stands for a topic string.
+/// Whether a topic of Phalanx has exactly the name of a topic string.
 #[derive(Clone)]
 struct NativeTopicLookup {
-    name: Option<String>,
+    exists: bool,
     /// The nodes hold back the readers of any topic that is created after this lookup.
     holds_readers_back: bool,
 }
@@ -102,7 +102,7 @@ impl Names {
             |read: &EntityLookup| if read.is_ok() { Retention::Keep } else { Retention::KeepEarlier };
         let entities = LookupCache::new(CACHED_NAMES_MAX, CACHE_AGE_MAX, retention);
         let retention = |read: &Result<NativeTopicLookup, Error>| match read {
-            Ok(NativeTopicLookup { name: None, holds_readers_back: true }) => Retention::Keep,
+            Ok(NativeTopicLookup { exists: false, holds_readers_back: true }) => Retention::Keep,
             _ => Retention::Discard,
         };
         Self {
@@ -170,6 +170,10 @@ impl Names {
         let mut copies = Vec::new();
         if let Some(name) = self.recent_native_topic(namespace, topic).await? {
             require(&name)?;
+            if name != topic {
+                // Without it, each message would have to ask for a topic of the exact name.
+                self.ensure_topic(namespace, TREE).await?;
+            }
             copies.push((name, String::new()));
             if !allows(&rule_name, None) {
                 return Ok(copies);
@@ -262,20 +266,21 @@ impl Names {
         if can_be_native(topic) && self.recent_kind(namespace, topic).await? == Some(ResourceKind::Topic) {
             return Ok(Some(topic.to_owned()));
         }
-        if let Some(name) = other_case(topic)
-            && self.recent_entity(namespace, &name).await?.is_some_and(|entity| entity.is_topic)
-        {
-            return Ok(Some(name));
-        }
         let key = (namespace.to_owned(), topic.to_owned());
-        Ok(self.absent_topics.get(&key, || self.read_native_topic(namespace, topic)).await?.name)
+        if self.absent_topics.get(&key, || self.read_native_topic(namespace, topic)).await?.exists {
+            return Ok(Some(topic.to_owned()));
+        }
+        // That lookup has read the entity too, so what is cached of it is no older.
+        let Some(name) = other_case(topic) else { return Ok(None) };
+        Ok(self.recent_entity(namespace, &name).await?.filter(|entity| entity.is_topic).map(|_| name))
     }
 
     async fn read_native_topic(&self, namespace: &str, topic: &str) -> Result<NativeTopicLookup, Error> {
         // This must hold before the topic is looked for.
         let holds_readers_back = self.level.is_at_least(HOLD_BACK_LEVEL).await
             && self.recent_kind(namespace, TREE).await?.is_some();
-        Ok(NativeTopicLookup { name: self.native_topic(namespace, topic).await?, holds_readers_back })
+        let exists = self.native_topic(namespace, topic).await?.is_some_and(|name| name == topic);
+        Ok(NativeTopicLookup { exists, holds_readers_back })
     }
 
     async fn read_entity(&self, namespace: &str, name: &str) -> EntityLookup {

@@ -65,6 +65,32 @@ async fn a_publisher_waits_for_a_slow_catalog_rather_than_miss_a_new_topic() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_entity_in_another_case_hides_no_new_topic_while_the_catalog_is_slow() {
+    let cluster = MemoryCluster::start().await;
+    let native = cluster.client(1);
+    let admin = native.admin();
+    let mark = Annotations::from([("servicebus.entity".to_owned(), "{}".into())]);
+    admin.extended().create_topic("news", "", Extended::default(), mark).await.unwrap();
+    let gateway = GatewayHandle::start::<Amqp10Gateway>(&native, Settings::default(), OpenDirectory);
+    let mut publisher = RawClient::new(gateway.socket(Peer::default())).open("localhost").await;
+    let link = publisher.attach(sender("topic://News")).await.unwrap();
+    admin.create_topic("News", TopicSettings::default()).await.unwrap();
+    admin
+        .extended()
+        .create_subscription("News", "all", Extended::default(), None, Annotations::new())
+        .await
+        .unwrap();
+    cluster.lose_responses(true);
+    let outage = async {
+        sleep(Duration::from_secs(2)).await;
+        cluster.lose_responses(false);
+    };
+    let publish = async { assert_eq!(publisher.send(link, &message("m")).await, DeliveryState::Accepted) };
+    tokio::join!(publish, outage);
+    assert_eq!(admin.peek("News/all", Peek::default()).await.unwrap().messages.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn nobody_waits_in_a_namespace_without_topic_strings() {
     let fixture = Fixture::start().await;
     fixture.native.admin().create_topic("other", TopicSettings::default()).await.unwrap();
