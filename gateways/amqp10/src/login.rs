@@ -41,7 +41,10 @@ pub(crate) async fn admit(
     if !may_connect(&scope, Some("amqp10/open")) {
         return Err(denied(&scope));
     }
-    if !state.level.has_reached(FEATURE_LEVEL_MIN).await.map_err(|error| forced(error.to_string()))? {
+    // Service Bus checks the level for each operation that needs one.
+    if service_bus.is_none()
+        && !state.level.has_reached(FEATURE_LEVEL_MIN).await.map_err(|error| forced(error.to_string()))?
+    {
         let reason = format!("AMQP 1.0 needs feature level {FEATURE_LEVEL_MIN}: finish the upgrade.");
         return Err(Error::new(condition::NOT_IMPLEMENTED, reason));
     }

@@ -36,6 +36,11 @@ pub(crate) struct SourceQueue {
 }
 
 impl SourceQueue {
+    /// An entity of Service Bus takes a message back after its `LockDuration`, also from a live consumer.
+    pub(crate) fn has_expiring_locks(&self) -> bool {
+        self.entity.as_ref().is_some_and(|entity| !entity.is_topic())
+    }
+
     pub(crate) fn client(&self, scope: &Scope, action: AccessAction) -> Client {
         match &self.rabbitmq {
             Some(node) => node.session.client().clone(),

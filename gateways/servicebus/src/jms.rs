@@ -26,6 +26,7 @@ pub(crate) struct JmsEntity {
 struct JmsForm {
     form: DeliveryForm,
     shows_dead_letters: bool,
+    has_expiring_locks: bool,
 }
 
 impl JmsEntity {
@@ -80,6 +81,7 @@ impl BusEntity for JmsEntity {
             let form: Box<dyn BusForm> = Box::new(JmsForm {
                 form: DeliveryForm::of(&self.scope, &current).await?,
                 shows_dead_letters: current.kind == EntityKind::DeadLetterQueue,
+                has_expiring_locks: !self.is_topic(),
             });
             Ok(form)
         })
@@ -127,7 +129,12 @@ impl BusForm for JmsForm {
     fn received(&self, received: &ReceivedMessage) -> Bytes {
         let was_lost =
             matches!(received.redelivery, Some(ReturnReason::Expired | ReturnReason::ConsumerLost));
-        self.adapt(self.form.received(received, None, false), was_lost)
+        let encoded = if self.has_expiring_locks {
+            self.form.locked_by_link(received)
+        } else {
+            self.form.received(received, None, false)
+        };
+        self.adapt(encoded, was_lost)
     }
 
     fn browsed(&self, peeked: &Peeked) -> Bytes {

@@ -22,7 +22,8 @@ pub(super) async fn mode_for(
     if names_messages(&queue.selector) {
         return Ok(GroupMode::Labels);
     }
-    if queue.rabbitmq.is_some() {
+    // A sticky group would go back to the consumer that has let its lock expire.
+    if queue.rabbitmq.is_some() || (queue.has_expiring_locks() && queue.selector.is_empty()) {
         return Ok(GroupMode::KeepLeases);
     }
     if is_subscription {

@@ -232,7 +232,13 @@ async fn open_feed(
         .group_mode(mode)
         .selector(&queue.selector);
     let knows_resume_min = scope.state.level.is_at_least(RESUME_MIN_LEVEL).await;
-    let tenure = if knows_resume_min { Tenure::Connection } else { Tenure::Renewed };
+    let tenure = if queue.has_expiring_locks() {
+        Tenure::Deadline
+    } else if knows_resume_min {
+        Tenure::Connection
+    } else {
+        Tenure::Renewed
+    };
     let feed = Feed::open(consumer, Flow::Credit, tenure, &scope.state.memory).await?;
     let own = scope.own_client().in_namespace(leases.client().namespace());
     Ok(feed.reporting_stalls(own, &queue.name, None))

@@ -174,7 +174,7 @@ impl<'a> LinkOutcomes<'a> {
             token,
             settlement,
             delivery: (!disposition.settled).then(|| (self.link.handle(), disposition.delivery)),
-            needs_renewal: false,
+            needs_renewal: self.queue.has_expiring_locks(),
         });
         // The discharge reports a refusal, and rolls back.
         let _ = transactions::enlist(self.scope, txn_id, vec![step]);

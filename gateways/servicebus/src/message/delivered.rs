@@ -59,6 +59,22 @@ impl DeliveryForm {
         lock: Option<LockToken>,
         is_deferred: bool,
     ) -> Bytes {
+        encode(self.show_received(received, lock, is_deferred), &received.message)
+    }
+
+    /// For a lock that only its link can settle, so that it has no token.
+    pub(crate) fn locked_by_link(&self, received: &ReceivedMessage) -> Bytes {
+        let mut shown = self.show_received(received, None, false);
+        shown.message_annotations.push(Value::symbol(LOCKED_UNTIL), time_after(received.lease_left));
+        encode(shown, &received.message)
+    }
+
+    fn show_received(
+        &self,
+        received: &ReceivedMessage,
+        lock: Option<LockToken>,
+        is_deferred: bool,
+    ) -> AmqpMessage {
         let broker = BrokerProperties {
             sequence: received.sequence,
             enqueued_ms: received.enqueued_ms,
@@ -78,7 +94,7 @@ impl DeliveryForm {
             shown.delivery_annotations.push(Value::symbol(LOCK_TOKEN), Value::Uuid(lock.uuid()));
             shown.message_annotations.push(Value::symbol(LOCKED_UNTIL), time_after(received.lease_left));
         }
-        encode(shown, &received.message)
+        shown
     }
 
     pub(crate) fn peeked(&self, peeked: &Peeked, expires: Option<SystemTime>, omits_body: bool) -> Bytes {

@@ -166,16 +166,25 @@ abstract class JmsContract {
     }
 
     @Test
-    void aConsumerKeepsItsMessageBeyondTheLockDurationAndCanRejectIt() throws Exception {
+    void anUnacknowledgedMessageReturnsAfterTheLockDuration() throws Exception {
         owner().create("Queue", "slow", "<LockDuration>PT5S</LockDuration>");
         owner().send("slow", new ServiceBusMessage("m"));
         try (var jms = owner().jms().createContext(JMSContext.CLIENT_ACKNOWLEDGE)) {
-            var message = jms.createConsumer(jms.createQueue("slow")).receive(TIMEOUT_MS);
-            var other = owner().http("POST", owner().url("slow/messages/head?timeout=7"), "");
-            assertEquals(204, other.statusCode());
+            var consumer = jms.createConsumer(jms.createQueue("slow"));
+            assertEquals(false, consumer.receive(TIMEOUT_MS).getJMSRedelivered());
+            assertEquals(true, consumer.receive(TIMEOUT_MS).getJMSRedelivered());
+        }
+    }
+
+    @Test
+    void aRejectedMessageIsADeadLetter() throws Exception {
+        owner().create("Queue", "rejected", "<LockDuration>PT5M</LockDuration>");
+        owner().send("rejected", new ServiceBusMessage("m"));
+        try (var jms = owner().jms().createContext(JMSContext.CLIENT_ACKNOWLEDGE)) {
+            var message = jms.createConsumer(jms.createQueue("rejected")).receive(TIMEOUT_MS);
             message.setIntProperty(ACK_TYPE, REJECTED);
             message.acknowledge();
-            assertEquals("m", owner().take("slow/$DeadLetterQueue").getBody().toString());
+            assertEquals("m", owner().take("rejected/$DeadLetterQueue").getBody().toString());
         }
     }
 
