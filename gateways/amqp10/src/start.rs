@@ -55,6 +55,11 @@ impl Gateway for Amqp10Gateway {
 
     fn start(settings: Settings, context: GatewayContext) -> BoxFuture<'static, ()> {
         let state = Arc::new(State::new(settings, &context));
+        if let Some(broker) = &state.rabbitmq
+            && !context.listeners.is_empty()
+        {
+            broker.note_listener();
+        }
         let catalog = Box::new(SubscriptionCatalog(Arc::clone(&state)));
         let source = CatalogObjects::of::<Self>(context.callers.clone(), catalog);
         context.objects.serve(Arc::new(source.with_source(Connections::KIND.name, state.clients.clone())));
@@ -73,7 +78,6 @@ fn endpoint(state: Arc<State>) -> Endpoint {
     settings.idle_time_out_ms = state.settings.idle_timeout_ms;
     settings.offered_capabilities = CAPABILITIES.map(Symbol::from).into();
     if let Some(broker) = &state.rabbitmq {
-        broker.note_listener();
         // RabbitMQ's clients refuse other products, and nothing tells them from other clients.
         settings.properties = broker.properties();
         settings.offered_capabilities.push("LINK_PAIR_V1_0".into());
