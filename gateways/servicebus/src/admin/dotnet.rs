@@ -1,14 +1,15 @@
 //! Values that the SDK for .NET cannot parse, because Azure never has them.
 //!
 //! One such value fails a whole list, as a queue of RabbitMQ with `x-expires` of a minute would. No form
-//! suits all SDKs, so only this one is shown the nearest value that it takes.
+//! suits all SDKs, so only this one is shown a placeholder, which its updates do not store.
 
 use std::time::Duration;
 
 use http::HeaderMap;
 use http::header::USER_AGENT;
 
-use crate::entity::duration;
+use crate::Error;
+use crate::entity::{Definition, PROPERTIES, Properties, duration};
 use crate::xml::Element;
 
 const AGENT: &str = "azsdk-net-";
@@ -17,16 +18,16 @@ const DURATIONS_MIN: [(&str, Duration); 3] = [
     ("DefaultMessageTimeToLive", Duration::from_secs(1)),
     ("DuplicateDetectionHistoryTimeWindow", Duration::from_secs(20)),
 ];
+/// A placeholder is this much above the minimum, so that a program can still set the minimum itself.
+const PLACEHOLDER_OFFSET: Duration = Duration::from_millis(1);
 
 pub(super) fn is_caller(headers: &HeaderMap) -> bool {
     headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok()).is_some_and(|agent| agent.contains(AGENT))
 }
 
 pub(super) fn adapt(element: &mut Element) {
-    if let Some(&(_, min)) = DURATIONS_MIN.iter().find(|(name, _)| element.name == *name)
-        && duration::parse(&element.text).is_some_and(|value| value < min)
-    {
-        element.text = duration::text(min);
+    if let Some(shown) = placeholder(&element.name, &element.text) {
+        element.text = shown;
     }
     // In a rule, Go and JavaScript call every integer an `int`, and cannot read a `long`.
     for (_, type_name) in &mut element.attributes {
@@ -37,4 +38,24 @@ pub(super) fn adapt(element: &mut Element) {
         }
     }
     element.children.iter_mut().for_each(adapt);
+}
+
+/// An update sends back all that was read. Where that is a placeholder, the current value stays.
+pub(super) fn replace_placeholders(definition: &mut Definition, current: &Properties) -> Result<(), Error> {
+    let requested = definition.requested()?;
+    for property in PROPERTIES {
+        if let Some(text) = property.text(current)
+            && let Some(shown) = placeholder(property.name, &text)
+            && property.text(&requested) == Some(shown)
+        {
+            definition.set(property.name, &text)?;
+        }
+    }
+    Ok(())
+}
+
+/// `None`: the SDK can parse this value.
+fn placeholder(name: &str, text: &str) -> Option<String> {
+    let &(_, min) = DURATIONS_MIN.iter().find(|(known, _)| *known == name)?;
+    (duration::parse(text)? < min).then(|| duration::text(min + PLACEHOLDER_OFFSET))
 }

@@ -8,9 +8,9 @@ use http::{Response, StatusCode};
 use phalanx_client::AccessAction;
 use phalanx_gateway::http::ResponseBody;
 
-use super::description::{entry_of, read_definition};
+use super::description::{entry_of, fit_to_level, read_definition};
 use super::route::{Collection, Paging};
-use super::{Call, Outcome, atom};
+use super::{Call, Outcome, atom, dotnet};
 use crate::address::EntityPath;
 use crate::entity::{self, Entity, EntityKind, Tier};
 use crate::xml::Element;
@@ -25,13 +25,17 @@ pub(super) async fn get(call: &Call, path: &EntityPath) -> Outcome {
 }
 
 pub(super) async fn put(call: &Call, path: &EntityPath) -> Outcome {
-    let definition = read_definition(call.request.body(), path, call.is_update())?;
+    let mut definition = read_definition(call.request.body(), path, call.is_update())?;
+    fit_to_level(call, &mut definition).await;
     let requested = definition.requested()?;
     authorize_target(call, "ServiceBusSupplementaryAuthorization", requested.forward_to).await?;
     authorize_target(call, "ServiceBusDlqSupplementaryAuthorization", requested.forward_dead_letters_to)
         .await?;
     let entity = if call.is_update() {
-        read_allowed(call, path, AccessAction::Manage).await?;
+        let current = read_allowed(call, path, AccessAction::Manage).await?;
+        if dotnet::is_caller(call.request.headers()) {
+            dotnet::replace_placeholders(&mut definition, &current.properties)?;
+        }
         Box::pin(entity::update(&call.scope, &definition)).await?
     } else {
         Box::pin(entity::create(&call.scope, &definition)).await?

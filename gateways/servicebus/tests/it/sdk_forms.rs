@@ -41,13 +41,18 @@ async fn a_queue_or_topic_has_no_time_of_access_until_it_is_used() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_dotnet_is_shown_the_shortest_duration_of_azure_for_a_shorter_one() {
+async fn dotnet_is_shown_a_placeholder_for_a_short_duration_and_does_not_store_it() {
     let fixture = Fixture::start().await;
     fixture.create("Queue", "q", &xml("AutoDeleteOnIdle=PT1M")).await;
     assert_has(&fixture, "q", "AutoDeleteOnIdle=PT1M").await;
     let agent = "user-agent: azsdk-net-Messaging.ServiceBus/7.20.1";
     let text = fixture.gateway.http("GET /$Resources/Queues", &[agent], "").await.text;
-    assert!(text.contains(&xml("AutoDeleteOnIdle=PT5M")), "{text}");
+    assert!(text.contains(&xml("AutoDeleteOnIdle=PT5M0.001S")), "{text}");
+    for (sent, stored) in [("PT5M0.001S", "PT1M"), ("PT5M", "PT5M")] {
+        let body = entry("Queue", &xml(&format!("AutoDeleteOnIdle={sent}")));
+        assert_eq!(fixture.gateway.http("PUT /q", &[agent, "if-match: *"], &body).await.status, 200);
+        assert_has(&fixture, "q", &format!("AutoDeleteOnIdle={stored}")).await;
+    }
 }
 
 #[tokio::test(start_paused = true)]
