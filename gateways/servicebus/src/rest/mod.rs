@@ -26,8 +26,10 @@ use route::Operation;
 pub(crate) use route::Route;
 
 const BROKER_PROPERTIES: &str = "brokerproperties";
+/// Tells a client that its message may also be delivered to another one.
+const REMOVAL_HEADER: &str = "phalanx-removal";
 /// Headers that belong to HTTP, and so are no properties of a message in either direction.
-const RESERVED_HEADERS: [&str; 30] = [
+const RESERVED_HEADERS: [&str; 31] = [
     "accept",
     "authorization",
     BROKER_PROPERTIES,
@@ -42,6 +44,7 @@ const RESERVED_HEADERS: [&str; 30] = [
     "keep-alive",
     "location",
     "origin",
+    REMOVAL_HEADER,
     "pragma",
     "range",
     "referer",

@@ -14,7 +14,7 @@ use phalanx_gateway::http::ResponseBody;
 use phalanx_gateway_amqp10_kit::message::id_text;
 use tokio::time::{Instant, sleep};
 
-use super::{Call, Outcome, empty_response, outgoing, settle, source};
+use super::{Call, Outcome, REMOVAL_HEADER, empty_response, outgoing, settle, source};
 use crate::entity::{Entity, EntityKind};
 use crate::locks::{Action, LockOwner, LockToken};
 use crate::message::DeliveryForm;
@@ -40,7 +40,7 @@ pub(super) async fn serve(scope: &Scope, call: &Call, locks: bool) -> Outcome {
     };
     let Some(received) = received else { return Ok(empty_response(StatusCode::NO_CONTENT)) };
     let lock = LockToken { owner, token: received.token };
-    let response = match respond(scope, call, received, locks.then_some(lock)).await {
+    let mut response = match respond(scope, call, received, locks.then_some(lock)).await {
         Ok(response) => response,
         Err(error) => {
             // If this fails too, the lock expires.
@@ -49,11 +49,11 @@ pub(super) async fn serve(scope: &Scope, call: &Call, locks: bool) -> Outcome {
         }
     };
     // After a timeout the message may be deleted, and this is the only copy.
-    if !locks
-        && let Err(error) = settle(scope, &entity, lock, Action::Complete).await
-        && error.condition != Condition::Timeout
-    {
-        return Err(error);
+    if !locks && let Err(error) = settle(scope, &entity, lock, Action::Complete).await {
+        if error.condition != Condition::Timeout {
+            return Err(error);
+        }
+        outgoing::add_header(response.headers_mut(), REMOVAL_HEADER, "unknown");
     }
     scope.state.metrics.delivered.inc();
     Ok(response)
