@@ -59,6 +59,9 @@ pub struct Settings {
     pub memory_bytes: usize,
     /// How long a client may hold a delivery unless its queue says otherwise, ms; 0: without a limit.
     pub consumer_timeout_ms: u64,
+    /// Whether clients of AMQP 1.0 are offered direct reply-to. Requesters in Java and .NET then use it
+    /// unasked, although their responders may lack the right to it, or reply in transactions.
+    pub amqp10_direct_reply_to: bool,
 }
 
 impl Default for Settings {
@@ -78,6 +81,7 @@ impl Default for Settings {
             connections_max: 16_384,
             memory_bytes: 256 * 1024 * 1024,
             consumer_timeout_ms: 30 * 60 * 1_000,
+            amqp10_direct_reply_to: false,
         }
     }
 }

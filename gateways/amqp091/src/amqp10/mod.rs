@@ -17,19 +17,26 @@ use crate::{AmqpGateway, ReplyCode, ReplyError};
 use listing::ListedConnection;
 use session::Amqp10Session;
 
+/// RabbitMQ's clients refuse a lower one.
+const VERSION: &str = "4.0.0";
 /// RabbitMQ's clients use direct reply-to from this one on. With 4.3 they would wait to be told which
 /// single active consumer is the active one.
-const VERSION: &str = "4.2.0";
+const DIRECT_REPLY_TO_VERSION: &str = "4.2.0";
 
 impl Broker for AmqpGateway {
     fn properties(&self) -> Map {
         let settings = self.settings();
+        let version = if self.offers_direct_reply_to() { DIRECT_REPLY_TO_VERSION } else { VERSION };
         Map::new()
             .with(Value::symbol("product"), settings.product.as_str())
-            .with(Value::symbol("version"), VERSION)
+            .with(Value::symbol("version"), version)
             .with(Value::symbol("platform"), concat!("Phalanx ", env!("CARGO_PKG_VERSION")))
             .with(Value::symbol("node"), settings.node_name.as_str())
             .with(Value::symbol("cluster_name"), self.state().cluster_name().as_str())
+    }
+
+    fn offers_direct_reply_to(&self) -> bool {
+        self.settings().amqp10_direct_reply_to
     }
 
     fn log_in<'a>(

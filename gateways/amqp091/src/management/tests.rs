@@ -491,8 +491,8 @@ async fn tracing_stays_off() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn clients_of_amqp10_are_told_a_version_with_direct_reply_to() {
+async fn clients_of_amqp10_are_told_a_version_without_direct_reply_to() {
     let fixture = Fixture::start().await;
     let properties = phalanx_gateway_amqp10_kit::rabbitmq::Broker::properties(&fixture.api.gateway);
-    assert_eq!(properties.get("version").unwrap().as_str(), Some("4.2.0"));
+    assert_eq!(properties.get("version").unwrap().as_str(), Some("4.0.0"));
 }

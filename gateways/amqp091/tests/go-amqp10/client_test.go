@@ -22,7 +22,7 @@ const retryPause = 100 * time.Millisecond
 func TestClient(t *testing.T) {
 	cluster := harness.Start(t, "--secured", "--shards=1", "amqp",
 		"management_listen = '127.0.0.1:{second_port}'",
-		"[gateway.amqp10]", "listen = '{address}'")
+		"amqp10_direct_reply_to = true", "[gateway.amqp10]", "listen = '{address}'")
 	owner := cluster.CreateUser("owner", "send,receive,manage", "*")
 	first := uri(owner, cluster.Gateways[0])
 	second := uri(owner, cluster.Gateways[1])

@@ -54,6 +54,9 @@ pub trait Broker: Send + Sync {
     /// What RabbitMQ's clients look for in the open frame.
     fn properties(&self) -> Map;
 
+    /// Without it, a receiver that asks for direct reply-to gets a temporary queue.
+    fn offers_direct_reply_to(&self) -> bool;
+
     fn log_in<'a>(
         &'a self,
         credentials: Credentials<'a>,

@@ -15,7 +15,7 @@ const CAPABILITY: &str = "rabbitmq:volatile-queue";
 /// A receiver that wants to settle or to filter gets an ordinary temporary queue.
 pub(crate) fn is_requested(scope: &Scope, attach: &Attach) -> bool {
     let Some(source) = &attach.source else { return false };
-    scope.state.rabbitmq.is_some()
+    scope.state.rabbitmq.as_ref().is_some_and(|broker| broker.offers_direct_reply_to())
         && attach.snd_settle_mode == SenderSettleMode::Settled
         && source.dynamic
         && source.filter.is_empty()

@@ -11,7 +11,7 @@ use phalanx_client::{Client, Id};
 use phalanx_gateway::config::NodeSettings;
 use phalanx_gateway::{Gateway, GatewayContext, Interfaces, Listener, OpenDirectory, Peer, PortState};
 use phalanx_gateway_amqp10::Amqp10Gateway;
-use phalanx_gateway_amqp091::AmqpGateway;
+use phalanx_gateway_amqp091::{AmqpGateway, Settings};
 use phalanx_gateway_testkit::amqp10::{RawClient, Received, message, receiver, sender};
 use phalanx_gateway_testkit::{GatewayHandle, GatewayParts, MemoryBroker, start_node};
 use tokio::time::Instant;
@@ -24,7 +24,7 @@ pub struct Scenario {
     pub _running: (MemoryBroker, [GatewayHandle; 2]),
 }
 
-fn start<G: Gateway>(native: &Client, interfaces: &Interfaces) -> GatewayHandle {
+fn start<G: Gateway>(native: &Client, interfaces: &Interfaces, config: G::Config) -> GatewayHandle {
     let (handle, GatewayParts { callers, metrics, shutdown, incoming }) =
         GatewayHandle::new(native, OpenDirectory);
     let listener =
@@ -41,16 +41,22 @@ fn start<G: Gateway>(native: &Client, interfaces: &Interfaces) -> GatewayHandle 
         interfaces: interfaces.clone(),
         objects: Default::default(),
     };
-    tokio::spawn(G::start(G::Config::default(), context));
+    tokio::spawn(G::start(config, context));
     handle
 }
 
 impl Scenario {
     pub async fn start() -> Self {
+        Self::with_settings(Settings::default()).await
+    }
+
+    pub async fn with_settings(settings: Settings) -> Self {
         let (broker, native) = start_node().await;
         let interfaces = Interfaces::default();
-        let gateways =
-            [start::<AmqpGateway>(&native, &interfaces), start::<Amqp10Gateway>(&native, &interfaces)];
+        let gateways = [
+            start::<AmqpGateway>(&native, &interfaces, settings),
+            start::<Amqp10Gateway>(&native, &interfaces, Default::default()),
+        ];
         let mut client = RawClient::new(gateways[1].socket(Peer::default())).open("").await;
         let paired = |attach| Attach {
             name: "pair".into(),
@@ -311,7 +317,7 @@ async fn addresses_that_can_mean_nothing_are_refused() {
 #[tokio::test(start_paused = true)]
 async fn without_the_other_gateway_the_refusal_names_its_setting() {
     let (_broker, native) = start_node().await;
-    let gateway = start::<Amqp10Gateway>(&native, &Interfaces::default());
+    let gateway = start::<Amqp10Gateway>(&native, &Interfaces::default(), Default::default());
     let mut client = RawClient::new(gateway.socket(Peer::default())).open("").await;
     let error = client.attach(sender("/queues/work")).await.unwrap_err();
     assert!(error.description.contains("gateway.amqp.listen"), "{error}");

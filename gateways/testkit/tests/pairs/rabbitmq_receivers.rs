@@ -4,6 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use phalanx_amqp10_wire::{Attach, DeliveryState, Map, SenderSettleMode, Source, Value};
 use phalanx_client::unix_ms;
+use phalanx_gateway_amqp091::Settings;
 use phalanx_gateway_testkit::amqp10::{message, receiver};
 use tokio::time::Instant;
 
@@ -60,18 +61,22 @@ async fn the_delivery_time_of_an_outcome_goes_before_the_delay_of_the_queue() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_direct_reply_waits_for_the_credit_of_its_requester() {
-    let mut test = Scenario::start().await;
-    let capabilities = vec!["rabbitmq:volatile-queue".into()];
-    let source = Some(Source { dynamic: true, capabilities, ..Source::default() });
-    let attach = Attach { source, snd_settle_mode: SenderSettleMode::Settled, ..receiver("") };
-    let link = test.client.begin_attach(attach).await;
-    let attached = test.client.attached(link).await.unwrap();
-    let address = attached.source_address().unwrap();
-    assert!(address.starts_with("/queues/amq.rabbitmq.reply-to."), "{address}");
-    assert_eq!(test.send(address, &message("reply"), None).await, DeliveryState::Accepted);
-    test.client.flow(link, 1, false).await;
-    assert_eq!(test.client.receive(link).await.message.body, message("reply").body);
+async fn a_reply_is_direct_only_with_the_setting_and_waits_for_the_credit_of_its_requester() {
+    for is_direct in [false, true] {
+        let mut settings = Settings::default();
+        settings.amqp10_direct_reply_to = is_direct;
+        let mut test = Scenario::with_settings(settings).await;
+        let capabilities = vec!["rabbitmq:volatile-queue".into()];
+        let source = Some(Source { dynamic: true, capabilities, ..Source::default() });
+        let attach = Attach { source, snd_settle_mode: SenderSettleMode::Settled, ..receiver("") };
+        let link = test.client.begin_attach(attach).await;
+        let attached = test.client.attached(link).await.unwrap();
+        let address = attached.source_address().unwrap();
+        assert_eq!(address.starts_with("/queues/amq.rabbitmq.reply-to."), is_direct, "{address}");
+        assert_eq!(test.send(address, &message("reply"), None).await, DeliveryState::Accepted);
+        test.client.flow(link, 1, false).await;
+        assert_eq!(test.client.receive(link).await.message.body, message("reply").body);
+    }
 }
 
 #[tokio::test(start_paused = true)]

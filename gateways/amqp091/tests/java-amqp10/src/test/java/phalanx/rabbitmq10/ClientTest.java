@@ -39,7 +39,8 @@ import phalanx.harness.Workload;
 class ClientTest {
     @RegisterExtension
     static final Cluster CLUSTER =
-            new Cluster("amqp", 1, "[gateway.amqp10]", "listen = '{address}'").secured();
+            new Cluster("amqp", 1, "amqp10_direct_reply_to = true", "[gateway.amqp10]", "listen = '{address}'")
+                    .secured();
     private static final long WAIT_SECONDS = Waiting.TIMEOUT.toSeconds();
     private static final Duration PAUSE = Duration.ofMillis(200);
     private static Cluster.User owner;
