@@ -108,14 +108,9 @@ impl Settings {
     }
 }
 
-/// The name of a node in the management API. Tools expect RabbitMQ's prefix.
+/// The name of a node in the management API. Dashboards and probes select nodes by it.
 pub(crate) fn node_name(id: u64) -> String {
-    format!("rabbit@node-{id}")
-}
-
-/// Probes may still use the name that earlier releases gave a node.
-pub(crate) fn current_node_name(name: &str) -> String {
-    name.replacen("phalanx@", "rabbit@", 1)
+    format!("phalanx@node-{id}")
 }
 
 #[cfg(test)]

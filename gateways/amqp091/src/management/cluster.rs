@@ -6,7 +6,6 @@ use serde_json::{Value, json};
 use super::call::Call;
 use super::reply::{ApiError, Reply, Result};
 use super::{absent, connections, health, queues};
-use crate::config::current_node_name;
 use crate::topology::QueueStatus;
 
 const EXCHANGE_TYPES: [&str; 6] =
@@ -31,9 +30,7 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
     match path {
         ["overview"] => overview(call).await.map(Reply::Json),
         ["nodes"] => Ok(Reply::list(nodes(call).await?)),
-        ["nodes", name] => Reply::first(
-            nodes(call).await?.into_iter().filter(|node| node["name"] == current_node_name(name)),
-        ),
+        ["nodes", name] => Reply::first(nodes(call).await?.into_iter().filter(|node| node["name"] == *name)),
         ["whoami"] => {
             let tags = [(AccessAction::Manage, "administrator"), (AccessAction::Observe, "monitoring")];
             let tag = tags
@@ -49,7 +46,7 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
                 "desc": "", "doc_url": "", "provided_by": "phalanx",
             })
         }))),
-        ["nodes", name, "memory"] => memory(call, &current_node_name(name)).await.map(Reply::Json),
+        ["nodes", name, "memory"] => memory(call, name).await.map(Reply::Json),
         ["aliveness-test" | "health" | "healthchecks", ..] => health::answer(call, path).await,
         _ => absent::answer(call, path).await,
     }

@@ -8,7 +8,7 @@ use super::call::Call;
 use super::certificates::expiring_listeners;
 use super::fields::merged;
 use super::reply::{ApiError, Reply, Result};
-use crate::config::{current_node_name, node_name};
+use crate::config::node_name;
 
 pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
     match path {
@@ -17,13 +17,9 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
             alarms(call).await
         }
         ["healthchecks", "node"] => alarms(call).await,
-        ["healthchecks", "node", name] if current_node_name(name) == call.node_name() => alarms(call).await,
+        ["healthchecks", "node", name] if *name == call.node_name() => alarms(call).await,
         ["healthchecks", "node", name] => {
-            let node = status(call)
-                .await?
-                .nodes
-                .into_iter()
-                .find(|node| node_name(node.node) == current_node_name(name));
+            let node = status(call).await?.nodes.into_iter().find(|node| node_name(node.node) == *name);
             Ok(verdict(node.ok_or_else(ApiError::not_found)?.reachable, "the node does not answer"))
         }
         ["health", "checks", rest @ ..] => check(call, rest).await,

@@ -34,7 +34,7 @@ async fn health_checks_and_empty_lists_have_the_statuses_of_rabbitmq() {
         "404 GET users/x/permissions",
         "404 GET vhosts/x/permissions",
         "200 GET deprecated-features",
-        "200 GET nodes/rabbit@node-1",
+        "200 GET nodes/phalanx@node-1",
         "200 GET stream/consumers/%2F",
         "404 GET federation-links/x",
         "200 GET vhosts/%2F/connections",

@@ -139,7 +139,7 @@ class SpringTest {
         ledger.confirmed.add("later");
         ledger.assertNothingLost();
         assertEquals(CLUSTER.address(1), listed.getHost() + ":" + listed.getPort());
-        assertEquals("rabbit@node-1", api.getOverview().getNode());
+        assertEquals("phalanx@node-1", api.getOverview().getNode());
     }
 
     /** The killed node leads the queue, and serves both clients. */
