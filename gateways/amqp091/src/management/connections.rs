@@ -19,6 +19,10 @@ use crate::topology::{PARALLEL_CALLS, arguments, namespace_of};
 /// Listed for a consumer without a timeout, because tools expect a number.
 const NO_TIMEOUT: Duration = Duration::from_secs(12 * 3_600);
 
+/// How long a list waits for the cluster. Operators need it most in an outage, and the node knows the rest.
+const CLUSTER_WAIT: Duration = Duration::from_secs(2);
+
+const UNKNOWN: &str = "unknown";
 const UP: &str = "up";
 const SINGLE_ACTIVE: &str = "single_active";
 const WAITING: &str = "waiting";
@@ -37,12 +41,12 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
     match *path {
         ["connections", "username", _] => {}
         ["connections", _, ..] if found.is_empty() => return Err(ApiError::not_found()),
-        ["vhosts" | "consumers", host, ..] if found.is_empty() => drop(call.session(host).await?),
+        ["vhosts" | "consumers", host, ..] if found.is_empty() => require_host(call, host).await?,
         _ => {}
     }
     if call.method == "GET" && matches!(path, ["consumers"] | ["consumers", _]) {
-        let activities = read_activities(call, &found).await?;
-        return Ok(Reply::list(found.iter().flat_map(|one| consumers(call, one, None, &activities))));
+        let activities = read_activities(call, &found).await.ok();
+        return Ok(Reply::list(found.iter().flat_map(|one| consumers(call, one, None, activities.as_ref()))));
     }
     let connections = found.iter().map(|connection| describe(call, connection));
     let channels = found.iter().flat_map(|connection| channels(call, connection));
@@ -71,8 +75,16 @@ pub(super) fn consumers_of(call: &Call<'_>, host: &str, info: &QueueInfo) -> Val
     let activities = activities_in(info);
     let connections = visible(call).into_iter().filter(|connection| connection.vhost == host);
     connections
-        .flat_map(|connection| consumers(call, &connection, Some(&info.queue.name), &activities))
+        .flat_map(|connection| consumers(call, &connection, Some(&info.queue.name), Some(&activities)))
         .collect()
+}
+
+/// Fails only for a virtual host that is known to be missing.
+async fn require_host(call: &Call<'_>, host: &str) -> Result<()> {
+    match tokio::time::timeout(CLUSTER_WAIT, call.session(host)).await {
+        Ok(Err(error)) if error.status == StatusCode::NOT_FOUND => Err(error),
+        _ => Ok(()),
+    }
 }
 
 async fn read_activities(call: &Call<'_>, connections: &[Arc<ConnectionEntry>]) -> Result<Activities> {
@@ -89,7 +101,8 @@ async fn read_activities(call: &Call<'_>, connections: &[Arc<ConnectionEntry>]) 
 
 async fn read_activities_of(client: &Client, host: String, queue: String) -> Result<Activities> {
     let admin = client.in_namespace(namespace_of(&host)).admin();
-    match admin.queue_info(&queue).await {
+    let read = tokio::time::timeout(CLUSTER_WAIT, admin.queue_info(&queue)).await;
+    match read.map_err(|elapsed| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, elapsed.to_string()))? {
         Err(error) if error.is_queue_missing() => Ok(Activities::new()),
         other => Ok(activities_in(&other?)),
     }
@@ -185,7 +198,7 @@ fn consumers(
     call: &Call<'_>,
     connection: &ConnectionEntry,
     queue: Option<&str>,
-    activities: &Activities,
+    activities: Option<&Activities>,
 ) -> Vec<Value> {
     let default_timeout = call.gateway.settings().consumer_timeout().filter(|_| !connection.is_amqp10());
     let mut items = Vec::new();
@@ -194,7 +207,8 @@ fn consumers(
             channel.consumers.iter().filter(|consumer| queue.is_none_or(|queue| *queue == *consumer.queue));
         items.extend(consumers.map(|consumer| {
             let timeout = consumer.timeout.or(default_timeout).unwrap_or(NO_TIMEOUT);
-            let status = consumer.id.and_then(|id| activities.get(&id).copied()).unwrap_or(UP);
+            let status = activities
+                .map_or(UNKNOWN, |known| consumer.id.and_then(|id| known.get(&id).copied()).unwrap_or(UP));
             json!({
                 "consumer_tag": *consumer.tag, "ack_required": !consumer.no_ack,
                 "active": status != WAITING,

@@ -73,9 +73,11 @@ pub(super) async fn protect_if_asked(
     name: &str,
     fields: &Fields,
 ) -> Result<Option<String>> {
-    let wanted = fields.object("metadata")?.flag(PROTECTED)?.or(fields.flag(PROTECTED)?);
-    if wanted != Some(true) {
-        return Ok(None);
+    let in_metadata = fields.object("metadata")?.flag(PROTECTED).transpose();
+    match in_metadata.or(fields.flag(PROTECTED).transpose()) {
+        Some(Ok(true)) => {}
+        Some(Err(error)) => return Ok(Some(error.reason)),
+        Some(Ok(false)) | None => return Ok(None),
     }
     match topology.set_protected(caller, name, true).await {
         Ok(()) => Ok(None),

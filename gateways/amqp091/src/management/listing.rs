@@ -3,6 +3,7 @@
 
 use std::cmp::Ordering;
 
+use phalanx_gateway::LogLimit;
 use serde_json::{Value, json};
 
 use super::call::Call;
@@ -11,9 +12,23 @@ use crate::topology::NamePattern;
 
 const PAGE_SIZE_DEFAULT: usize = 100;
 const PAGE_SIZE_MAX: usize = 500;
+/// They ask for samples and averages.
+const HISTORY_PARAMETERS: [&str; 4] = ["lengths_age", "msg_rates_age", "data_rates_age", "node_stats_age"];
+
+/// Such a request is not refused, because earlier releases answered it.
+fn warn_if_history_is_asked(call: &Call<'_>) {
+    static ASKED: LogLimit = LogLimit::new();
+    if let Some(parameter) = HISTORY_PARAMETERS.into_iter().find(|name| call.parameter(name).is_some())
+        && let Some(silent) = ASKED.admit()
+    {
+        let user = &call.caller.user;
+        tracing::warn!(parameter, ?user, silent, "the management API keeps no samples: scrape /metrics");
+    }
+}
 
 /// Filters, sorts and cuts an answer as the request asks. A page is an object, a whole list an array.
 pub(super) fn shape(call: &Call<'_>, answer: Value) -> Result<Value> {
+    warn_if_history_is_asked(call);
     let select = |item: Value| match call.parameter("columns") {
         Some(columns) => select_columns(&item, columns),
         None => item,

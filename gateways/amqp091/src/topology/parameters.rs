@@ -16,10 +16,10 @@ pub(crate) const CLUSTER_NAME: &str = "cluster_name";
 const PARAMETERS_LEVEL: u32 = 10;
 
 impl Topology {
-    /// Only who may observe the cluster sees any.
+    /// Only who may manage the cluster sees any, since their values may be secrets.
     pub(crate) async fn global_parameters(&self, caller: &Caller) -> Result<BTreeMap<String, Value>> {
         let root = &self.0.root;
-        if !root.callers.allows(caller, AccessAction::Observe, Resource::Cluster, None) {
+        if !root.callers.allows(caller, AccessAction::Manage, Resource::Cluster, None) {
             return Ok(BTreeMap::new());
         }
         root.records.sync().await?;

@@ -120,3 +120,19 @@ async fn a_delayed_retry_grows_with_rejects_and_a_closed_channel_but_not_with_na
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_purge_removes_a_message_that_waits_for_its_retry() {
+    let arguments = table([
+        ("x-queue-type", "quorum".into()),
+        ("x-delayed-retry-type", "all".into()),
+        ("x-delayed-retry-min", 600_000.into()),
+    ]);
+    let (fixture, mut client) = with_work(arguments).await;
+    fixture.native.send("work", ["waits", "ready"]).await.unwrap();
+    client.get("work", false).await.unwrap();
+    client.send(BasicReject { delivery_tag: 1, requeue: true }).await;
+    sleep(Duration::from_secs(1)).await;
+    let purge = QueuePurge { queue: "work".into(), ..QueuePurge::default() };
+    assert_eq!(client.call(purge).await, QueuePurgeOk { message_count: 2 }.into());
+}

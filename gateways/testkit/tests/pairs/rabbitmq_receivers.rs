@@ -2,11 +2,11 @@
 
 use std::time::{Duration, SystemTime};
 
-use phalanx_amqp10_wire::{Attach, DeliveryState, Map, SenderSettleMode, Source, Value};
+use phalanx_amqp10_wire::{Attach, DeliveryState, Frame, Map, SenderSettleMode, Source, Value};
 use phalanx_client::unix_ms;
 use phalanx_gateway_amqp091::Settings;
 use phalanx_gateway_testkit::amqp10::{message, receiver};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::rabbitmq_addresses::Scenario;
 
@@ -91,4 +91,30 @@ async fn a_receiver_that_attaches_during_an_outage_waits_for_its_end() {
     client.attached(link).await.unwrap();
     client.flow(link, 1, false).await;
     assert_eq!(client.receive(link).await.message.body, message("m").body);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_receiver_that_stalls_at_its_limit_loses_its_connection_and_no_message() {
+    let Scenario { mut client, _running: (broker, _gateways), .. } = Scenario::start().await;
+    let native = broker.client().await.unwrap();
+    for _ in 0..66 {
+        native.send("copy", ["m"; 1_000]).await.unwrap();
+    }
+    let link = client.attach(receiver("/queues/copy")).await.unwrap();
+    client.flow(link, 70_000, false).await;
+    for _ in 0..65_536 {
+        client.receive(link).await;
+    }
+    let deadline = Instant::now() + Duration::from_secs(25 * 60);
+    let error = loop {
+        if let Ok(error) = timeout(Duration::from_secs(1), client.closed()).await {
+            break error.unwrap();
+        }
+        assert!(Instant::now() < deadline, "the connection stays open");
+        client.write(Frame::default()).await;
+    };
+    assert_eq!(error.condition.to_string(), "amqp:connection:forced");
+    assert!(format!("{error:?}").contains("limit of 65536"), "{error:?}");
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert_eq!(native.admin().queue_info("copy").await.unwrap().ready, 66_000);
 }

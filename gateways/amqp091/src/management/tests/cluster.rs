@@ -123,3 +123,15 @@ async fn an_impersonator_is_reported_and_cannot_forge_a_user_id() {
     let message = json!({"payload": "", "properties": {"user_id": "ann"}});
     fixture.call(&format!("400 POST exchanges/%2F/amq.direct/publish {message}")).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn what_a_release_took_without_effect_stays_accepted() {
+    let fixture = Fixture::start().await;
+    for line in [
+        r#"201 PUT vhosts/shop {"protected_from_deletion":1}"#,
+        r#"201 PUT queues/shop/q {"durable":true,"type":"quorum","arguments":{"x-delayed-retry-min":"x"}}"#,
+        "200 GET queues/shop/q?lengths_age=60&lengths_incr=5",
+    ] {
+        fixture.call(line).await;
+    }
+}

@@ -2,7 +2,7 @@
 
 mod table;
 
-use phalanx_gateway::SettingEffect;
+use phalanx_gateway::{LogLimit, SettingEffect};
 use serde_json::Value;
 
 use super::arguments::Arguments;
@@ -38,6 +38,13 @@ pub(crate) fn check_arguments(place: Place, arguments: &Arguments) -> Result<()>
                 Err("it is only for quorum queues".to_owned())
             }
             (Place::Queue | Place::QuorumQueue, Some(key @ "consumer-timeout")) => check_argument(key, value),
+            (
+                Place::QuorumQueue,
+                Some(key @ ("delayed-retry-type" | "delayed-retry-min" | "delayed-retry-max")),
+            ) => {
+                warn_if_invalid(key, value);
+                Ok(())
+            }
             (Place::Queue | Place::QuorumQueue, key) => {
                 key.map_or(Ok(()), |key| check_supported(Place::Queue, key))
             }
@@ -46,6 +53,16 @@ pub(crate) fn check_arguments(place: Place, arguments: &Arguments) -> Result<()>
         checked.map_err(|why| precondition_failed(format!("invalid arg '{name}': {why}")))?;
     }
     Ok(())
+}
+
+/// For an argument of which earlier releases took any value.
+fn warn_if_invalid(key: &str, value: &Value) {
+    static IGNORED: LogLimit = LogLimit::new();
+    if let Err(reason) = check_argument(key, value)
+        && let Some(silent) = IGNORED.admit()
+    {
+        tracing::warn!(key, %reason, silent, "an argument of a new queue is invalid, and has no effect");
+    }
 }
 
 pub(super) fn check_policy_key(key: &str, value: &Value) -> Result<(), String> {

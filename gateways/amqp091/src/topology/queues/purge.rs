@@ -1,10 +1,13 @@
 //! `queue.purge`.
 
-use phalanx_client::{Error, MessageState, PurgeOptions, Selection, SelectionAction};
+use phalanx_client::{Admin, Error, MessageState, Peek, PurgeOptions, QueueInfo, Selection, SelectionAction};
 
 use super::{DeclaredQueue, Queues};
 use crate::topology::errors::{Result, precondition_failed};
 use crate::topology::routing::DELAYED_KIND;
+
+/// The most that a page and a selection can have.
+const PAGE_MESSAGES_MAX: u32 = 1_000;
 
 impl Queues<'_> {
     /// Removes the messages that no consumer holds. Returns how many.
@@ -20,7 +23,7 @@ impl Queues<'_> {
         let has_delays =
             info.delayed > 0 || host.records.read().exchanges.values().any(|one| one.kind == DELAYED_KIND);
         if has_delays && DeclaredQueue::of(&info.queue).is_some() {
-            match self.delete_undelayed(name, info.queue.uid).await {
+            match self.delete_undelayed(name, &info).await {
                 Err(error) if error.needs_feature_level() && info.delayed == 0 => {}
                 Err(error) if error.needs_feature_level() => {
                     return Err(precondition_failed(error.to_string()));
@@ -34,13 +37,40 @@ impl Queues<'_> {
             as u32)
     }
 
-    async fn delete_undelayed(self, name: &str, uid: u64) -> Result<u64, Error> {
-        let admin = self.session.own_client().admin().only_uid(uid);
-        let mut count = 0;
+    async fn delete_undelayed(self, name: &str, info: &QueueInfo) -> Result<u64, Error> {
+        let admin = self.session.own_client().admin().only_uid(info.queue.uid);
+        // First, so that a retry that becomes due meanwhile is among the ready ones.
+        let mut count = if info.delayed > 0 { Box::pin(delete_retries(&admin, name)).await? } else { 0 };
         for state in [MessageState::Ready, MessageState::Parked] {
             let which = Selection { state: Some(state), ..Selection::default() };
             count += admin.run_on_selection(name, which, SelectionAction::Delete).await?.finish().await?.done;
         }
         Ok(count)
     }
+}
+
+/// Removes the delayed messages that have been delivered before, and so have left their exchange.
+async fn delete_retries(admin: &Admin, name: &str) -> Result<u64, Error> {
+    let state = Some(MessageState::Delayed);
+    let mut count = 0;
+    let mut next = Some(0);
+    while let Some(from_sequence) = next {
+        let query = Peek {
+            from_sequence,
+            max_messages: PAGE_MESSAGES_MAX,
+            state,
+            body_bytes_max: Some(0),
+            ..Peek::default()
+        };
+        let page = admin.peek(name, query).await?;
+        let retries = page.messages.iter().filter(|one| one.attempts > 0);
+        let sequences: Vec<_> = retries.map(|one| one.sequence).collect();
+        // An empty list would select all.
+        if !sequences.is_empty() {
+            let which = Selection { sequences, state, ..Selection::default() };
+            count += admin.run_on_selection(name, which, SelectionAction::Delete).await?.finish().await?.done;
+        }
+        next = page.next_sequence;
+    }
+    Ok(count)
 }
