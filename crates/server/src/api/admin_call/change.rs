@@ -60,6 +60,8 @@ async fn change(replica: &Replica, deadline: Instant, command: CommandKind) -> R
     let subscribed = new_topic::subscribed_by(&command);
     // The subscription must not exist earlier, because other clients could find it and rely on it.
     if let Some((namespace, topic)) = &subscribed {
+        // A new leader may not have applied the topic's creation yet.
+        catalog_reader::linearize(replica, time_left(deadline)).await?;
         new_topic::wait_for_publishers(replica, namespace, topic).await;
     }
     let row = match submit(replica, deadline, command).await? {
@@ -90,11 +92,15 @@ async fn change(replica: &Replica, deadline: Instant, command: CommandKind) -> R
         // Records can describe routes to the queue, and the caller's next send may arrive at any gateway.
         tokio::time::sleep(ROUTING_STALENESS_MAX).await;
     }
-    // A new leader may not have applied the topic's creation before.
+    // The topic may have been created during this call.
     if let Some((namespace, topic)) = &subscribed {
         new_topic::wait_for_publishers(replica, namespace, topic).await;
     }
-    new_topic::wait_if_retaining(replica, &row).await;
+    if is_deletion {
+        new_topic::wait_if_tree(&row).await;
+    } else {
+        new_topic::wait_if_retaining(replica, &row).await;
+    }
     Ok(row)
 }
 

@@ -37,19 +37,30 @@ pub(super) async fn wait_if_retaining(replica: &Replica, row: &QueueEntry) {
     }
 }
 
+/// Nobody waits for publishers once the tree is deleted. Gateways cache that it exists for as long as they
+/// cache an absence, and the two times can follow each other.
+pub(super) async fn wait_if_tree(deleted: &QueueEntry) {
+    if deleted.name == TOPIC_TREE_NAME {
+        tokio::time::sleep(2 * ABSENCE_AGE_MAX).await;
+    }
+}
+
 pub(super) async fn wait_for_publishers(replica: &Replica, namespace: &str, topic: &str) {
     // These stand for no topic string.
     if topic == TOPIC_TREE_NAME || topic.starts_with('~') {
         return;
     }
-    let last_uid = replica.group.read(|machine| {
-        let catalog = machine.catalog_state()?;
-        catalog.lookup(namespace, TOPIC_TREE_NAME)?;
-        let is_known = catalog.lookup(namespace, topic)?.uid <= replica.known_uid_max.load(Ordering::Relaxed);
-        (!is_known).then(|| catalog.last_uid())
-    });
+    let last_uid_if_new = || {
+        replica.group.read(|machine| {
+            let catalog = machine.catalog_state()?;
+            catalog.lookup(namespace, TOPIC_TREE_NAME)?;
+            let uid = catalog.lookup(namespace, topic)?.uid;
+            (uid > replica.known_uid_max.load(Ordering::Relaxed)).then(|| catalog.last_uid().max(uid))
+        })
+    };
     // The topic's time of creation would not do: it is that of the proposal, and the commit can take long.
-    if let Some(last_uid) = last_uid {
+    // It loops because the topic may be made anew meanwhile.
+    while let Some(last_uid) = last_uid_if_new() {
         tokio::time::sleep(ABSENCE_AGE_MAX).await;
         replica.known_uid_max.fetch_max(last_uid, Ordering::Relaxed);
     }
