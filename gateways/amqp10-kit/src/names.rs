@@ -142,7 +142,8 @@ impl Names {
     /// rights.
     ///
     /// A topic of Phalanx with that name gets it beside [`TREE`], where the subscriptions with wildcards are,
-    /// and those that are older than the topic.
+    /// and those that are older than the topic. So does a topic of Service Bus in another case. The caller
+    /// needs the right to the first of these, and its rights decide which of the others it reaches.
     pub async fn publication(
         &self,
         callers: &Callers,
@@ -170,11 +171,18 @@ impl Names {
         let mut copies = Vec::new();
         if let Some(name) = self.recent_native_topic(namespace, topic).await? {
             require(&name)?;
-            if name != topic {
+            let is_exact = name == topic;
+            copies.push((name, String::new()));
+            if is_exact {
+                // Subscribers from before the topic are still on the entity.
+                let entity = Box::pin(self.recent_topic_in_other_case(namespace, topic)).await?;
+                copies.extend(
+                    entity.filter(|name| allows(name.as_str(), None)).map(|name| (name, String::new())),
+                );
+            } else {
                 // Without it, each message would have to ask for a topic of the exact name.
                 self.ensure_topic(namespace, TREE).await?;
             }
-            copies.push((name, String::new()));
             if !allows(&rule_name, None) {
                 return Ok(copies);
             }
@@ -271,6 +279,14 @@ impl Names {
             return Ok(Some(topic.to_owned()));
         }
         // That lookup has read the entity too, so what is cached of it is no older.
+        self.recent_topic_in_other_case(namespace, topic).await
+    }
+
+    async fn recent_topic_in_other_case(
+        &self,
+        namespace: &str,
+        topic: &str,
+    ) -> Result<Option<String>, Error> {
         let Some(name) = other_case(topic) else { return Ok(None) };
         Ok(self.recent_entity(namespace, &name).await?.filter(|entity| entity.is_topic).map(|_| name))
     }
@@ -315,8 +331,8 @@ impl Names {
 pub fn copies(message: Message, topics: Vec<(String, String)>) -> impl Iterator<Item = (String, Message)> {
     let count = topics.len();
     // Subscribers look for their right under the topic string, which a name in another case does not have.
-    let is_namesake = matches!(&topics[..], [(name, _), (_, key)] if *name == topics::topic_string(key));
-    let tree_key = topics.get(1).map(|(_, key)| key.clone());
+    let is_namesake = matches!(&topics[..], [(name, _), .., (_, key)] if *name == topics::topic_string(key));
+    let tree_key = topics.iter().find(|(name, _)| name == TREE).map(|(_, key)| key.clone());
     std::iter::repeat_n(message, count).zip(topics).map(move |(copy, (topic, key))| {
         let copy = match &tree_key {
             Some(tree_key) if topic != TREE => copy.header(TREE_KEY, tree_key.clone()),

@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 use crate::metrics::GatewayMetrics;
 use crate::nodes::ConnectionNodes;
 use crate::rabbitmq::HostConnection;
+use crate::subscriptions::DeletedTopics;
 use crate::{Amqp10Gateway, Settings};
 
 /// So many connections can use all of `transaction_bytes` at once, if the node has the memory.
@@ -36,6 +37,7 @@ pub(crate) struct State {
     pub(crate) level: FeatureLevel,
     pub(crate) message_ids: MessageIdCache,
     pub(crate) names: Names,
+    pub(crate) deleted_topics: DeletedTopics,
     pub(crate) metrics: GatewayMetrics,
     pub(crate) shutdown: CancellationToken,
     /// For messages on their way to receivers.
@@ -85,6 +87,7 @@ impl State {
             level: FeatureLevel::new(callers.own()),
             message_ids: MessageIdCache::new(&callers.own(), context.cluster_id.to_u128() as u64),
             names: Names::new(callers.own()),
+            deleted_topics: DeletedTopics::default(),
             shutdown: context.shutdown.clone(),
             memory: context.node.memory.pool("delivery", Some(&metrics.delivery_bytes)),
             transaction_memory: context.node.memory.pool_up_to("transactions", transaction_bytes, None),

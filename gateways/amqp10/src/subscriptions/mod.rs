@@ -5,6 +5,7 @@
 
 mod access;
 mod catalog;
+mod deleted_topic;
 pub(crate) mod feed;
 mod lookup;
 pub(crate) mod object;
@@ -22,11 +23,13 @@ use phalanx_gateway_amqp10_kit::connection::Link;
 use phalanx_gateway_amqp10_kit::mq_address::MqAddress;
 use phalanx_gateway_amqp10_kit::names::{Node, TEMPORARY_TOPIC_PREFIX, TEMPORARY_TREE};
 use phalanx_gateway_amqp10_kit::topics::TREE;
+use tokio_util::sync::DropGuard;
 
 use crate::address::has_capability;
 use crate::nodes::require;
 use crate::terminus::SourceQueue;
 use crate::{Condition, Error, Scope};
+pub(crate) use deleted_topic::DeletedTopics;
 pub(crate) use request::Request;
 use request::{Lifetime, shared_name};
 pub(crate) use stored::publisher_mark;
@@ -43,6 +46,7 @@ pub(crate) struct Subscriber {
     uid: u64,
     lifetime: Lifetime,
     may_delete: bool,
+    _topic_watch: DropGuard,
 }
 
 /// Creates the subscription, joins it, or replaces one of that name with another topic or selector.
@@ -66,7 +70,7 @@ pub(crate) async fn subscribe(
     let queue =
         access::admit(scope, link, &found, &request.annotation.definition.topic, request.is_mq_light)?;
     Box::pin(feed::ensure(scope, link, &request, &found)).await?;
-    Ok((Subscriber::new(scope, &found, request.lifetime), queue))
+    Ok((Subscriber::new(scope, link, &found, request.lifetime), queue))
 }
 
 /// The subscription of Service Bus that a durable subscriber names. One that this gateway has made under
@@ -134,7 +138,7 @@ pub(crate) async fn resume(
     // Who has lost the right to the topic can still unsubscribe.
     let queue = access::admit(scope, link, &found, &definition.topic, false).ok();
     let queue = queue.map(|queue| SourceQueue { is_exclusive: true, ..queue });
-    Ok((Subscriber::new(scope, &found, Lifetime::UntilClosed), queue))
+    Ok((Subscriber::new(scope, link, &found, Lifetime::UntilClosed), queue))
 }
 
 async fn establish(scope: &Scope, request: &Request) -> Result<StandaloneSubscription, Error> {
@@ -197,7 +201,7 @@ async fn can_join(scope: &Scope, request: &Request, found: &StandaloneSubscripti
     if stored != *wanted || found.topic.is_some() {
         return Ok(stored == *wanted);
     }
-    // Its topic was deleted. It is of use until its backlog is read.
+    // Its topic was deleted. It is of use until its backlog is read, and then its link ends with an error.
     let info = scope.own_client().admin().queue_info(&found.subscription.queue).await?;
     Ok(info.ready + info.leased + info.delayed + info.parked + info.unseen > 0)
 }
@@ -269,11 +273,17 @@ fn explain(error: ClientError) -> Error {
 }
 
 impl Subscriber {
-    fn new(scope: &Scope, found: &StandaloneSubscription, lifetime: Lifetime) -> Self {
+    fn new(scope: &Scope, link: &Link, found: &StandaloneSubscription, lifetime: Lifetime) -> Self {
         let subscription = &found.subscription;
         let may_delete =
             access::is_creator(scope, found) || scope.allows(AccessAction::Manage, &subscription.queue);
-        Self { name: subscription.name.clone(), uid: subscription.uid, lifetime, may_delete }
+        Self {
+            name: subscription.name.clone(),
+            uid: subscription.uid,
+            lifetime,
+            may_delete,
+            _topic_watch: deleted_topic::watch(scope, link, found, lifetime.is_durable()),
+        }
     }
 
     /// `true`: the subscription is gone. One that others still use stays.

@@ -157,3 +157,20 @@ async fn an_older_subscription_is_fed_without_an_attach_once_its_creator_has_the
     rules.send_replace(0);
     assert_eq!(bob.detached(attached).await.unwrap().condition, condition::UNAUTHORIZED_ACCESS);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_right_to_a_topic_alone_reaches_no_subscriber_of_its_topic_string() {
+    let (fixture, rules) = start().await;
+    let ann = &mut connect(&fixture, "cert:ann").await;
+    let link = ann.attach(durable("d", "news/#")).await.unwrap();
+    suspend(ann, link).await;
+    fixture.native.admin().create_topic("news/pay", TopicSettings::default()).await.unwrap();
+    let of_topic = ann.attach(subscriber("news/pay")).await.unwrap();
+    for (version, text) in [(1, "topic"), (0, "both")] {
+        rules.send_replace(version);
+        send(ann, "topic://news/pay", text).await;
+    }
+    assert_eq!(take(ann, of_topic).await, "topic both");
+    let link = ann.attach(durable("d", "news/#")).await.unwrap();
+    assert_eq!(take(ann, link).await, "both");
+}

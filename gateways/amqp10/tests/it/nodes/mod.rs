@@ -1,6 +1,7 @@
 //! What sources and targets stand for.
 
 mod access;
+mod deleted_topics;
 mod ibm;
 mod new_topics;
 mod objects;

@@ -179,3 +179,20 @@ async fn a_subscription_of_a_release_still_selects_by_priority() {
     let received = fixture.native.receiver("/old").receive(1, std::time::Duration::from_secs(1)).await;
     assert_eq!(received.unwrap().len(), 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_with_the_exact_name_takes_nothing_from_the_subscribers_of_an_entity() {
+    let fixture = with_objects("servicebus.entity").await;
+    let client = &mut fixture.connect().await;
+    let mut links = Vec::new();
+    for attach in [durable("earlier", "Events"), durable("Billing", "Events"), subscriber("#")] {
+        links.push(client.attach(attach).await.unwrap());
+    }
+    let admin = fixture.native.admin();
+    admin.extended().create_topic("Events", "", Extended::default(), Annotations::new()).await.unwrap();
+    links.push(client.attach(subscriber("Events")).await.unwrap());
+    send(client, "topic://Events", "m").await;
+    for link in links {
+        assert_eq!(take(client, link).await, "m", "link {link}");
+    }
+}
