@@ -78,14 +78,6 @@ pub(crate) async fn in_envelope(
     if envelope["MessageId"].is_null() {
         envelope["MessageId"] = message_id.into();
     }
-    // No form suits all parsers. Some require the URL, but `Message.ParseMessage` of the SDK for .NET throws
-    // if there is one whose host is not Amazon's. Without a signature it leads to no certificate anyway.
-    if call.is_dotnet
-        && form.signature.is_none()
-        && let Some(members) = envelope.as_object_mut()
-    {
-        members.remove("SigningCertURL");
-    }
     Ok(Some(body::escape_noncharacters(&envelope.to_string())))
 }
 
