@@ -9,7 +9,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use phalanx_amqp10_wire::Error as AmqpError;
+use phalanx_amqp10_wire::{Error as AmqpError, Value};
 use phalanx_gateway::{Caller, LoginOrigin};
 use phalanx_gateway_amqp10_kit::port::{OpenClient, Service, forced, general_endpoint};
 use tokio::sync::Semaphore;
@@ -22,11 +22,14 @@ use responses::ResponseLinks;
 
 /// Requests of one connection that are served at once. Each may make a large response.
 const OPEN_REQUESTS_MAX: usize = 64;
+/// The `product` in the open frame of the SDK for Go.
+const GO_PRODUCT: &str = "MSGolangClient";
 
 /// What the links of an open connection share.
 struct Router {
     state: Arc<State>,
     grants: Grants,
+    is_go_sdk: bool,
     response_links: ResponseLinks,
     request_slots: Semaphore,
     /// For the links that need no token.
@@ -47,6 +50,7 @@ async fn run(state: Arc<State>, client: &mut OpenClient) -> Option<AmqpError> {
     let router = Arc::new(Router {
         state,
         grants,
+        is_go_sdk: client.open.properties.get("product").and_then(Value::as_str) == Some(GO_PRODUCT),
         response_links: ResponseLinks::default(),
         request_slots: Semaphore::new(OPEN_REQUESTS_MAX),
         cbs_slots: Semaphore::new(links::ANONYMOUS_LINK_COUNT_MAX),

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::Router;
 use super::responses::Response;
-use crate::address::{Address, EntityPath};
+use crate::address::Address;
 use crate::auth::Need;
 use crate::connection::{Incoming, Link, LinkEvent, LinkHandle};
 use crate::entity::{self, Right};
@@ -115,26 +115,26 @@ async fn put_token(router: &Router, request: &Request) -> Result<Response, Error
             Error::argument("put-token needs the property name, and the token as its body.")
         })?;
     router.grants.put(audience, token).await?;
-    if timeout(AUDIENCE_LOOKUP_TIMEOUT, Box::pin(is_missing(router, audience))).await.unwrap_or(false) {
+    // Go recognises a missing entity only here. The others do at their link, and Python calls any refused
+    // token a failed login.
+    if router.is_go_sdk
+        && timeout(AUDIENCE_LOOKUP_TIMEOUT, Box::pin(is_missing(router, audience))).await.unwrap_or(false)
+    {
         return Err(Error::not_found(audience));
     }
     Ok(Response::success(StatusCode::ACCEPTED, Value::Null))
 }
 
-/// Azure reports a missing queue or topic already for its token, and Go's SDK recognises it only there.
 /// In doubt, and for a caller who may not know, the link gives the answer.
 async fn is_missing(router: &Router, audience: &str) -> bool {
-    // Some SDKs do not escape a name in this URL, so these characters have two readings.
+    // The SDK does not escape a name in this URL, so these characters have two readings.
     let is_plain_url = audience.contains("://") && !audience.contains(['%', '?']);
     let Some(address) = Address::parse(audience).filter(|_| is_plain_url) else { return false };
     let Ok(scope) = router.grants.authorize(Some(&Need::new(&address, None))) else { return false };
     if !scope.allows(AccessAction::Observe, &address.entity.engine_name()) {
         return false;
     }
-    // Python calls any refused token a failed login, so it learns of a missing subscription from its link.
-    // Go also puts a token for `$management`, before it attaches.
-    let path = if address.is_management { address.entity } else { EntityPath::new(&address.entity.name) };
-    let found = entity::resolve(&scope, &Address::from(path)).await;
+    let found = entity::resolve(&scope, &Address::from(address.entity)).await;
     found.is_err_and(|error| error.condition == Condition::NotFound)
 }
 

@@ -5,7 +5,7 @@ import uuid
 
 import pytest
 from azure.servicebus import ServiceBusMessage, ServiceBusReceiveMode, ServiceBusSubQueue
-from azure.servicebus.exceptions import ServiceBusAuthorizationError
+from azure.servicebus.exceptions import MessagingEntityNotFoundError, ServiceBusAuthorizationError
 from sdk import Namespace, receive
 
 FIELDS = {
@@ -90,4 +90,15 @@ def test_a_stranger_cannot_tell_which_queues_exist(namespace):
     with namespace.client(namespace.create_user("stranger", rules=[]), retry_total=0) as client:
         for name in ["orders", "missing"]:
             with pytest.raises(ServiceBusAuthorizationError), client.get_queue_sender(name):
+                pass
+
+
+def test_a_missing_entity_is_not_found(namespace):
+    with namespace.client(retry_total=0) as client:
+        for link in [
+            client.get_queue_sender("missing"),
+            client.get_queue_receiver("missing"),
+            client.get_subscription_receiver("missing", "billing"),
+        ]:
+            with pytest.raises(MessagingEntityNotFoundError), link:
                 pass

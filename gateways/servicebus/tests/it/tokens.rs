@@ -7,7 +7,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures::future::BoxFuture;
 use phalanx_amqp10_wire::{
-    Attach, AttachTarget, Coordinator, DeliveryState, Map, SaslCode, TransactionRequest, Transfer, condition,
+    Attach, AttachTarget, Coordinator, DeliveryState, Map, Open, SaslCode, TransactionRequest, Transfer,
+    Value, condition,
 };
 use phalanx_client::{AccessAction, QueueSettings, TopicSettings};
 use phalanx_gateway::{AccessKey, Caller, Directory, LoginError, Peer, Resource};
@@ -284,18 +285,23 @@ async fn a_user_and_a_token_of_the_same_name_cannot_share_a_transaction() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_a_valid_token_is_told_that_its_entity_is_missing() {
-    let (fixture, mut client, _) = start().await;
+async fn go_learns_of_a_missing_entity_from_a_valid_token_and_others_from_their_link() {
+    let (fixture, mut other, _) = start().await;
+    let properties = Map::new().with(Value::symbol("product"), "MSGolangClient");
+    let open = Open { properties, ..Open::default() };
+    let mut client = RawClient::new(fixture.gateway.socket(Peer::default())).open_with(open).await;
     fixture.native.admin().create_topic("events", TopicSettings::default()).await.unwrap();
     assert_eq!(put(&mut client, "missing", &signed("ann", "guess", "localhost", 100)).await, 401);
     for (path, status) in [
         ("missing", 404),
         ("missing/subscriptions/s", 404),
-        ("events/subscriptions/missing", 202),
+        ("events/subscriptions/missing", 404),
         ("events/subscriptions/missing/$management", 404),
         ("JOBS/$DeadLetterQueue/$management", 202),
         ("", 202),
     ] {
         assert_eq!(put(&mut client, path, &token("localhost")).await, status, "{path}");
+        assert_eq!(put(&mut other, path, &token("localhost")).await, 202, "{path}");
     }
+    assert_eq!(other.attach(sender("missing")).await.unwrap_err().condition, condition::NOT_FOUND);
 }
