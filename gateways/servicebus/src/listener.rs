@@ -80,12 +80,16 @@ async fn respond(
     head: Vec<u8>,
     response_memory: MemoryPool,
 ) -> Response<ResponseBody> {
-    let (api, response) = match rest::Route::parse(request.method(), request.uri().path()) {
-        Some(route) => {
+    let route = Box::pin(rest::Route::of(&state, &request)).await;
+    let (api, response) = match route {
+        Ok(Some(route)) => {
             let call = rest::Call { route, request, head, response_memory };
             ("messages", Box::pin(rest::serve(&state, call)).await)
         }
-        None => ("administration", Box::pin(admin::serve(Arc::clone(&state), request)).await),
+        Ok(None) => ("administration", Box::pin(admin::serve(Arc::clone(&state), request)).await),
+        Err(error) => {
+            ("messages", admin::error_response(errors::status(error.condition), &error.description))
+        }
     };
     state.metrics.requests.with_label_values(&[api, response.status().as_str()]).inc();
     response

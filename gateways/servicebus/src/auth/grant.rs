@@ -35,11 +35,6 @@ impl Need {
         Self { path: address.to_string().to_lowercase(), owner: Some(address.entity.name.clone()), right }
     }
 
-    /// The same need at a path below the entity, so that a token for only that path meets it too.
-    pub(crate) fn at(self, path: &str) -> Self {
-        Self { path: path.to_lowercase(), ..self }
-    }
-
     pub(super) fn of_audience(audience: &str) -> Self {
         let owner = Address::parse(audience).map(|address| address.entity.name);
         Self { path: path_of(audience).to_lowercase(), owner, right: None }

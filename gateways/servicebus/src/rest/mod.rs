@@ -88,9 +88,10 @@ pub(crate) async fn serve(state: &Arc<State>, call: Call) -> Response<ResponseBo
 }
 
 async fn dispatch(state: &Arc<State>, call: &Call) -> Outcome {
-    let Route { address, operation, path } = &call.route;
+    let Route { address, operation, .. } = &call.route;
     let right = if *operation == Operation::Send { Right::Send } else { Right::Listen };
-    let need = Need::new(address, Some(right)).at(path);
+    // Not at the request's path: a token for `A/messages` is one for the entity of that name.
+    let need = Need::new(address, Some(right));
     let scope = auth::authorize_request(state, &call.request, "authorization", &need).await?;
     match *operation {
         Operation::Send => Box::pin(send(&scope, call)).await,

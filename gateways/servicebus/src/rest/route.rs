@@ -1,18 +1,26 @@
 //! Which requests are about messages. All others belong to the administration API.
 
-use http::Method;
-use percent_encoding::percent_decode_str;
+use std::sync::Arc;
 
-use crate::address::{Address, strip_segment};
+use bytes::Bytes;
+use http::header::{HOST, USER_AGENT};
+use http::{HeaderName, Method, Request};
+use percent_encoding::percent_decode_str;
+use phalanx_gateway::Caller;
+
+use crate::address::{Address, EntityPath, strip_segment};
 use crate::locks::{Action, LockToken};
+use crate::{Error, Scope, State, entity};
 
 const UUID_TEXT_BYTES: usize = 36;
+/// Part of the user agent of Microsoft's SDKs, which use HTTP only for administration.
+const SDK_AGENT: &str = "azsdk-";
 
 pub(crate) struct Route {
     pub(super) address: Address,
     pub(super) operation: Operation,
-    /// The whole path, decoded. Programs often sign their tokens for it, and not for the entity.
-    pub(super) path: String,
+    /// The whole path, decoded.
+    path: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,8 +32,25 @@ pub(super) enum Operation {
 }
 
 impl Route {
+    /// Names may have slashes, so `A/messages/head` and the URL of a lock can also name an entity. That
+    /// reading wins. If the catalog cannot tell, the request fails: a guess could delete a message.
+    pub(crate) async fn of(state: &Arc<State>, request: &Request<Bytes>) -> Result<Option<Self>, Error> {
+        let Some(route) = Self::parse(request.method(), request.uri().path()) else { return Ok(None) };
+        // A send takes no message, and means nothing to the administration API.
+        if route.operation == Operation::Send {
+            return Ok(Some(route));
+        }
+        if is_administration(request) {
+            return Ok(None);
+        }
+        let Some(path) = EntityPath::parse(route.path.trim_matches('/')) else { return Ok(None) };
+        let scope = Scope::new(state, state.settings.namespace_of(header(request, HOST)), Caller::default());
+        let found = entity::find(&scope, &path).await?;
+        Ok(found.is_none().then_some(route))
+    }
+
     /// Splits the path before it decodes it, because a message id may have slashes.
-    pub(crate) fn parse(method: &Method, path: &str) -> Option<Self> {
+    fn parse(method: &Method, path: &str) -> Option<Self> {
         let path = path.trim_matches('/');
         let (messages, operation) = match (method.as_str(), strip_segment(path, "head"), split_lock(path)) {
             ("POST", Some(messages), _) => (messages, Operation::Receive { locks: true }),
@@ -44,6 +69,18 @@ impl Route {
         }
         Some(Self { address, operation, path: decode(path)? })
     }
+}
+
+/// Whether it is about an entity even if there is none: a creation, or a deletion that an SDK repeats.
+fn is_administration(request: &Request<Bytes>) -> bool {
+    let has_xml = request.body().contains(&b'<');
+    let has_version = request.uri().query().is_some_and(|query| query.contains("api-version="));
+    let is_sdk = has_version && header(request, USER_AGENT).contains(SDK_AGENT);
+    is_sdk || (has_xml && request.method() == Method::PUT)
+}
+
+fn header(request: &Request<Bytes>, name: HeaderName) -> &str {
+    request.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
 /// Splits `REST/ID/LOCK_TOKEN`. The token alone names the message.

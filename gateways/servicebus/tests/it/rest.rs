@@ -102,3 +102,33 @@ async fn the_rules_of_an_entity_apply_over_http() {
         assert_eq!(call(&fixture, target).await.status, status, "{target}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_entity_named_like_the_head_of_another_is_deleted_in_place_of_a_message() {
+    let fixture = with_queue("").await;
+    assert_eq!(send(&fixture, &[], "m").await, 201);
+    for (kind, path) in [("Queue", "q/messages/head"), ("Topic", "Q/Messages/Head")] {
+        fixture.create(kind, path, "").await;
+        for (method, status) in [("POST", 405), ("GET", 200), ("DELETE", 200), ("GET", 404)] {
+            assert_eq!(call(&fixture, &format!("{method} /{path}")).await.status, status, "{method} {path}");
+        }
+    }
+    let sdk = ["host: localhost", "user-agent: azsdk-go-azsbadmin/v1.11.0"];
+    let repeated = fixture.gateway.http("DELETE /q/messages/head?api-version=2021-05", &sdk, "").await;
+    assert_eq!(repeated.status, 404);
+    let received = call(&fixture, "DELETE /q/messages/head").await;
+    assert_eq!(received.body(), "m");
+    assert_eq!(broker_properties(&received)["DeliveryCount"], 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_entity_named_like_a_lock_is_created_and_deleted_without_ending_the_lock() {
+    let fixture = with_queue("").await;
+    assert_eq!(send(&fixture, &[], "m").await, 201);
+    let locked = call(&fixture, "POST /q/messages/head").await;
+    let path = locked.header("location").unwrap().strip_prefix("http://localhost/").unwrap();
+    fixture.create("Queue", path, "").await;
+    for (method, status) in [("POST", 405), ("PUT", 400), ("DELETE", 200), ("GET", 404), ("POST", 200)] {
+        assert_eq!(at_location(&fixture, method, &locked).await, status, "{method}");
+    }
+}

@@ -89,7 +89,7 @@ record Account(String address, boolean isTls, Cluster.User user) {
     HttpResponse<String> http(String method, String url, String body, String... headers) throws Exception {
         var request = HttpRequest.newBuilder(URI.create(url))
             .method(method, HttpRequest.BodyPublishers.ofString(body))
-            .header("Authorization", token(url));
+            .header("Authorization", token(url("")));
         for (int i = 0; i < headers.length; i += 2) {
             request.setHeader(headers[i], headers[i + 1]);
         }
