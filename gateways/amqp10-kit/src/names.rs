@@ -60,6 +60,12 @@ struct NativeTopicLookup {
     holds_readers_back: bool,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum TopicKind {
+    Any,
+    ServiceBus,
+}
+
 type KindLookup = Result<Option<ResourceKind>, Error>;
 type EntityLookup = Result<Option<Entity>, Error>;
 
@@ -70,8 +76,8 @@ pub struct Names {
     kinds: LookupCache<(String, String), KindLookup>,
     /// The same for the entities of Service Bus alone.
     entities: LookupCache<(String, String), EntityLookup>,
-    /// By namespace and topic string. The age counts from the request, which precedes the topic's creation.
-    absent_topics: LookupCache<(String, String), Result<NativeTopicLookup, Error>>,
+    /// By namespace, name and kind. The age counts from the request, which precedes the topic's creation.
+    absent_topics: LookupCache<(String, String, TopicKind), Result<NativeTopicLookup, Error>>,
     level: FeatureLevel,
 }
 
@@ -271,14 +277,12 @@ impl Names {
     /// As [`Self::native_topic`], for each message. While the catalog is slow, an expired entry may say that
     /// there is a topic, but not that there is none: subscribers of a new one would miss the message.
     async fn recent_native_topic(&self, namespace: &str, topic: &str) -> Result<Option<String>, Error> {
-        if can_be_native(topic) && self.recent_kind(namespace, topic).await? == Some(ResourceKind::Topic) {
+        if can_be_native(topic)
+            && (self.recent_kind(namespace, topic).await? == Some(ResourceKind::Topic)
+                || self.has_new_topic(namespace, topic, TopicKind::Any).await?)
+        {
             return Ok(Some(topic.to_owned()));
         }
-        let key = (namespace.to_owned(), topic.to_owned());
-        if self.absent_topics.get(&key, || self.read_native_topic(namespace, topic)).await?.exists {
-            return Ok(Some(topic.to_owned()));
-        }
-        // That lookup has read the entity too, so what is cached of it is no older.
         self.recent_topic_in_other_case(namespace, topic).await
     }
 
@@ -288,14 +292,32 @@ impl Names {
         topic: &str,
     ) -> Result<Option<String>, Error> {
         let Some(name) = other_case(topic) else { return Ok(None) };
-        Ok(self.recent_entity(namespace, &name).await?.filter(|entity| entity.is_topic).map(|_| name))
+        let exists = self.recent_entity(namespace, &name).await?.is_some_and(|entity| entity.is_topic)
+            || self.has_new_topic(namespace, &name, TopicKind::ServiceBus).await?;
+        Ok(exists.then_some(name))
     }
 
-    async fn read_native_topic(&self, namespace: &str, topic: &str) -> Result<NativeTopicLookup, Error> {
+    /// `false`: there is no such topic, or the nodes still hold back its readers.
+    async fn has_new_topic(&self, namespace: &str, name: &str, kind: TopicKind) -> Result<bool, Error> {
+        let key = (namespace.to_owned(), name.to_owned(), kind);
+        Ok(self.absent_topics.get(&key, || self.read_topic(namespace, name, kind)).await?.exists)
+    }
+
+    async fn read_topic(
+        &self,
+        namespace: &str,
+        name: &str,
+        kind: TopicKind,
+    ) -> Result<NativeTopicLookup, Error> {
         // This must hold before the topic is looked for.
         let holds_readers_back = self.level.is_at_least(HOLD_BACK_LEVEL).await
             && self.recent_kind(namespace, TREE).await?.is_some();
-        let exists = self.native_topic(namespace, topic).await?.is_some_and(|name| name == topic);
+        let exists = match kind {
+            TopicKind::Any => self.is_native_topic(namespace, name).await?,
+            TopicKind::ServiceBus => {
+                self.entity(namespace, name).await?.is_some_and(|entity| entity.is_topic)
+            }
+        };
         Ok(NativeTopicLookup { exists, holds_readers_back })
     }
 

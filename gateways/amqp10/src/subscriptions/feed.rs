@@ -31,18 +31,20 @@ const FEED_SUFFIX: &str = ".feed";
 /// After an error, the search for missing feeds starts over.
 const SEARCH_PAUSE: Duration = Duration::from_secs(10);
 
-/// Creates or updates the feed, if the subscription needs one.
+/// Creates or updates the feed, if the subscription needs one, and returns it.
 pub(super) async fn ensure(
     scope: &Scope,
     link: &Link,
     request: &Request,
     found: &StandaloneSubscription,
-) -> Result<(), Error> {
+) -> Result<Option<StandaloneSubscription>, Error> {
     if !request.lifetime.is_durable() {
-        return Ok(());
+        return Ok(None);
     }
     let topic = &request.annotation.definition.topic;
-    let Some(entity) = entity_of(&scope.state, &scope.namespace, found, topic).await? else { return Ok(()) };
+    let Some(entity) = entity_of(&scope.state, &scope.namespace, found, topic).await? else {
+        return Ok(None);
+    };
     let client = scope.own_client();
     let is_granted = scope.allows(AccessAction::Receive, &entity);
     let may_begin = is_granted && scope.state.level.has_reached(FEED_LEVEL).await?;
@@ -50,10 +52,11 @@ pub(super) async fn ensure(
         warn_of_missing_feed(found, &entity);
         // The feed may begin while this link is attached.
         end_on_withdrawal(scope, link, AccessAction::Receive, &entity, is_granted);
-        return Ok(());
+        return Ok(None);
     }
     require_while_attached(scope, link, AccessAction::Receive, &entity)?;
-    Box::pin(create_or_update(&client, found, topic, &entity)).await
+    Box::pin(create_or_update(&client, found, topic, &entity)).await?;
+    Ok(catalog::find(&client, &feed_name(found)).await?)
 }
 
 /// Gives each subscription its feed as soon as the feature level and its creator's rights allow, because its

@@ -46,7 +46,8 @@ pub(crate) struct Subscriber {
     uid: u64,
     lifetime: Lifetime,
     may_delete: bool,
-    _topic_watch: DropGuard,
+    /// For the topic of the subscription, and for that of its feed.
+    topic_watches: Vec<DropGuard>,
 }
 
 /// Creates the subscription, joins it, or replaces one of that name with another topic or selector.
@@ -69,8 +70,10 @@ pub(crate) async fn subscribe(
     };
     let queue =
         access::admit(scope, link, &found, &request.annotation.definition.topic, request.is_mq_light)?;
-    Box::pin(feed::ensure(scope, link, &request, &found)).await?;
-    Ok((Subscriber::new(scope, link, &found, request.lifetime), queue))
+    let feed = Box::pin(feed::ensure(scope, link, &request, &found)).await?;
+    let mut subscriber = Subscriber::new(scope, link, &found, request.lifetime);
+    subscriber.topic_watches.extend(feed.map(|feed| deleted_topic::watch(scope, link, &feed, true)));
+    Ok((subscriber, queue))
 }
 
 /// The subscription of Service Bus that a durable subscriber names. One that this gateway has made under
@@ -282,7 +285,7 @@ impl Subscriber {
             uid: subscription.uid,
             lifetime,
             may_delete,
-            _topic_watch: deleted_topic::watch(scope, link, found, lifetime.is_durable()),
+            topic_watches: vec![deleted_topic::watch(scope, link, found, lifetime.is_durable())],
         }
     }
 

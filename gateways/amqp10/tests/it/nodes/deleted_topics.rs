@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use phalanx_amqp10_wire::condition;
-use phalanx_client::TopicSettings;
+use phalanx_client::{Annotations, Extended, TopicSettings};
 
 use super::*;
 
@@ -55,4 +55,28 @@ async fn a_durable_subscriber_that_returns_for_its_backlog_learns_that_its_topic
     fixture.native.send("news", ["native"]).await.unwrap();
     send(client, "topic://news", "jms").await;
     assert_eq!(take(client, link).await, "native jms");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscriber_from_before_its_entity_learns_that_the_entity_was_made_anew() {
+    let fixture = Fixture::start().await;
+    let admin = fixture.native.admin();
+    let create_entity = async || {
+        let mark = Annotations::from([("servicebus.entity".to_owned(), "{}".into())]);
+        admin.extended().create_topic("events", "", Extended::default(), mark).await.unwrap();
+    };
+    let client = &mut fixture.connect().await;
+    let link = client.attach(durable("old", "Events")).await.unwrap();
+    suspend(client, link).await;
+    create_entity().await;
+    let link = client.attach(durable("old", "Events")).await.unwrap();
+    admin.delete_topic("events").await.unwrap();
+    create_entity().await;
+    assert_eq!(client.detached(link).await.unwrap().condition, condition::RESOURCE_DELETED);
+
+    let client = &mut fixture.connect().await;
+    let link = client.attach(durable("old", "Events")).await.unwrap();
+    fixture.native.send("events", ["sdk"]).await.unwrap();
+    client.idle(NOTICE_TIME).await;
+    assert_eq!(take(client, link).await, "sdk");
 }
