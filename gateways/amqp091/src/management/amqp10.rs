@@ -122,7 +122,7 @@ async fn describe_queue(session: &Session, name: &str) -> Result<Value> {
 }
 
 /// Responders ask for the queue of a direct reply to learn whether its requester still waits. The clients
-/// need every field, and that for .NET fails on a type that it does not know.
+/// need every field. That for .NET fails on a type that it does not know, and that for Go on empty arguments.
 fn describe_requester(session: &Session, name: &str) -> Value {
     Map::new()
         .with("name", name)
@@ -131,7 +131,7 @@ fn describe_requester(session: &Session, name: &str) -> Value {
         .with("durable", false)
         .with("auto_delete", true)
         .with("exclusive", true)
-        .with("arguments", Map::new())
+        .with("arguments", Map::new().with("x-queue-type", "classic"))
         .with("message_count", 0_u64)
         .with("consumer_count", 1_u32)
         .with("leader", "")

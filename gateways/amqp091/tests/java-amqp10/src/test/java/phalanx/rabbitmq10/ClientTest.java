@@ -38,9 +38,8 @@ import phalanx.harness.Workload;
 /** The client, alone and below Spring, on one cluster with access rules. */
 class ClientTest {
     @RegisterExtension
-    static final Cluster CLUSTER =
-            new Cluster("amqp", 1, "amqp10_direct_reply_to = true", "[gateway.amqp10]", "listen = '{address}'")
-                    .secured();
+    static final Cluster CLUSTER = new Cluster("amqp", 1,
+            "amqp10_direct_reply_to = true", "[gateway.amqp10]", "listen = '{address}'").secured();
     private static final long WAIT_SECONDS = Waiting.TIMEOUT.toSeconds();
     private static final Duration PAUSE = Duration.ofMillis(200);
     private static Cluster.User owner;
