@@ -6,6 +6,7 @@ import java.nio.file.Path;
 import java.security.GeneralSecurityException;
 import java.security.KeyStore;
 import java.security.cert.CertificateFactory;
+import javax.net.ssl.HttpsURLConnection;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.TrustManagerFactory;
 
@@ -36,6 +37,8 @@ public record Authority(Path pem) {
         System.setProperty("javax.net.ssl.trustStorePassword", STORE_PASSWORD);
         // The default context reads these properties only once, and an earlier class had another CA.
         SSLContext.setDefault(sslContext());
+        // This class keeps the default that it found first. Google's client fetches its tokens with it.
+        HttpsURLConnection.setDefaultSSLSocketFactory(SSLContext.getDefault().getSocketFactory());
     }
 
     private KeyStore keyStore() throws IOException, GeneralSecurityException {
