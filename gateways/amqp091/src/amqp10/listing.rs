@@ -63,7 +63,11 @@ impl ListedConnection {
 impl Listing for ListedConnection {
     fn closed(&self) -> BoxFuture<'static, String> {
         let entry = Arc::clone(&self.entry);
-        Box::pin(async move { entry.failure.wait().await.0.text.clone() })
+        // RabbitMQ has no condition of its own for this, so programs look for its words.
+        Box::pin(async move {
+            let (error, _) = entry.failure.wait().await;
+            format!("Connection forced: \"{}\"", error.text)
+        })
     }
 
     fn add_receiver(&self, attach: &Attach, queue: &str, id: Id, is_exclusive: bool) -> Box<dyn Send + Sync> {

@@ -90,6 +90,7 @@ func (s suite) amqp10(t *testing.T) {
 	var closed *amqp10.ConnError
 	equal(t, errors.As(connection.Err(), &closed), true)
 	equal(t, closed.RemoteErr.Condition, amqp10.ErrCondConnectionForced)
+	equal(t, closed.RemoteErr.Description, `Connection forced: "Closed via management plugin"`)
 	equal(t, len(connectionsOfAMQP10(s.appAPI)), 0)
 	harness.WaitUntil(t, "the message is back", func() bool {
 		return must(s.appAPI.GetQueue("/", "linked")).MessagesReady == 1
