@@ -53,8 +53,9 @@ async fn a_durable_subscriber_that_returns_for_its_backlog_learns_that_its_topic
     let link = client.attach(durable("d", "news")).await.unwrap();
     client.idle(NOTICE_TIME).await;
     fixture.native.send("news", ["native"]).await.unwrap();
+    assert_eq!(take(client, link).await, "native");
     send(client, "topic://news", "jms").await;
-    assert_eq!(take(client, link).await, "native jms");
+    assert_eq!(take(client, link).await, "jms");
 }
 
 #[tokio::test(start_paused = true)]
