@@ -45,8 +45,9 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// Time to answer the ping.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Streams of one connection that were opened and reset before they were accepted: more are taken for a rapid
-/// reset attack.
-const PENDING_RESETS_MAX: usize = 20;
+/// reset attack. A client gives up all its calls at once if this node stalls, and has up to 200 on a
+/// connection. Closing that would end its consumers too, which then add to the load.
+const PENDING_RESETS_MAX: usize = 256;
 /// The same for a peer, whose groups may all give up a vote while this node stalls. Closing the connection
 /// for that would cut the heartbeats of the others, and cause more elections.
 const PEER_PENDING_RESETS_MAX: usize = 1024;
