@@ -63,6 +63,7 @@ mod connections;
 mod connector;
 mod consumer;
 mod encoded_message;
+mod end_reason;
 mod error;
 mod feature_level;
 #[doc(hidden)]
@@ -120,6 +121,7 @@ pub use admin::{
 pub use admin::{
     AccessCheck, AccessDecision, AccessQuestion, AuditEntry, AuditPage, AuditQuery, NodeResources,
 };
+pub use admin::{Books, BooksPage, BooksQuery, EndCount};
 pub use admin::{CriticalDomain, NodeReport};
 pub use admin::{
     Extended, ExtendedAdmin, Extensible, ExtraQueueSettings, ExtraSubscriptionSettings, ExtraTopicSettings,
@@ -139,6 +141,7 @@ pub use connector::{Connector, TcpConnector};
 pub use consumer::{Consumer, ConsumerBuilder, Delivery, DeliveryStream, Nack, ReturnReason, Settlement};
 pub use consumer::{CreditEvent, CreditStream, DeliveryMemory, EncodedDelivery, EncodedStream, StreamEvent};
 pub use encoded_message::EncodedMessage;
+pub use end_reason::EndReason;
 pub use error::Error;
 pub use group_mode::GroupMode;
 pub use header_changes::HeaderChanges;

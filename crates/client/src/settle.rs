@@ -10,6 +10,7 @@ use tracing::Span;
 
 use crate::call::{Call, Idempotency};
 use crate::client::{Client, Shared, messages_client};
+use crate::end_reason::EndReason;
 use crate::error::Error;
 use crate::feature_level::HOLDS_LEVEL;
 use crate::header_changes::HeaderChanges;
@@ -27,6 +28,7 @@ use crate::unix_ms;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
     Ack,
+    Discard(EndReason),
     OrderedAck(v1::AckOrder),
     LateAck { sequence: u64, attempt: u32 },
     Nack { delay_ms: u64 },
@@ -41,7 +43,7 @@ pub(crate) enum Action {
 impl Action {
     pub(crate) fn kind(self) -> SettleKind {
         match self {
-            Self::Ack | Self::OrderedAck(_) | Self::LateAck { .. } => SettleKind::Ack,
+            Self::Ack | Self::Discard(_) | Self::OrderedAck(_) | Self::LateAck { .. } => SettleKind::Ack,
             Self::Nack { .. }
             | Self::LateNack { .. }
             | Self::Release
@@ -64,7 +66,9 @@ impl Action {
     /// The server's result if this action was carried out. With any other one, an earlier settle has won.
     pub(crate) fn expected_result(self) -> v1::SettleResult {
         match self {
-            Self::Ack | Self::OrderedAck(_) | Self::LateAck { .. } => v1::SettleResult::Acked,
+            Self::Ack | Self::Discard(_) | Self::OrderedAck(_) | Self::LateAck { .. } => {
+                v1::SettleResult::Acked
+            }
             Self::Nack { .. }
             | Self::LateNack { .. }
             | Self::Release
@@ -90,7 +94,9 @@ impl Action {
 
     pub(crate) fn into_wire(self, tokens: Vec<v1::TokenRange>) -> v1::SettleItem {
         let (action, delay_ms, lease_ms) = match self {
-            Self::Ack | Self::OrderedAck(_) | Self::LateAck { .. } => (v1::SettleAction::Ack, 0, 0),
+            Self::Ack | Self::Discard(_) | Self::OrderedAck(_) | Self::LateAck { .. } => {
+                (v1::SettleAction::Ack, 0, 0)
+            }
             Self::Nack { delay_ms } => (v1::SettleAction::Nack, delay_ms, 0),
             Self::LateNack { delay_ms, .. } => (v1::SettleAction::Nack, delay_ms.into(), 0),
             Self::Reject => (v1::SettleAction::Reject, 0, 0),
@@ -111,6 +117,7 @@ impl Action {
             delay_ms,
             lease_ms,
             ack_order: if let Self::OrderedAck(order) = self { order.into() } else { 0 },
+            end_reason: if let Self::Discard(reason) = self { reason.to_wire() } else { 0 },
             late,
             ..v1::SettleItem::default()
         }
@@ -129,6 +136,12 @@ impl SettleItem {
     #[must_use]
     pub const fn ack(token: u64) -> Self {
         Self { token, action: Action::Ack }
+    }
+
+    /// An ack that the [`Books`](crate::Books) count under `reason`. It is a plain ack below level 10.
+    #[must_use]
+    pub const fn discard(token: u64, reason: EndReason) -> Self {
+        Self { token, action: Action::Discard(reason) }
     }
 
     /// An ack that takes effect when the earlier messages of its ordering group have gone. If one of them

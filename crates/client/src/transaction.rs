@@ -306,7 +306,11 @@ async fn execute(
 }
 
 fn is_plain_item(item: &v1::SettleItem) -> bool {
-    item.late.is_none() && item.headers.is_none() && item.details.is_none() && item.ack_order == 0
+    item.late.is_none()
+        && item.headers.is_none()
+        && item.details.is_none()
+        && item.ack_order == 0
+        && item.end_reason == 0
 }
 
 fn is_plain_nack(item: &v1::SettleItem, delay_ms: u64) -> bool {

@@ -5,6 +5,7 @@
 //! The proto files are in `proto/` at the root of the repository; they document themselves.
 
 pub mod any_message;
+pub mod books;
 pub mod call;
 pub mod channel;
 pub mod checksum;

@@ -5,6 +5,7 @@ use phalanx_proto::v1;
 use super::{Admin, Peeked};
 use crate::call::Idempotency;
 use crate::client::queues_client;
+use crate::end_reason::EndReason;
 use crate::error::Error;
 
 /// The result of [`Admin::delete_messages`]. Messages in neither list did not exist.
@@ -73,12 +74,26 @@ impl Admin {
     /// # Errors
     /// [`Error::QueueNotFound`]; [`Error::OutcomeUnknown`] when no reply came.
     pub async fn delete_messages(&self, queue: &str, sequences: &[u64]) -> Result<DeletedMessages, Error> {
+        self.delete_messages_as(queue, sequences, EndReason::Deleted).await
+    }
+
+    /// Like [`Self::delete_messages`], and the [`Books`](crate::Books) count the messages under `reason`.
+    ///
+    /// # Errors
+    /// As [`Self::delete_messages`].
+    pub async fn delete_messages_as(
+        &self,
+        queue: &str,
+        sequences: &[u64],
+        reason: EndReason,
+    ) -> Result<DeletedMessages, Error> {
         let key = self.client.key(queue);
         let request = v1::DeleteMessagesRequest {
             namespace: self.namespace(),
             name: queue.to_owned(),
             sequences: sequences.to_vec(),
             uid: self.lookup(queue).await?.uid,
+            end_reason: reason.to_wire(),
         };
         let response = self
             .client

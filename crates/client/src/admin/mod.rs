@@ -64,6 +64,7 @@ pub use settings::{
 };
 pub use standalone::{StandaloneSubscription, SubscriptionStart, TopicName};
 pub use standby::{PromoteMode, PromotedGroup, Promotion, StandbyNode, Standbys};
+pub use stats::{Books, BooksPage, BooksQuery, EndCount};
 pub use stats::{
     History, HistorySample, QueueCondition, QueueFilter, QueueOrder, QueueStats, QueueStatsPage,
     QueueStatsQuery, QueueStatsReader, QueueTotals,

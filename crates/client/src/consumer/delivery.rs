@@ -15,6 +15,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::lease::Lease;
 use super::settle_queue::SettleQueue;
 use crate::admin::system_time;
+use crate::end_reason::EndReason;
 use crate::error::Error;
 use crate::id::Id;
 use crate::limits;
@@ -227,6 +228,12 @@ impl Delivery {
     /// The client sends the settle even if you drop the returned future, which resolves to its result.
     pub fn ack(self) -> Settlement {
         self.settle(Action::Ack)
+    }
+
+    /// An [`ack`](Self::ack) of a message that was not processed: the [`Books`](crate::Books) count it under
+    /// `reason`. Below feature level 10 it is a plain ack.
+    pub fn discard(self, reason: EndReason) -> Settlement {
+        self.settle(Action::Discard(reason))
     }
 
     /// Returns the message to its position in the queue, to be delivered again after `delay`, at most 12 h.

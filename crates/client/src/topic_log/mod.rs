@@ -280,8 +280,25 @@ impl TopicLog {
     /// [`Error::QueueNotFound`]; [`Error::Invalid`] if the log ends earlier, or the topic is compacted and
     /// its keys do not expire.
     pub async fn trim(&self, before: u64) -> Result<LogBounds, Error> {
+        self.trim_with(v1::TrimTopicRequest { before_offset: before, ..Default::default() }).await
+    }
+
+    /// Reports that a consumer group has not read the records from the offset `from` up to `end`. The books
+    /// count those that have left the log as [`EndReason::Retention`](crate::EndReason::Retention). Offsets
+    /// below the end of what was counted before are left out, so report the slowest group first. Below
+    /// feature level 10 nothing is counted.
+    ///
+    /// # Errors
+    /// As [`Self::trim`].
+    pub async fn report_unread(&self, from: u64, end: u64) -> Result<LogBounds, Error> {
+        let request =
+            v1::TrimTopicRequest { unread_from_offset: from, unread_end_offset: end, ..Default::default() };
+        self.trim_with(request).await
+    }
+
+    async fn trim_with(&self, request: v1::TrimTopicRequest) -> Result<LogBounds, Error> {
         let (namespace, topic) = self.names();
-        let request = v1::TrimTopicRequest { namespace, topic, before_offset: before };
+        let request = v1::TrimTopicRequest { namespace, topic, ..request };
         let response = self.client.shared.call(self.call(Idempotency::Idempotent), |target, _| {
             let request = request.clone();
             async move { logs_client(&target).trim_topic(request).await }

@@ -343,16 +343,18 @@ class PurgeQueueResponse(_message.Message):
     def __init__(self, removed: _Optional[int] = ...) -> None: ...
 
 class DeleteMessagesRequest(_message.Message):
-    __slots__ = ("namespace", "name", "sequences", "uid")
+    __slots__ = ("namespace", "name", "sequences", "uid", "end_reason")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     SEQUENCES_FIELD_NUMBER: _ClassVar[int]
     UID_FIELD_NUMBER: _ClassVar[int]
+    END_REASON_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     sequences: _containers.RepeatedScalarFieldContainer[int]
     uid: int
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., sequences: _Optional[_Iterable[int]] = ..., uid: _Optional[int] = ...) -> None: ...
+    end_reason: _messages_pb2.EndReason
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., sequences: _Optional[_Iterable[int]] = ..., uid: _Optional[int] = ..., end_reason: _Optional[_Union[_messages_pb2.EndReason, str]] = ...) -> None: ...
 
 class DeleteMessagesResponse(_message.Message):
     __slots__ = ("removed", "leased")

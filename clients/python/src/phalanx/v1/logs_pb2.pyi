@@ -274,11 +274,15 @@ class LatestMessage(_message.Message):
     def __init__(self, message: _Optional[_Union[FetchedMessage, _Mapping]] = ...) -> None: ...
 
 class TrimTopicRequest(_message.Message):
-    __slots__ = ("namespace", "topic", "before_offset")
+    __slots__ = ("namespace", "topic", "before_offset", "unread_from_offset", "unread_end_offset")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     BEFORE_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    UNREAD_FROM_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    UNREAD_END_OFFSET_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     topic: str
     before_offset: int
-    def __init__(self, namespace: _Optional[str] = ..., topic: _Optional[str] = ..., before_offset: _Optional[int] = ...) -> None: ...
+    unread_from_offset: int
+    unread_end_offset: int
+    def __init__(self, namespace: _Optional[str] = ..., topic: _Optional[str] = ..., before_offset: _Optional[int] = ..., unread_from_offset: _Optional[int] = ..., unread_end_offset: _Optional[int] = ...) -> None: ...

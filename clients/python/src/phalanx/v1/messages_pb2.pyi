@@ -38,6 +38,34 @@ class AckOrder(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     ACK_ORDER_WAIT: _ClassVar[AckOrder]
     ACK_ORDER_REFUSE: _ClassVar[AckOrder]
 
+class EndReason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    END_REASON_UNSPECIFIED: _ClassVar[EndReason]
+    END_REASON_ACKED: _ClassVar[EndReason]
+    END_REASON_DEAD_LETTERED: _ClassVar[EndReason]
+    END_REASON_MOVED: _ClassVar[EndReason]
+    END_REASON_ROUTED: _ClassVar[EndReason]
+    END_REASON_AGED_OUT: _ClassVar[EndReason]
+    END_REASON_REWOUND: _ClassVar[EndReason]
+    END_REASON_CANCELLED: _ClassVar[EndReason]
+    END_REASON_SUPERSEDED: _ClassVar[EndReason]
+    END_REASON_ABORTED: _ClassVar[EndReason]
+    END_REASON_DUPLICATE: _ClassVar[EndReason]
+    END_REASON_FILTERED: _ClassVar[EndReason]
+    END_REASON_EXPIRED: _ClassVar[EndReason]
+    END_REASON_OVER_LIMIT: _ClassVar[EndReason]
+    END_REASON_REJECTED: _ClassVar[EndReason]
+    END_REASON_OUT_OF_ATTEMPTS: _ClassVar[EndReason]
+    END_REASON_PURGED: _ClassVar[EndReason]
+    END_REASON_DELETED: _ClassVar[EndReason]
+    END_REASON_QUEUE_DELETED: _ClassVar[EndReason]
+    END_REASON_SKIPPED: _ClassVar[EndReason]
+    END_REASON_RETENTION: _ClassVar[EndReason]
+    END_REASON_NO_ROUTE: _ClassVar[EndReason]
+    END_REASON_CYCLE: _ClassVar[EndReason]
+    END_REASON_DAMAGED: _ClassVar[EndReason]
+    END_REASON_FILTER_FAILED: _ClassVar[EndReason]
+
 class SettleResult(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     SETTLE_RESULT_UNSPECIFIED: _ClassVar[SettleResult]
@@ -66,6 +94,31 @@ SETTLE_ACTION_DEFER: SettleAction
 ACK_ORDER_UNSPECIFIED: AckOrder
 ACK_ORDER_WAIT: AckOrder
 ACK_ORDER_REFUSE: AckOrder
+END_REASON_UNSPECIFIED: EndReason
+END_REASON_ACKED: EndReason
+END_REASON_DEAD_LETTERED: EndReason
+END_REASON_MOVED: EndReason
+END_REASON_ROUTED: EndReason
+END_REASON_AGED_OUT: EndReason
+END_REASON_REWOUND: EndReason
+END_REASON_CANCELLED: EndReason
+END_REASON_SUPERSEDED: EndReason
+END_REASON_ABORTED: EndReason
+END_REASON_DUPLICATE: EndReason
+END_REASON_FILTERED: EndReason
+END_REASON_EXPIRED: EndReason
+END_REASON_OVER_LIMIT: EndReason
+END_REASON_REJECTED: EndReason
+END_REASON_OUT_OF_ATTEMPTS: EndReason
+END_REASON_PURGED: EndReason
+END_REASON_DELETED: EndReason
+END_REASON_QUEUE_DELETED: EndReason
+END_REASON_SKIPPED: EndReason
+END_REASON_RETENTION: EndReason
+END_REASON_NO_ROUTE: EndReason
+END_REASON_CYCLE: EndReason
+END_REASON_DAMAGED: EndReason
+END_REASON_FILTER_FAILED: EndReason
 SETTLE_RESULT_UNSPECIFIED: SettleResult
 SETTLE_RESULT_ACKED: SettleResult
 SETTLE_RESULT_NACKED: SettleResult
@@ -491,7 +544,7 @@ class TokenRange(_message.Message):
     def __init__(self, first: _Optional[int] = ..., last: _Optional[int] = ...) -> None: ...
 
 class SettleItem(_message.Message):
-    __slots__ = ("action", "tokens", "up_to", "delay_ms", "lease_ms", "late", "details", "headers", "ack_order")
+    __slots__ = ("action", "tokens", "up_to", "delay_ms", "lease_ms", "late", "details", "headers", "ack_order", "end_reason")
     ACTION_FIELD_NUMBER: _ClassVar[int]
     TOKENS_FIELD_NUMBER: _ClassVar[int]
     UP_TO_FIELD_NUMBER: _ClassVar[int]
@@ -501,6 +554,7 @@ class SettleItem(_message.Message):
     DETAILS_FIELD_NUMBER: _ClassVar[int]
     HEADERS_FIELD_NUMBER: _ClassVar[int]
     ACK_ORDER_FIELD_NUMBER: _ClassVar[int]
+    END_REASON_FIELD_NUMBER: _ClassVar[int]
     action: SettleAction
     tokens: _containers.RepeatedCompositeFieldContainer[TokenRange]
     up_to: int
@@ -510,7 +564,8 @@ class SettleItem(_message.Message):
     details: RejectDetails
     headers: HeaderChanges
     ack_order: AckOrder
-    def __init__(self, action: _Optional[_Union[SettleAction, str]] = ..., tokens: _Optional[_Iterable[_Union[TokenRange, _Mapping]]] = ..., up_to: _Optional[int] = ..., delay_ms: _Optional[int] = ..., lease_ms: _Optional[int] = ..., late: _Optional[_Union[LateAck, _Mapping]] = ..., details: _Optional[_Union[RejectDetails, _Mapping]] = ..., headers: _Optional[_Union[HeaderChanges, _Mapping]] = ..., ack_order: _Optional[_Union[AckOrder, str]] = ...) -> None: ...
+    end_reason: EndReason
+    def __init__(self, action: _Optional[_Union[SettleAction, str]] = ..., tokens: _Optional[_Iterable[_Union[TokenRange, _Mapping]]] = ..., up_to: _Optional[int] = ..., delay_ms: _Optional[int] = ..., lease_ms: _Optional[int] = ..., late: _Optional[_Union[LateAck, _Mapping]] = ..., details: _Optional[_Union[RejectDetails, _Mapping]] = ..., headers: _Optional[_Union[HeaderChanges, _Mapping]] = ..., ack_order: _Optional[_Union[AckOrder, str]] = ..., end_reason: _Optional[_Union[EndReason, str]] = ...) -> None: ...
 
 class HeaderChanges(_message.Message):
     __slots__ = ("set", "remove")

@@ -12,43 +12,54 @@ from google.protobuf.internal import builder as _builder
 _sym_db = _symbol_database.Default()
 
 
+from phalanx.v1 import messages_pb2 as phalanx_dot_v1_dot_messages__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16phalanx/v1/stats.proto\x12\nphalanx.v1\"\xe0\x01\n\x15ListQueueStatsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07pattern\x18\x03 \x01(\t\x12\'\n\x06\x66ilter\x18\x04 \x01(\x0e\x32\x17.phalanx.v1.QueueFilter\x12%\n\x05order\x18\x05 \x01(\x0e\x32\x16.phalanx.v1.QueueOrder\x12\x0f\n\x07reverse\x18\x06 \x01(\x08\x12\x0e\n\x06offset\x18\x07 \x01(\r\x12\r\n\x05limit\x18\x08 \x01(\r\x12\x15\n\rhidden_prefix\x18\t \x01(\t\"\x93\x01\n\x16ListQueueStatsResponse\x12&\n\x06queues\x18\x01 \x03(\x0b\x32\x16.phalanx.v1.QueueStats\x12\x10\n\x08matching\x18\x02 \x01(\x04\x12\'\n\x06totals\x18\x03 \x01(\x0b\x32\x17.phalanx.v1.QueueTotals\x12\x16\n\x0emissing_shards\x18\x04 \x03(\x04\"\xae\x01\n\x0bQueueTotals\x12\x0e\n\x06queues\x18\x01 \x01(\x04\x12\x12\n\nin_trouble\x18\x02 \x01(\x04\x12\x0f\n\x07waiting\x18\x03 \x01(\x04\x12\x11\n\tin_flight\x18\x04 \x01(\x04\x12\x0e\n\x06parked\x18\x05 \x01(\x04\x12\x14\n\x0c\x64\x65\x61\x64_letters\x18\x06 \x01(\x04\x12\x17\n\x0fsent_per_second\x18\x07 \x01(\x01\x12\x18\n\x10\x61\x63ked_per_second\x18\x08 \x01(\x01\"\xfa\x04\n\nQueueStats\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0b\n\x03uid\x18\x02 \x01(\x04\x12\r\n\x05shard\x18\x03 \x01(\x04\x12\x17\n\x0fis_subscription\x18\x04 \x01(\x08\x12\x0f\n\x07waiting\x18\x05 \x01(\x04\x12\x0f\n\x07\x64\x65layed\x18\x06 \x01(\x04\x12\x11\n\tin_flight\x18\x07 \x01(\x04\x12\x0e\n\x06parked\x18\x08 \x01(\x04\x12\r\n\x05\x62ytes\x18\t \x01(\x04\x12\x15\n\roldest_age_ms\x18\n \x01(\x04\x12\x11\n\tconsumers\x18\x0b \x01(\r\x12\x17\n\x0fsent_per_second\x18\x0c \x01(\x01\x12\x1c\n\x14\x64\x65livered_per_second\x18\r \x01(\x01\x12\x18\n\x10\x61\x63ked_per_second\x18\x0e \x01(\x01\x12\x10\n\x08\x66ullness\x18\x0f \x01(\x01\x12\x11\n\tschedules\x18\x10 \x01(\r\x12\x13\n\x0b\x64\x65\x61\x64_letter\x18\x11 \x01(\t\x12\x1d\n\x15is_dead_letter_target\x18\x12 \x01(\x08\x12-\n\tcondition\x18\x13 \x01(\x0e\x32\x1a.phalanx.v1.QueueCondition\x12\r\n\x05trend\x18\x14 \x03(\x04\x12\x1c\n\x14no_consumer_since_ms\x18\x15 \x01(\x04\x12\x18\n\x10growing_since_ms\x18\x16 \x01(\x04\x12\x16\n\x0elacks_consumer\x18\x17 \x01(\x08\x12\x0e\n\x06groups\x18\x18 \x01(\x04\x12\x12\n\nsent_total\x18\x19 \x01(\x04\x12\x17\n\x0f\x64\x65livered_total\x18\x1a \x01(\x04\x12\x13\n\x0b\x61\x63ked_total\x18\x1b \x01(\x04\x12\x12\n\nread_at_ms\x18\x1c \x01(\x04\x12\r\n\x05parts\x18\x1d \x01(\r\"7\n\x14GetQueueStatsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"6\n\x13QueueHistoryRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"*\n\x15\x43lusterHistoryRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\"M\n\x07History\x12*\n\x07samples\x18\x01 \x03(\x0b\x32\x19.phalanx.v1.HistorySample\x12\x16\n\x0emissing_shards\x18\x02 \x03(\x04\"\xa6\x01\n\rHistorySample\x12\r\n\x05\x61t_ms\x18\x01 \x01(\x04\x12\x17\n\x0fsent_per_second\x18\x02 \x01(\x01\x12\x1c\n\x14\x64\x65livered_per_second\x18\x03 \x01(\x01\x12\x18\n\x10\x61\x63ked_per_second\x18\x04 \x01(\x01\x12\x0f\n\x07waiting\x18\x05 \x01(\x04\x12\x11\n\tin_flight\x18\x06 \x01(\x04\x12\x11\n\tconsumers\x18\x07 \x01(\x04\"Q\n\x15ListNamespacesRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x11\n\tpage_size\x18\x02 \x01(\r\x12\x12\n\npage_token\x18\x03 \x01(\t\"E\n\x16ListNamespacesResponse\x12\x12\n\nnamespaces\x18\x01 \x03(\t\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t*\xeb\x01\n\x0eQueueCondition\x12\x18\n\x14QUEUE_CONDITION_WELL\x10\x00\x12 \n\x1cQUEUE_CONDITION_DEAD_LETTERS\x10\x01\x12\x1a\n\x16QUEUE_CONDITION_PARKED\x10\x02\x12\"\n\x1eQUEUE_CONDITION_FALLING_BEHIND\x10\x03\x12\x1b\n\x17QUEUE_CONDITION_STALLED\x10\x04\x12\x1f\n\x1bQUEUE_CONDITION_NO_CONSUMER\x10\x05\x12\x1f\n\x1bQUEUE_CONDITION_NEARLY_FULL\x10\x06*\xd0\x01\n\x0bQueueFilter\x12\x14\n\x10QUEUE_FILTER_ALL\x10\x00\x12\x1b\n\x17QUEUE_FILTER_IN_TROUBLE\x10\x01\x12\x1c\n\x18QUEUE_FILTER_NO_CONSUMER\x10\x02\x12\x17\n\x13QUEUE_FILTER_PARKED\x10\x03\x12\x1c\n\x18QUEUE_FILTER_NEARLY_FULL\x10\x04\x12\x1d\n\x19QUEUE_FILTER_DEAD_LETTERS\x10\x05\x12\x1a\n\x16QUEUE_FILTER_SCHEDULED\x10\x06*\x91\x02\n\nQueueOrder\x12\x14\n\x10QUEUE_ORDER_NAME\x10\x00\x12\x19\n\x15QUEUE_ORDER_CONDITION\x10\x01\x12\x17\n\x13QUEUE_ORDER_WAITING\x10\x02\x12\x1a\n\x16QUEUE_ORDER_OLDEST_AGE\x10\x03\x12\x19\n\x15QUEUE_ORDER_IN_FLIGHT\x10\x04\x12\x16\n\x12QUEUE_ORDER_PARKED\x10\x05\x12\x19\n\x15QUEUE_ORDER_SENT_RATE\x10\x06\x12\x1a\n\x16QUEUE_ORDER_ACKED_RATE\x10\x07\x12\x19\n\x15QUEUE_ORDER_CONSUMERS\x10\x08\x12\x18\n\x14QUEUE_ORDER_FULLNESS\x10\t2\x94\x03\n\x05Stats\x12W\n\x0eListQueueStats\x12!.phalanx.v1.ListQueueStatsRequest\x1a\".phalanx.v1.ListQueueStatsResponse\x12I\n\rGetQueueStats\x12 .phalanx.v1.GetQueueStatsRequest\x1a\x16.phalanx.v1.QueueStats\x12\x44\n\x0cQueueHistory\x12\x1f.phalanx.v1.QueueHistoryRequest\x1a\x13.phalanx.v1.History\x12H\n\x0e\x43lusterHistory\x12!.phalanx.v1.ClusterHistoryRequest\x1a\x13.phalanx.v1.History\x12W\n\x0eListNamespaces\x12!.phalanx.v1.ListNamespacesRequest\x1a\".phalanx.v1.ListNamespacesResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16phalanx/v1/stats.proto\x12\nphalanx.v1\x1a\x19phalanx/v1/messages.proto\"\xe0\x01\n\x15ListQueueStatsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07pattern\x18\x03 \x01(\t\x12\'\n\x06\x66ilter\x18\x04 \x01(\x0e\x32\x17.phalanx.v1.QueueFilter\x12%\n\x05order\x18\x05 \x01(\x0e\x32\x16.phalanx.v1.QueueOrder\x12\x0f\n\x07reverse\x18\x06 \x01(\x08\x12\x0e\n\x06offset\x18\x07 \x01(\r\x12\r\n\x05limit\x18\x08 \x01(\r\x12\x15\n\rhidden_prefix\x18\t \x01(\t\"\x93\x01\n\x16ListQueueStatsResponse\x12&\n\x06queues\x18\x01 \x03(\x0b\x32\x16.phalanx.v1.QueueStats\x12\x10\n\x08matching\x18\x02 \x01(\x04\x12\'\n\x06totals\x18\x03 \x01(\x0b\x32\x17.phalanx.v1.QueueTotals\x12\x16\n\x0emissing_shards\x18\x04 \x03(\x04\"\xae\x01\n\x0bQueueTotals\x12\x0e\n\x06queues\x18\x01 \x01(\x04\x12\x12\n\nin_trouble\x18\x02 \x01(\x04\x12\x0f\n\x07waiting\x18\x03 \x01(\x04\x12\x11\n\tin_flight\x18\x04 \x01(\x04\x12\x0e\n\x06parked\x18\x05 \x01(\x04\x12\x14\n\x0c\x64\x65\x61\x64_letters\x18\x06 \x01(\x04\x12\x17\n\x0fsent_per_second\x18\x07 \x01(\x01\x12\x18\n\x10\x61\x63ked_per_second\x18\x08 \x01(\x01\"\xfa\x04\n\nQueueStats\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0b\n\x03uid\x18\x02 \x01(\x04\x12\r\n\x05shard\x18\x03 \x01(\x04\x12\x17\n\x0fis_subscription\x18\x04 \x01(\x08\x12\x0f\n\x07waiting\x18\x05 \x01(\x04\x12\x0f\n\x07\x64\x65layed\x18\x06 \x01(\x04\x12\x11\n\tin_flight\x18\x07 \x01(\x04\x12\x0e\n\x06parked\x18\x08 \x01(\x04\x12\r\n\x05\x62ytes\x18\t \x01(\x04\x12\x15\n\roldest_age_ms\x18\n \x01(\x04\x12\x11\n\tconsumers\x18\x0b \x01(\r\x12\x17\n\x0fsent_per_second\x18\x0c \x01(\x01\x12\x1c\n\x14\x64\x65livered_per_second\x18\r \x01(\x01\x12\x18\n\x10\x61\x63ked_per_second\x18\x0e \x01(\x01\x12\x10\n\x08\x66ullness\x18\x0f \x01(\x01\x12\x11\n\tschedules\x18\x10 \x01(\r\x12\x13\n\x0b\x64\x65\x61\x64_letter\x18\x11 \x01(\t\x12\x1d\n\x15is_dead_letter_target\x18\x12 \x01(\x08\x12-\n\tcondition\x18\x13 \x01(\x0e\x32\x1a.phalanx.v1.QueueCondition\x12\r\n\x05trend\x18\x14 \x03(\x04\x12\x1c\n\x14no_consumer_since_ms\x18\x15 \x01(\x04\x12\x18\n\x10growing_since_ms\x18\x16 \x01(\x04\x12\x16\n\x0elacks_consumer\x18\x17 \x01(\x08\x12\x0e\n\x06groups\x18\x18 \x01(\x04\x12\x12\n\nsent_total\x18\x19 \x01(\x04\x12\x17\n\x0f\x64\x65livered_total\x18\x1a \x01(\x04\x12\x13\n\x0b\x61\x63ked_total\x18\x1b \x01(\x04\x12\x12\n\nread_at_ms\x18\x1c \x01(\x04\x12\r\n\x05parts\x18\x1d \x01(\r\"7\n\x14GetQueueStatsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"6\n\x13QueueHistoryRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"*\n\x15\x43lusterHistoryRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\"M\n\x07History\x12*\n\x07samples\x18\x01 \x03(\x0b\x32\x19.phalanx.v1.HistorySample\x12\x16\n\x0emissing_shards\x18\x02 \x03(\x04\"\xa6\x01\n\rHistorySample\x12\r\n\x05\x61t_ms\x18\x01 \x01(\x04\x12\x17\n\x0fsent_per_second\x18\x02 \x01(\x01\x12\x1c\n\x14\x64\x65livered_per_second\x18\x03 \x01(\x01\x12\x18\n\x10\x61\x63ked_per_second\x18\x04 \x01(\x01\x12\x0f\n\x07waiting\x18\x05 \x01(\x04\x12\x11\n\tin_flight\x18\x06 \x01(\x04\x12\x11\n\tconsumers\x18\x07 \x01(\x04\"Q\n\x15ListNamespacesRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x11\n\tpage_size\x18\x02 \x01(\r\x12\x12\n\npage_token\x18\x03 \x01(\t\"E\n\x16ListNamespacesResponse\x12\x12\n\nnamespaces\x18\x01 \x03(\t\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"2\n\x0fGetBooksRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\"`\n\x10ListBooksRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\r\n\x05names\x18\x02 \x03(\t\x12\x1b\n\x13\x64iscarded_within_ms\x18\x03 \x01(\x04\x12\r\n\x05limit\x18\x04 \x01(\r\"\x82\x01\n\x11ListBooksResponse\x12 \n\x05\x62ooks\x18\x01 \x03(\x0b\x32\x11.phalanx.v1.Books\x12\x10\n\x08matching\x18\x02 \x01(\x04\x12!\n\x06totals\x18\x03 \x01(\x0b\x32\x11.phalanx.v1.Books\x12\x16\n\x0emissing_shards\x18\x04 \x03(\x04\"\x9e\x01\n\x05\x42ooks\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0b\n\x03uid\x18\x02 \x01(\x04\x12\x10\n\x08is_topic\x18\x03 \x01(\x08\x12\x10\n\x08\x61\x63\x63\x65pted\x18\x04 \x01(\x04\x12\x0c\n\x04here\x18\x05 \x01(\x04\x12\"\n\x04\x65nds\x18\x06 \x03(\x0b\x32\x14.phalanx.v1.EndCount\x12\x10\n\x08since_ms\x18\x07 \x01(\x04\x12\x12\n\ndeleted_ms\x18\x08 \x01(\x04\"u\n\x08\x45ndCount\x12%\n\x06reason\x18\x01 \x01(\x0e\x32\x15.phalanx.v1.EndReason\x12\r\n\x05\x63ount\x18\x02 \x01(\x04\x12\x0f\n\x07last_ms\x18\x03 \x01(\x04\x12\x0e\n\x06recent\x18\x04 \x01(\x04\x12\x12\n\nper_second\x18\x05 \x01(\x01*\xeb\x01\n\x0eQueueCondition\x12\x18\n\x14QUEUE_CONDITION_WELL\x10\x00\x12 \n\x1cQUEUE_CONDITION_DEAD_LETTERS\x10\x01\x12\x1a\n\x16QUEUE_CONDITION_PARKED\x10\x02\x12\"\n\x1eQUEUE_CONDITION_FALLING_BEHIND\x10\x03\x12\x1b\n\x17QUEUE_CONDITION_STALLED\x10\x04\x12\x1f\n\x1bQUEUE_CONDITION_NO_CONSUMER\x10\x05\x12\x1f\n\x1bQUEUE_CONDITION_NEARLY_FULL\x10\x06*\xd0\x01\n\x0bQueueFilter\x12\x14\n\x10QUEUE_FILTER_ALL\x10\x00\x12\x1b\n\x17QUEUE_FILTER_IN_TROUBLE\x10\x01\x12\x1c\n\x18QUEUE_FILTER_NO_CONSUMER\x10\x02\x12\x17\n\x13QUEUE_FILTER_PARKED\x10\x03\x12\x1c\n\x18QUEUE_FILTER_NEARLY_FULL\x10\x04\x12\x1d\n\x19QUEUE_FILTER_DEAD_LETTERS\x10\x05\x12\x1a\n\x16QUEUE_FILTER_SCHEDULED\x10\x06*\x91\x02\n\nQueueOrder\x12\x14\n\x10QUEUE_ORDER_NAME\x10\x00\x12\x19\n\x15QUEUE_ORDER_CONDITION\x10\x01\x12\x17\n\x13QUEUE_ORDER_WAITING\x10\x02\x12\x1a\n\x16QUEUE_ORDER_OLDEST_AGE\x10\x03\x12\x19\n\x15QUEUE_ORDER_IN_FLIGHT\x10\x04\x12\x16\n\x12QUEUE_ORDER_PARKED\x10\x05\x12\x19\n\x15QUEUE_ORDER_SENT_RATE\x10\x06\x12\x1a\n\x16QUEUE_ORDER_ACKED_RATE\x10\x07\x12\x19\n\x15QUEUE_ORDER_CONSUMERS\x10\x08\x12\x18\n\x14QUEUE_ORDER_FULLNESS\x10\t2\x9a\x04\n\x05Stats\x12W\n\x0eListQueueStats\x12!.phalanx.v1.ListQueueStatsRequest\x1a\".phalanx.v1.ListQueueStatsResponse\x12I\n\rGetQueueStats\x12 .phalanx.v1.GetQueueStatsRequest\x1a\x16.phalanx.v1.QueueStats\x12\x44\n\x0cQueueHistory\x12\x1f.phalanx.v1.QueueHistoryRequest\x1a\x13.phalanx.v1.History\x12H\n\x0e\x43lusterHistory\x12!.phalanx.v1.ClusterHistoryRequest\x1a\x13.phalanx.v1.History\x12W\n\x0eListNamespaces\x12!.phalanx.v1.ListNamespacesRequest\x1a\".phalanx.v1.ListNamespacesResponse\x12:\n\x08GetBooks\x12\x1b.phalanx.v1.GetBooksRequest\x1a\x11.phalanx.v1.Books\x12H\n\tListBooks\x12\x1c.phalanx.v1.ListBooksRequest\x1a\x1d.phalanx.v1.ListBooksResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'phalanx.v1.stats_pb2', _globals)
 if _descriptor._USE_C_DESCRIPTORS == False:
   DESCRIPTOR._options = None
-  _globals['_QUEUECONDITION']._serialized_start=1789
-  _globals['_QUEUECONDITION']._serialized_end=2024
-  _globals['_QUEUEFILTER']._serialized_start=2027
-  _globals['_QUEUEFILTER']._serialized_end=2235
-  _globals['_QUEUEORDER']._serialized_start=2238
-  _globals['_QUEUEORDER']._serialized_end=2511
-  _globals['_LISTQUEUESTATSREQUEST']._serialized_start=39
-  _globals['_LISTQUEUESTATSREQUEST']._serialized_end=263
-  _globals['_LISTQUEUESTATSRESPONSE']._serialized_start=266
-  _globals['_LISTQUEUESTATSRESPONSE']._serialized_end=413
-  _globals['_QUEUETOTALS']._serialized_start=416
-  _globals['_QUEUETOTALS']._serialized_end=590
-  _globals['_QUEUESTATS']._serialized_start=593
-  _globals['_QUEUESTATS']._serialized_end=1227
-  _globals['_GETQUEUESTATSREQUEST']._serialized_start=1229
-  _globals['_GETQUEUESTATSREQUEST']._serialized_end=1284
-  _globals['_QUEUEHISTORYREQUEST']._serialized_start=1286
-  _globals['_QUEUEHISTORYREQUEST']._serialized_end=1340
-  _globals['_CLUSTERHISTORYREQUEST']._serialized_start=1342
-  _globals['_CLUSTERHISTORYREQUEST']._serialized_end=1384
-  _globals['_HISTORY']._serialized_start=1386
-  _globals['_HISTORY']._serialized_end=1463
-  _globals['_HISTORYSAMPLE']._serialized_start=1466
-  _globals['_HISTORYSAMPLE']._serialized_end=1632
-  _globals['_LISTNAMESPACESREQUEST']._serialized_start=1634
-  _globals['_LISTNAMESPACESREQUEST']._serialized_end=1715
-  _globals['_LISTNAMESPACESRESPONSE']._serialized_start=1717
-  _globals['_LISTNAMESPACESRESPONSE']._serialized_end=1786
-  _globals['_STATS']._serialized_start=2514
-  _globals['_STATS']._serialized_end=2918
+  _globals['_QUEUECONDITION']._serialized_start=2379
+  _globals['_QUEUECONDITION']._serialized_end=2614
+  _globals['_QUEUEFILTER']._serialized_start=2617
+  _globals['_QUEUEFILTER']._serialized_end=2825
+  _globals['_QUEUEORDER']._serialized_start=2828
+  _globals['_QUEUEORDER']._serialized_end=3101
+  _globals['_LISTQUEUESTATSREQUEST']._serialized_start=66
+  _globals['_LISTQUEUESTATSREQUEST']._serialized_end=290
+  _globals['_LISTQUEUESTATSRESPONSE']._serialized_start=293
+  _globals['_LISTQUEUESTATSRESPONSE']._serialized_end=440
+  _globals['_QUEUETOTALS']._serialized_start=443
+  _globals['_QUEUETOTALS']._serialized_end=617
+  _globals['_QUEUESTATS']._serialized_start=620
+  _globals['_QUEUESTATS']._serialized_end=1254
+  _globals['_GETQUEUESTATSREQUEST']._serialized_start=1256
+  _globals['_GETQUEUESTATSREQUEST']._serialized_end=1311
+  _globals['_QUEUEHISTORYREQUEST']._serialized_start=1313
+  _globals['_QUEUEHISTORYREQUEST']._serialized_end=1367
+  _globals['_CLUSTERHISTORYREQUEST']._serialized_start=1369
+  _globals['_CLUSTERHISTORYREQUEST']._serialized_end=1411
+  _globals['_HISTORY']._serialized_start=1413
+  _globals['_HISTORY']._serialized_end=1490
+  _globals['_HISTORYSAMPLE']._serialized_start=1493
+  _globals['_HISTORYSAMPLE']._serialized_end=1659
+  _globals['_LISTNAMESPACESREQUEST']._serialized_start=1661
+  _globals['_LISTNAMESPACESREQUEST']._serialized_end=1742
+  _globals['_LISTNAMESPACESRESPONSE']._serialized_start=1744
+  _globals['_LISTNAMESPACESRESPONSE']._serialized_end=1813
+  _globals['_GETBOOKSREQUEST']._serialized_start=1815
+  _globals['_GETBOOKSREQUEST']._serialized_end=1865
+  _globals['_LISTBOOKSREQUEST']._serialized_start=1867
+  _globals['_LISTBOOKSREQUEST']._serialized_end=1963
+  _globals['_LISTBOOKSRESPONSE']._serialized_start=1966
+  _globals['_LISTBOOKSRESPONSE']._serialized_end=2096
+  _globals['_BOOKS']._serialized_start=2099
+  _globals['_BOOKS']._serialized_end=2257
+  _globals['_ENDCOUNT']._serialized_start=2259
+  _globals['_ENDCOUNT']._serialized_end=2376
+  _globals['_STATS']._serialized_start=3104
+  _globals['_STATS']._serialized_end=3642
 # @@protoc_insertion_point(module_scope)

@@ -1,3 +1,4 @@
+from phalanx.v1 import messages_pb2 as _messages_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
@@ -244,3 +245,69 @@ class ListNamespacesResponse(_message.Message):
     namespaces: _containers.RepeatedScalarFieldContainer[str]
     next_page_token: str
     def __init__(self, namespaces: _Optional[_Iterable[str]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
+
+class GetBooksRequest(_message.Message):
+    __slots__ = ("namespace", "name")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    name: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
+
+class ListBooksRequest(_message.Message):
+    __slots__ = ("namespace", "names", "discarded_within_ms", "limit")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAMES_FIELD_NUMBER: _ClassVar[int]
+    DISCARDED_WITHIN_MS_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    names: _containers.RepeatedScalarFieldContainer[str]
+    discarded_within_ms: int
+    limit: int
+    def __init__(self, namespace: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., discarded_within_ms: _Optional[int] = ..., limit: _Optional[int] = ...) -> None: ...
+
+class ListBooksResponse(_message.Message):
+    __slots__ = ("books", "matching", "totals", "missing_shards")
+    BOOKS_FIELD_NUMBER: _ClassVar[int]
+    MATCHING_FIELD_NUMBER: _ClassVar[int]
+    TOTALS_FIELD_NUMBER: _ClassVar[int]
+    MISSING_SHARDS_FIELD_NUMBER: _ClassVar[int]
+    books: _containers.RepeatedCompositeFieldContainer[Books]
+    matching: int
+    totals: Books
+    missing_shards: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, books: _Optional[_Iterable[_Union[Books, _Mapping]]] = ..., matching: _Optional[int] = ..., totals: _Optional[_Union[Books, _Mapping]] = ..., missing_shards: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class Books(_message.Message):
+    __slots__ = ("name", "uid", "is_topic", "accepted", "here", "ends", "since_ms", "deleted_ms")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    UID_FIELD_NUMBER: _ClassVar[int]
+    IS_TOPIC_FIELD_NUMBER: _ClassVar[int]
+    ACCEPTED_FIELD_NUMBER: _ClassVar[int]
+    HERE_FIELD_NUMBER: _ClassVar[int]
+    ENDS_FIELD_NUMBER: _ClassVar[int]
+    SINCE_MS_FIELD_NUMBER: _ClassVar[int]
+    DELETED_MS_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    uid: int
+    is_topic: bool
+    accepted: int
+    here: int
+    ends: _containers.RepeatedCompositeFieldContainer[EndCount]
+    since_ms: int
+    deleted_ms: int
+    def __init__(self, name: _Optional[str] = ..., uid: _Optional[int] = ..., is_topic: bool = ..., accepted: _Optional[int] = ..., here: _Optional[int] = ..., ends: _Optional[_Iterable[_Union[EndCount, _Mapping]]] = ..., since_ms: _Optional[int] = ..., deleted_ms: _Optional[int] = ...) -> None: ...
+
+class EndCount(_message.Message):
+    __slots__ = ("reason", "count", "last_ms", "recent", "per_second")
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    LAST_MS_FIELD_NUMBER: _ClassVar[int]
+    RECENT_FIELD_NUMBER: _ClassVar[int]
+    PER_SECOND_FIELD_NUMBER: _ClassVar[int]
+    reason: _messages_pb2.EndReason
+    count: int
+    last_ms: int
+    recent: int
+    per_second: float
+    def __init__(self, reason: _Optional[_Union[_messages_pb2.EndReason, str]] = ..., count: _Optional[int] = ..., last_ms: _Optional[int] = ..., recent: _Optional[int] = ..., per_second: _Optional[float] = ...) -> None: ...

@@ -1,11 +1,13 @@
 //! Numbers of many queues at once, their last hour, and the namespaces.
 
+mod books;
 mod estimate;
 mod history;
 mod query;
 mod reader;
 mod rows;
 
+pub use books::{Books, BooksPage, BooksQuery, EndCount};
 pub use history::{History, HistorySample};
 pub use query::{QueueFilter, QueueOrder, QueueStatsQuery};
 pub use reader::QueueStatsReader;

@@ -1,0 +1,163 @@
+//! The reasons for which a message leaves a queue, topic or subscription.
+
+use std::fmt;
+
+use phalanx_proto::books::{FIRST_DISCARD_REASON, FIRST_UNREAD_REASON};
+
+/// Why a message left a queue, topic or subscription. [`Books`](crate::Books) count messages by it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum EndReason {
+    /// A consumer acknowledged it.
+    #[default]
+    Acked = 1,
+    /// It arrived in its dead-letter queue or topic.
+    DeadLettered = 2,
+    /// It was forwarded or moved to another queue or topic.
+    Moved = 3,
+    /// A topic gave it to its subscriptions, whose books say what became of it.
+    Routed = 4,
+    /// A topic retained it until its retention ended, or until the log was trimmed.
+    AgedOut = 5,
+    /// A seek took it back in order to offer it again, when it is accepted once more.
+    Rewound = 6,
+    /// Its sender cancelled it before it was due.
+    Cancelled = 32,
+    /// A newer message with its key replaced it.
+    Superseded = 33,
+    /// Its transaction was not committed.
+    Aborted = 34,
+    /// It repeated a message that was accepted before.
+    Duplicate = 35,
+    /// Its subscriber had asked not to get such messages.
+    Filtered = 36,
+    /// Its time to live ended.
+    Expired = 64,
+    /// It was dropped because a queue was full.
+    OverLimit = 65,
+    /// A consumer rejected it, and no dead-letter target took it.
+    Rejected = 66,
+    /// It used up its delivery attempts, and no dead-letter target took it.
+    OutOfAttempts = 67,
+    /// Its queue was purged.
+    Purged = 68,
+    /// An operator or a program deleted it.
+    Deleted = 69,
+    /// It was deleted with its queue, topic or subscription.
+    QueueDeleted = 70,
+    /// A seek moved its subscription past it.
+    Skipped = 71,
+    /// Retention or a trim removed it before a consumer group had read it.
+    Retention = 72,
+    /// It matched no subscription or binding, or its target could not take it.
+    NoRoute = 73,
+    /// It would have gone round between queues forever.
+    Cycle = 74,
+    /// Its body was lost or could not be read.
+    Damaged = 75,
+    /// A filter failed on it, and no dead-letter target took it.
+    FilterFailed = 76,
+}
+
+impl EndReason {
+    /// All reasons, in the order in which the cluster reports them.
+    pub const ALL: &[Self] = &[
+        Self::Acked,
+        Self::DeadLettered,
+        Self::Moved,
+        Self::Routed,
+        Self::AgedOut,
+        Self::Rewound,
+        Self::Cancelled,
+        Self::Superseded,
+        Self::Aborted,
+        Self::Duplicate,
+        Self::Filtered,
+        Self::Expired,
+        Self::OverLimit,
+        Self::Rejected,
+        Self::OutOfAttempts,
+        Self::Purged,
+        Self::Deleted,
+        Self::QueueDeleted,
+        Self::Skipped,
+        Self::Retention,
+        Self::NoRoute,
+        Self::Cycle,
+        Self::Damaged,
+        Self::FilterFailed,
+    ];
+
+    /// Its name in metrics and in JSON, such as `over_limit`.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Acked => "acked",
+            Self::DeadLettered => "dead_lettered",
+            Self::Moved => "moved",
+            Self::Routed => "routed",
+            Self::AgedOut => "aged_out",
+            Self::Rewound => "rewound",
+            Self::Cancelled => "cancelled",
+            Self::Superseded => "superseded",
+            Self::Aborted => "aborted",
+            Self::Duplicate => "duplicate",
+            Self::Filtered => "filtered",
+            Self::Expired => "expired",
+            Self::OverLimit => "over_limit",
+            Self::Rejected => "rejected",
+            Self::OutOfAttempts => "out_of_attempts",
+            Self::Purged => "purged",
+            Self::Deleted => "deleted",
+            Self::QueueDeleted => "queue_deleted",
+            Self::Skipped => "skipped",
+            Self::Retention => "retention",
+            Self::NoRoute => "no_route",
+            Self::Cycle => "cycle",
+            Self::Damaged => "damaged",
+            Self::FilterFailed => "filter_failed",
+        }
+    }
+
+    /// Whether the message ended unread. Otherwise it was settled: acknowledged or passed on.
+    #[must_use]
+    pub const fn is_unread(self) -> bool {
+        self.to_wire() >= FIRST_UNREAD_REASON
+    }
+
+    /// Whether the message ended unread although neither its sender nor its subscriber had withdrawn it.
+    #[must_use]
+    pub const fn is_discard(self) -> bool {
+        self.to_wire() >= FIRST_DISCARD_REASON
+    }
+
+    pub(crate) const fn to_wire(self) -> i32 {
+        self as i32
+    }
+
+    pub(crate) fn from_wire(value: i32) -> Option<Self> {
+        Self::ALL.iter().copied().find(|reason| reason.to_wire() == value)
+    }
+}
+
+impl fmt::Display for EndReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use phalanx_proto::v1;
+
+    use super::*;
+
+    #[test]
+    fn every_reason_has_the_value_and_the_name_that_the_api_gives_it() {
+        for value in 1..128 {
+            let own = EndReason::from_wire(value).map(|reason| format!("end_reason_{reason}").to_uppercase());
+            let of_api = v1::EndReason::try_from(value).ok().map(|reason| reason.as_str_name());
+            assert_eq!(own.as_deref(), of_api);
+        }
+    }
+}
