@@ -99,7 +99,7 @@ pub fn is_internal(name: &str) -> bool {
     name.starts_with(RESERVED_PREFIX)
 }
 
-/// Whether lists show it only with `--internal`.
+/// Whether lists show it only with `--internal`, or while it is in trouble.
 pub fn is_hidden(stored: &Stored, annotations: &Annotations) -> bool {
     is_internal(stored.name())
         || stored.name().starts_with(DELETED_PREFIX)
@@ -107,8 +107,8 @@ pub fn is_hidden(stored: &Stored, annotations: &Annotations) -> bool {
         || PROTOCOLS.owner_of(stored, annotations).is_some_and(|(_, owner)| owner.role == Role::Internal)
 }
 
-/// What a query for statistics leaves out.
-pub fn hidden_prefix(shows_internal: bool) -> String {
+/// What a query for statistics lists only while it is in trouble.
+pub fn internal_prefix(shows_internal: bool) -> String {
     if shows_internal { "" } else { RESERVED_PREFIX }.to_owned()
 }
 

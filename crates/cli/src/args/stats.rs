@@ -11,7 +11,7 @@ pub struct QueueNameArgs {
     /// Only queues that this pattern of a policy matches, such as 'orders.#'.
     #[arg(long)]
     pub pattern: Option<String>,
-    /// Also the queues that gateways keep for themselves.
+    /// Also the queues that gateways keep for themselves, even if they are well.
     #[arg(long)]
     pub internal: bool,
 }
@@ -94,7 +94,7 @@ impl QueueNameArgs {
     pub fn query(&self) -> QueueStatsQuery {
         let mut query = QueueStatsQuery::default();
         query.name = self.name.clone().unwrap_or_default();
-        query.hidden_prefix = crate::gateway_data::hidden_prefix(self.internal);
+        query.internal_prefix = crate::gateway_data::internal_prefix(self.internal);
         query.pattern = self.pattern.clone().unwrap_or_default();
         query
     }

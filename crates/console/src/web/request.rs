@@ -62,11 +62,11 @@ impl PageRequest {
         !self.params.text("internal").is_empty()
     }
 
-    /// The queues that people made, or all if the viewer has asked for that.
+    /// The queues that people made and internal ones in trouble, or all if the viewer has asked for that.
     pub fn queue_query(&self) -> QueueStatsQuery {
         let mut query = QueueStatsQuery::default();
         if !self.shows_internal() {
-            RESERVED_PREFIX.clone_into(&mut query.hidden_prefix);
+            RESERVED_PREFIX.clone_into(&mut query.internal_prefix);
         }
         query
     }

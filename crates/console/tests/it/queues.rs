@@ -22,8 +22,11 @@ async fn select(visitor: &Visitor, change: &str, [first, second]: [&str; 2]) -> 
 }
 
 #[tokio::test]
-async fn internal_queues_are_neither_listed_nor_counted_unless_asked_for() {
-    let visitor = start().await;
+async fn internal_queues_are_listed_only_in_trouble_or_when_asked_for() {
+    let visitor = Visitor::start().await;
+    for name in ["a", "b", "c", INTERNAL] {
+        visitor.queue(name, QueueSettings { length_max: Some(1), ..QueueSettings::default() }, []).await;
+    }
     until(async || visitor.get("queues?internal=1").await.text().contains("1 to 4 of 4")).await;
     visitor.get("queues").await.assert_says(StatusCode::OK, "1 to 3 of 3");
     for page in ["queues", "overview", "find?q=state"] {
@@ -32,6 +35,10 @@ async fn internal_queues_are_neither_listed_nor_counted_unless_asked_for() {
     let page = visitor.get(&format!("queue?name={INTERNAL}")).await;
     page.assert_says(StatusCode::OK, "A gateway keeps this for itself");
     assert!(!page.html().contains("delete-queue"));
+    visitor.client.send(INTERNAL, [Message::new("x")]).await.unwrap();
+    for page in ["queues", "overview", "find?q=state"] {
+        until(async || visitor.get(page).await.text().contains(INTERNAL)).await;
+    }
 }
 
 #[tokio::test]

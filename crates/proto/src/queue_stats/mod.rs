@@ -17,12 +17,32 @@ pub use selector::QueueSelector;
 const LIMIT_DEFAULT: u32 = 100;
 /// Most rows on a page.
 const LIMIT_MAX: u32 = 1_000;
+/// How long a dead letter may take to pass through an internal queue, ms.
+const TRANSIT_MS_MAX: u64 = 10_000;
 
 impl ListQueueStatsRequest {
     /// Whether the queue of this name is left out of rows and totals.
     #[must_use]
     pub fn hides(&self, name: &str) -> bool {
         !self.hidden_prefix.is_empty() && name.starts_with(&self.hidden_prefix)
+    }
+
+    /// Whether this queue has no row because it is internal and needs nobody.
+    #[must_use]
+    pub fn omits_as_internal(&self, queue: &QueueStats) -> bool {
+        let is_in_transit =
+            queue.condition() == QueueCondition::DeadLetters && queue.oldest_age_ms < TRANSIT_MS_MAX;
+        !self.internal_prefix.is_empty()
+            && queue.name.starts_with(&self.internal_prefix)
+            && (is_in_transit || !queue.is_in_trouble())
+    }
+
+    /// Takes such a queue out of the numbers of queues in `totals`. Its messages stay in them.
+    pub fn uncount_if_omitted(&self, queue: &QueueStats, totals: &mut QueueTotals) {
+        if self.omits_as_internal(queue) {
+            totals.queues = totals.queues.saturating_sub(1);
+            totals.in_trouble = totals.in_trouble.saturating_sub(u64::from(queue.is_in_trouble()));
+        }
     }
 
     /// Keeps the rows of this page and of all before it, in order.
@@ -117,6 +137,26 @@ mod tests {
         let mut rows = [("d", 5), ("b", 0), ("a", 5), ("e", 9), ("c", 0)].map(row).to_vec();
         query.keep_page(&mut rows);
         rows.into_iter().map(|row| row.name).collect()
+    }
+
+    #[test]
+    fn an_internal_queue_is_omitted_only_while_it_needs_nobody_and_its_messages_always_count() {
+        let query = ListQueueStatsRequest { internal_prefix: "~".into(), ..Default::default() };
+        for (condition, oldest_age_ms, is_listed) in [
+            (QueueCondition::Well, TRANSIT_MS_MAX, false),
+            (QueueCondition::DeadLetters, 1, false),
+            (QueueCondition::DeadLetters, TRANSIT_MS_MAX, true),
+            (QueueCondition::Parked, 1, true),
+        ] {
+            let mut row = QueueStats { name: "~q".into(), waiting: 3, oldest_age_ms, ..Default::default() };
+            row.set_condition(condition);
+            let mut totals = QueueTotals::default();
+            totals.add_queue(&row);
+            query.uncount_if_omitted(&row, &mut totals);
+            assert_eq!(QueueSelector::new(&query).unwrap().selects(&row), is_listed);
+            let count = u64::from(is_listed);
+            assert_eq!((totals.queues, totals.in_trouble, totals.waiting), (count, count, 3));
+        }
     }
 
     #[test]

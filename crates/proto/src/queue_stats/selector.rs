@@ -13,6 +13,7 @@ pub struct QueueSelector<'a> {
     /// Empty: all.
     pattern: Vec<&'a str>,
     filter: QueueFilter,
+    query: &'a ListQueueStatsRequest,
 }
 
 impl<'a> QueueSelector<'a> {
@@ -22,9 +23,12 @@ impl<'a> QueueSelector<'a> {
     /// The field that is not valid, and why. An unknown filter or order is refused, not taken for the
     /// default.
     pub fn new(query: &'a ListQueueStatsRequest) -> Result<Self, (&'static str, String)> {
-        for (field, text) in
-            [("name", &query.name), ("pattern", &query.pattern), ("hidden_prefix", &query.hidden_prefix)]
-        {
+        for (field, text) in [
+            ("name", &query.name),
+            ("pattern", &query.pattern),
+            ("hidden_prefix", &query.hidden_prefix),
+            ("internal_prefix", &query.internal_prefix),
+        ] {
             if text.len() > TEXT_BYTES_MAX {
                 return Err((
                     field,
@@ -39,7 +43,7 @@ impl<'a> QueueSelector<'a> {
             glob = [&['*'], glob.as_slice(), &['*']].concat();
         }
         let pattern = if query.pattern.is_empty() { Vec::new() } else { query.pattern.split('.').collect() };
-        Ok(Self { glob, pattern, filter })
+        Ok(Self { glob, pattern, filter, query })
     }
 
     /// Whether the query asks for this queue.
@@ -54,7 +58,7 @@ impl<'a> QueueSelector<'a> {
             QueueFilter::DeadLetters => queue.is_dead_letter_target,
             QueueFilter::Scheduled => queue.schedules > 0,
         };
-        passes_filter && self.selects_name(&queue.name)
+        passes_filter && !self.query.omits_as_internal(queue) && self.selects_name(&queue.name)
     }
 
     /// Whether a name fits the name and the pattern of the query.

@@ -132,7 +132,12 @@ fn walk_kept_ms(queue_count: usize) -> i64 {
 fn is_listed(queue: &QueueActivity<'_>) -> bool {
     // A partitioned queue gets the sums of its parts.
     let is_partitioned = queue.parts != 0 && Part::parse(queue.numbers.name).is_none();
-    queue.kind != QueueKind::Binding && !queue.numbers.name.starts_with(OUTBOX_PREFIX) && !is_partitioned
+    queue.kind != QueueKind::Binding && !is_partitioned
+}
+
+/// Whether it is an outbox whose messages are all on their way. Their targets will count them.
+fn is_healthy_outbox(queue: &QueueActivity<'_>) -> bool {
+    queue.numbers.parked_count == 0 && queue.numbers.name.starts_with(OUTBOX_PREFIX)
 }
 
 /// Reads all listed queues of a shard in slices. `read` runs while the machine is locked, and `take` gets its
@@ -148,7 +153,7 @@ async fn walk_queues<R>(
         replica.group.read(|machine| {
             for queue in machine.queue_activity(first).take(QUEUES_PER_LOCK) {
                 (first, count) = (queue.numbers.uid + 1, count + 1);
-                slice.extend(is_listed(&queue).then(|| read(&queue)));
+                slice.extend((is_listed(&queue) && !is_healthy_outbox(&queue)).then(|| read(&queue)));
             }
         });
         take(slice.drain(..));

@@ -11,7 +11,7 @@ use super::list::fail_if_incomplete;
 use crate::args::{CommonArgs, FindArgs};
 use crate::command::connect;
 use crate::command::queue::stats::with_upgrade_hint;
-use crate::gateway_data::{hidden_prefix, is_hidden};
+use crate::gateway_data::{internal_prefix, is_hidden};
 use crate::object_kinds::{Kinds, Listing, search_text};
 use crate::resources::kind_path;
 use crate::terminal::output::{EXIT_FAILED, Failure, Outcome, show, table};
@@ -54,7 +54,7 @@ async fn add_native(client: &Client, args: &FindArgs, listing: &mut Listing) -> 
     let mut query = QueueStatsQuery::default();
     query.name = args.text.trim().to_lowercase();
     query.limit = PAGE_OBJECTS_MAX as u32;
-    query.hidden_prefix = hidden_prefix(args.internal);
+    query.internal_prefix = internal_prefix(args.internal);
     let page = QueueStatsReader::default().read(&admin, &query).await?;
     listing.has_more |= page.matching > page.queues.len() as u64;
     listing.gaps.extend(page.missing_shards.iter().map(|shard| format!("no answer from shard {shard}")));

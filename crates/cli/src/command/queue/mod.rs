@@ -7,6 +7,7 @@ pub mod copy;
 mod dead_letters;
 mod export;
 mod group_state;
+mod list;
 mod parts;
 pub mod peek;
 pub mod policy;
@@ -25,12 +26,10 @@ use serde::Serialize;
 use crate::annotations::{self, DeclaredAnnotations};
 use crate::args::{CommonArgs, OutputFormat, QueueCommand};
 use crate::command::{connect, object};
-use crate::gateway_data::{OwnerJson, check_not_internal, check_not_part, is_hidden};
+use crate::gateway_data::{OwnerJson, check_not_internal, check_not_part};
 use crate::settings::{self, SettingsJson};
 use crate::terminal::messages::print;
-use crate::terminal::output::{
-    self, Failure, Outcome, duration, messages, millis, pairs, show, table, thousands,
-};
+use crate::terminal::output::{self, Failure, Outcome, duration, messages, millis, pairs, show, thousands};
 use consumers::ConsumerJson;
 use policy::{AppliedJson, applied};
 
@@ -110,9 +109,7 @@ pub async fn run(command: QueueCommand, common: &CommonArgs) -> Outcome {
                 None => format!("queue {} is on shard {}", queue.name, queue.shard),
             })
         }
-        QueueCommand::List { internal } => {
-            list(admin.extended().list_queues().await?, internal, common.output)
-        }
+        QueueCommand::List { internal } => list::run(&admin, internal, common.output).await,
         QueueCommand::Stats(args) => stats::stats(&client, &args, common.output).await,
         QueueCommand::History { name } => stats::history(&admin, name.as_deref(), common.output).await,
         QueueCommand::Info { name } => describe(&client, &name, common.output).await,
@@ -192,30 +189,6 @@ pub fn confirm(yes: bool, question: &str) -> Outcome {
         "y" | "Y" | "yes" => Ok(()),
         _ => Err(Failure::new("cancelled")),
     }
-}
-
-fn list(mut queues: Vec<Extended<Queue>>, shows_internal: bool, output: OutputFormat) -> Outcome {
-    queues
-        .retain(|queue| shows_internal || !is_hidden(&Stored::Queue(queue.name.clone()), &queue.annotations));
-    let rows: Vec<QueueJson> = queues.iter().map(queue_json).collect();
-    show(output, &rows, || {
-        if rows.is_empty() {
-            return "no queues; `phalanx queue create NAME` makes one".to_owned();
-        }
-        let mut head = vec!["queue", "shard", "state", "settings version"];
-        head.extend(rows.iter().any(|queue| queue.object.is_some()).then_some("made as"));
-        let row = |(queue, listed): (&QueueJson, &Extended<Queue>)| {
-            let mut cells = vec![
-                queue.name.clone(),
-                listed.extra.parts.map_or(queue.shard.to_string(), parts::counted),
-                queue.state.clone(),
-                queue.version.to_string(),
-            ];
-            cells.extend(queue.object.iter().map(|object| object.text(&queue.name)));
-            cells
-        };
-        table(&head, rows.iter().zip(&queues).map(row).collect())
-    })
 }
 
 async fn describe(client: &Client, name: &str, output: OutputFormat) -> Outcome {

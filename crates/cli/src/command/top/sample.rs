@@ -6,7 +6,7 @@ use phalanx_client::{Admin, Error, QueueOrder, QueueStats, QueueStatsQuery, Queu
 use phalanx_operator::cluster::ClusterView;
 
 use crate::args::TopOrder;
-use crate::gateway_data::hidden_prefix;
+use crate::gateway_data::internal_prefix;
 
 /// Rows that are asked for: as many as a page may have.
 const ROWS_MAX: u32 = 1_000;
@@ -36,7 +36,7 @@ impl Sample {
     ) -> Result<Self, Error> {
         let cluster = ClusterView::take(admin).await?;
         let mut query = QueueStatsQuery::default();
-        query.hidden_prefix = hidden_prefix(shows_internal);
+        query.internal_prefix = internal_prefix(shows_internal);
         query.limit = ROWS_MAX;
         query.order = match order {
             TopOrder::Rate => QueueOrder::SentRate,

@@ -24,6 +24,9 @@ pub struct QueueStatsQuery {
     pub limit: u32,
     /// Queues whose names begin with this are in no row and in no total. Empty: none. Older nodes ignore it.
     pub hidden_prefix: String,
+    /// Queues whose names begin with this have a row, and count as queues, only while they are in trouble.
+    /// Their messages are in every total. Empty: none. Older nodes ignore it.
+    pub internal_prefix: String,
 }
 
 /// Which queues a page has.
@@ -109,6 +112,7 @@ impl QueueStatsQuery {
             offset: self.offset,
             limit: self.limit,
             hidden_prefix: self.hidden_prefix.clone(),
+            internal_prefix: self.internal_prefix.clone(),
         }
     }
 }

@@ -82,12 +82,16 @@ impl QueueStatsReader {
             match self.estimate_row(admin, &queue, with_schedules).await {
                 // Deleted since it was listed.
                 Err(Error::QueueNotFound { .. } | Error::QueueGone { .. }) => Ok(None),
+                Ok(row) if row.parked == 0 && row.name.starts_with(OUTBOX_PREFIX) => Ok(None),
                 row => row.map(Some),
             }
         });
         let rows: Vec<_> = calls.buffered(CALLS_MAX).try_collect().await?;
         let mut totals = v1::QueueTotals { queues: unread, ..Default::default() };
-        rows.iter().flatten().for_each(|row| totals.add_queue(row));
+        for row in rows.iter().flatten() {
+            totals.add_queue(row);
+            request.uncount_if_omitted(row, &mut totals);
+        }
         let mut queues: Vec<_> = rows.into_iter().flatten().filter(|row| selector.selects(row)).collect();
         let matching = queues.len() as u64;
         request.keep_page(&mut queues);
@@ -136,7 +140,6 @@ async fn list_all(admin: &Admin) -> Result<Vec<ListedQueue>, Error> {
             targets.extend(subscription.settings.dead_letter);
         }
     }
-    listed.retain(|queue| !queue.name.starts_with(OUTBOX_PREFIX));
     listed.iter_mut().for_each(|queue| queue.is_dead_letter_target = targets.contains(&queue.name));
     Ok(listed)
 }

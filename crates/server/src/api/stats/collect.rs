@@ -52,6 +52,7 @@ pub(super) async fn page(
     let (mut queues, mut matching, mut totals) = (Vec::new(), 0, v1::QueueTotals::default());
     for row in part_sums::of(collected.answers.iter().flat_map(|answer| answer.parts.clone()).collect()) {
         totals.add_queue(&row);
+        query.uncount_if_omitted(&row, &mut totals);
         if selector.selects(&row) {
             matching += 1;
             queues.push(row);

@@ -72,5 +72,8 @@ fn best_rows(
     }
     let mut totals = v1::QueueTotals::default();
     views.iter().for_each(|view| totals.add_totals(view.totals()));
+    for row in views.iter().flat_map(ShardView::rows).filter(|row| row.parts == 0) {
+        query.uncount_if_omitted(row, &mut totals);
+    }
     Ok(v1::ListQueueStatsResponse { queues, matching, totals: Some(totals), missing_shards: Vec::new() })
 }

@@ -16,7 +16,6 @@ use phalanx_proto::v1;
 use phalanx_proto::v1::stats_server::Stats;
 use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::command::QueueKind;
-use phalanx_state_machine::limits::OUTBOX_PREFIX;
 use tonic::{Request, Response, Status};
 
 use super::admin_call::{AdminApi, AdminCall, ExpectedQueue, RequestTarget, queue};
@@ -66,7 +65,7 @@ impl StatsApi {
 
     async fn row_of(&self, replica: &Replica, entry: &QueueEntry) -> Result<v1::QueueStats, Status> {
         let is_queue = matches!(entry.kind(), QueueKind::Queue | QueueKind::Subscription);
-        if !is_queue || entry.name.starts_with(OUTBOX_PREFIX) {
+        if !is_queue {
             return Err(status::queue_not_found(&entry.namespace, &entry.name));
         }
         self.state.stats.row_of(replica, entry.uid).await.ok_or_else(queue_gone)

@@ -46,6 +46,8 @@ async fn every_node_orders_and_pages_all_shards_also_those_of_which_it_has_no_re
         assert_eq!(found(query(|all| all.pattern = "*.eu".into())).await, "a.eu b.eu of 2");
         let hiding = whole_page(&admin, &query(|all| all.hidden_prefix = "b.".into())).await;
         assert_eq!((hiding.queues.len(), hiding.matching, hiding.totals.waiting), (4, 4, 13));
+        let internal = whole_page(&admin, &query(|all| all.internal_prefix = "c.".into())).await;
+        assert_eq!((internal.matching, internal.totals.queues, internal.totals.waiting), (4, 4, 20));
         assert_eq!(admin.queue_stats_of("b.eu").await.unwrap().waiting, 7);
         assert_eq!(admin.list_namespaces().await.unwrap(), ["default", "other"]);
     }
