@@ -165,7 +165,8 @@ pub enum Command {
     /// Show and change anything that the clients of a gateway made.
     #[command(subcommand, alias = "objects")]
     Object(ObjectCommand),
-    /// Find anything by its name, URL or ARN, in all protocols and namespaces.
+    /// Find anything by its name, URL or ARN, or a message by its id or text, in all protocols and
+    /// namespaces.
     #[command(visible_alias = "search")]
     Find(FindArgs),
     /// Send messages to a queue, or publish them to a topic.

@@ -166,8 +166,22 @@ pub enum ObjectCommand {
 /// Arguments of `find`.
 #[derive(Debug, Args)]
 pub struct FindArgs {
-    /// A part of a name, in any case; or a URL or ARN.
+    /// A part of a name, in any case; or a URL or ARN. With --message: a message id, or a part of a body,
+    /// header or key.
     pub text: String,
+    /// Find messages in all queues, subscriptions and logs. Exit status: 0 found, 1 not there, 3 not in what
+    /// could be searched.
+    #[arg(long, short = 'm', conflicts_with = "internal")]
+    pub message: bool,
+    /// Search only the queues and topics with this in their names.
+    #[arg(long, value_name = "NAME", requires = "message")]
+    pub within: Option<String>,
+    /// Stop after looking at this many messages [default: 1000000].
+    #[arg(long, value_name = "N", requires = "message")]
+    pub messages_max: Option<u64>,
+    /// Stop after this long [default: 30s].
+    #[arg(long, value_name = "DURATION", requires = "message", value_parser = super::seconds_in(1..=86_400))]
+    pub time_max: Option<u64>,
     /// Also find what gateways keep for themselves.
     #[arg(long)]
     pub internal: bool,

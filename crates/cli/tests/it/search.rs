@@ -59,3 +59,41 @@ async fn a_replaced_dead_letter_keeps_its_own_headers_and_keys() {
     assert!(shell.run("queue info orders").ok().contains("ago: billing, 127."));
     cluster.stop().await.expect("a clean end");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_search_covers_all_namespaces_and_says_what_its_limit_left_out() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut cluster, shell) = start(dir.path(), 1).await;
+    for line in [
+        "queue create long",
+        "queue create short -N shop",
+        "queue create ~gateway.transit",
+        "topic create news --retain 1d",
+        "send short order-4711 --delay 1h -N shop",
+        "send ~gateway.transit x --header order=4711",
+        "send news x --group 4711",
+    ] {
+        shell.run(line).ok();
+    }
+    shell.run_with_input("send long --lines", &format!("{}last\n", "x\n".repeat(1_500))).ok();
+
+    // The long queue does not use up the limit of the others.
+    let limited = shell.json("find --message 4711 --messages-max 40 --time-max 10m");
+    let hits = limited["messages"].as_array().expect("a list");
+    let mut names: Vec<&str> = hits.iter().map(|hit| hit["name"].as_str().expect("a name")).collect();
+    names.sort_unstable();
+    assert_eq!(names, ["news", "short", "~gateway.transit"]);
+    assert_eq!(limited["looked_at"], 40);
+    let reason = "the message limit was reached";
+    let gap = json!({ "namespace": "default", "name": "long", "from": 38, "reason": reason });
+    assert_eq!(limited["not_searched"], json!([gap]));
+
+    for (words, status) in
+        [("last", 0), ("never", 1), ("last --within news", 1), ("last --messages-max 9", 3)]
+    {
+        let line = format!("find --message {words} --time-max 10m");
+        assert_eq!(shell.run(&line).status_and_output().0, status, "{line}");
+    }
+    assert_eq!(shell.json("queue info long")["delivered_total"], 0);
+    cluster.stop().await.expect("a clean end");
+}

@@ -155,8 +155,8 @@ fn top_bar(request: &PageRequest, data: &FrameData, page: &Page) -> Markup {
             }
             form.find action="find" role="search" {
                 (hidden_fields(&request.link("find")))
-                input #find type="search" name="q" placeholder="Find a name, URL or ARN    /"
-                    aria-label="Find a name, URL or ARN" autocomplete="off" autocapitalize="none";
+                input #find type="search" name="q" placeholder="Find a name, ARN or message    /"
+                    aria-label="Find a name, URL, ARN or message" autocomplete="off" autocapitalize="none";
             }
             span.as-of {
                 span #as-of data-live[page.is_live] { "as of " (time(request.now)) }

@@ -1,13 +1,15 @@
-//! The search field: goes to what has the name, URL or ARN, or else lists what has a part of it.
+//! The search field: goes to what has the name, URL or ARN, or else lists what has a part of it. If
+//! nothing has, it searches messages.
 
 use maud::{Markup, html};
 use phalanx_client::{QueueStatsPage, ResourceKind, Topic};
 use phalanx_gateway::objects::{Object, Query, Section, Stored};
 
+use super::find_message;
 use crate::html::object_table::{self, RowExtras};
 use crate::html::queue_table;
 use crate::html::text::{Visible, counted};
-use crate::html::widgets::{card, columns, empty, name, table};
+use crate::html::widgets::{button, card, columns, name, table};
 use crate::objects::{self, Listing, Ownership, object_link, objects_of, stored_link};
 use crate::web::error::PageResult;
 use crate::web::link::Link;
@@ -21,6 +23,10 @@ pub async fn show(request: &PageRequest) -> PageResult {
     let typed = request.params.typed("q");
     if typed.is_empty() {
         return Ok(Reply::Redirect(request.link("queues")));
+    }
+    if !request.params.text("messages").is_empty() {
+        let messages = find_message::section(request, typed).await;
+        return Ok(Page::new("", "Search", html! { h1 { "Messages with " (name(typed)) } (messages) }).into());
     }
     let (native, mut listings) = tokio::join!(request.admin.kind_of(typed), search(request, typed));
     let native = match native {
@@ -58,15 +64,23 @@ pub async fn show(request: &PageRequest) -> PageResult {
             id.namespace != request.namespace() || queues.queues.iter().all(|queue| queue.name != id.name)
         });
     }
+    let has_names = !queues.queues.is_empty() || !topics.is_empty() || objects_of(&listings).next().is_some();
+    let messages = if has_names {
+        html! {}
+    } else {
+        find_message::section(request, typed).await
+    };
     let content = html! {
-        h1 { "Results for " (name(text)) }
+        div.head {
+            h1 { "Results for " (name(text)) }
+            @if has_names { (button("Search in messages", &find_message::link(request, typed), "", None)) }
+        }
         (queue_table::gaps(&queues))
         (object_table::gaps(&listings))
         (native_results(request, text, &queues, &topics))
         (object_table::cards(request, &listings, RowExtras::default()))
-        @if queues.queues.is_empty() && topics.is_empty() && objects_of(&listings).next().is_none() {
-            section.card { (empty("Nothing was found that has this in its name, URL or ARN.", None)) }
-        }
+        @if !has_names { p.quiet { "Nothing was found that has this in its name, URL or ARN." } }
+        (messages)
     };
     Ok(Page::new("", "Search", content).into())
 }

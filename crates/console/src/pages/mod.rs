@@ -7,6 +7,7 @@ pub mod dead_letters;
 mod diagnosis;
 pub mod export;
 pub mod find;
+mod find_message;
 pub mod groups;
 pub mod log;
 pub mod message;

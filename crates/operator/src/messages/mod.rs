@@ -2,6 +2,7 @@
 //!
 //! - A [`MessageReader`] opens an [`InspectedQueue`] or an [`InspectedTopic`]. Their filters know the
 //!   properties of each protocol, and a [`MessageView`] has them.
+//! - A [`GlobalSearch`] finds a message in all of them.
 //! - A [`Job`] moves, sends back, redrives or deletes a selection. Its dry run makes the same decisions.
 //! - [`export`] writes JSON lines and CSV, and [`body`] decompresses.
 //!
@@ -18,6 +19,7 @@ mod progress;
 mod queue;
 mod reader;
 mod room;
+mod search;
 mod topic;
 mod view;
 
@@ -27,5 +29,6 @@ pub use phalanx_gateway::inspect::DeadLetter;
 pub use progress::JobProgress;
 pub use queue::InspectedQueue;
 pub use reader::MessageReader;
+pub use search::{GlobalSearch, SearchGap, SearchHit, SearchReport};
 pub use topic::{InspectedTopic, LogEntry, LogSearch, LogSearchPage};
 pub use view::{MessageView, Property};

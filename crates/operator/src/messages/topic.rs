@@ -27,7 +27,7 @@ pub struct InspectedTopic {
     /// Of its messages, when it was opened.
     pub positions: Range<u64>,
     client: Client,
-    location: Location,
+    pub(crate) location: Location,
 }
 
 /// A message of a log, or a record of a partition.
@@ -219,7 +219,7 @@ impl InspectedTopic {
     }
 
     /// Some entries, which may begin before `from`, and the position behind them.
-    async fn read(&self, from: u64, count_max: usize) -> Result<(Entries, u64), Error> {
+    pub(crate) async fn read(&self, from: u64, count_max: usize) -> Result<(Entries, u64), Error> {
         let name = &self.location.name;
         if !self.has_offsets {
             let page = self.client.admin().read_log(name, from, count_max as u32).await?;

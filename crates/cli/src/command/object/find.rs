@@ -22,6 +22,9 @@ const NATIVE: &str = "native";
 /// Runs `phalanx find`. Like `grep`, it fails if it finds nothing.
 pub async fn run(args: FindArgs, common: &CommonArgs) -> Outcome {
     let client = connect(common).await?;
+    if args.message {
+        return Box::pin(super::find_message::run(&client, args, common)).await;
+    }
     let mut query = Query::new("").with_search(search_text(&args.text));
     query.namespace.clone_from(&common.namespace);
     let mut listing = Kinds::matching(|_| true).list(&client, &query, PAGE_OBJECTS_MAX).await;
@@ -35,7 +38,10 @@ pub async fn run(args: FindArgs, common: &CommonArgs) -> Outcome {
     let found = &listing.objects;
     show(common.output, &found.iter().map(json::object).collect::<Vec<_>>(), || {
         if found.is_empty() {
-            return format!("nothing has {:?} in its name, URL or ARN", args.text);
+            return format!(
+                "nothing has {:?} in its name, URL or ARN (--message searches messages)",
+                args.text
+            );
         }
         table(&["kind", "name", "namespace", "also known as"], found.iter().map(row).collect())
     })?;

@@ -4,6 +4,7 @@
 
 mod action;
 pub mod find;
+mod find_message;
 mod json;
 mod list;
 mod text;

@@ -1,0 +1,136 @@
+//! The queues, subscriptions and topics that a search reads.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use phalanx_client::{AccessAction, AccessQuestion, Admin, Error, QueueStatsQuery, QueueStatsReader};
+use phalanx_formats::format::thousands;
+use phalanx_gateway::RESERVED_PREFIX;
+use phalanx_objects::Stored;
+use tokio::time::timeout_at;
+
+use super::cursor::SearchCursor;
+use super::{OUT_OF_TIME, RunningSearch, SearchGap};
+
+/// Most queues, and most topics, of one namespace. No further namespace is begun after this many.
+const LISTED_MAX: usize = 20_000;
+/// Most rows of a page of statistics, and most questions of an access check.
+const BATCH_MAX: usize = 1_000;
+/// Begins the names of the queues in which the messages of transactions wait for another shard.
+const OUTBOX_PREFIX: &str = "~outbox.";
+
+/// Those of the viewer's namespace come first.
+pub(super) async fn list(running: &RunningSearch<'_>, gaps: &mut Vec<SearchGap>) -> VecDeque<SearchCursor> {
+    // Half of the time is kept for reading messages.
+    let deadline = running.deadline - running.search.time_max / 2;
+    let first = running.search.namespace.as_deref().unwrap_or(running.viewer.namespace());
+    let mut namespaces = vec![first.to_owned()];
+    if running.search.namespace.is_none() {
+        match timeout_at(deadline, running.viewer.admin().list_namespaces()).await {
+            Ok(Ok(all)) => namespaces = all,
+            _ => gaps.push(SearchGap::of_namespace("", "the other namespaces could not be listed".into())),
+        }
+    }
+    namespaces.sort_by_key(|name| name != first);
+    let mut cursors = VecDeque::new();
+    for namespace in namespaces {
+        let reason = if cursors.len() >= LISTED_MAX {
+            "there are too many queues and topics".to_owned()
+        } else {
+            match timeout_at(deadline, Box::pin(list_namespace(running, &namespace, gaps))).await {
+                Ok(Ok(listed)) => {
+                    cursors.extend(listed);
+                    continue;
+                }
+                Ok(Err(error)) => error.to_string(),
+                Err(_) => OUT_OF_TIME.to_owned(),
+            }
+        };
+        gaps.push(SearchGap::of_namespace(&namespace, reason));
+    }
+    cursors
+}
+
+async fn list_namespace(
+    running: &RunningSearch<'_>,
+    namespace: &str,
+    gaps: &mut Vec<SearchGap>,
+) -> Result<Vec<SearchCursor>, Error> {
+    let admin = running.viewer.in_namespace(namespace).admin();
+    let mut reasons = Vec::new();
+    let stored = list_stored(&admin, &running.search.name_part.to_lowercase(), &mut reasons).await?;
+    gaps.extend(reasons.into_iter().map(|reason| SearchGap::of_namespace(namespace, reason)));
+    let mut cursors = Vec::new();
+    for batch in stored.chunks(BATCH_MAX) {
+        // What is not allowed is not tried: each refusal is an entry of the audit log.
+        let questions: Vec<AccessQuestion> = batch
+            .iter()
+            .map(|one| AccessQuestion::new(AccessAction::Browse, namespace, one.name()))
+            .collect();
+        let check = admin.check_access(None, &questions).await;
+        let decisions = check.map(|check| check.decisions).unwrap_or_default();
+        for (index, one) in batch.iter().enumerate() {
+            let cursor = SearchCursor::new(namespace, one.clone());
+            if decisions.get(index).is_none_or(|decision| decision.is_allowed) {
+                cursors.push(cursor);
+            } else {
+                gaps.push(cursor.gap("you may not browse it"));
+            }
+        }
+    }
+    Ok(cursors)
+}
+
+/// All that may hold messages of users. `reasons` gets why some are missing.
+async fn list_stored(
+    admin: &Admin,
+    name_part: &str,
+    reasons: &mut Vec<String>,
+) -> Result<Vec<Stored>, Error> {
+    let mut stored = BTreeSet::new();
+    let mut missing_shards: BTreeSet<u64> = BTreeSet::new();
+    let mut query = QueueStatsQuery::default();
+    name_part.clone_into(&mut query.name);
+    query.limit = BATCH_MAX as u32;
+    loop {
+        let page = QueueStatsReader::default().read(admin, &query).await?;
+        missing_shards.extend(page.missing_shards);
+        for queue in page.queues {
+            // Messages that are leaving are in no count, but they have a size and an age.
+            let count = queue.waiting + queue.delayed + queue.in_flight + queue.parked;
+            if count > 0 || queue.bytes > 0 || queue.oldest_age.is_some() {
+                let kind = if queue.is_subscription { Stored::Subscription } else { Stored::Queue };
+                stored.insert(kind(queue.name));
+            }
+        }
+        if page.is_estimate && page.totals.queues > page.matching {
+            reasons.push("nodes of an older version may not have listed all queues".to_owned());
+        }
+        query.offset += query.limit;
+        let unlisted = page.matching.saturating_sub(query.offset.into());
+        if unlisted == 0 {
+            break;
+        }
+        if query.offset as usize >= LISTED_MAX {
+            reasons.push(format!("{} further queues were not listed", thousands(unlisted)));
+            break;
+        }
+    }
+    // Statistics leave out the outboxes that are well.
+    let queues = if (query.offset as usize) < LISTED_MAX { admin.list_queues().await? } else { Vec::new() };
+    let mut topics = admin.list_topics().await?;
+    let is_wanted =
+        |name: &str, shard: u64| name.to_lowercase().contains(name_part) && !missing_shards.contains(&shard);
+    for queue in queues {
+        if queue.name.starts_with(OUTBOX_PREFIX) && is_wanted(&queue.name, queue.shard) {
+            stored.insert(Stored::Queue(queue.name));
+        }
+    }
+    // The topics of gateways hold their own state, and transactions that are not committed.
+    topics.retain(|topic| is_wanted(&topic.name, topic.shard) && !topic.name.starts_with(RESERVED_PREFIX));
+    if topics.len() > LISTED_MAX {
+        reasons.push(format!("{} further topics were not listed", topics.len() - LISTED_MAX));
+    }
+    stored.extend(topics.into_iter().take(LISTED_MAX).map(|topic| Stored::Topic(topic.name)));
+    reasons.extend(missing_shards.iter().map(|shard| format!("shard {shard} did not answer")));
+    Ok(stored.into_iter().collect())
+}
