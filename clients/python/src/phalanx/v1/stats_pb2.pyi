@@ -65,7 +65,7 @@ QUEUE_ORDER_CONSUMERS: QueueOrder
 QUEUE_ORDER_FULLNESS: QueueOrder
 
 class ListQueueStatsRequest(_message.Message):
-    __slots__ = ("namespace", "name", "pattern", "filter", "order", "reverse", "offset", "limit", "hidden_prefix")
+    __slots__ = ("namespace", "name", "pattern", "filter", "order", "reverse", "offset", "limit", "hidden_prefix", "internal_prefix")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     PATTERN_FIELD_NUMBER: _ClassVar[int]
@@ -75,6 +75,7 @@ class ListQueueStatsRequest(_message.Message):
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     HIDDEN_PREFIX_FIELD_NUMBER: _ClassVar[int]
+    INTERNAL_PREFIX_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     pattern: str
@@ -84,7 +85,8 @@ class ListQueueStatsRequest(_message.Message):
     offset: int
     limit: int
     hidden_prefix: str
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., pattern: _Optional[str] = ..., filter: _Optional[_Union[QueueFilter, str]] = ..., order: _Optional[_Union[QueueOrder, str]] = ..., reverse: bool = ..., offset: _Optional[int] = ..., limit: _Optional[int] = ..., hidden_prefix: _Optional[str] = ...) -> None: ...
+    internal_prefix: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., pattern: _Optional[str] = ..., filter: _Optional[_Union[QueueFilter, str]] = ..., order: _Optional[_Union[QueueOrder, str]] = ..., reverse: bool = ..., offset: _Optional[int] = ..., limit: _Optional[int] = ..., hidden_prefix: _Optional[str] = ..., internal_prefix: _Optional[str] = ...) -> None: ...
 
 class ListQueueStatsResponse(_message.Message):
     __slots__ = ("queues", "matching", "totals", "missing_shards")
