@@ -38,6 +38,7 @@ pub(crate) enum Action {
     Release,
     ReleaseAfter { delay_ms: u64 },
     Defer,
+    Park,
 }
 
 impl Action {
@@ -48,7 +49,8 @@ impl Action {
             | Self::LateNack { .. }
             | Self::Release
             | Self::ReleaseAfter { .. }
-            | Self::Defer => SettleKind::Nack,
+            | Self::Defer
+            | Self::Park => SettleKind::Nack,
             Self::Reject => SettleKind::Reject,
             Self::Extend { .. } => SettleKind::Extend,
         }
@@ -73,7 +75,8 @@ impl Action {
             | Self::LateNack { .. }
             | Self::Release
             | Self::ReleaseAfter { .. }
-            | Self::Defer => v1::SettleResult::Nacked,
+            | Self::Defer
+            | Self::Park => v1::SettleResult::Nacked,
             Self::Reject => v1::SettleResult::Rejected,
             Self::Extend { .. } => v1::SettleResult::Extended,
         }
@@ -103,7 +106,7 @@ impl Action {
             Self::Extend { lease_ms } => (v1::SettleAction::Extend, 0, lease_ms),
             Self::Release => (v1::SettleAction::Release, 0, 0),
             Self::ReleaseAfter { delay_ms } => (v1::SettleAction::Release, delay_ms, 0),
-            Self::Defer => (v1::SettleAction::Defer, 0, 0),
+            Self::Defer | Self::Park => (v1::SettleAction::Defer, 0, 0),
         };
         let late = match self {
             Self::LateAck { sequence, attempt } | Self::LateNack { sequence, attempt, .. } => {
@@ -118,6 +121,7 @@ impl Action {
             lease_ms,
             ack_order: if let Self::OrderedAck(order) = self { order.into() } else { 0 },
             end_reason: if let Self::Discard(reason) = self { reason.to_wire() } else { 0 },
+            failed: self == Self::Park,
             late,
             ..v1::SettleItem::default()
         }
@@ -215,6 +219,12 @@ impl SettleItem {
     #[must_use]
     pub const fn defer(token: u64) -> Self {
         Self { token, action: Action::Defer }
+    }
+
+    /// Parks a message that has failed, until an operator redrives it. Below feature level 10 it is deferred.
+    #[must_use]
+    pub const fn park(token: u64) -> Self {
+        Self { token, action: Action::Park }
     }
 
     /// The token of the delivery.

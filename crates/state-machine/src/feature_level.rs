@@ -86,11 +86,22 @@ pub const LIVE_MOVES_LEVEL: u32 = 9;
 /// Standby nodes can follow the cluster, and late settles count only within an epoch of tokens.
 pub const STANDBY_LEVEL: u32 = 9;
 
+/// Whether the deferred messages of a queue wait for a consumer that will ask for them. Gateways also defer
+/// what has failed: below [`FAILED_PARKS_LEVEL`], and in their own queues.
+#[must_use]
+pub fn is_deferral_normal(queue: &str, level: u32) -> bool {
+    level >= FAILED_PARKS_LEVEL && !queue.starts_with(crate::limits::GATEWAY_PREFIX)
+}
+
 /// A restore brings back policies and access entries, and these keep their access keys.
 pub const RESTORED_RULES_LEVEL: u32 = 10;
 /// A receive can decide the end of a message, an expiry is one instant in subscriptions and for deferred
 /// messages, changed settings can reach stored messages, and an idle queue never expires early.
 pub const ENDS_LEVEL: u32 = 10;
+/// A message that is parked as failed differs from a deferred one.
+pub const FAILED_PARKS_LEVEL: u32 = 10;
+/// A transaction can take any waiting message of a subscription, and send messages as if they were moved.
+pub const EDITED_MOVES_LEVEL: u32 = 10;
 /// A consumer that attaches again gets the auto-acknowledged messages that never reached it.
 pub const CONSUMER_PROGRESS_LEVEL: u32 = 10;
 /// From this level on, a stream can limit its deliveries of each group, expect receipts, and ask for a least

@@ -367,6 +367,8 @@ pub enum ParkReason {
     DeadLetterCycle = 4,
     /// No replica could read its body.
     Damaged = 5,
+    /// A consumer could not process it, and has kept it for an operator.
+    Failed = 6,
 }
 
 /// Why a command was not carried out.

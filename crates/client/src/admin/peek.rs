@@ -197,6 +197,8 @@ pub enum ParkedReason {
     Other,
     /// No replica could read its body when it was to be delivered.
     Damaged,
+    /// A consumer or a gateway could not process it, and has kept it for an operator.
+    Failed,
 }
 
 /// The consumer of a message or an ordering group.
@@ -334,6 +336,7 @@ impl Peeked {
             v1::ParkedReason::TargetDeleted => ParkedReason::TargetDeleted,
             v1::ParkedReason::DeadLetterCycle => ParkedReason::DeadLetterCycle,
             v1::ParkedReason::Damaged => ParkedReason::Damaged,
+            v1::ParkedReason::Failed => ParkedReason::Failed,
             v1::ParkedReason::Unspecified => ParkedReason::Other,
         });
         let message = Message::from_wire(peeked.message.unwrap_or_default());

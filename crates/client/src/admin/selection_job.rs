@@ -81,7 +81,10 @@ pub enum SelectionAction {
     /// Each goes back to the queue that it came from as a dead letter.
     MoveBack,
     /// Parked messages become available again, as if they had never been delivered.
+    /// From feature level 10 on, deferred ones stay unless [`Selection::sequences`] names them.
     Redrive,
+    /// The leases of messages in flight end, as if their time had run out. A hold that has one is released.
+    EndLease,
 }
 
 /// Progress of a [`SelectionJob`].
@@ -161,6 +164,7 @@ impl Admin {
             SelectionAction::Delete => (v1::SiftAction::Delete, String::new()),
             SelectionAction::Move(target) => (v1::SiftAction::Move, target),
             SelectionAction::MoveBack => (v1::SiftAction::Move, String::new()),
+            SelectionAction::EndLease => (v1::SiftAction::EndLease, String::new()),
             SelectionAction::Redrive => (v1::SiftAction::Redrive, String::new()),
         };
         let request = v1::SiftRequest {
@@ -302,8 +306,11 @@ impl SelectionJob {
         let began_at = self.next_due.unwrap_or_else(Instant::now);
         let shared = &self.admin.client.shared;
         let request = &self.request;
+        // A retry would end the lease of the message's next consumer.
+        let ends_leases = request.action() == v1::SiftAction::EndLease;
+        let idempotency = if ends_leases { Idempotency::NotIdempotent } else { Idempotency::Idempotent };
         let response = shared
-            .call(shared.to_queue(&self.key, Idempotency::Idempotent), |target, _| {
+            .call(shared.to_queue(&self.key, idempotency), |target, _| {
                 let request = request.clone();
                 async move { queues_client(&target).sift(request).await }
             })

@@ -256,6 +256,12 @@ impl Delivery {
         self.settle(Action::Defer)
     }
 
+    /// Parks a message that has failed, until an operator redrives it. Unlike a deferred one, it counts as
+    /// trouble of its queue. Sent like [`ack`](Self::ack).
+    pub fn park(self) -> Settlement {
+        self.settle(Action::Park)
+    }
+
     /// Rejects the message for good: it goes to the dead-letter target, or is dropped if the queue has none.
     /// Sent like [`ack`](Self::ack).
     pub fn reject(self) -> Settlement {

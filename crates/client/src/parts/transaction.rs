@@ -91,6 +91,7 @@ impl Client {
                     messages,
                     mandatory: send.mandatory,
                     staged: Vec::new(),
+                    moved: send.moved,
                 });
             }
         }

@@ -46,7 +46,7 @@ impl QueueSymptoms {
             QueueCondition::Stalled
         } else if is_slow && self.growing_ms >= FALLING_BEHIND_AFTER_MS {
             QueueCondition::FallingBehind
-        } else if queue.parked > 0 {
+        } else if queue.parked > queue.deferred {
             QueueCondition::Parked
         } else if queue.is_dead_letter_target && queue.message_count() > 0 {
             QueueCondition::DeadLetters
@@ -124,6 +124,7 @@ mod tests {
     #[test]
     fn the_worst_condition_wins() {
         assert_eq!(condition(|queue, _| (queue.parked, queue.waiting) = (1, 0)), Parked);
+        assert_eq!(condition(|queue, _| (queue.parked, queue.deferred, queue.waiting) = (1, 1, 0)), Well);
         assert_eq!(condition(|queue, _| queue.parked = 1), NoConsumer);
         assert_eq!(condition(|queue, _| queue.fullness = fullness((8, 10), (0, 10))), NearlyFull);
         assert_eq!(condition(|queue, _| queue.fullness = fullness((7, 10), (79, 100))), NoConsumer);

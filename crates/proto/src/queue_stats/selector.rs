@@ -53,7 +53,7 @@ impl<'a> QueueSelector<'a> {
             QueueFilter::All => true,
             QueueFilter::InTrouble => queue.is_in_trouble(),
             QueueFilter::NoConsumer => queue.lacks_consumer,
-            QueueFilter::Parked => queue.parked > 0,
+            QueueFilter::Parked => queue.parked > queue.deferred,
             QueueFilter::NearlyFull => queue.condition() == QueueCondition::NearlyFull,
             QueueFilter::DeadLetters => queue.is_dead_letter_target,
             QueueFilter::Scheduled => queue.schedules > 0,

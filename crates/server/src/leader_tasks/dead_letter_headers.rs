@@ -14,7 +14,7 @@ use bytes::Bytes;
 use phalanx_proto::v1;
 use phalanx_state_machine::command::TransferTimes;
 use phalanx_state_machine::ids::{QueueUid, Sequence};
-use phalanx_state_machine::limits::{FORWARD_HOPS_MAX, HOPS_MAX, MessageLimits};
+use phalanx_state_machine::limits::{FORWARD_HOPS_MAX, HOPS_MAX, MessageLimits, OUTBOX_PREFIX};
 use phalanx_state_machine::machine::{OutboxMessage, TransferInfo};
 use phalanx_state_machine::parts::Part;
 use phalanx_state_machine::reply::LeaveReason;
@@ -146,6 +146,21 @@ pub fn add_history(
     v1::Message { headers, ..v1::Message::default() }.encode_raw(&mut payload_with_history);
     HopCount { count: Some(hops) }.encode_raw(&mut payload_with_history);
     Some(Bytes::from(payload_with_history))
+}
+
+/// The payload of a message that a transaction sends in place of a move.
+#[must_use]
+pub fn mark_moved(payload: &Bytes) -> Bytes {
+    let mut marked = payload.to_vec();
+    HopCount { count: Some(0) }.encode_raw(&mut marked);
+    marked.into()
+}
+
+/// Whether [`mark_moved`] has made it. All other messages in an outbox are as clients sent them.
+#[must_use]
+pub fn is_marked_moved(queue: &str, payload: &Bytes) -> bool {
+    queue.starts_with(OUTBOX_PREFIX)
+        && HopCount::decode(payload.clone()).is_ok_and(|hops| hops.count.is_some())
 }
 
 /// A forwarded message gets no header. `None`: it has left [`FORWARD_HOPS_MAX`] queues by itself.

@@ -482,8 +482,9 @@ async fn read_page(
     {
         // If a payload is gone, the message has been transferred meanwhile, and so have all before it.
         let payload = payload.ok_or_else(|| status::unavailable("the messages were transferred"))?;
+        let is_moved = dead_letter_headers::is_marked_moved(&page.source_name, &payload);
         let DeliveryTimes { deliver_at_ms, expires_ms, clock } = match next.transfer_info {
-            Some(TransferInfo { reason: LeaveReason::Sent, left_ms, .. }) => {
+            Some(TransferInfo { reason: LeaveReason::Sent, left_ms, .. }) if !is_moved => {
                 DeliveryTimes::of_sent(&payload, left_ms, target.delay_ms, wall)
             }
             Some(ref info) if info.reason == LeaveReason::Forwarded => {
@@ -493,7 +494,7 @@ async fn read_page(
         };
         let decoded = || v1::Message::decode(payload.clone()).unwrap_or_default();
         let id = match next.transfer_info.as_ref().map(|info| info.reason) {
-            Some(LeaveReason::Sent) => Some(decoded().deduplication_id),
+            Some(LeaveReason::Sent) if !is_moved => Some(decoded().deduplication_id),
             Some(LeaveReason::Forwarded) if !target.forward_dedup_by.is_empty() => {
                 forwarded_id(&decoded(), &target.forward_dedup_by)
             }

@@ -27,6 +27,7 @@ fn add(sum: &mut QueueStats, part: &QueueStats) {
     sum.delayed += part.delayed;
     sum.in_flight += part.in_flight;
     sum.parked += part.parked;
+    sum.deferred += part.deferred;
     sum.bytes += part.bytes;
     sum.groups += part.groups;
     sum.sent_per_second += part.sent_per_second;

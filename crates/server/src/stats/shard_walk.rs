@@ -8,6 +8,7 @@ use phalanx_proto::queue_stats::{QueueSymptoms, fullness};
 use phalanx_proto::v1;
 use phalanx_state_machine::catalog::QueueState;
 use phalanx_state_machine::command::QueueKind;
+use phalanx_state_machine::feature_level::is_deferral_normal;
 use phalanx_state_machine::ids::{QueueUid, RaftGroupId, TimestampMs};
 use phalanx_state_machine::machine::QueueActivity;
 
@@ -73,6 +74,7 @@ struct WalkContext {
     shard: RaftGroupId,
     now: Moment,
     machine_ms: TimestampMs,
+    level: u32,
     dead_letter_targets: Arc<BTreeSet<QueueUid>>,
 }
 
@@ -132,6 +134,7 @@ impl NodeStats {
             shard: replica.id(),
             now: self.now(),
             machine_ms: replica.clock.now_ms(),
+            level: replica.group.read(|machine| machine.level()),
             dead_letter_targets,
         }
     }
@@ -185,6 +188,7 @@ impl CopiedQueue {
             delayed: numbers.delayed_count,
             in_flight: numbers.leased_count,
             parked: numbers.parked_count,
+            deferred: if is_deferral_normal(numbers.name, context.level) { queue.deferred_count } else { 0 },
             bytes: numbers.bytes,
             groups: queue.group_count,
             oldest_age_ms: age_ms(numbers.oldest_enqueued_ms),

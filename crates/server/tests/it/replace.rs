@@ -78,7 +78,7 @@ async fn a_message_that_cannot_be_replaced_stays_as_it_was() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_a_subscription_only_parked_messages_are_replaced() {
+async fn messages_of_a_subscription_are_replaced_and_those_of_a_topic_are_not() {
     let mut cluster = TestCluster::started(3).await;
     let client = client(&cluster).await;
     let admin = client.admin();
@@ -88,13 +88,15 @@ async fn of_a_subscription_only_parked_messages_are_replaced() {
     client.send("news", ["parked", "waits"]).await.unwrap();
     let first = client.receiver("news/all").receive(1, Duration::ZERO).await.unwrap().remove(0);
     first.defer().await.unwrap();
-    for (queue, why) in [("news/all", "is not parked"), ("news", "from a queue or a subscription")] {
-        let refused = admin.replace_message(queue, 2, "fixed", "new".into()).await.unwrap_err();
-        assert!(refused.to_string().contains(why), "{refused}");
-    }
+    let refused = admin.replace_message("news", 2, "fixed", "new".into()).await.unwrap_err();
+    assert!(refused.to_string().contains("from a queue or a subscription"), "{refused}");
     admin.replace_message("news/all", 1, "fixed", "new".into()).await.unwrap();
     assert_eq!(admin.queue_info("news/all").await.unwrap().parked, 0);
     assert_eq!(drain(&client, "fixed", 1).await, ["new"]);
-    assert_eq!(drain(&client, "news/all", 1).await, ["waits"]);
+    admin.create_subscription("news", "other", SubscriptionSettings::default()).await.unwrap();
+    let edited = Message::new("edited").delay(Duration::from_secs(3_600));
+    admin.move_edited("news/all", 2, "news/all", edited).await.unwrap();
+    assert_eq!(drain(&client, "news/all", 1).await, ["edited"]);
+    assert_eq!(admin.queue_info("news/other").await.unwrap().ready, 0);
     cluster.stop_all().await;
 }

@@ -43,6 +43,14 @@ impl Catalog {
         self.namesakes.iter().filter_map(|uid| self.queue(*uid))
     }
 
+    /// The queue or subscription that sends its dead letters to `target`, and with which that is deleted.
+    #[must_use]
+    pub fn dead_letter_owner(&self, target: &QueueEntry) -> Option<&QueueEntry> {
+        let source = self.lookup(&target.namespace, target.name.strip_suffix(OWN_DEAD_LETTER_SUFFIX)?)?;
+        let is_used = !source.is_deleted() && source.settings.dead_letter_uid == target.uid;
+        (is_used && target.is_own_dead_letter_queue()).then_some(source)
+    }
+
     /// Changes whenever [`Self::namesakes`] does.
     #[must_use]
     pub fn namesakes_digest(&self) -> u64 {

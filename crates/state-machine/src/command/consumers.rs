@@ -307,6 +307,9 @@ pub struct SettleItem {
     /// Nack, release, defer or reject of a single token: the message has these changes from now on.
     #[prost(message, optional, boxed, tag = "9")]
     pub header_changes: Option<Box<HeaderChanges>>,
+    /// Defer: no consumer will ask for the message, so it is parked as failed.
+    #[prost(bool, tag = "86")]
+    pub failed: bool,
     /// Ack: what it does while an earlier message of its group is unsettled.
     #[prost(enumeration = "AckOrder", tag = "60")]
     pub ack_order: i32,

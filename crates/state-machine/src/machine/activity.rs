@@ -13,6 +13,8 @@ pub struct QueueActivity<'a> {
     pub kind: QueueKind,
     /// It is closed for a move to another shard, which may serve it already.
     pub is_closed: bool,
+    /// The parked messages that are deferred.
+    pub deferred_count: u64,
     /// It has a message that any consumer could get.
     pub has_offered: bool,
     /// Enqueue time of an old message that waits for a consumer, if there is one; else of the oldest message.

@@ -87,7 +87,7 @@ impl Machine {
             self.served_queue(staged.uid)?.check_staged(staged)?;
         }
         for take in &command.takes {
-            self.served_queue(take.uid)?.check_take(take)?;
+            self.served_queue(take.uid)?.check_take(take, self.level)?;
         }
         for cancel in &command.cancels {
             if self.find_scheduled(cancel)? != cancel.sequences {
@@ -155,7 +155,7 @@ impl Machine {
             self.with_queue(staged[0].uid, effects, |queue, context| queue.send_staged(context, staged));
         }
         for take in &command.takes {
-            self.with_queue(take.uid, effects, |queue, context| queue.delete_messages(context, take));
+            self.with_queue(take.uid, effects, |queue, context| queue.take_checked(context, take));
         }
         for cancel in &command.cancels {
             self.cancel_scheduled(cancel, effects);

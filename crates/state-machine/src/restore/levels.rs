@@ -5,12 +5,12 @@ use bytes::Bytes;
 
 use super::decode;
 use crate::feature_level::{
-    ENDS_LEVEL, FILTER_OPTIONS_LEVEL, GROUP_MODES_LEVEL, HOLDS_LEVEL, MESSAGE_LIMITS_LEVEL,
-    NAMED_TARGETS_LEVEL,
+    ENDS_LEVEL, FAILED_PARKS_LEVEL, FILTER_OPTIONS_LEVEL, GROUP_MODES_LEVEL, HOLDS_LEVEL,
+    MESSAGE_LIMITS_LEVEL, NAMED_TARGETS_LEVEL,
 };
 use crate::limits::MessageLimits;
 use crate::machine::LoadError;
-use crate::reply::LeaveReason;
+use crate::reply::{LeaveReason, ParkReason};
 use crate::rows::{
     ConsumerRow, GroupStateRow, LeaseItem, LeaseRow, MatchRow, PageRow, PageStateRow, QueueRow, Table,
 };
@@ -25,6 +25,7 @@ const FEATURES: &[(u32, &str, UsesFeature)] = &[
     (MESSAGE_LIMITS_LEVEL, "high priorities, large states and header changes", needs_message_limits_level),
     (NAMED_TARGETS_LEVEL, "dead letters for want of a target", needs_named_targets_level),
     (FILTER_OPTIONS_LEVEL, "dead letters of failed filters", needs_filter_options_level),
+    (FAILED_PARKS_LEVEL, "messages that are parked as failed", needs_failed_parks_level),
     (HOLDS_LEVEL, "held groups, changed headers and deferred deliveries", needs_holds_level),
 ];
 
@@ -94,6 +95,14 @@ fn needs_message_limits_level(table: Table, value: &Bytes) -> Result<bool, LoadE
         }
         _ => false,
     })
+}
+
+fn needs_failed_parks_level(table: Table, value: &Bytes) -> Result<bool, LoadError> {
+    if table != Table::PageStates {
+        return Ok(false);
+    }
+    let row: PageStateRow = decode(value, "state row")?;
+    Ok(row.messages.iter().any(|message| message.park_reason() == ParkReason::Failed))
 }
 
 fn needs_named_targets_level(table: Table, value: &Bytes) -> Result<bool, LoadError> {

@@ -193,6 +193,7 @@ fn settle(rng: &mut Rng) -> Settle {
             late: rng.chance(20).then(|| LateAck { sequence: number(rng), attempt: number(rng) as u32 }),
             reject_details: rng.chance(20).then(|| text(rng).into()),
             header_changes: rng.chance(5).then(|| header_changes(rng)),
+            failed: rng.chance(20),
             ack_order: if rng.chance(80) { 0 } else { rng.below(4) as i32 },
         })
         .collect();

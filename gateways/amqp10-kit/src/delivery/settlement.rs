@@ -62,7 +62,8 @@ impl Action {
             Self::Complete => SettleItem::ack(token),
             Self::Abandon | Self::Requeue => SettleItem::nack(token, delay),
             Self::Release => SettleItem::release(token),
-            Self::Defer | Self::Park => SettleItem::defer(token),
+            Self::Defer => SettleItem::defer(token),
+            Self::Park => SettleItem::park(token),
             Self::DeadLetter => SettleItem::reject(token),
         }
     }

@@ -34,6 +34,7 @@ class SiftAction(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     SIFT_ACTION_MOVE: _ClassVar[SiftAction]
     SIFT_ACTION_REDRIVE: _ClassVar[SiftAction]
     SIFT_ACTION_CHECK_MOVE: _ClassVar[SiftAction]
+    SIFT_ACTION_END_LEASE: _ClassVar[SiftAction]
 
 class ParkedReason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -43,6 +44,7 @@ class ParkedReason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     PARKED_REASON_TARGET_DELETED: _ClassVar[ParkedReason]
     PARKED_REASON_DEAD_LETTER_CYCLE: _ClassVar[ParkedReason]
     PARKED_REASON_DAMAGED: _ClassVar[ParkedReason]
+    PARKED_REASON_FAILED: _ClassVar[ParkedReason]
 
 class PeekedState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -81,12 +83,14 @@ SIFT_ACTION_DELETE: SiftAction
 SIFT_ACTION_MOVE: SiftAction
 SIFT_ACTION_REDRIVE: SiftAction
 SIFT_ACTION_CHECK_MOVE: SiftAction
+SIFT_ACTION_END_LEASE: SiftAction
 PARKED_REASON_UNSPECIFIED: ParkedReason
 PARKED_REASON_MAX_DELIVERIES: ParkedReason
 PARKED_REASON_DEFERRED: ParkedReason
 PARKED_REASON_TARGET_DELETED: ParkedReason
 PARKED_REASON_DEAD_LETTER_CYCLE: ParkedReason
 PARKED_REASON_DAMAGED: ParkedReason
+PARKED_REASON_FAILED: ParkedReason
 PEEKED_STATE_UNSPECIFIED: PeekedState
 PEEKED_STATE_READY: PeekedState
 PEEKED_STATE_DELAYED: PeekedState

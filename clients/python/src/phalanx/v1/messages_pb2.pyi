@@ -544,7 +544,7 @@ class TokenRange(_message.Message):
     def __init__(self, first: _Optional[int] = ..., last: _Optional[int] = ...) -> None: ...
 
 class SettleItem(_message.Message):
-    __slots__ = ("action", "tokens", "up_to", "delay_ms", "lease_ms", "late", "details", "headers", "ack_order", "end_reason")
+    __slots__ = ("action", "tokens", "up_to", "delay_ms", "lease_ms", "late", "details", "headers", "failed", "ack_order", "end_reason")
     ACTION_FIELD_NUMBER: _ClassVar[int]
     TOKENS_FIELD_NUMBER: _ClassVar[int]
     UP_TO_FIELD_NUMBER: _ClassVar[int]
@@ -553,6 +553,7 @@ class SettleItem(_message.Message):
     LATE_FIELD_NUMBER: _ClassVar[int]
     DETAILS_FIELD_NUMBER: _ClassVar[int]
     HEADERS_FIELD_NUMBER: _ClassVar[int]
+    FAILED_FIELD_NUMBER: _ClassVar[int]
     ACK_ORDER_FIELD_NUMBER: _ClassVar[int]
     END_REASON_FIELD_NUMBER: _ClassVar[int]
     action: SettleAction
@@ -563,9 +564,10 @@ class SettleItem(_message.Message):
     late: LateAck
     details: RejectDetails
     headers: HeaderChanges
+    failed: bool
     ack_order: AckOrder
     end_reason: EndReason
-    def __init__(self, action: _Optional[_Union[SettleAction, str]] = ..., tokens: _Optional[_Iterable[_Union[TokenRange, _Mapping]]] = ..., up_to: _Optional[int] = ..., delay_ms: _Optional[int] = ..., lease_ms: _Optional[int] = ..., late: _Optional[_Union[LateAck, _Mapping]] = ..., details: _Optional[_Union[RejectDetails, _Mapping]] = ..., headers: _Optional[_Union[HeaderChanges, _Mapping]] = ..., ack_order: _Optional[_Union[AckOrder, str]] = ..., end_reason: _Optional[_Union[EndReason, str]] = ...) -> None: ...
+    def __init__(self, action: _Optional[_Union[SettleAction, str]] = ..., tokens: _Optional[_Iterable[_Union[TokenRange, _Mapping]]] = ..., up_to: _Optional[int] = ..., delay_ms: _Optional[int] = ..., lease_ms: _Optional[int] = ..., late: _Optional[_Union[LateAck, _Mapping]] = ..., details: _Optional[_Union[RejectDetails, _Mapping]] = ..., headers: _Optional[_Union[HeaderChanges, _Mapping]] = ..., failed: bool = ..., ack_order: _Optional[_Union[AckOrder, str]] = ..., end_reason: _Optional[_Union[EndReason, str]] = ...) -> None: ...
 
 class HeaderChanges(_message.Message):
     __slots__ = ("set", "remove")
@@ -708,16 +710,18 @@ class KeptState(_message.Message):
     def __init__(self, token: _Optional[int] = ..., state: _Optional[bytes] = ...) -> None: ...
 
 class TransactSend(_message.Message):
-    __slots__ = ("queue", "messages", "mandatory", "staged")
+    __slots__ = ("queue", "messages", "mandatory", "staged", "moved")
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     MESSAGES_FIELD_NUMBER: _ClassVar[int]
     MANDATORY_FIELD_NUMBER: _ClassVar[int]
     STAGED_FIELD_NUMBER: _ClassVar[int]
+    MOVED_FIELD_NUMBER: _ClassVar[int]
     queue: str
     messages: _containers.RepeatedCompositeFieldContainer[Message]
     mandatory: bool
     staged: _containers.RepeatedScalarFieldContainer[bytes]
-    def __init__(self, queue: _Optional[str] = ..., messages: _Optional[_Iterable[_Union[Message, _Mapping]]] = ..., mandatory: bool = ..., staged: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    moved: bool
+    def __init__(self, queue: _Optional[str] = ..., messages: _Optional[_Iterable[_Union[Message, _Mapping]]] = ..., mandatory: bool = ..., staged: _Optional[_Iterable[bytes]] = ..., moved: bool = ...) -> None: ...
 
 class TransactResponse(_message.Message):
     __slots__ = ("sent", "repeated", "arriving", "later_home_uid")

@@ -196,6 +196,7 @@ fn parked_text(reason: ParkedReason) -> Option<&'static str> {
         ParkedReason::Deferred => Some("deferred"),
         ParkedReason::TargetDeleted => Some("target-deleted"),
         ParkedReason::DeadLetterCycle => Some("dead-letter-cycle"),
+        ParkedReason::Failed => Some("failed"),
         ParkedReason::Damaged => Some("damaged"),
         _ => None,
     }

@@ -67,6 +67,8 @@ pub struct QueueStats {
     pub in_flight: u64,
     /// Messages that are hidden from consumers until they are redriven.
     pub parked: u64,
+    /// Of `parked`: messages that a consumer will ask for. They are no trouble. 0 below feature level 10.
+    pub deferred: u64,
     /// Payload bytes of the messages.
     pub bytes: u64,
     /// Ordering groups that have messages.
@@ -187,6 +189,7 @@ impl QueueStats {
             delayed: row.delayed,
             in_flight: row.in_flight,
             parked: row.parked,
+            deferred: row.deferred,
             bytes: row.bytes,
             groups: row.groups,
             oldest_age: non_zero(row.oldest_age_ms).map(Duration::from_millis),

@@ -172,6 +172,7 @@ fn describe_job(asked: &v1::SiftRequest) -> String {
     match asked.action() {
         v1::SiftAction::Count | v1::SiftAction::CheckMove => String::new(),
         v1::SiftAction::Delete => format!("delete {which}{parked} messages"),
+        v1::SiftAction::EndLease => format!("end the leases of {which} messages"),
         v1::SiftAction::Redrive => format!("redrive {which}{parked} messages"),
         v1::SiftAction::Move if asked.target.is_empty() => format!("send {which}{parked} messages back"),
         v1::SiftAction::Move => format!("move {which}{parked} messages to {}", asked.target),

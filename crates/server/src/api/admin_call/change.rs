@@ -8,6 +8,7 @@ use phalanx_state_machine::catalog::records::RecordSelection;
 use phalanx_state_machine::catalog::{Catalog, QueueEntry, QueueState};
 use phalanx_state_machine::command::{Command, CommandKind, DeleteQueue, QueueKind};
 use phalanx_state_machine::ids::QueueUid;
+use phalanx_state_machine::limits::OWN_DEAD_LETTER_SUFFIX;
 use phalanx_state_machine::reply::Reply;
 use tokio::time::Instant;
 use tonic::{Response, Status};
@@ -22,6 +23,8 @@ use crate::status;
 
 /// Gateways route by what they have read up to 20 ms ago. The rest allows for the rates of their clocks.
 const ROUTING_STALENESS_MAX: Duration = Duration::from_millis(21);
+/// Marks the dead-letter queues that the gateway for Service Bus makes.
+const SOURCE_ANNOTATION: &str = "servicebus.source";
 
 impl<Q: UnaryMessage> AdminCall<'_, Q> {
     /// Creates, changes or deletes a queue, topic, subscription or binding. `answer` gets its row.
@@ -57,6 +60,9 @@ impl<Q: UnaryMessage> AdminCall<'_, Q> {
 async fn change(replica: &Replica, deadline: Instant, command: CommandKind) -> Result<QueueEntry, Status> {
     let is_deletion = matches!(command, CommandKind::DeleteQueue(_));
     wait_founded(replica, deadline).await?;
+    if let CommandKind::DeleteQueue(delete) = &command {
+        check_not_needed(replica, deadline, delete).await?;
+    }
     let subscribed = new_topic::subscribed_by(&command);
     // The subscription must not exist earlier, because other clients could find it and rely on it.
     if let Some((namespace, topic)) = &subscribed {
@@ -102,6 +108,25 @@ async fn change(replica: &Replica, deadline: Instant, command: CommandKind) -> R
         new_topic::wait_if_retaining(replica, &row).await;
     }
     Ok(row)
+}
+
+/// Refuses to delete the dead-letter queue that a gateway has made for a queue or subscription, while that
+/// uses it. Later dead letters would be parked where no client of that gateway looks for them.
+async fn check_not_needed(replica: &Replica, deadline: Instant, delete: &DeleteQueue) -> Result<(), Status> {
+    if !delete.name.ends_with(OWN_DEAD_LETTER_SUFFIX) {
+        return Ok(());
+    }
+    catalog_reader::linearize(replica, time_left(deadline)).await?;
+    let owner = replica.group.read(|machine| {
+        let catalog = machine.catalog_state()?;
+        let target = catalog.lookup(&delete.namespace, &delete.name)?;
+        let is_guarded =
+            [0, target.uid].contains(&delete.uid) && target.annotations.contains_key(SOURCE_ANNOTATION);
+        catalog.dead_letter_owner(target).filter(|_| is_guarded).map(|owner| owner.name.clone())
+    });
+    let Some(owner) = owner else { return Ok(()) };
+    let why = format!("has the dead letters of {owner:?}, and is deleted with it: a purge empties it");
+    Err(status::invalid("name", why))
 }
 
 fn has_records(replica: &Replica, namespace: &str) -> bool {

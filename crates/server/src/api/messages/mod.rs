@@ -8,6 +8,7 @@ mod at_leader;
 mod cancel;
 pub mod consume;
 mod dead_processes;
+mod edited_moves;
 mod header_changes;
 mod parts;
 mod payload;
@@ -24,6 +25,7 @@ mod stored_reply;
 mod stream;
 pub mod transact;
 mod transaction_outbox;
+mod transaction_settles;
 
 use std::sync::Arc;
 
@@ -40,6 +42,7 @@ use crate::net::frames::FrameStream;
 use crate::routing::node_state::NodeState;
 
 pub(super) use at_leader::{QueueCall, serve_at_leader};
+pub(super) use edited_moves::topic_of;
 pub(super) use payload::{accept_each, at_most, check_large_headers};
 pub(crate) use payload::{
     accept_encoded, check_encoded, check_messages, deliveries_to_proto, new_messages, store_checked,

@@ -194,6 +194,9 @@ fn item_from_proto(item: &v1::SettleItem) -> Result<SettleItem, Status> {
     if item.ack_order != 0 && (action != SettleAction::Ack || AckOrder::try_from(item.ack_order).is_err()) {
         return Err(status::invalid("items.ack_order", "must be a known order, and is only for an ack"));
     }
+    if item.failed && action != SettleAction::Defer {
+        return Err(status::invalid("items.failed", "is only for a defer"));
+    }
     let keeps_message =
         [SettleAction::Nack, SettleAction::Release, SettleAction::Defer, SettleAction::Reject];
     if item.headers.is_some() && (item.late.is_some() || !keeps_message.into_iter().any(is_single)) {
@@ -207,6 +210,7 @@ fn item_from_proto(item: &v1::SettleItem) -> Result<SettleItem, Status> {
         delay_ms: item.delay_ms,
         lease_ms: item.lease_ms,
         group_state: None,
+        failed: item.failed,
         ack_order: item.ack_order,
         late: item.late.map(|late| LateAck { sequence: late.sequence, attempt: late.attempt }),
         reject_details: item.details.as_deref().map(encode_details).transpose()?,

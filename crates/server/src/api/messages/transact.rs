@@ -2,19 +2,17 @@
 //! deliveries. Messages for other shards go into an outbox in the same entry. It is a queue of the caller's
 //! namespace, from which they are carried on exactly once (ADR 0025).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use bytes::Bytes;
 use phalanx_proto::v1;
 use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::command::{
-    Command, CommandKind, DeleteMessages, HeldState, QueueKind, Send, Settle, SettleAction, SettleItem,
-    TokenRange, Transaction,
+    Command, CommandKind, DeleteMessages, HeldState, QueueKind, Send, Transaction,
 };
 use phalanx_state_machine::feature_level::{HOLDS_LEVEL, LARGE_TRANSACTIONS_LEVEL};
 use phalanx_state_machine::ids::{Id128, QueueUid};
 use phalanx_state_machine::limits::{
-    GATEWAY_PREFIX, LARGE_TRANSACTION_PARTS_MAX, LARGE_TRANSACTION_QUEUES_MAX,
+    BODY_BYTES_MAX, GATEWAY_PREFIX, LARGE_TRANSACTION_PARTS_MAX, LARGE_TRANSACTION_QUEUES_MAX,
 };
 use phalanx_state_machine::machine::TransferRoute;
 use phalanx_state_machine::reply::Reply;
@@ -23,14 +21,15 @@ use tonic::{Request, Response, Status};
 
 use super::limits::TOKEN_RANGES_MAX;
 use super::send::sent_to_proto;
-use super::settle::items_from_proto;
 use super::transaction_outbox::{OUTBOX_NAMES, find_or_create_outbox, outbox_name, prepare_for_outbox};
+use super::transaction_settles::settle_from_proto;
 use super::{
-    MessagesApi, QueueCall, arrival, check_large_headers, check_messages, new_messages, queue_target,
-    serve_at_leader, staging, stored_reply, verify_checksums,
+    MessagesApi, QueueCall, arrival, check_large_headers, check_messages, edited_moves, new_messages,
+    queue_target, serve_at_leader, staging, stored_reply, verify_checksums,
 };
 use crate::auth::access::Allowance;
 use crate::auth::authorize;
+use crate::auth::caller::Caller;
 use crate::convert;
 use crate::net::forward::CallKind;
 use crate::routing::catalog_reader::{check_supported, check_take_level};
@@ -61,15 +60,10 @@ pub(in crate::api) async fn transact(
         // A caller without rights must learn that first, not that the request is empty.
         sent_to.push(names(""));
     }
-    for (rule, queues) in [(&authorize::TRANSACT_SETTLE, &settled), (&authorize::TRANSACT, &sent_to)] {
-        for (namespace, queue) in queues {
-            api.state.admit(&caller, rule, &queue_target(namespace, queue))?;
-        }
-    }
-    for take in request.settles.iter().filter(|settle| is_take(settle)) {
-        let target = queue_target(&request.namespace, &take.queue);
-        api.state.admit(&caller, &authorize::TRANSACT_TAKE, &target)?;
-        api.state.access.audit.remember_admitted(&caller, &authorize::TRANSACT_TAKE, &target);
+    let is_move = !settled.is_empty() && request.sends.iter().any(|send| send.moved);
+    admit(&api.state, &caller, &request, &settled, if is_move { &[] } else { &sent_to })?;
+    if request.sends.iter().any(|send| send.moved) {
+        Box::pin(edited_moves::admit(&api.state, &caller, &request)).await?;
     }
     let transaction_key = check_request(&request)?;
     if request.settles.iter().any(is_take) {
@@ -115,6 +109,27 @@ pub(in crate::api) async fn transact(
         }
         answer => answer,
     }
+}
+
+/// `settled` and `sent_to` are namespaces and names.
+fn admit(
+    state: &NodeState,
+    caller: &Caller,
+    request: &v1::TransactRequest,
+    settled: &[(String, String)],
+    sent_to: &[(String, String)],
+) -> Result<(), Status> {
+    for (rule, queues) in [(&authorize::TRANSACT_SETTLE, settled), (&authorize::TRANSACT, sent_to)] {
+        for (namespace, queue) in queues {
+            state.admit(caller, rule, &queue_target(namespace, queue))?;
+        }
+    }
+    for take in request.settles.iter().filter(|settle| is_take(settle)) {
+        let target = queue_target(&request.namespace, &take.queue);
+        state.admit(caller, &authorize::TRANSACT_TAKE, &target)?;
+        state.access.audit.remember_admitted(caller, &authorize::TRANSACT_TAKE, &target);
+    }
+    Ok(())
 }
 
 /// Looks for the stored reply after the first queue was deleted, and its copy with it. The other queues on
@@ -327,7 +342,7 @@ async fn build_transaction(
         confirms_targets |= entry.name.starts_with(GATEWAY_PREFIX)
             || entry.annotations.contains_key(phalanx_proto::FEEDS_ANNOTATION);
         if is_take(settle) {
-            takes.push(take_from_proto(&entry, settle)?);
+            takes.push(Box::pin(edited_moves::prepare_take(state, local, &entry, settle, deadline)).await?);
         } else if has_deliveries(settle) {
             settles.push(settle_from_proto(entry.uid, settle)?);
         }
@@ -375,16 +390,23 @@ async fn build_send(
     confirms_target: bool,
     deadline: Instant,
 ) -> Result<Send, Status> {
-    let is_direct = |entry: &QueueEntry| entry.group == local.replica.id() && !is_staged(request, send);
+    // Only a transfer brings a message to a single subscription.
+    let is_transferred = |entry: &QueueEntry| send.moved && entry.kind() == QueueKind::Subscription;
+    let is_direct = |entry: &QueueEntry| {
+        entry.group == local.replica.id() && !is_staged(request, send) && !is_transferred(entry)
+    };
     let name = convert::queue_name("queue", &send.queue)?;
     let mut entry = router::find_queue(state, namespace, name).await?;
-    if confirms_target && !is_direct(&entry) {
+    if (confirms_target || send.moved) && !is_direct(&entry) {
         // This node may not know yet that the name has another queue, and the outbox does not check it.
         entry = router::find_queue_at_leader(state, namespace, name).await?;
     }
     router::check_has_one_shard(&entry)?;
-    let messages = new_messages(&send.messages, entry.settings.body_bytes_max)?;
+    let body_bytes_max = if is_transferred(&entry) { BODY_BYTES_MAX } else { entry.settings.body_bytes_max };
+    let messages = new_messages(&send.messages, body_bytes_max)?;
     check_large_headers(state, messages.iter().map(|message| &message.payload))?;
+    let messages =
+        if send.moved { messages.into_iter().map(edited_moves::as_moved).collect() } else { messages };
     let messages = super::parts::accept(name, &entry.settings, messages)?;
     if is_direct(&entry) {
         return Ok(Send { uid: entry.uid, messages, mandatory: send.mandatory, ..Send::default() });
@@ -434,7 +456,7 @@ fn needs_holds_level(settle: &v1::TransactSettle) -> bool {
     !settle.items.is_empty() || settle.held_group_state.is_some()
 }
 
-/// Whether it becomes a [`Settle`]: it is no take, and does more than set the state of a held group.
+/// Whether it becomes a `Settle`: it is no take, and does more than set the state of a held group.
 fn has_deliveries(settle: &v1::TransactSettle) -> bool {
     let is_empty = settle.acked.is_empty()
         && settle.rejected.is_empty()
@@ -447,49 +469,4 @@ fn has_deliveries(settle: &v1::TransactSettle) -> bool {
 fn settled_tokens(settle: &v1::TransactSettle) -> impl Iterator<Item = u64> {
     let of_items = settle.items.iter().flat_map(|item| &item.tokens).map(|range| range.first);
     settle.acked.iter().chain(&settle.rejected).copied().chain(of_items)
-}
-
-/// A take has no consumer id. So a node that does not know takes refuses it, instead of only sending.
-fn take_from_proto(entry: &QueueEntry, take: &v1::TransactSettle) -> Result<DeleteMessages, Status> {
-    if !(take.consumer_id.is_empty()
-        && take.acked.is_empty()
-        && take.rejected.is_empty()
-        && take.kept.is_empty()
-        && !needs_holds_level(take))
-    {
-        return Err(status::invalid("settles.taken", "does not go with a consumer or its deliveries"));
-    }
-    if take.uid != 0 && take.uid != entry.uid {
-        return Err(status::queue_not_found(&entry.namespace, &entry.name));
-    }
-    Ok(DeleteMessages { uid: entry.uid, sequences: take.taken.clone() })
-}
-
-fn settle_from_proto(uid: u64, settle: &v1::TransactSettle) -> Result<Settle, Status> {
-    let mut group_states: BTreeMap<u64, &Bytes> =
-        settle.kept.iter().map(|one| (one.token, &one.state)).collect();
-    let mut items = Vec::new();
-    for (action, tokens) in [(SettleAction::Ack, &settle.acked), (SettleAction::Reject, &settle.rejected)] {
-        // A delivery that stores group state is an item of its own.
-        let (with_state, without_state): (Vec<u64>, Vec<u64>) =
-            tokens.iter().partition(|token| group_states.contains_key(*token));
-        let item = |tokens: &[u64], group_state: Option<&Bytes>| SettleItem {
-            action: action.into(),
-            tokens: tokens.iter().map(|token| TokenRange { first: *token, last: *token }).collect(),
-            group_state: group_state.cloned(),
-            ..SettleItem::default()
-        };
-        items.extend((!without_state.is_empty()).then(|| item(&without_state, None)));
-        items.extend(with_state.iter().map(|token| item(&[*token], group_states.remove(token))));
-    }
-    if let Some(token) = group_states.keys().next() {
-        return Err(status::invalid("settles.kept", format_args!("delivery {token} is not settled here")));
-    }
-    if settle.items.iter().any(|item| item.late.is_some()) {
-        return Err(status::invalid("settles.items.late", "is not for transactions"));
-    }
-    if !settle.items.is_empty() {
-        items.extend(items_from_proto(&settle.items)?);
-    }
-    Ok(Settle { uid, consumer: convert::id("consumer_id", &settle.consumer_id)?, items })
 }

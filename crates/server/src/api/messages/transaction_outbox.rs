@@ -38,7 +38,8 @@ pub(super) fn prepare_for_outbox(
     to: &QueueEntry,
     messages: Vec<NewMessage>,
 ) -> Result<Vec<NewMessage>, Status> {
-    if !matches!(to.kind(), QueueKind::Queue | QueueKind::Topic) {
+    let is_moved_back = send.moved && to.kind() == QueueKind::Subscription;
+    if !is_moved_back && !matches!(to.kind(), QueueKind::Queue | QueueKind::Topic) {
         return Err(status::invalid("queue", "a subscription takes no messages: publish to its topic"));
     }
     if send.mandatory {

@@ -5,6 +5,7 @@
 
 mod by_sequence;
 mod consumers;
+mod end_leases;
 mod groups;
 mod info;
 mod pages;

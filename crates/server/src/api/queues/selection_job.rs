@@ -11,16 +11,17 @@ use std::sync::Arc;
 use phalanx_proto::{parts, v1};
 use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::command::{CommandKind, DeleteMessages, MoveMessages, QueueKind, Redrive};
-use phalanx_state_machine::feature_level::SUBSCRIPTION_MOVES_LEVEL;
+use phalanx_state_machine::feature_level::{SUBSCRIPTION_MOVES_LEVEL, is_deferral_normal};
 use phalanx_state_machine::ids::{QueueUid, Sequence};
 use phalanx_state_machine::machine::PeekedMessage;
-use phalanx_state_machine::reply::Reply;
+use phalanx_state_machine::reply::{ParkReason, Reply};
 use tonic::{Code, Status};
 
+use super::end_leases;
 use super::selection::Matcher;
 use crate::api::admin_call::{AdminCall, submit};
 use crate::api::messages::limits::PEEK_MESSAGES_MAX;
-use crate::api::messages::pull_waiting;
+use crate::api::messages::{pull_waiting, topic_of};
 use crate::auth::authorize::Action;
 use crate::leader_tasks::dead_letter_headers;
 use crate::replica::Replica;
@@ -57,7 +58,7 @@ impl AdminCall<'_, v1::SiftRequest> {
         let from = self.request.from_sequence;
         let mut matched = matcher.page(replica, entry.uid, from, count_max, to_origin).await?;
         let end = Some(self.request.end_sequence).filter(|end| *end != 0).unwrap_or(Sequence::MAX);
-        matched.messages.retain(|(_, seen)| seen.sequence < end);
+        matched.messages.retain(|(_, seen)| seen.sequence < end && !self.spares(replica, entry, seen));
         let mut answer = v1::SiftResponse {
             looked_at: matched.scanned.len() as u64,
             chosen: matched.messages.len() as u64,
@@ -74,6 +75,9 @@ impl AdminCall<'_, v1::SiftRequest> {
             v1::SiftAction::Delete => {
                 let delete = CommandKind::DeleteMessages(DeleteMessages { uid, sequences });
                 self.run_command(replica, delete, &mut answer).await?;
+            }
+            v1::SiftAction::EndLease => {
+                Box::pin(end_leases::run(replica, entry, &sequences, self.deadline, &mut answer)).await?;
             }
             v1::SiftAction::Redrive => {
                 self.run_command(replica, CommandKind::Redrive(Redrive { uid, sequences }), &mut answer)
@@ -100,6 +104,14 @@ impl AdminCall<'_, v1::SiftRequest> {
             }
         }
         Ok(answer)
+    }
+
+    /// A program will ask for a deferred message by its sequence, and would not find it after a redrive.
+    fn spares(&self, replica: &Replica, entry: &QueueEntry, seen: &PeekedMessage) -> bool {
+        self.request.action() == v1::SiftAction::Redrive
+            && seen.park_reason == ParkReason::Deferred
+            && self.request.selection.as_ref().is_none_or(|which| which.sequences.is_empty())
+            && is_deferral_normal(&entry.name, replica.group.read(|machine| machine.level()))
     }
 
     /// A move takes other messages of a subscription only if it sends them back, or names their state or
@@ -193,10 +205,7 @@ impl AdminCall<'_, v1::SiftRequest> {
 
     /// The topic stores the messages, so the caller must be allowed to publish to it.
     async fn admit_subscription(&self, entry: &QueueEntry) -> Result<(), Status> {
-        let (namespace, name) = match &entry.topic {
-            Some(topic) => (topic.namespace.as_str(), topic.name.as_str()),
-            None => (entry.namespace.as_str(), entry.name.rsplit_once('/').unwrap_or_default().0),
-        };
+        let (namespace, name) = topic_of(entry);
         if name.is_empty() {
             self.admit_send_to(&entry.name)?;
             return Err(status::invalid("target", "is a subscription whose topic was deleted"));

@@ -74,7 +74,7 @@ async fn a_row_counts_each_message_in_its_state_and_filters_find_it() {
     let receiver = client.receiver("jobs");
     let mut held = receiver.receive(4, SOON).await.unwrap();
     held.remove(0).ack().await.unwrap();
-    held.remove(0).defer().await.unwrap();
+    held.remove(0).park().await.unwrap();
     held.remove(0).reject().await.unwrap();
     let arrived = async || (admin.queue_info("jobs").await.unwrap().leaving == 0).then_some(());
     eventually("the dead letter has arrived", arrived).await;

@@ -5,7 +5,7 @@
 //! group: the holder keeps it, and the other messages keep their order.
 
 use crate::command::{DeleteMessages, MoveMessages, QueueKind};
-use crate::feature_level::SUBSCRIPTION_MOVES_LEVEL;
+use crate::feature_level::{EDITED_MOVES_LEVEL, SUBSCRIPTION_MOVES_LEVEL};
 use crate::ids::Sequence;
 use crate::limits::DELETE_MESSAGES_MAX;
 use crate::queue::store::messages::{PendingTransfer, Slot, SlotState};
@@ -66,8 +66,8 @@ impl Queue {
         Reply::Moved { moved, leased }
     }
 
-    /// Checks a part of a transaction: whether [`Self::delete_messages`] would remove all that it names.
-    pub(crate) fn check_take(&self, take: &DeleteMessages) -> Result<(), Rejection> {
+    /// Checks a part of a transaction: whether all that it names can be taken.
+    pub(crate) fn check_take(&self, take: &DeleteMessages, level: u32) -> Result<(), Rejection> {
         if !matches!(self.kind(), QueueKind::Queue | QueueKind::Subscription) {
             return Err(Rejection::Invalid("messages are taken from a queue or a subscription".into()));
         }
@@ -75,13 +75,27 @@ impl Queue {
             let why = match self.messages.get(sequence).map(|slot| slot.state) {
                 Some(state) if self.may_remove(state) => continue,
                 Some(SlotState::Leased) => "is in flight",
-                _ if self.subscription().is_some() => "is not parked in the subscription",
-                Some(_) => "is on its way to another queue",
+                _ if self.subscription().is_some() && level < EDITED_MOVES_LEVEL => {
+                    "is not parked in the subscription"
+                }
+                Some(SlotState::Leaving) => "is on its way to another queue",
+                Some(_) => continue,
                 None => "is not in the queue",
             };
             return Err(Rejection::Invalid(format!("message {sequence} {why}")));
         }
         Ok(())
+    }
+
+    /// Removes messages that have passed [`Self::check_take`].
+    pub(crate) fn take_checked(&mut self, context: &mut ApplyContext<'_>, take: &DeleteMessages) -> Reply {
+        for &sequence in &take.sequences {
+            if self.messages.get(sequence).is_some() {
+                self.remove_unleased(sequence, context.level);
+            }
+        }
+        self.assign(context);
+        Reply::Done
     }
 
     /// Whether a message in this state may be deleted or moved. One in the outbox may have reached its target

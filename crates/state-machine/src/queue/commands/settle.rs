@@ -7,7 +7,7 @@ use std::iter::Peekable;
 
 use crate::command::{AckOrder, GroupMode, LateAck, Settle, SettleAction, SettleItem, TokenRange};
 use crate::feature_level::{
-    ENDS_LEVEL, GATEWAY_OPTIONS_LEVEL, GROUP_MODES_LEVEL, HOLDS_LEVEL, LOST_BODIES_LEVEL,
+    ENDS_LEVEL, FAILED_PARKS_LEVEL, GATEWAY_OPTIONS_LEVEL, GROUP_MODES_LEVEL, HOLDS_LEVEL, LOST_BODIES_LEVEL,
 };
 use crate::ids::{TimestampMs, Token};
 use crate::limits::{
@@ -277,6 +277,10 @@ impl Queue {
                 let delay_ms = if may_wait { item.delay_ms.min(LEASE_MAX_MS) } else { 0 };
                 let until_ms = context.now_ms.saturating_add(delay_ms);
                 self.end_and_return(context, token, ReturnReason::ConsumerClosed, Some(until_ms));
+                SettleResult::Nacked
+            }
+            SettleAction::Defer if item.failed && context.level >= FAILED_PARKS_LEVEL => {
+                self.end_and_park_failed(token, context.now_ms);
                 SettleResult::Nacked
             }
             SettleAction::Defer => {

@@ -66,6 +66,11 @@ impl Queue {
         self.end_and_park(token, LeaseEnd { reason: ReturnReason::Nacked, now_ms }, ParkReason::Deferred);
     }
 
+    /// Ends a lease and parks its message until an operator decides about it. The group goes on.
+    pub(in crate::queue) fn end_and_park_failed(&mut self, token: Token, now_ms: TimestampMs) {
+        self.end_and_park(token, LeaseEnd { reason: ReturnReason::Nacked, now_ms }, ParkReason::Failed);
+    }
+
     /// Ends a lease whose message never reached its consumer, because nobody has its body. That is no
     /// attempt. The group goes on.
     pub(in crate::queue) fn end_and_park_damaged(&mut self, token: Token, now_ms: TimestampMs) {

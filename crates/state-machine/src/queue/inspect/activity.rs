@@ -21,6 +21,7 @@ impl Queue {
             numbers,
             kind: self.kind(),
             is_closed,
+            deferred_count: self.messages.parked().len() - self.messages.parked().failures().len() as u64,
             has_offered,
             waiting_since_ms,
             consumer_count: self.consumers.active_count(),

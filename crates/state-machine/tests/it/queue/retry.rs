@@ -1,9 +1,12 @@
 //! Retries: back-off, and what becomes of messages that nobody can settle.
 
-use phalanx_state_machine::command::{Backoff, CommandKind, Growth, QueueSettings, Redrive, SettleAction};
+use phalanx_state_machine::command::{
+    Backoff, CommandKind, Growth, QueueSettings, Redrive, Settle, SettleAction, SettleItem, TokenRange,
+};
+use phalanx_state_machine::feature_level::FAILED_PARKS_LEVEL;
 use phalanx_state_machine::ids::Sequence;
 use phalanx_state_machine::machine::{MessageState, PeekQuery};
-use phalanx_state_machine::reply::{Reply, ReturnReason, SettleResult};
+use phalanx_state_machine::reply::{ParkReason, Reply, ReturnReason, SettleResult};
 
 use super::scenario::{Scenario, UID};
 
@@ -137,5 +140,29 @@ fn an_expired_lease_backs_off_only_if_the_queue_says_so() {
             queue.at(now_ms).receive("bob", 1).expect(&[]);
         }
         queue.at(due_ms).receive("bob", 1).expect(&["m1"]);
+    }
+}
+
+#[test]
+fn a_failed_message_differs_from_a_deferred_one_from_its_feature_level_on() {
+    for (level, why) in
+        [(FAILED_PARKS_LEVEL - 1, ParkReason::Deferred), (FAILED_PARKS_LEVEL, ParkReason::Failed)]
+    {
+        let mut queue = Scenario::at_level(level, QueueSettings::default());
+        queue.at(0).send(&["m1"]);
+        let token = queue.at(1).receive("ann", 1).expect(&["m1"])[0];
+        let item = SettleItem {
+            action: SettleAction::Defer.into(),
+            tokens: vec![TokenRange { first: token, last: token }],
+            failed: true,
+            ..SettleItem::default()
+        };
+        let settle = Settle { uid: UID, consumer: super::scenario::id("ann"), items: vec![item] };
+        queue.at(2).apply(CommandKind::Settle(settle));
+        queue.restart();
+        let all = PeekQuery { from: 0, group: None, count_max: 1, bytes_max: u64::MAX };
+        assert_eq!(queue.machine.parked_page(UID, &all).unwrap().messages[0].park_reason, why);
+        let deferred_count = queue.machine.queue_activity(UID).next().unwrap().deferred_count;
+        assert_eq!(deferred_count, u64::from(why == ParkReason::Deferred));
     }
 }

@@ -62,7 +62,7 @@ impl<P: PushProtocol> Attempts<'_, '_, P> {
                 Verdict::AcceptedThrottled => (delivery.ack(), Outcome::Throttled),
                 Verdict::Retry(delay) => (delivery.nack(delay), failed),
                 Verdict::GiveUp => (delivery.ack(), failed),
-                Verdict::Park => (delivery.defer(), failed),
+                Verdict::Park => (delivery.park(), failed),
             },
             Ok(End::Filtered) => (delivery.ack(), Outcome::Skipped),
             // The endpoint had time left, so the queue must not count this attempt.

@@ -98,7 +98,7 @@ async fn dead_letter(
     let untried = route.policies.dead_letter_queue.as_ref().filter(|_| outcome == Outcome::Delivered);
     let Some(target) = Target::find(route, untried).await? else {
         route.note_undeliverable(Outcome::Parked, &why);
-        drop(rejected.delivery.defer());
+        drop(rejected.delivery.park());
         return Ok(None);
     };
     route.mark_failed(&mut notification, "queue-refused", &why).await;

@@ -13,6 +13,8 @@ use crate::reply::ParkReason;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(in crate::queue) struct Parked {
     all: BTreeSet<Sequence>,
+    /// Those that are not deferred, and so wait for an operator.
+    failures: BTreeSet<Sequence>,
     /// Those whose target was deleted.
     stranded: BTreeSet<Sequence>,
     /// Payload bytes of all.
@@ -31,12 +33,20 @@ impl Parked {
         self.bytes
     }
 
+    /// The messages that are not deferred.
+    pub(in crate::queue) fn failures(&self) -> &BTreeSet<Sequence> {
+        &self.failures
+    }
+
     /// The oldest message whose target was deleted.
     pub(in crate::queue) fn first_stranded(&self) -> Option<Sequence> {
         self.stranded.first().copied()
     }
 
     pub(super) fn insert(&mut self, sequence: Sequence, payload_bytes: u32, why: ParkReason) {
+        if why != ParkReason::Deferred {
+            self.failures.insert(sequence);
+        }
         if why == ParkReason::TargetDeleted {
             self.stranded.insert(sequence);
         }
@@ -50,6 +60,7 @@ impl Parked {
         let was_there = self.all.remove(&sequence);
         if was_there {
             self.stranded.remove(&sequence);
+            self.failures.remove(&sequence);
             self.bytes -= u64::from(payload_bytes);
         }
         was_there
@@ -68,6 +79,7 @@ impl Parked {
     /// Frees one; `false` if there was none.
     pub(super) fn pop(&mut self) -> bool {
         self.stranded.pop_first();
+        self.failures.pop_first();
         self.all.pop_first().is_some()
     }
 }

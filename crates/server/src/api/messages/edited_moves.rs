@@ -1,0 +1,107 @@
+//! Transactions that take messages, and send others that arrive as if the first had been moved.
+
+use std::sync::Arc;
+
+use phalanx_proto::v1;
+use phalanx_state_machine::catalog::QueueEntry;
+use phalanx_state_machine::command::{DeleteMessages, DeliveryOptions, NewMessage, QueueKind};
+use phalanx_state_machine::feature_level::EDITED_MOVES_LEVEL;
+use tokio::time::Instant;
+use tonic::Status;
+
+use super::{pull_waiting, queue_target};
+use crate::auth::authorize;
+use crate::auth::caller::Caller;
+use crate::convert;
+use crate::leader_tasks::dead_letter_headers;
+use crate::routing::catalog_reader::check_supported;
+use crate::routing::node_state::NodeState;
+use crate::routing::router::{self, LocalQueue};
+use crate::status::{self, Reason};
+
+/// The namespace and the name of a subscription's topic. The name is empty if that was deleted.
+pub(in crate::api) fn topic_of(subscription: &QueueEntry) -> (&str, &str) {
+    match &subscription.topic {
+        Some(topic) => (topic.namespace.as_str(), topic.name.as_str()),
+        None => (subscription.namespace.as_str(), subscription.name.rsplit_once('/').unwrap_or_default().0),
+    }
+}
+
+/// Checks a request that has a moved send, and the caller's right on its target. The topic stores the
+/// messages of a subscription, so the caller must be allowed to publish to it.
+pub(super) async fn admit(
+    state: &NodeState,
+    caller: &Caller,
+    request: &v1::TransactRequest,
+) -> Result<(), Status> {
+    let send = match (&request.settles[..], &request.sends[..]) {
+        ([take], [send]) if take.taken.len() == 1 && send.messages.len() == 1 => Some(send),
+        _ => None,
+    };
+    let Some(send) = send.filter(|send| !send.mandatory && !request.stage && request.cancels.is_empty())
+    else {
+        return Err(status::invalid("sends.moved", "is for a transaction that only replaces one message"));
+    };
+    check_supported(state, EDITED_MOVES_LEVEL, "sends.moved")?;
+    let namespace = convert::namespace(&request.namespace)?;
+    let admit_named = || state.admit(caller, &authorize::TRANSACT, &queue_target(namespace, &send.queue));
+    let entry = match router::find_queue_at_leader(state, namespace, &send.queue).await {
+        Ok(entry) if entry.kind() == QueueKind::Subscription => entry,
+        Ok(entry) if entry.kind() == QueueKind::Binding => {
+            admit_named()?;
+            return Err(status::invalid("queue", "must be a queue, a topic or a subscription"));
+        }
+        Err(error) if !status::has_reason(&error, Reason::QueueNotFound) => return Err(error),
+        _ => return admit_named(),
+    };
+    let (topic_namespace, topic) = topic_of(&entry);
+    if topic.is_empty() {
+        admit_named()?;
+        return Err(status::invalid("queue", "is a subscription whose topic was deleted"));
+    }
+    state.admit(caller, &authorize::TRANSACT, &queue_target(topic_namespace, topic))?;
+    if router::find_queue_at_leader(state, topic_namespace, topic).await?.settings.compact {
+        return Err(status::invalid("queue", "is a subscription of a compacted topic"));
+    }
+    Ok(())
+}
+
+/// Keeps only the priority beside the payload, as a move does.
+pub(super) fn as_moved(message: NewMessage) -> NewMessage {
+    let priority = message.options.as_ref().map_or(0, |options| options.priority);
+    NewMessage {
+        payload: dead_letter_headers::mark_moved(&message.payload),
+        group: message.group,
+        dedup_hash: None,
+        options: (priority != 0)
+            .then(|| Box::new(DeliveryOptions { priority, ..DeliveryOptions::default() })),
+    }
+}
+
+/// A take has no consumer id. So a node that does not know takes refuses it, instead of only sending.
+pub(super) async fn prepare_take(
+    state: &NodeState,
+    local: &LocalQueue,
+    entry: &QueueEntry,
+    take: &v1::TransactSettle,
+    deadline: Instant,
+) -> Result<DeleteMessages, Status> {
+    if !(take.consumer_id.is_empty()
+        && take.acked.is_empty()
+        && take.rejected.is_empty()
+        && take.kept.is_empty()
+        && take.items.is_empty()
+        && take.held_group_state.is_none())
+    {
+        return Err(status::invalid("settles.taken", "does not go with a consumer or its deliveries"));
+    }
+    if take.uid != 0 && take.uid != entry.uid {
+        return Err(status::queue_not_found(&entry.namespace, &entry.name));
+    }
+    if entry.kind() == QueueKind::Subscription && check_supported(state, EDITED_MOVES_LEVEL, "").is_ok() {
+        let replica = Arc::clone(&local.replica);
+        pull_waiting(&LocalQueue { replica, uid: entry.uid, settings: entry.settings.clone() }, deadline)
+            .await?;
+    }
+    Ok(DeleteMessages { uid: entry.uid, sequences: take.taken.clone() })
+}
