@@ -64,8 +64,8 @@ macro_rules! registry {
     };
 }
 
-// A new protocol reserves `phalanx-NAME-`. Older gateways already escape such names, so that their clients
-// cannot write them during a rolling upgrade.
+// A new protocol reserves `phalanx-NAME-`. The clients of older gateways can write such a name, but only
+// beside its escaped twin (see `add_unescaped`), by which its reader can tell it from its own header.
 registry! {
     /// What nodes say about a dead letter.
     dead_letter reserves ["phalanx-"] {
@@ -259,14 +259,40 @@ pub fn stored_name(name: &str) -> Cow<'_, str> {
     if is_reserved(name) { format!("{ESCAPE_PREFIX}{name}").into() } else { name.into() }
 }
 
+/// Repeats the escaped headers under their own names, unless those are private, while the message has at most
+/// `count_max` headers of `bytes_max`. Version 0.1 stored the headers of Kafka and AMQP 0-9-1 without the
+/// escape, so there are filters and programs for either name.
+pub fn add_unescaped(message: &mut Message, count_max: usize, bytes_max: usize) {
+    let twins = message.headers.iter().filter_map(|(stored, value)| {
+        let name = stored.strip_prefix(ESCAPE_PREFIX).filter(|name| may_have_twin(name))?;
+        Some((name.to_owned(), value.clone()))
+    });
+    let twins: Vec<(String, Bytes)> = twins.collect();
+    for (name, value) in twins {
+        let used_bytes: usize = message.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
+        if message.headers.len() < count_max && used_bytes + name.len() + value.len() <= bytes_max {
+            message.headers.entry(name).or_insert(value);
+        }
+    }
+}
+
 /// The headers that users gave a message, under the names that they gave. No name comes twice.
 pub fn user_headers(message: &Message) -> impl Iterator<Item = (&str, &Bytes)> {
     // Through the API, a message can get a name both as it is and escaped.
     let is_free = |name: &&str| is_private(name) || !message.headers.contains_key(*name);
-    message.headers.iter().filter(|(stored, _)| !is_private(stored)).map(move |(stored, value)| {
+    let shown = message.headers.iter().filter(move |(stored, value)| {
+        let twin = stored.strip_prefix(ESCAPE_PREFIX).filter(|name| may_have_twin(name));
+        !is_private(stored) && twin.is_none_or(|name| message.headers.get(name) != Some(*value))
+    });
+    shown.map(move |(stored, value)| {
         let unescaped = stored.strip_prefix(ESCAPE_PREFIX).filter(|name| is_reserved(name));
         (unescaped.filter(is_free).unwrap_or(stored), value)
     })
+}
+
+fn may_have_twin(name: &str) -> bool {
+    let is_of_nodes = is_of_dead_letter(name) || name == "phalanx-damaged";
+    is_reserved(name) && !is_private(name) && !is_of_nodes && !name.starts_with(ESCAPE_PREFIX)
 }
 
 fn is_reserved(name: &str) -> bool {
@@ -278,7 +304,8 @@ mod tests {
     use super::*;
 
     fn shown(stored: &[&str]) -> Vec<String> {
-        let message = stored.iter().fold(Message::default(), |message, name| message.header(*name, ""));
+        let message =
+            stored.iter().fold(Message::default(), |message, name| message.header(*name, name.to_string()));
         user_headers(&message).map(|(name, _)| name.to_owned()).collect()
     }
 
@@ -291,6 +318,19 @@ mod tests {
                 assert_eq!(shown(&[name, &stored_name(name)]), [*name]);
             }
         }
+    }
+
+    #[test]
+    fn only_a_name_that_is_not_private_gets_a_twin_and_it_is_shown_once() {
+        let names = ["sns-origin", "sqs-attribute-a", "sqs-sender"];
+        let mut message =
+            names.iter().fold(Message::default(), |all, name| all.header(stored_name(name), "v"));
+        for (count_max, bytes_max, count) in [(3, 999, 3), (9, 1, 3), (9, 999, 4)] {
+            add_unescaped(&mut message, count_max, bytes_max);
+            assert_eq!(message.headers.len(), count);
+            assert_eq!(user_headers(&message).map(|(name, _)| name).collect::<Vec<_>>(), names);
+        }
+        assert!(message.headers.contains_key("sns-origin"));
     }
 
     #[test]

@@ -21,6 +21,12 @@ pub(crate) const LONG_CORRELATION_ID_HEADER: &str = "phalanx-typed-long-correlat
 const LONG_REPLY_TO_HEADER: &str = "phalanx-typed-long-reply-to";
 const LONG_CONTENT_TYPE_HEADER: &str = "phalanx-typed-long-content-type";
 
+/// Private headers that only describe a message. Bridges from SNS and SQS use these names for their own
+/// headers, which gateways store behind [`ESCAPE_PREFIX`].
+const BRIDGED_HEADERS: [&str; 6] =
+    ["sns-message-id", "sns-subject", "sns-topic", "sqs-deduplication-id", "sqs-tenant", "sqs-trace"];
+const ESCAPE_PREFIX: &str = "sqs-attribute-";
+
 pub(crate) const STRING_TYPE: &[u8] = b"string";
 
 /// The parts of a message that conditions can test.
@@ -161,10 +167,20 @@ impl<'a> Attributes<'a> {
         Self { fields, ..self }
     }
 
-    /// With `true`, filters see what those of older replicas do: 28 digits of a number, and no long names.
+    /// With `true`, filters see what those of older replicas do: 28 digits of a number, no long names, and no
+    /// escaped header under its own name.
     #[must_use]
     pub fn with_legacy_limits(self, is_legacy: bool) -> Self {
         Self { is_legacy, ..self }
+    }
+
+    pub(crate) fn header(&self, name: &str) -> Option<&'a Bytes> {
+        match self.headers.get(name) {
+            None if !self.is_legacy && BRIDGED_HEADERS.contains(&name) => {
+                self.headers.get(&format!("{ESCAPE_PREFIX}{name}"))
+            }
+            found => found,
+        }
     }
 
     pub(crate) fn field(&self, field: Field) -> Option<Value<'_>> {

@@ -203,7 +203,6 @@ impl Expression {
     }
 
     fn holds(&self, message: &Attributes<'_>) -> bool {
-        let headers = message.headers;
         match self {
             Self::Or(all) => all.iter().any(|part| part.holds(message)),
             Self::And(all) => all.iter().all(|part| part.holds(message)),
@@ -211,15 +210,15 @@ impl Expression {
             Self::Constant(value) => *value,
             Self::Value(test) => test.truth(message) == Some(true),
             Self::Exists(variable) => variable.exists(message),
-            Self::In(name, texts, none) => headers.get(name).is_some_and(|value| {
+            Self::In(name, texts, none) => message.header(name).is_some_and(|value| {
                 let is_one = std::str::from_utf8(value).is_ok_and(|value| texts.contains(value));
                 is_one != *none
             }),
             Self::Prefix(name, prefix) => {
-                headers.get(name).is_some_and(|value| value.starts_with(prefix.as_bytes()))
+                message.header(name).is_some_and(|value| value.starts_with(prefix.as_bytes()))
             }
             Self::Number(name, comparison, number) => {
-                let value = headers.get(name).and_then(|value| std::str::from_utf8(value).ok());
+                let value = message.header(name).and_then(|value| std::str::from_utf8(value).ok());
                 let value = value.and_then(|value| Decimal::from_str_exact(value.trim()).ok());
                 value.is_some_and(|value| comparison.holds(value.cmp(number)))
             }

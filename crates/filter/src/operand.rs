@@ -62,7 +62,7 @@ pub(crate) struct ValueTest {
 impl Variable {
     pub(crate) fn value<'a>(&self, message: &'a Attributes<'_>) -> Option<Value<'a>> {
         match self {
-            Self::Header(name) => message.headers.get(name).map(|text| Value::Text(text[..].into())),
+            Self::Header(name) => message.header(name).map(|text| Value::Text(text[..].into())),
             Self::Property(name) => name.value(message),
             Self::Field(field) => message.field(*field),
         }

@@ -9,7 +9,7 @@ use std::mem::{replace, take};
 
 use bytes::Bytes;
 use phalanx_client::headers::kafka::EXTRAS;
-use phalanx_client::headers::{is_of_dead_letter, is_private, stored_name, user_headers};
+use phalanx_client::headers::{add_unescaped, is_of_dead_letter, is_private, stored_name, user_headers};
 use phalanx_client::limits::{self, GROUP_BYTES_MAX as KEY_BYTES_MAX, HEADER_NAME_BYTES_MAX};
 use phalanx_client::{AppendMessage, FetchPage, FetchedMessage, LogMarker, Message, unix_ms};
 use ring::digest::{SHA256, digest};
@@ -79,6 +79,7 @@ pub fn to_message(record: &Record, is_compacted: bool) -> AppendMessage {
             room = left.unwrap_or(room);
             left.is_some()
         });
+        add_unescaped(&mut message, HEADERS_MAX, HEADERS_BYTES_MAX.saturating_sub(extras.len()));
     }
     if extras[0] != 0 {
         message.headers.insert(EXTRAS.to_owned(), extras.into());
@@ -310,6 +311,18 @@ mod tests {
         let record = to_record(message, Some(5), 9, false);
         let names: Vec<Bytes> = record.headers.into_iter().map(|(name, _)| name).collect();
         assert_eq!(names, ["sqs-attribute-sns-a", "sqs-sender"]);
+    }
+
+    #[test]
+    fn a_reserved_name_is_stored_in_the_forms_of_both_releases_and_fetched_once() {
+        let record =
+            Record { headers: vec![("sns-origin".into(), Some("shop".into()))], ..Record::default() };
+        let message = to_message(&record, false).message;
+        let names: Vec<&String> = message.headers.keys().collect();
+        assert_eq!(names, ["sns-origin", "sqs-attribute-sns-origin", EXTRAS]);
+        for time_ms in [Some(5), None] {
+            assert_eq!(to_record(message.clone(), time_ms, 9, false).headers, record.headers);
+        }
     }
 
     #[test]

@@ -257,3 +257,15 @@ fn a_double_has_one_text_and_no_text_shows_the_bits_of_a_nan() {
     let filter = Filter::parse("use doubles; use dead_letters; $price % 0 > 1").unwrap();
     assert_eq!(filter.evaluate(&Attributes::new("", &headers(&TYPED))), crate::Outcome::default());
 }
+
+#[test]
+fn the_header_of_a_bridge_is_found_under_its_own_name_but_a_sender_cannot_be_forged() {
+    let headers = headers(&[("sqs-attribute-sns-topic", "a"), ("sqs-attribute-sqs-sender", "a")]);
+    let finds = |name: &str, is_legacy: bool| {
+        let message = Attributes::new("", &headers).with_legacy_limits(is_legacy);
+        Filter::parse(&format!(r#""{name}" = 'a'"#)).unwrap().matches(&message)
+    };
+    assert!(finds("sns-topic", false));
+    assert!(!finds("sns-topic", true));
+    assert!(!finds("sqs-sender", false));
+}

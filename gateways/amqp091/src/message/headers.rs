@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use phalanx_client::Message;
 pub(super) use phalanx_client::headers::amqp091::{BLIND_KEYS, EXCHANGE, MESSAGE_ID, PROPERTIES};
-use phalanx_client::headers::{stored_name, user_headers};
+use phalanx_client::headers::{add_unescaped, stored_name, user_headers};
 use phalanx_client::limits::HEADER_NAME_BYTES_MAX;
 
 use crate::codec::{FieldTable, FieldValue};
@@ -42,6 +42,7 @@ pub(super) fn add_readable(table: &FieldTable, message: &mut Message, bytes_max:
             message.headers.entry(name.into_owned()).or_insert(text);
         }
     }
+    add_unescaped(message, READABLE_HEADERS_MAX, bytes_max);
 }
 
 /// The headers of a message that another protocol sent; `None` if it has none.
