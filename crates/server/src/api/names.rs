@@ -45,16 +45,17 @@ pub(super) async fn check_new_names(
     }
     catalog_reader::linearize(replica, time_left(deadline)).await?;
     replica.group.read(|machine| {
-        let problem = problems.iter().find(|objection| !(objection.name_exists)(machine, command));
+        let problem = problems.iter().find(|objection| !(objection.is_exempt)(machine, command));
         problem.map_or(Ok(()), |objection| Err(status::invalid(objection.field, &objection.why)))
     })
 }
 
-/// What is wrong with a name in a command. Only counts if the name is new.
+/// What is wrong with a name in a command.
 struct NameProblem {
     field: &'static str,
     why: String,
-    name_exists: fn(&Machine, &CommandKind) -> bool,
+    /// Whether it does not count, for example because the name is not new.
+    is_exempt: fn(&Machine, &CommandKind) -> bool,
 }
 
 fn name_problems(command: &CommandKind) -> Vec<NameProblem> {
@@ -68,19 +69,14 @@ fn name_problems(command: &CommandKind) -> Vec<NameProblem> {
         _ => return Vec::new(),
     };
     let reserved = match command {
-        CommandKind::CreateQueue(create) => {
-            reserved_prefix_problem(create).or_else(|| part_problem(&create.name))
-        }
+        CommandKind::CreateQueue(create) => reserved_prefix_problem(create),
         _ => None,
     };
-    let name = lookalike_problem(name).or(reserved).map(|why| NameProblem {
-        field,
-        why,
-        name_exists: is_name_taken,
-    });
+    let name =
+        lookalike_problem(name).or(reserved).map(|why| NameProblem { field, why, is_exempt: is_name_taken });
     let namespace = lookalike_problem(namespace);
-    let namespace = namespace.map(|why| NameProblem { field: "namespace", why, name_exists: has_namespace });
-    name.into_iter().chain(namespace).collect()
+    let namespace = namespace.map(|why| NameProblem { field: "namespace", why, is_exempt: has_namespace });
+    name.into_iter().chain(part_problem(command)).chain(namespace).collect()
 }
 
 /// The name without that of the topic, which exists already.
@@ -113,8 +109,24 @@ pub(super) fn reserved_prefix_problem(create: &CreateQueue) -> Option<String> {
     })
 }
 
-fn part_problem(name: &str) -> Option<String> {
-    Part::parse(name).map(|_| "must not end like ~1of8: the parts of partitioned queues do".to_owned())
+/// A client that remembers another number of parts would take such a queue for a part.
+fn part_problem(command: &CommandKind) -> Option<NameProblem> {
+    let CommandKind::CreateQueue(create) = command else { return None };
+    let Part { whole, .. } = Part::parse(&create.name)?;
+    Some(NameProblem {
+        field: "name",
+        why: format!("must not end like ~1of8: the parts of the partitioned queue {whole:?} do"),
+        is_exempt: |machine, command| {
+            is_name_taken(machine, command) || !clashes_with_parts(machine, command)
+        },
+    })
+}
+
+fn clashes_with_parts(machine: &Machine, command: &CommandKind) -> bool {
+    let CommandKind::CreateQueue(create) = command else { return false };
+    Part::parse(&create.name)
+        .and_then(|part| machine.catalog_state()?.lookup(&create.namespace, part.whole))
+        .is_some_and(|whole| whole.is_partitioned())
 }
 
 /// Why people would mistake a name for another one, or not see it.

@@ -80,7 +80,10 @@ async fn a_dead_letter_names_the_queue_and_goes_back_to_the_part_of_its_group() 
         admin.create_binding("news", "b", "q", Conditions::default(), None).await,
         "cannot choose the part",
     );
-    refused(admin.create_queue("dead~1of2", QueueSettings::default()).await, "must not end like");
+    refused(admin.create_queue("q~1of2", QueueSettings::default()).await, "must not end like");
+    admin.create_queue("dead~1of2", QueueSettings::default()).await.unwrap();
+    client.send("dead~1of2", ["ordinary"]).await.unwrap();
+    assert_eq!(receive(&client, "dead~1of2").await.sequence(), 1);
 }
 
 #[tokio::test]

@@ -104,7 +104,10 @@ impl AccessTable {
 
     pub(super) fn applies_to(&self, rule: &AccessRule, namespace: &str, name: &str) -> bool {
         let is_namesake = || self.namesakes.get(namespace).is_some_and(|names| names.contains(name));
-        let name = Part::parse(name).filter(|_| !is_namesake()).map_or(name, |part| part.whole);
+        // A namesake is not known as one before it is created.
+        let name = Part::parse(name)
+            .filter(|_| rule.queue != name && !is_namesake())
+            .map_or(name, |part| part.whole);
         let fits = |name: &str| {
             name.strip_prefix(&rule.queue).is_some_and(|rest| {
                 rule.is_prefix || rest.is_empty() || rest == OWN_DEAD_LETTER_SUFFIX && !is_namesake()
@@ -273,6 +276,7 @@ mod tests {
         for (ruled, name, is_covered) in [
             ("q", "q+scope-eu-1", true),
             ("q", "q+scope-eu-1~1of8", true),
+            ("q~1of8", "q~1of8", true),
             ("q.fifo", "q+scope-eu-1.fifo", true),
             ("t.topic/*", "t+scope-eu-1.topic/s", true),
             ("q+scope-eu-1", "q+scope-eu-1", true),
