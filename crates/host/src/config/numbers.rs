@@ -8,6 +8,7 @@ pub(super) fn parse(key: &str, text: &str) -> Result<i64, String> {
     if let Ok(number) = text.trim().parse() {
         return Ok(number);
     }
+    let key = key.trim_end_matches("_max").trim_end_matches("_min");
     let has_unit = text.contains(char::is_alphabetic);
     let number = if key.ends_with("_bytes") {
         parse::bytes(text)
@@ -37,4 +38,16 @@ pub(super) fn convert_variables(
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_takes_its_unit_also_before_a_qualifier() {
+        assert_eq!(parse("gateway.pubsub.topic_bytes_max", "1GiB"), Ok(1 << 30));
+        assert_eq!(parse("gateway.kafka.share_lock_duration_ms_min", "2s"), Ok(2_000));
+        assert!(parse("gateway.kafka.connections_max", "1GiB").is_err());
+    }
 }
