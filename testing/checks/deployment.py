@@ -54,6 +54,13 @@ def check_options(phalanx: str, render: Callable[..., str], work: Path) -> None:
     check_commands(phalanx, text)
     assert {one["kind"] for one in of_kind(text)} >= FOREIGN and "runAsUser" not in text
     assert not of_kind(text, "ClusterRole", "ClusterRoleBinding", "ValidatingAdmissionPolicy")
+    for options, is_cluster_scoped in [
+        ([], True),
+        (["--is-upgrade"], False),
+        (["--set=drained=false"], False),
+        (["--is-upgrade", "--set=clusterScoped=true"], True),
+    ]:
+        assert bool(of_kind(render(*options), "ClusterRole", "ValidatingAdmissionPolicy")) == is_cluster_scoped, options
     names = {"localhost", "kafka-5.example.org", "queue-phalanx.default.svc.cluster.local"}
     assert names <= set(of_kind(text, "Certificate")[0]["spec"]["dnsNames"])
     sets = [of_kind(render(f"--set=replicaCount={count}"), "StatefulSet")[0] for count in [0, 1, 3, 8]]

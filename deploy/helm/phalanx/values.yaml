@@ -135,7 +135,8 @@ rbac:
   # If false, grant what templates/rbac.yaml does. Otherwise nodes that are scaled away do not drain.
   create: true
 # Objects outside the namespace: the permission to read a machine's zone, and the policy against unsafe sizes.
-clusterScoped: true
+# auto: a new installation gets them, and an upgrade neither adds nor removes them.
+clusterScoped: auto
 
 # The platform chooses user and group, in place of 10001. auto: on OpenShift.
 arbitraryUser: auto

@@ -151,3 +151,18 @@ peer = "{{ printf $host $id }}:7520"
 client = "{{ printf $host $id }}:7420"
 {{- end }}
 {{- end -}}
+
+{{- /*
+"true" or empty. Version 0.1.0 needed no rights outside its namespace, so its pipelines may have none. Only its
+ConfigMap lacks `phalanx/nodes`, and only its values have `drained`.
+*/ -}}
+{{- define "phalanx.isClusterScoped" -}}
+{{- $choice := toString .Values.clusterScoped -}}
+{{- if eq $choice "auto" -}}
+  {{- $installed := lookup "v1" "ConfigMap" .Release.Namespace (include "phalanx.fullname" .) -}}
+  {{- $marks := dig "metadata" "annotations" dict $installed -}}
+  {{- $isNew := and .Release.IsInstall (not $installed) (not (hasKey .Values "drained")) -}}
+  {{- $choice = get $marks "phalanx/cluster-scoped" | default (toString (or $isNew (hasKey $marks "phalanx/nodes"))) -}}
+{{- end -}}
+{{- if eq $choice "true" }}true{{ end -}}
+{{- end -}}

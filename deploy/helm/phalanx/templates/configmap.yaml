@@ -6,6 +6,7 @@ metadata:
   labels: {{- include "phalanx.labels" . | nindent 4 }}
   annotations:
     phalanx/nodes: {{ include "phalanx.nodes" . | quote }}
+    phalanx/cluster-scoped: {{ include "phalanx.isClusterScoped" . | default "false" | quote }}
 data:
   phalanx.toml: |
     {{- include "phalanx.config" . | nindent 4 }}

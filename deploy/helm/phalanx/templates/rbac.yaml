@@ -30,7 +30,7 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
 subjects:
   - {kind: ServiceAccount, name: {{ $account }}, namespace: {{ quote .Release.Namespace }}}
-{{- if .Values.clusterScoped }}
+{{- if include "phalanx.isClusterScoped" . }}
 {{- $global := include "phalanx.globalName" . }}
 ---
 # A node reads the zone of its machine.

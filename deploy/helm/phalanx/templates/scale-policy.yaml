@@ -1,5 +1,5 @@
 {{- include "phalanx.fillDefaults" . -}}
-{{- if and .Values.clusterScoped (semverCompare ">= 1.30.0-0" .Capabilities.KubeVersion.Version) }}
+{{- if and (include "phalanx.isClusterScoped" .) (semverCompare ">= 1.30.0-0" .Capabilities.KubeVersion.Version) }}
 {{- $name := include "phalanx.globalName" . }}
 {{- $nodes := include "phalanx.nodes" . | int }}
 {{- $replicas := include "phalanx.nodesMin" . }}
