@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use futures::future::{BoxFuture, OptionFuture};
 use futures::{StreamExt as _, stream};
-use phalanx_client::Annotations;
+use phalanx_client::{Annotations, Client};
 use phalanx_gateway::config::{ConfigError, NodeSettings};
 use phalanx_gateway::inspect::MessageInspector;
 use phalanx_gateway::objects::{Kind, Owner, Stored};
+use phalanx_gateway::upgrade::{LevelStep, UpgradePreview};
 use phalanx_gateway::{Environment, Gateway, GatewayContext, ListenerSpec, Transport};
 use phalanx_gateway_amqp10_kit::rabbitmq::Broker;
 
@@ -50,6 +51,10 @@ impl Gateway for AmqpGateway {
             ("AMQP_URL", format!("amqp://guest:guest@{}/%2F", address(&AMQP))),
             ("RABBITMQ_MANAGEMENT_URL", format!("http://guest:guest@{}", address(&MANAGEMENT))),
         ]
+    }
+
+    fn preview_upgrade(client: Client, step: LevelStep) -> UpgradePreview {
+        Box::pin(crate::topology::preview_upgrade(client, step))
     }
 
     fn owner_of(stored: &Stored, annotations: &Annotations) -> Option<Owner> {

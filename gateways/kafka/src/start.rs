@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use phalanx_client::{Annotations, Message};
+use phalanx_client::{Annotations, Client, Message};
 use phalanx_gateway::config::{ConfigError, NodeSettings, split_address};
 use phalanx_gateway::inspect::MessageInspector;
 use phalanx_gateway::objects::{Kind, Owner, Role, Stored};
+use phalanx_gateway::upgrade::{LevelStep, UpgradePreview};
 use phalanx_gateway::{
     Connections, Environment, Gateway, GatewayContext, ListenerSpec, PART_MARK, Records, Transport,
 };
@@ -82,6 +83,10 @@ impl Gateway for KafkaGateway {
         let gateway = Self::new(settings, context.callers, &context.metrics, context.shutdown);
         context.objects.serve(gateway.objects());
         Box::pin(gateway.serve_all(listeners, context.node.retiring))
+    }
+
+    fn preview_upgrade(client: Client, step: LevelStep) -> UpgradePreview {
+        Box::pin(crate::topics::preview_upgrade(client, step))
     }
 
     fn owner_of(stored: &Stored, annotations: &Annotations) -> Option<Owner> {

@@ -1,7 +1,7 @@
 //! What a protocol implements to be served by nodes and by `phalanx dev`.
 
 use futures::future::BoxFuture;
-use phalanx_client::{Annotations, Id, Message};
+use phalanx_client::{Annotations, Client, Id, Message};
 use phalanx_objects::{Kind, Owner, Stored};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 use crate::config::{ConfigError, NodeSettings};
 use crate::inspect::MessageInspector;
 use crate::metrics::Metrics;
+use crate::upgrade::{LevelStep, UpgradePreview};
 use crate::{Callers, IncomingClients, Interfaces, ObjectSlot, PortState};
 
 /// The name of a topic that is a [part](phalanx_objects::Role::Part) of an object has this character.
@@ -62,6 +63,12 @@ pub trait Gateway {
     /// The object to which a native queue, topic or subscription belongs, if the gateway made it.
     fn owner_of(_stored: &Stored, _annotations: &Annotations) -> Option<Owner> {
         None
+    }
+
+    /// What an upgrade means for its objects in the client's namespace. It only reads the catalog, so it also
+    /// works while the gateway is off.
+    fn preview_upgrade(_client: Client, _step: LevelStep) -> UpgradePreview {
+        Box::pin(std::future::ready(Ok(Vec::new())))
     }
 
     /// How many records a message holds, if the gateway has packed several into it. The beginning of the

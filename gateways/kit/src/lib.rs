@@ -20,6 +20,7 @@
 //! - [`named_properties`] shows the properties of a message as attributes.
 //! - [`inspect`] shows operators the properties of a message, and why it is a dead letter.
 //! - A [`SettingEffect`] says what a setting of the original system does here.
+//! - [`upgrade`] tells operators what a higher feature level means for each object.
 //! - An [`ObjectSource`] shows operators the [`objects`] that clients made, and their [`Connections`].
 //! - [`catalog_objects`] is that source for objects that are each one queue, topic or subscription.
 //! - [`metrics`] collects what the node shows of its gateways on `/metrics`.
@@ -69,6 +70,7 @@ pub mod sasl;
 mod scope;
 pub mod secret;
 mod setting_effect;
+pub mod upgrade;
 
 pub use access::{Caller, Credentials, LoginError, LoginOrigin, Resource};
 pub use caller::{AccessKey, Callers, Directory, NodeCertificates, OpenDirectory, RESERVED_PREFIX};

@@ -4,13 +4,14 @@
 use std::fmt;
 
 use futures::future::BoxFuture;
-use phalanx_client::{Annotations, Message};
+use phalanx_client::{Annotations, Client, Message};
 use phalanx_objects::{Kind, Owner, Stored};
 use toml::{Table, Value};
 
 use crate::config::{ConfigError, NodeSettings};
 use crate::gateway::{Environment, Gateway, GatewayContext, ListenerSpec, Records};
 use crate::inspect::MessageInspector;
+use crate::upgrade::{LevelStep, UpgradePreview};
 
 /// The rule of a file whose keys or types are wrong.
 const SHAPE_RULE: &str = "file.shape";
@@ -37,6 +38,8 @@ pub struct Protocol {
     pub record_kinds: &'static [&'static str],
     /// See [`Gateway::INSPECTOR`].
     pub inspector: Option<&'static dyn MessageInspector>,
+    /// See [`Gateway::preview_upgrade`].
+    pub preview_upgrade: fn(Client, LevelStep) -> UpgradePreview,
     defaults: fn() -> Table,
     configure: fn(Table, &NodeSettings) -> Result<Starter, ConfigError>,
     dev_environment: fn(Table) -> Result<Environment, ConfigError>,
@@ -58,6 +61,7 @@ impl Protocol {
             kinds: G::KINDS,
             record_kinds: G::RECORD_KINDS,
             inspector: G::INSPECTOR,
+            preview_upgrade: G::preview_upgrade,
             defaults: defaults::<G>,
             configure: configure::<G>,
             dev_environment: dev_environment::<G>,

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use phalanx_amqp10_wire::{AMQP_HEADER, SASL_HEADER};
-use phalanx_client::Annotations;
+use phalanx_client::{Annotations, Client};
 use phalanx_gateway::config::{ConfigError, NodeSettings};
 use phalanx_gateway::inspect::MessageInspector;
 use phalanx_gateway::objects::{Kind, Owner, Stored};
+use phalanx_gateway::upgrade::{LevelStep, UpgradePreview};
 use phalanx_gateway::{Environment, Gateway, GatewayContext, ListenerSpec, Transport};
 use phalanx_gateway_amqp10_kit::port;
 
@@ -52,6 +53,10 @@ impl Gateway for ServiceBusGateway {
 
     fn dev_environment(_: &Settings, address: &dyn Fn(&ListenerSpec) -> String) -> Environment {
         vec![("SERVICEBUS_CONNECTION_STRING", MAIN.dev_hint.replace("{address}", &address(&MAIN)))]
+    }
+
+    fn preview_upgrade(client: Client, step: LevelStep) -> UpgradePreview {
+        Box::pin(crate::entity::preview_upgrade(client, step))
     }
 
     fn owner_of(stored: &Stored, annotations: &Annotations) -> Option<Owner> {

@@ -4,12 +4,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use phalanx_client::Annotations;
+use phalanx_client::{Annotations, Client};
 use phalanx_gateway::catalog_objects::CatalogObjects;
 use phalanx_gateway::config::{ConfigError, NodeSettings};
 use phalanx_gateway::inspect::MessageInspector;
 use phalanx_gateway::objects::{Kind, Owner, Stored};
 use phalanx_gateway::push::AllowedHosts;
+use phalanx_gateway::upgrade::{LevelStep, UpgradePreview};
 use phalanx_gateway::{Environment, Gateway, GatewayContext, ListenerSpec, Transport};
 
 use crate::config::HTTP_HOSTS_KEY;
@@ -49,6 +50,10 @@ impl Gateway for SqsGateway {
             ("AWS_ACCESS_KEY_ID", "test".to_owned()),
             ("AWS_SECRET_ACCESS_KEY", "test".to_owned()),
         ]
+    }
+
+    fn preview_upgrade(client: Client, step: LevelStep) -> UpgradePreview {
+        Box::pin(sns::bindings::preview_upgrade(client, step))
     }
 
     fn owner_of(stored: &Stored, annotations: &Annotations) -> Option<Owner> {

@@ -102,7 +102,16 @@ pub enum ClusterCommand {
     },
     /// Enable the features of a newer version, once all nodes run it. After that no node can return to the
     /// old version.
-    Upgrade,
+    ///
+    /// It first shows what will change. On a terminal, it asks if that includes an existing object.
+    Upgrade {
+        /// Only show what would change, and which stored settings stay without effect.
+        #[arg(long)]
+        dry_run: bool,
+        /// Do not ask for confirmation.
+        #[arg(long, short = 'y')]
+        yes: bool,
+    },
     /// Show how far each node has checked its stored data, and what damage it has found and repaired.
     ///
     /// The exit status is 1 if a node does not answer, damage waits for its repair, or messages cannot be

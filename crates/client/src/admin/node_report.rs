@@ -35,6 +35,8 @@ pub struct NodeReport {
     pub sleeping_groups: Vec<u64>,
     /// Loads and moves of queues; `None` below feature level 9.
     pub queue_balance: Option<QueueBalance>,
+    /// The newest feature level that it knows; `None`: at most 9, or the node that asked it is that old.
+    pub newest_level: Option<u32>,
 }
 
 /// A zone or a machine without which groups of three or more voters have no quorum.
@@ -81,6 +83,7 @@ impl NodeReport {
             is_inferred: true,
             scrub: None,
             queue_balance: None,
+            newest_level: None,
             machines: BTreeMap::new(),
             critical_domains: Vec::new(),
             sleeping_groups: Vec::new(),
@@ -101,6 +104,7 @@ impl NodeReport {
             scrub,
             machines,
             critical_domains,
+            newest_level: Some(answer.newest_level).filter(|level| *level != 0),
             sleeping_groups: std::mem::take(&mut answer.sleeping_groups),
             ..Self::inferred_from(ClusterStatus::from_wire(answer))
         };

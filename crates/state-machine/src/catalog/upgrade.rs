@@ -2,6 +2,8 @@
 //!
 //! The marks below are stored forms of those releases, and never change. A gateway could not do this: its
 //! objects forward and dead-letter also while it is switched off.
+//!
+//! The `Status` of a Service Bus entity did not stop forwarding, so it waits for the next update (ADR 0087).
 
 use std::collections::BTreeSet;
 
@@ -10,10 +12,9 @@ use super::{Catalog, QueueEntry};
 use crate::command::{QueueKind, QueueSettings};
 use crate::feature_level::NAMED_TARGETS_LEVEL;
 use crate::ids::QueueUid;
-use crate::limits::{EXPIRES_MAX_MS, OWN_DEAD_LETTER_SUFFIX};
+use crate::limits::EXPIRES_MAX_MS;
 
-/// Its value is a compact JSON object of strings.
-pub(super) const ENTITY_ANNOTATION: &str = "servicebus.entity";
+const ENTITY_ANNOTATION: &str = "servicebus.entity";
 const BY_NAME_ANNOTATIONS: [&str; 4] =
     [ENTITY_ANNOTATION, "servicebus.source", "sqs.attribute.RedrivePolicy", "ibmmq.type"];
 const PUBSUB_ANNOTATION: &str = "pubsub.subscription";
@@ -32,7 +33,6 @@ impl Catalog {
         let uids: Vec<QueueUid> = rows.map(|row| row.uid).collect();
         for uid in uids {
             self.upgrade_as_source(uid);
-            self.upgrade_as_target(uid);
         }
         let successors: BTreeSet<QueueUid> = self
             .queues()
@@ -63,31 +63,17 @@ impl Catalog {
     fn upgrade_as_source(&mut self, uid: QueueUid) {
         let is_source = |row: &&QueueEntry| matches!(row.kind(), QueueKind::Queue | QueueKind::Subscription);
         let Some(row) = self.queue(uid).filter(is_source) else { return };
-        let owner = row.name.strip_suffix(OWN_DEAD_LETTER_SUFFIX);
-        let entity = owner.and_then(|name| self.lookup(&row.namespace, name)).unwrap_or(row);
-        let is_paused = has_status(entity, "Disabled") || has_status(row, "ReceiveDisabled");
         // It had this setting only so that its backlog expired without consumers.
         let fixes_expiries = row.source.is_some() && row.annotations.contains_key(ENTITY_ANNOTATION);
         self.change_own_settings(uid, |settings| {
             settings.ttl_retroactive &= !fixes_expiries;
             settings.targets_by_name = true;
-            settings.forward_paused = is_paused;
         });
         if let Some(row) = self.queue(uid).filter(|row| row.followed_name().is_some())
             && let Ok(current) =
                 self.with_dead_letter_uid(&row.namespace, row.settings.clone(), Some(&row.settings))
         {
             self.set_dead_letter_target(uid, current.dead_letter_uid);
-        }
-    }
-
-    fn upgrade_as_target(&mut self, uid: QueueUid) {
-        let refuses = |row: &&QueueEntry| {
-            row.source.is_none() && (has_status(row, "Disabled") || has_status(row, "SendDisabled"))
-        };
-        if let Some(row) = self.queue(uid).filter(refuses).cloned() {
-            self.change_own_settings(uid, |settings| settings.refuses_forwarded = true);
-            self.follow_forward_target(&row.namespace, &row.name);
         }
     }
 }
@@ -113,10 +99,4 @@ fn pubsub_retention_ms(row: &QueueEntry) -> Option<u64> {
     let (number, _) = rest.split_once('s')?;
     let (seconds, decimals) = number.split_once('.').unwrap_or((number, "000"));
     format!("{seconds}{}", decimals.get(..3)?).parse().ok()
-}
-
-/// Quotes inside a JSON string are escaped, so no value can look like this member.
-fn has_status(row: &QueueEntry, status: &str) -> bool {
-    let json = row.annotations.get(ENTITY_ANNOTATION).and_then(|json| str::from_utf8(json).ok());
-    json.is_some_and(|json| json.contains(&format!(r#""Status":"{status}""#)))
 }

@@ -2,12 +2,10 @@
 
 use phalanx_filter::Options;
 
-use super::upgrade::ENTITY_ANNOTATION;
 use super::{Catalog, QueueEntry};
 use crate::ids::QueueUid;
 
 const RULES_ANNOTATION: &str = "servicebus.rules";
-const WITHOUT_DEAD_LETTERS: &str = r#""DeadLetteringOnFilterEvaluationExceptions":"false""#;
 pub(super) const JMS_ANNOTATION: &str = "amqp10.subscription";
 /// Begins the names of the bindings for IBM MQ's subscriptions.
 const MQ_BINDING_PREFIX: &str = "amqp.topics/";
@@ -36,10 +34,8 @@ fn with_options(row: &QueueEntry) -> Option<QueueEntry> {
     if !doubles || filter.is_empty() || Options::split(filter).0 != Options::default() {
         return None;
     }
-    let json = row.annotations.get(ENTITY_ANNOTATION).and_then(|json| str::from_utf8(json).ok());
-    let dead_letters =
-        has_rules && source.target == 0 && !json.unwrap_or_default().contains(WITHOUT_DEAD_LETTERS);
-    let options = Options { doubles, floats: false, dead_letters };
+    // `DeadLetteringOnFilterEvaluationExceptions` was only stored, so it waits for the next update.
+    let options = Options { doubles, ..Options::default() };
     let mut changed = row.clone();
     changed.version += 1;
     let source = changed.source.as_mut()?;

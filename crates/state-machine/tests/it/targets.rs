@@ -137,9 +137,9 @@ fn an_upgrade_gives_the_objects_of_gateways_their_settings_and_present_targets()
     reload(&mut driver, &mut Rows::default(), MachineKind::Catalog);
     for (name, target) in [("native", old), ("sqs", new), ("mq", new), ("off", new), ("on", new)] {
         let settings = settings_of(&driver, name);
-        assert_eq!((settings.dead_letter_uid, settings.forward_paused), (target, name == "off"), "{name}");
+        assert_eq!((settings.dead_letter_uid, settings.forward_paused), (target, false), "{name}");
     }
-    assert_eq!(settings_of(&driver, "on").forward_to_uid, 0);
+    assert_ne!(settings_of(&driver, "on").forward_to_uid, 0);
     assert!(!settings_of(&driver, "native.fifo").targets_by_name);
 }
 
@@ -294,7 +294,7 @@ fn a_restore_gives_the_objects_of_an_earlier_release_their_settings() {
     for name in ["native", "off"] {
         let settings = settings_of(&driver, name);
         let found = [settings.targets_by_name, settings.forward_paused, settings.refuses_forwarded];
-        assert_eq!(found, [name == "off"; 3], "{name}");
+        assert_eq!(found, [name == "off", false, false], "{name}");
     }
 }
 

@@ -17,7 +17,7 @@ impl Channel {
         let queues = self.connection.session.queues();
         let mut seen = HashSet::new();
         for oldest in self.unacked.values().filter(|unacked| seen.insert(&unacked.queue)) {
-            let timeout = queues.consumer_timeout(&oldest.queue, oldest.timeout).or(of_node);
+            let timeout = queues.consumer_timeout(&oldest.queue, oldest.timeout, of_node).or(of_node);
             if let Some(timeout) = timeout.filter(|timeout| oldest.delivered_at.elapsed() > *timeout) {
                 self.current_method = MethodId::default();
                 let hint = if self.unacked.len() >= UNACKED_MAX as usize {

@@ -38,6 +38,7 @@ pub(crate) fn read(name: &str, fields: &Fields, is_operator: bool) -> Result<Pol
         apply_to: fields.text("apply-to")?.unwrap_or("all").to_owned(),
         priority: fields.number("priority")?.unwrap_or(0),
         definition: fields.object("definition")?.0.into_iter().collect(),
+        set_at_level: None,
     })
 }
 

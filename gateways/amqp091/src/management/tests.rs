@@ -316,7 +316,7 @@ async fn a_key_that_would_lack_its_effect_is_refused() {
         r#"400 PUT queues/%2F/q {"arguments":{"x-consumer-timeout":"1"}}"#,
         r#"201 PUT queues/%2F/q {"arguments":{"x-queue-mode":"lazy","x-mine":1,"max-age":1}}"#,
         r#"400 PUT policies/%2F/p {"pattern":"","definition":{"queue-typo":1}}"#,
-        &format!("400 PUT policies/%2F/p {policy}"),
+        &format!("201 PUT policies/%2F/p {policy}"),
         &format!(r#"200 POST definitions {{"policies":[{policy}]}}"#),
     ] {
         fixture.call(line).await;

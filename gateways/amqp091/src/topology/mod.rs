@@ -18,6 +18,7 @@
 pub(crate) mod arguments;
 mod dead_letters;
 mod delays;
+mod dormant;
 mod errors;
 mod host;
 pub(crate) mod keys;
@@ -49,6 +50,7 @@ use crate::error::{ReplyCode, ReplyError};
 use crate::users::UserRecords;
 pub(crate) use dead_letters::{LEAVING_WAIT, RefusedMessages, dead_letter_queues, wait_for_dead_letters};
 pub(crate) use delays::{DELAY_QUEUE, Delay};
+pub(crate) use dormant::preview_upgrade;
 pub(crate) use errors::without_line_ends;
 use errors::{Result, precondition_failed};
 use host::VirtualHost;

@@ -152,7 +152,7 @@ async fn a_limit_of_zero_lets_no_message_wait() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_limit_of_zero_from_before_an_upgrade_counts_once_its_queue_is_empty() {
+async fn a_limit_of_zero_that_has_counted_as_one_counts_once_its_queue_is_empty() {
     let (fixture, mut client) = Fixture::with_queue(&[]).await;
     client.declare("none", table([("x-max-length", 0.into())])).await;
     let admin = fixture.native.admin();

@@ -68,9 +68,16 @@ pub(super) fn invalid(why: impl Into<String>) -> Refusal {
 }
 
 async fn check_factor(session: &Session, wanted: usize) -> Result<(), Refusal> {
-    if wanted > USUAL_REPLICAS && wanted > replication_factor(session).await {
-        let message = "the cluster keeps fewer replicas than this replication factor";
+    static LOG_LIMIT: LogLimit = LogLimit::new();
+    if wanted <= USUAL_REPLICAS || wanted <= replication_factor(session).await {
+        return Ok(());
+    }
+    if wanted > session.gateway.health.current().await.nodes.len() {
+        let message = "the cluster has fewer nodes than this replication factor";
         return Err(Refusal::new(ErrorCode::InvalidReplicationFactor, message));
+    }
+    if let Some(silent) = LOG_LIMIT.admit() {
+        tracing::warn!(wanted, silent, "a Kafka topic gets cluster.replicas, which is less than it asks for");
     }
     Ok(())
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use phalanx_gateway::LogLimit;
 use phalanx_gateway::config::split_list;
 
 use super::assignments::{USUAL_REPLICAS, replication_factor};
@@ -18,7 +19,7 @@ use crate::error::Refusal;
 use crate::topics::configs::TopicConfigs;
 use crate::topics::known::{self, KNOWN, ValueType};
 
-pub(crate) const IN_SYNC: &str = "min.insync.replicas";
+const IN_SYNC: &str = "min.insync.replicas";
 // Where a value comes from.
 const FROM_TOPIC: i8 = 1;
 const FROM_BROKER: i8 = 4;
@@ -173,7 +174,11 @@ pub(crate) async fn replace(session: &Session, request: AlterConfigsRequest) -> 
         let values = configs.iter().map(|config| (&config.name, config.value.is_some()));
         let outcome = match (check_form(twice.contains(&(kind, name.clone())), values), kind) {
             (Err(refusal), _) => Err(refusal),
-            (_, TOPIC) => alter(session, &name, only_validates, |now| replaced(now, &configs)).await,
+            (_, TOPIC) => {
+                let edit =
+                    |now: &TopicConfigs| replaced(now, &configs).map(|new| new.activated_if_repeated(now));
+                alter(session, &name, only_validates, edit).await
+            }
             (_, GROUP) => group_configs::replace(session, &name, configs, only_validates).await,
             (_, BROKER) => config_resources::alter_broker(session, &name, configs.is_empty()).await,
             _ => Err(config_resources::decline(kind)),
@@ -187,6 +192,7 @@ pub(crate) async fn replace(session: &Session, request: AlterConfigsRequest) -> 
 pub(crate) fn replaced(current: &TopicConfigs, values: &[ConfigValue]) -> Result<TopicConfigs, Refusal> {
     let mut configs = current.only(|name| values.iter().any(|config| config.name == name));
     values.iter().try_for_each(|config| configs.set(&config.name, config.value.as_deref()))?;
+    configs.keep_dormant(current);
     if current.is_compacted()
         && configs.given("cleanup.policy").is_none()
         && !current.is_inherited("cleanup.policy")
@@ -281,8 +287,7 @@ async fn alter(
     if topic.is_native && edited == topic.configs {
         return Ok(());
     }
-    check_in_sync(session, edited.given(IN_SYNC).filter(|value| *value != topic.configs.get(IN_SYNC)))
-        .await?;
+    warn_of_unmet(session, name, &edited).await;
     let defaults = session.gateway.settings.with_defaults(TopicConfigs::default());
     let replace = |_: &mut i32, configs: &mut TopicConfigs| {
         edit(configs).map(|wanted| configs.change_to(wanted, &defaults))
@@ -299,16 +304,23 @@ pub(super) fn configs_from(values: &[ConfigValue]) -> Result<TopicConfigs, Refus
     Ok(configs)
 }
 
-/// A record is acknowledged when a majority has it, so more cannot be promised.
-pub(crate) async fn check_in_sync(session: &Session, value: Option<&str>) -> Result<(), Refusal> {
-    let wanted: usize = value.and_then(|value| value.parse().ok()).unwrap_or(0);
+/// Kafka and version 0.1 take these settings, so they are kept although the cluster does not follow them.
+pub(crate) async fn warn_of_unmet(session: &Session, topic: &str, configs: &TopicConfigs) {
+    static IN_SYNC_LOG: LogLimit = LogLimit::new();
+    static TIERS_LOG: LogLimit = LogLimit::new();
+    let wanted: usize = configs.given(IN_SYNC).and_then(|value| value.parse().ok()).unwrap_or(0);
     let exceeds_majority_of = |replicas: usize| wanted > replicas / 2 + 1;
-    if exceeds_majority_of(USUAL_REPLICAS) && exceeds_majority_of(replication_factor(session).await) {
-        let message =
-            format!("{IN_SYNC}: a record is acknowledged by a majority, which is less than {wanted}");
-        return Err(Refusal::new(ErrorCode::InvalidConfig, message));
+    if exceeds_majority_of(USUAL_REPLICAS)
+        && exceeds_majority_of(replication_factor(session).await)
+        && let Some(silent) = IN_SYNC_LOG.admit()
+    {
+        tracing::warn!(topic, wanted, silent, "min.insync.replicas is only kept: a majority acknowledges");
     }
-    Ok(())
+    if configs.get("remote.storage.enable").eq_ignore_ascii_case("true")
+        && let Some(silent) = TIERS_LOG.admit()
+    {
+        tracing::warn!(topic, silent, "remote.storage.enable is only kept: all records stay on the nodes");
+    }
 }
 
 /// Checks that the caller may manage all partitions of a topic, and at least so many.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::configs::{IN_SYNC, check_in_sync, configs_from, describe_topic};
+use super::configs::{configs_from, describe_topic, warn_of_unmet};
 use super::{assignments, repeated};
 use crate::acl::operations::{ALTER_TOPIC, CREATE_TOPIC, DELETE_TOPIC, READ_TOPIC_CONFIGS};
 use crate::codec::messages::*;
@@ -62,7 +62,7 @@ pub(crate) async fn create_one(
     configs.check_together(&TopicConfigs::default())?;
     gateway.topics.fit_level(&mut configs).await?;
     assignments::check_new_topic(session, topic).await?;
-    check_in_sync(session, configs.given(IN_SYNC)).await?;
+    warn_of_unmet(session, name, &configs).await;
     let factor = assignments::replication_factor(session).await;
     let describe = |DescribedConfig { name, value, source, .. }| CreatedConfig {
         name,

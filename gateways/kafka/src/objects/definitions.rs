@@ -10,7 +10,7 @@ use serde_json::{Value as Json, json};
 use super::TOPIC;
 use super::spec::{CONFIGS, INHERITED, PARTITIONS, TopicSpec};
 use super::topics::{check_may_manage, visible};
-use crate::api::configs::{IN_SYNC, check_in_sync, check_manages, replaced};
+use crate::api::configs::{check_manages, replaced, warn_of_unmet};
 use crate::api::in_order;
 use crate::api::topics::create_one;
 use crate::codec::ErrorCode;
@@ -151,8 +151,7 @@ async fn update(
     } else {
         check_manages(session, &topic.name, partitions, "kafka/AlterConfigs").await?;
     }
-    check_in_sync(session, configs.given(IN_SYNC).filter(|value| *value != topic.configs.get(IN_SYNC)))
-        .await?;
+    warn_of_unmet(session, &topic.name, &configs).await;
     session.gateway.topics.change(&topic.name, is_dry_run, edit).await?;
     Ok(Change::Updated(changed))
 }

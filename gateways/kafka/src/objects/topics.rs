@@ -57,6 +57,10 @@ pub(super) async fn describe(
     let mut object = bare_object(session, &topic);
     object.fields = figures[0].fields();
     let mut detail = Detail::new(object).with_table(figures[0].partitions()).with_table(configs(&topic));
+    let dormant = topic.configs.dormant_settings();
+    if !dormant.is_empty() {
+        detail = detail.with_fact("without_effect_until_set_again", dormant.join(", "));
+    }
     if topic.log_names().all(|log| session.allows(AccessAction::Manage, &log, None)) {
         detail = detail.with_action(Action::new("delete", "Delete").with_change(true));
     }

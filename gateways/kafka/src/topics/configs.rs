@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Not, RangeInclusive};
 
 use phalanx_client::{Extended, TopicSettings};
-use phalanx_gateway::SettingEffect;
 use phalanx_gateway::config::split_list;
 use serde::{Deserialize, Serialize};
 
@@ -50,6 +49,9 @@ pub(crate) struct TopicConfigs {
     /// The operator's `retention_check_interval_ms` at the topic's last change. From feature level 10 on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) retention_check_ms: Option<u64>,
+    /// The names of the limits that have no effect until they are set again.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) dormant: BTreeSet<String>,
 }
 
 impl TopicConfigs {
@@ -98,6 +100,7 @@ impl TopicConfigs {
 
     /// `None` restores the default.
     pub(crate) fn set(&mut self, name: &str, value: Option<&str>) -> Result<(), Refusal> {
+        self.activate(name);
         // Tools send back what they have read, and earlier releases stored values that are refused now.
         if value.is_some() && value.map(str::trim) == self.given(name) {
             self.inherited.remove(name);
@@ -108,13 +111,8 @@ impl TopicConfigs {
         if value.is_none() && known::find(name).is_none() {
             return Ok(());
         }
-        let (_, default, value_type, effect) =
+        let (_, _, value_type, _) =
             known::find(name).ok_or_else(|| invalid(format!("Unknown topic config name: {name}")))?;
-        if let SettingEffect::Refused(why) = effect
-            && value.is_some_and(|value| !value.trim().eq_ignore_ascii_case(default))
-        {
-            return Err(invalid(format!("{name} is not supported: {why}")));
-        }
         self.inherited.remove(name);
         match value.map(str::trim) {
             None => self.given.remove(name),
@@ -257,7 +255,8 @@ impl TopicConfigs {
 
     /// The times that a producer may give its records, counted from now. `None`: any.
     pub(crate) fn allowed_skew_ms(&self) -> Option<RangeInclusive<i64>> {
-        let read = |name| Some(self.get(name)).filter(|value| *value != FOREVER)?.parse::<i64>().ok();
+        let read =
+            |name| i64::try_from(self.limit_in_force(name)).ok().filter(|time_ms| *time_ms != i64::MAX);
         let both = read(SKEW_MAX);
         let before = read("message.timestamp.before.max.ms").or(both);
         let after = read(AHEAD_MAX).or(both);

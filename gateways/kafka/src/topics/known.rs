@@ -1,7 +1,7 @@
 //! Each setting of a topic, with what it does here. The guide's table is made from this one.
 
 use ValueType::{Boolean, GzipLevel, Int, List, Long, OneOf, Ratio, Replicas};
-use phalanx_gateway::SettingEffect::{self, AsInOriginal, Different, Irrelevant, Own, Refused};
+use phalanx_gateway::SettingEffect::{self, AsInOriginal, Different, Irrelevant, Own};
 use phalanx_gateway::config::split_list;
 
 /// Longest value of a setting, bytes.
@@ -31,11 +31,11 @@ const RETENTION: SettingEffect =
     Different("time counts at the earliest from the arrival of a record, and there are no segments");
 const SIZE: SettingEffect = Different("a batch has at most 16 MiB");
 const MAJORITY: SettingEffect =
-    Different("a majority must always have a record, and a higher number is refused");
+    Different("a majority must always have a record, and a higher number only logs a warning");
 const MESSAGES: SettingEffect = Own("`true` stores each record as a message, for other programs");
 const BARRIER: SettingEffect =
     Own("below feature level 10, `true` makes the end of a partition wait for open transactions");
-const TIERS: SettingEffect = Refused("there is no tiered storage");
+const TIERS: SettingEffect = Different("all records stay on the nodes, which log a warning");
 const CODECS: SettingEffect =
     Irrelevant("consumers get the same records, in the producer's codec or in none");
 const FORMAT: SettingEffect = Irrelevant("Kafka ignores it, too");

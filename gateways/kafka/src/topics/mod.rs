@@ -7,6 +7,7 @@ mod cache;
 mod changes;
 pub(crate) mod configs;
 pub(crate) mod defaults;
+mod dormant;
 mod ids;
 pub(crate) mod known;
 pub(crate) mod pattern;
@@ -26,6 +27,7 @@ use tokio::time::Instant;
 use self::cache::TopicCache;
 pub use self::changes::TOPIC_ID_ANNOTATION;
 use self::configs::TopicConfigs;
+pub(crate) use self::dormant::preview_upgrade;
 pub(crate) use self::ids::uuid_of;
 use crate::codec::{ErrorCode, Uuid};
 use crate::error::Refusal;
@@ -261,8 +263,13 @@ fn is_zero(number: &u32) -> bool {
 }
 
 fn decode_row(record: &Record) -> Result<TopicRow, Error> {
-    serde_json::from_slice(&record.value)
-        .map_err(|error| Error::Invalid { message: format!("the record of topic {}: {error}", record.key) })
+    let mut row: TopicRow = serde_json::from_slice(&record.value).map_err(|error| Error::Invalid {
+        message: format!("the record of topic {}: {error}", record.key),
+    })?;
+    if row.level == 0 {
+        row.configs.mark_dormant();
+    }
+    Ok(row)
 }
 
 #[cfg(test)]
@@ -295,5 +302,9 @@ mod tests {
         let row: TopicRow = serde_json::from_str(&of_level_10).unwrap();
         assert_eq!(row.configs.allowed_skew_ms(), Some(-i64::MAX..=3_600_000));
         assert_eq!(serde_json::to_string(&row).unwrap(), of_level_10);
+        let dormant = stored.replace(r#""changing""#, r#""dormant":["retention.ms"],"changing""#);
+        let row: TopicRow = serde_json::from_str(&dormant).unwrap();
+        assert_eq!(row.configs.dormant_settings(), ["retention.ms=5"]);
+        assert_eq!(serde_json::to_string(&row).unwrap(), dormant);
     }
 }

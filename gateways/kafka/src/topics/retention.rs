@@ -32,7 +32,7 @@ impl TopicConfigs {
             compact: self.has_compacted_logs(),
             ..TopicSettings::default()
         });
-        let limit = |name| if self.deletes() { self.limit(name) } else { u64::MAX };
+        let limit = |name| if self.deletes() { self.limit_in_force(name) } else { u64::MAX };
         // Kafka deletes at its next check, so consumers are used to records that stay up to that much longer.
         let retention = span(limit("retention.ms").saturating_add(self.retention_check_ms.unwrap_or(0)));
         let segment_bytes = self.limit("segment.bytes").max(SEGMENT_BYTES_MIN);
@@ -63,7 +63,7 @@ impl TopicConfigs {
     /// How long a record stays although a later one has its key.
     fn uncompacted_ms(&self) -> u64 {
         let usual_ms = self.limit("delete.retention.ms").max(DAY_MS);
-        let longest_ms = self.limit("segment.ms").min(self.limit("max.compaction.lag.ms"));
+        let longest_ms = self.limit_in_force("segment.ms").min(self.limit_in_force("max.compaction.lag.ms"));
         usual_ms.min(longest_ms).max(self.limit("min.compaction.lag.ms")).max(UNCOMPACTED_MS_MIN)
     }
 }

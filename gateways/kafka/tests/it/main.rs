@@ -6,6 +6,7 @@ mod cluster;
 mod connections;
 mod consumers;
 mod differences;
+mod dormant;
 mod fetching;
 mod golden;
 mod group_configs;

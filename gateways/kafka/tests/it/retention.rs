@@ -130,19 +130,6 @@ async fn a_record_keeps_the_type_of_its_time_in_every_stored_form() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_topic_of_an_earlier_release_gets_what_its_settings_mean_today() {
-    let (fixture, _client) = Fixture::start(&[]).await;
-    let admin = fixture.native.admin();
-    let settings = TopicSettings { compact: true, ..TopicSettings::default() };
-    admin.create_topic_with("u~0", settings, [("kafka.topic-id".into(), "7".into())].into()).await.unwrap();
-    let row = r#"{"id":7,"partitions":1,"ready":1,"configs":{"cleanup.policy":"compact,delete"}}"#;
-    fixture.native.records().put("~gateway.kafka.topic", "u", row, None).await.unwrap();
-    sleep(Duration::from_secs(40)).await;
-    let extra = admin.extended().topic_info("u~0").await.unwrap().extra;
-    assert_eq!(extra.key_ttl, Some(Duration::from_secs(7 * 86_400)));
-}
-
-#[tokio::test(start_paused = true)]
 async fn without_compact_replaced_records_stay_and_keys_expire_until_it_is_set_again() {
     let (_fixture, mut client) = Fixture::start(&[COMPACT, SMALL_SEGMENTS, ("retention.ms", "20000")]).await;
     let keyless = batch_with(&Record::default());

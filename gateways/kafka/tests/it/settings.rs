@@ -38,15 +38,13 @@ async fn timestamps_too_far_from_now_are_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_cannot_be_promised_is_refused() {
+async fn settings_for_replicas_and_tiers_are_kept_and_impossible_topics_refused() {
     let (_fixture, mut client) =
         Fixture::start(&[("remote.log.copy.disable", "true"), ("remote.log.delete.on.disable", "true")])
             .await;
-    for (name, good, bad) in [("remote.storage.enable", "false", "true"), ("min.insync.replicas", "2", "3")] {
-        assert_eq!(client.set(name, good).await, ErrorCode::None);
-        assert_eq!(client.set(name, bad).await, ErrorCode::InvalidConfig);
-        assert_eq!(client.create("t", 1, &[(name, bad)]).await, ErrorCode::TopicAlreadyExists);
-        assert_eq!(client.create("u", 1, &[(name, bad)]).await, ErrorCode::InvalidConfig);
+    for (name, value) in [("remote.storage.enable", "true"), ("min.insync.replicas", "3")] {
+        assert_eq!(client.set(name, value).await, ErrorCode::None);
+        assert_eq!(client.create(name, 1, &[(name, value)]).await, ErrorCode::None);
     }
     let topics = vec![NewTopic { name: "u".into(), replicas: 5, ..Default::default() }];
     let created = client.call(CreateTopicsRequest { topics, ..Default::default() }).await;

@@ -13,6 +13,7 @@ mod table;
 mod targets;
 #[cfg(test)]
 mod tests;
+mod upgrade;
 
 use std::time::SystemTime;
 
@@ -31,6 +32,7 @@ pub(crate) use properties::{Properties, Status, written_name};
 pub(crate) use settings::spelled;
 pub(crate) use table::PROPERTIES;
 pub(crate) use targets::TargetRules;
+pub(crate) use upgrade::preview_upgrade;
 
 use crate::address::Address;
 

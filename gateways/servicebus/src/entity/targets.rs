@@ -5,7 +5,7 @@ use phalanx_client::ExtraQueueSettings;
 use super::{EngineSettings, Properties, Status};
 use crate::{Error, Scope};
 
-const NAMED_TARGETS_LEVEL: u32 = 10;
+pub(super) const NAMED_TARGETS_LEVEL: u32 = 10;
 
 /// The status of an entity; `None` in a cluster that does not know the settings for it yet.
 #[derive(Clone, Copy)]

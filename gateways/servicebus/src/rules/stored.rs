@@ -120,12 +120,7 @@ pub(crate) async fn set_options(
     if filter.is_empty() || is_native || !scope.state.level.has_reached(OPTIONS_LEVEL).await? {
         return Ok(());
     }
-    // Frameworks keep `1=0` beside their correlation filters, which cannot fail in Azure.
-    let has_sql = rules.iter().any(|rule| {
-        rule.action.is_some()
-            || (matches!(rule.filter, RuleFilter::Sql(_))
-                && rule.condition().is_ok_and(|text| text != "1 = 0"))
-    });
+    let has_sql = can_fail(&rules);
     *filter = without_options(filter).to_owned();
     if has_sql && properties.dead_letter_on_filter_error {
         filter.insert_str(0, USE_DEAD_LETTERS);
@@ -134,6 +129,20 @@ pub(crate) async fn set_options(
         filter.insert_str(0, USE_DOUBLES);
     }
     Ok(())
+}
+
+/// Whether a rule can fail, and the filter would then make no dead letter.
+pub(crate) fn fails_silently(filter: &str, annotations: &Annotations) -> bool {
+    !filter.is_empty() && !filter.contains(USE_DEAD_LETTERS) && can_fail(&load(filter, annotations, 0))
+}
+
+/// Frameworks keep `1=0` beside their correlation filters, which cannot fail in Azure.
+fn can_fail(rules: &[Rule]) -> bool {
+    rules.iter().any(|rule| {
+        rule.action.is_some()
+            || (matches!(rule.filter, RuleFilter::Sql(_))
+                && rule.condition().is_ok_and(|text| text != "1 = 0"))
+    })
 }
 
 /// All rules without an action give one message together, and each other rule gives a copy.

@@ -25,6 +25,7 @@ async fn bind(fixture: &Fixture, queue: &str, policy: &str, filter: &str) {
     let mut annotations = Annotations::from([("sns.attribute.RawMessageDelivery".to_owned(), "True".into())]);
     if !policy.is_empty() {
         annotations.insert("sns.attribute.FilterPolicy".to_owned(), policy.to_owned().into());
+        annotations.insert("sns.compares-types".to_owned(), "true".into());
     }
     let conditions = Conditions { filter: filter.to_owned(), ..Conditions::default() };
     let admin = fixture.client.admin();
@@ -143,6 +144,22 @@ async fn a_subscription_of_version_0_1_compares_with_types() {
     assert_eq!(bodies(&forwarded(&fixture, "but").await), ["word", "one", "half"]);
     assert_eq!(bodies(&forwarded(&fixture, "number").await), ["one", "half"]);
     assert_eq!(bodies(&forwarded(&fixture, "text").await), ["digit"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_policy_of_version_0_1_takes_all_that_it_took_until_it_is_set_again() {
+    let policy = r#"{"colour":[1]}"#;
+    let (fixture, topic) = start(policy, r#""colour" = 1"#).await;
+    let admin = fixture.client.admin();
+    let mut old = admin.list_bindings("t.topic").await.unwrap().remove(0);
+    old.annotations.remove("sns.compares-types");
+    admin.update_binding_with("t.topic", "q", old.conditions, Some(old.annotations), None).await.unwrap();
+    fixture.publish(&topic, "array", &colour("String.Array", "[1, 2]")).await;
+    fixture.publish(&topic, "before", &colour("String", "1")).await;
+    let arn = fixture.subscribe(&topic, "q", &[RAW]).await;
+    fixture.change(&arn, ("FilterPolicy", policy)).await.unwrap();
+    fixture.publish(&topic, "after", &colour("String", "1")).await;
+    assert_eq!(bodies(&forwarded(&fixture, "q").await), ["array", "before"]);
 }
 
 /// Takes the next message of a queue, which must have this body.

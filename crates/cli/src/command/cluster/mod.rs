@@ -15,11 +15,12 @@ mod resources;
 mod scrub;
 mod standby;
 mod status;
+mod upgrade;
 pub mod verdict;
 
 use std::time::Duration;
 
-use phalanx_client::{Admin, NodeChange, Upgrade};
+use phalanx_client::{Admin, NodeChange};
 use phalanx_operator::cluster::ClusterView;
 use serde::Serialize;
 
@@ -52,6 +53,9 @@ pub async fn run(command: ClusterCommand, common: &CommonArgs) -> Outcome {
     match command {
         ClusterCommand::Recover(args) => return recover::run(args, common).await,
         ClusterCommand::Promote { dry_run, force } => return standby::promote(dry_run, force, common).await,
+        ClusterCommand::Upgrade { dry_run, yes } => {
+            return Box::pin(upgrade::run(dry_run, yes, common)).await;
+        }
         _ => {}
     }
     let mut destination = ClusterConnection::of(common)?;
@@ -117,10 +121,11 @@ async fn run_connected(command: ClusterCommand, admin: Admin, common: &CommonArg
         }
         ClusterCommand::Scrub { start, wait } => scrub::run(&admin, start, wait, common).await,
         ClusterCommand::AddShards { total } => add_shards(&admin, total, common).await,
-        ClusterCommand::Upgrade => upgrade(&admin, common).await,
         ClusterCommand::ForgetStandby { address } => standby::forget(&admin, &address, common).await,
-        // Handled above, because they need no cluster.
-        ClusterCommand::Recover(_) | ClusterCommand::Promote { .. } => Ok(()),
+        // Handled above, because they connect in their own ways, or not at all.
+        ClusterCommand::Recover(_) | ClusterCommand::Promote { .. } | ClusterCommand::Upgrade { .. } => {
+            Ok(())
+        }
     }
 }
 
@@ -129,29 +134,6 @@ async fn add_shards(admin: &Admin, total: u64, common: &CommonArgs) -> Outcome {
     let remark = if shards > total { " already, and none can be removed" } else { "" };
     show(common.output, &serde_json::json!({ "shards": shards }), || {
         format!("the cluster has {shards} shards{remark}")
-    })
-}
-
-#[derive(Serialize)]
-struct UpgradeJson {
-    feature_level: u32,
-    newest_level: u32,
-    older_nodes: Vec<u64>,
-}
-
-async fn upgrade(admin: &Admin, common: &CommonArgs) -> Outcome {
-    let Upgrade { feature_level, newest_level, older_nodes } = admin.upgrade().await?;
-    let json = UpgradeJson { feature_level, newest_level, older_nodes };
-    show(common.output, &json, || {
-        if feature_level == newest_level {
-            return format!(
-                "the cluster is at feature level {feature_level}, the newest that its nodes know"
-            );
-        }
-        format!(
-            "the cluster is at feature level {feature_level}; for level {newest_level} these nodes need the newer version: {}",
-            node_list(&json.older_nodes)
-        )
     })
 }
 

@@ -15,6 +15,7 @@ use phalanx_canary::Canary;
 use phalanx_proto::health::NodeCondition;
 use phalanx_proto::v1;
 use phalanx_proto::v1::cluster_server::Cluster;
+use phalanx_state_machine::feature_level::LEVEL;
 use tonic::{Request, Response, Status};
 
 use super::admin_call::{AdminApi, RequestTarget};
@@ -63,6 +64,7 @@ impl Cluster for AdminApi {
                 .map(|one| one.id())
                 .collect(),
             feature_level: members::feature_level(state),
+            newest_level: LEVEL,
             clock: Some(clock_to_proto(state.catalog().clock.time_of_day().status())),
             resources: Some(resources::report(state)),
             scrub: Some(state.scrub.status()),

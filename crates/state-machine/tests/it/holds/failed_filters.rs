@@ -51,7 +51,7 @@ fn an_upgrade_gives_options_only_to_the_filters_of_gateways() {
     let cases = [
         ("t/native", vec![("other", "x")], ""),
         ("t/jms", vec![("amqp10.subscription", "x")], "use doubles; "),
-        ("t/on", vec![("servicebus.rules", "x")], "use doubles; use dead_letters; "),
+        ("t/on", vec![("servicebus.rules", "x")], "use doubles; "),
         ("t/off", vec![("servicebus.rules", "x"), ("servicebus.entity", off)], "use doubles; "),
     ];
     let object = |name: &str, kind: QueueKind| CreateQueue {

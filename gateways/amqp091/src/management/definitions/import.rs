@@ -18,7 +18,7 @@ use crate::management::fields::Fields;
 use crate::management::reply::{ApiError, Result};
 use crate::management::users::Users;
 use crate::management::{bindings, exchanges, hosts, parameters, policies, queues};
-use crate::topology::keys::{Place, check_supported};
+use crate::topology::keys::is_of_federation;
 use crate::topology::records::HostSettings;
 use crate::topology::{PARALLEL_CALLS, ROOT, Session, Topology, namespace_of};
 
@@ -232,8 +232,7 @@ impl<'a> Import<'a> {
     async fn import_policy(&self, item: &Fields, fields: &Fields, is_operator: bool) -> ItemOutcome {
         let mut policy = policies::read(item.required("name")?, fields, is_operator)?;
         // The other keys may be what keeps messages, such as a dead-letter exchange.
-        let is_refused = |key: &&String| check_supported(Place::Policy, key).is_err();
-        let ignored: Vec<_> = policy.definition.keys().filter(is_refused).cloned().collect();
+        let ignored: Vec<_> = policy.definition.keys().filter(|key| is_of_federation(key)).cloned().collect();
         policy.definition.retain(|key, _| !ignored.contains(key));
         self.session(item).await?.policies().put(policy).await?;
         Ok((!ignored.is_empty()).then(|| format!("not supported, and left out: {}", ignored.join(", "))))

@@ -75,8 +75,12 @@ pub(super) fn check_policy_key(key: &str, value: &Value) -> Result<(), String> {
     }
 }
 
+pub(crate) fn is_of_federation(key: &str) -> bool {
+    key.starts_with("federation-upstream")
+}
+
 /// Fails, with the reason, if a key asks for what Phalanx does not have.
-pub(crate) fn check_supported(place: Place, key: &str) -> Result<(), String> {
+fn check_supported(place: Place, key: &str) -> Result<(), String> {
     match find(place, key).map(|keys| keys.effect) {
         Some(SettingEffect::Refused(why)) => Err(why.to_owned()),
         _ => Ok(()),

@@ -95,7 +95,7 @@ pub(super) const TABLE: &[Keys] = &[
     Keys {
         names: &["federation-upstream", "federation-upstream-set", "federation-upstream-pattern"],
         places: &[Policy],
-        effect: Refused("there is no federation"),
+        effect: Irrelevant("there is no federation, and the node logs a warning"),
     },
     Keys { names: &["alternate-exchange"], places: &[Exchange, Policy], effect: AsInOriginal },
     Keys { names: &["x-delayed-type"], places: &[Exchange], effect: AsInOriginal },

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use phalanx_client::{Client, Error, Extended, Queue};
 
 use crate::topology::dead_letters::DeadLetterRoutes;
+use crate::topology::dormant::ZERO_LIMITS_LEVEL;
 use crate::topology::errors::Result;
 use crate::topology::for_each;
 use crate::topology::queues::{DeclaredQueue, LengthLimits, grow_share, within_quota};
@@ -45,6 +46,8 @@ impl PolicyApplier {
     ) -> Result<()> {
         let Some(mut declared) = DeclaredQueue::of(&queue) else { return Ok(()) };
         let definition = self.records.read().policies.definition(&queue.name, declared.is_quorum);
+        let marked =
+            self.records.read().policies.definition_since(&queue.name, declared.is_quorum, ZERO_LIMITS_LEVEL);
         let mut settings = queue.settings();
         let lacked_settings = has_ready_max && declared.add_delivery_settings(&mut settings);
         if definition != declared.policy {
@@ -52,17 +55,17 @@ impl PolicyApplier {
             self.length_limits.clear(&mut settings);
             settings = settings.map(|base| declared.with_limits(&queue.name, base));
             if has_zero_limits {
-                declared.add_zero_limits(&mut settings);
+                declared.add_zero_limits(&marked, &mut settings);
             }
             self.dead_letter_routes.create_transit_queue(&settings).await?;
             self.dead_letter_routes.update(&queue, &declared).await?;
         } else {
             let has_old_limit =
                 has_ready_max && LengthLimits::restore(&mut settings, &declared.settings(&queue.name));
-            // An upgrade deletes nothing, so a limit of 0 waits until the message that it had let in is gone.
+            // A limit of 0 that has counted as 1 waits until the message that it had let in is gone.
             let mut with_zero = settings.clone();
             let lacked_zero = has_zero_limits
-                && declared.add_zero_limits(&mut with_zero)
+                && declared.add_zero_limits(&marked, &mut with_zero)
                 && self.client.admin().queue_info(&queue.name).await.is_ok_and(|info| info.ready == 0);
             if lacked_zero {
                 settings = with_zero;

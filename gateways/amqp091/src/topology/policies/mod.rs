@@ -6,10 +6,11 @@ mod applier;
 mod set;
 
 use phalanx_client::AccessAction;
-use phalanx_gateway::Resource;
+use phalanx_gateway::{LogLimit, Resource};
 
 use super::Session;
 use super::errors::{Result, access_refused, check_name, precondition_failed};
+use super::keys::is_of_federation;
 use super::records::{Entry, Policy, policy_key};
 pub(super) use applier::PolicyApplier;
 pub(super) use set::PolicySet;
@@ -42,8 +43,15 @@ impl<'a> Policies<'a> {
     }
 
     /// Creates or replaces a policy. Returns whether it is new. [`Self::apply`] must follow.
-    pub(crate) async fn put(self, policy: Policy) -> Result<bool> {
+    pub(crate) async fn put(self, mut policy: Policy) -> Result<bool> {
+        static LOG_LIMIT: LogLimit = LogLimit::new();
         let is_new = self.plan(&policy).await?;
+        policy.set_at_level = self.session.host.length_limits.mark_for(&policy.definition).await?;
+        if policy.definition.keys().any(|key| is_of_federation(key))
+            && let Some(silent) = LOG_LIMIT.admit()
+        {
+            tracing::warn!(policy = policy.name, silent, "there is no federation, so its keys are only kept");
+        }
         self.session.host.records.put(&Entry::Policy(policy), None).await?;
         Ok(is_new)
     }

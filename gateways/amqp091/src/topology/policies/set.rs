@@ -86,10 +86,22 @@ impl PolicySet {
 
     /// What policy and operator policy say together. Of two limits, the lower counts.
     pub(in crate::topology) fn definition(&self, queue: &str, is_quorum: bool) -> Arguments {
+        self.definition_since(queue, is_quorum, 0)
+    }
+
+    /// The same, as far as the two have the mark of this feature level or a later one.
+    pub(in crate::topology) fn definition_since(
+        &self,
+        queue: &str,
+        is_quorum: bool,
+        level: u32,
+    ) -> Arguments {
         let policies =
             [false, true].map(|is_operator| self.find(queue, PolicyTarget::Queue { is_quorum }, is_operator));
         let mut definition = Arguments::new();
-        for (key, value) in policies.into_iter().flatten().flat_map(|policy| &policy.definition) {
+        let marked =
+            policies.into_iter().flatten().filter(|policy| policy.set_at_level.unwrap_or(0) >= level);
+        for (key, value) in marked.flat_map(|policy| &policy.definition) {
             let limit = definition.get(key).and_then(|earlier| earlier.as_u64());
             if limit.is_none_or(|limit| value.as_u64().is_some_and(|other| other < limit)) {
                 definition.insert(key.clone(), value.clone());

@@ -12,6 +12,7 @@ use super::{DeclaredQueue, Lookup, QueueStatus, Queues, is_client_queue, within_
 use crate::codec::FieldTable;
 use crate::error::{ReplyCode, ReplyError};
 use crate::topology::arguments;
+use crate::topology::dormant::ZERO_LIMITS_LEVEL;
 use crate::topology::errors::{Result, access_refused, precondition_failed};
 use crate::topology::keys::{self, Place};
 
@@ -112,8 +113,10 @@ impl Queues<'_> {
         if limits.has_ready_max().await? {
             declared.add_delivery_settings(&mut settings);
         }
+        let records = &self.session.host.records;
+        let marked = records.read().policies.definition_since(name, declared.is_quorum, ZERO_LIMITS_LEVEL);
         let mut with_zero = settings.clone();
-        let is_zero = declared.add_zero_limits(&mut with_zero) && limits.has_zero_limits().await?;
+        let is_zero = declared.add_zero_limits(&marked, &mut with_zero) && limits.has_zero_limits().await?;
         Ok(if is_zero { with_zero } else { settings })
     }
 
@@ -169,6 +172,7 @@ impl Queues<'_> {
         let admin = host.client.admin();
         let admin = admin.extended();
         self.check_creation(name, &declared)?;
+        declared.set_at_level = host.length_limits.mark_for(&declared.arguments).await?;
         host.records.sync_for(Instant::now()).await?;
         declared.policy = host.records.read().policies.definition(name, declared.is_quorum);
         let settings = self.implied_settings(name, &declared).await?;

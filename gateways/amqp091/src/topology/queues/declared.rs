@@ -11,6 +11,7 @@ use crate::error::{ReplyCode, ReplyError};
 use crate::limits::EXPIRATION_MS_MAX;
 use crate::topology::arguments::{self, Arguments, type_name};
 use crate::topology::dead_letters::{transit_index, transit_queue};
+use crate::topology::dormant::ZERO_LIMITS_LEVEL;
 use crate::topology::errors::{ObjectName, Result, precondition_failed};
 
 pub(crate) const ANNOTATION: &str = "amqp";
@@ -59,6 +60,9 @@ pub(crate) struct DeclaredQueue {
     pub(crate) arguments: Arguments,
     /// What the policies said when the settings were last set.
     pub(crate) policy: Arguments,
+    /// The feature level at which it was written, if it has a key that earlier releases only stored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) set_at_level: Option<u32>,
 }
 
 impl DeclaredQueue {
@@ -195,17 +199,27 @@ impl DeclaredQueue {
     }
 
     /// Adds the settings of feature level 10 for length limits of 0, which otherwise count as 1. Returns
-    /// whether any was missing.
-    pub(in crate::topology) fn add_zero_limits(&self, settings: &mut Extended<QueueSettings>) -> bool {
+    /// whether any was missing. `marked` is what the policies say that were written at that level.
+    pub(in crate::topology) fn add_zero_limits(
+        &self,
+        marked: &Arguments,
+        settings: &mut Extended<QueueSettings>,
+    ) -> bool {
         // A quorum queue of RabbitMQ takes one message before it rejects. The consumers of parts ask for a
         // message only when one waits.
         if (self.is_quorum && settings.overflow == Overflow::Reject) || self.parts().is_some() {
             return false;
         }
         let before = settings.extra.clone();
-        settings.extra.ready_max_zero |= self.limit("max-length") == Some(0);
-        settings.extra.ready_bytes_max_zero |= self.limit("max-length-bytes") == Some(0);
+        settings.extra.ready_max_zero |= self.has_zero_limit("max-length", marked);
+        settings.extra.ready_bytes_max_zero |= self.has_zero_limit("max-length-bytes", marked);
         settings.extra != before
+    }
+
+    pub(in crate::topology) fn has_zero_limit(&self, key: &str, marked: &Arguments) -> bool {
+        let own =
+            self.arguments.get(&format!("x-{key}")).filter(|_| self.set_at_level >= Some(ZERO_LIMITS_LEVEL));
+        own.into_iter().chain(marked.get(key)).any(|value| value.as_u64() == Some(0))
     }
 
     pub(super) fn parts(&self) -> Option<u32> {
@@ -247,7 +261,7 @@ impl DeclaredQueue {
     }
 
     /// Of a limit in an argument and one in a policy, the lower counts.
-    fn limit(&self, key: &str) -> Option<u64> {
+    pub(in crate::topology) fn limit(&self, key: &str) -> Option<u64> {
         self.values(key).filter_map(Value::as_u64).min()
     }
 
@@ -256,7 +270,7 @@ impl DeclaredQueue {
         self.values(key).find_map(Value::as_str)
     }
 
-    fn values<'a>(&'a self, key: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
+    pub(in crate::topology) fn values<'a>(&'a self, key: &str) -> impl Iterator<Item = &'a Value> + use<'a> {
         self.arguments.get(&format!("x-{key}")).into_iter().chain(self.policy.get(key))
     }
 }

@@ -30,7 +30,10 @@ enum RetryType {
 impl DelayedRetry {
     /// `None` unless it is a quorum queue.
     pub(super) fn of(declared: &DeclaredQueue) -> Option<Self> {
-        declared.is_quorum.then(|| Self::read(&declared.arguments, "x-"))
+        // Earlier releases only stored the arguments, and refused the keys in a policy.
+        let none = Arguments::new();
+        let arguments = if declared.set_at_level.is_some() { &declared.arguments } else { &none };
+        declared.is_quorum.then(|| Self::read(arguments, "x-"))
     }
 
     fn read(values: &Arguments, prefix: &str) -> Self {

@@ -7,10 +7,11 @@ use phalanx_client::{Error, Extended, Overflow, QueueSettings};
 use phalanx_gateway::FeatureLevel;
 
 use super::declared::{BODY_BYTES_MAX, BYTES_MAX, LENGTH_MAX};
+use crate::topology::arguments::Arguments;
+use crate::topology::dormant::{LOWEST_MARK, ZERO_LIMITS_LEVEL, needs_mark};
 use crate::topology::errors::Result;
 
 const READY_MAX_LEVEL: u32 = 9;
-const ZERO_LIMITS_LEVEL: u32 = 10;
 const EVICTS_ONLY_READY_LEVEL: u32 = 10;
 
 pub(in crate::topology) struct LengthLimits {
@@ -30,6 +31,19 @@ impl LengthLimits {
     /// Whether the cluster knows limits of 0.
     pub(in crate::topology) async fn has_zero_limits(&self) -> Result<bool> {
         Ok(self.has_reached(ZERO_LIMITS_LEVEL).await?)
+    }
+
+    /// The `set_at_level` of a queue or policy that is written now with these values.
+    pub(in crate::topology) async fn mark_for(&self, values: &Arguments) -> Result<Option<u32>> {
+        if !needs_mark(values) {
+            return Ok(None);
+        }
+        match self.level.has_reached(ZERO_LIMITS_LEVEL).await {
+            Ok(false) => Ok(Some(LOWEST_MARK)),
+            // An import may lack the right to read the level, and its limits must still count.
+            Ok(true) | Err(Error::Denied { .. }) => Ok(Some(ZERO_LIMITS_LEVEL)),
+            Err(error) => Err(error.into()),
+        }
     }
 
     /// Keeps a queue whose size is its share of a quota from evicting by that size, if the cluster can.

@@ -84,7 +84,7 @@ impl QueueStatus {
             in_flight_count: 0,
             consumers: 0,
             is_quorum: declared.as_ref().is_some_and(|declared| declared.is_quorum),
-            timeout: declared.as_ref().map(DeclaredTimeout::of),
+            timeout: declared.as_ref().map(|declared| DeclaredTimeout::of(queue, declared)),
             retry: declared.as_ref().and_then(DelayedRetry::of),
             is_declared: declared.is_some(),
             is_single_active: declared.is_some() && queue.settings.single_active,

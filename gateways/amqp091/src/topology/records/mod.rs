@@ -78,6 +78,9 @@ pub(crate) struct Policy {
     pub(crate) apply_to: String,
     pub(crate) priority: i64,
     pub(crate) definition: Arguments,
+    /// The feature level at which it was written, if it has a key that earlier releases only stored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) set_at_level: Option<u32>,
 }
 
 /// Where the dead letters of a queue go. It outlives the queue until the last of them is routed.

@@ -236,6 +236,7 @@ async fn an_exclusive_queue_outlasts_its_gateway_until_its_dead_letters_have_lef
         apply_to: "all".into(),
         priority: 0,
         definition: serde_json::from_value(definition).unwrap(),
+        set_at_level: None,
     };
     fixture.one.policies().put(policy).await.unwrap();
     fixture.one.policies().apply().await.unwrap();

@@ -4,6 +4,7 @@ mod dead_letters;
 mod delays;
 mod queues;
 mod routing;
+mod upgrade;
 
 use std::time::Duration;
 

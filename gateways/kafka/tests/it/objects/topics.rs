@@ -61,7 +61,7 @@ async fn a_dry_run_says_and_refuses_the_same_as_the_real_run() {
             json!({ "partitions": 1 }),
             json!({ "partition": 3 }),
             json!({ "configs": { "retention.ms": "long" } }),
-            json!({ "configs": { "min.insync.replicas": 5 } }),
+            json!({ "configs": { "min.insync.replicas": 0 } }),
             json!({ "phalanx": { "2": {} } }),
         ] {
             operator.apply("t", &spec, is_dry_run).await.unwrap_err();

@@ -18,8 +18,9 @@ use super::{TopicAddress, read_attributes, write_attributes};
 use crate::call::Call;
 use crate::wire::ApiError;
 pub(super) use form::FormCache;
+pub(crate) use outdated::preview_upgrade;
 pub(super) use outdated::warn_of_outdated;
-use verdicts::{VERDICTS_LEVEL, with_verdicts};
+use verdicts::{STRICT_ANNOTATION, VERDICTS_LEVEL, with_verdicts};
 pub(super) use verdicts::{add_verdicts, compared_types};
 
 /// The bindings of a topic, as the caller may see them.
@@ -65,6 +66,9 @@ pub(super) async fn update(
     // A message with verdicts may be on its way.
     if call.state.level.has_reached(VERDICTS_LEVEL).await? {
         wanted = with_verdicts(wanted, &topic.name, &changed.name);
+        if name == FILTER_POLICY {
+            annotations.insert(STRICT_ANNOTATION.to_owned(), "true".into());
+        }
     }
     let version = Some(changed.version);
     let update = admin.update_binding_with(&topic.name, &changed.name, wanted, Some(annotations), version);

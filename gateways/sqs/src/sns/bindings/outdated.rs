@@ -5,8 +5,10 @@
 
 use std::time::Duration;
 
-use phalanx_client::{Client, Error};
+use phalanx_client::{Binding, Client, Error};
+use phalanx_gateway::upgrade::{LevelStep, UpgradeNote};
 
+use super::verdicts::{STRICT_ANNOTATION, VERDICTS_LEVEL};
 use crate::sns::topic::naming::TOPIC_SUFFIX;
 
 /// Pause while the catalog cannot be read.
@@ -26,29 +28,52 @@ pub(in crate::sns) async fn warn_of_outdated(client: Client) {
     }
 }
 
-/// Returns whether there are any.
-async fn warn_of_each(client: &Client) -> Result<bool, Error> {
-    let mut has_warned = false;
-    let admin = client.admin();
-    for stored in admin.list_topics().await? {
-        let Some(topic) = stored.name.strip_suffix(TOPIC_SUFFIX) else { continue };
-        let bindings = match admin.list_bindings(&stored.name).await {
-            Err(error) if error.is_queue_missing() => continue,
-            listed => listed?,
-        };
-        // Gateways name a binding after its queue.
-        for binding in bindings.iter().filter(|binding| binding.name == binding.target) {
-            tracing::warn!(
-                namespace = client.namespace(),
-                topic,
-                queue = binding.target,
-                "a subscription of SNS is from before feature level 9: while its queue is missing, messages \
-                 wait in the topic, also with a RedrivePolicy. Below level 10 it misses arrays and a \
-                 recreated queue. To replace it, stop the publishers, drain the queue, then call \
-                 Unsubscribe, and Subscribe with the same attributes"
-            );
-            has_warned = true;
+pub(crate) async fn preview_upgrade(client: Client, step: LevelStep) -> Result<Vec<UpgradeNote>, Error> {
+    let mut notes = Vec::new();
+    for binding in list_outdated(&client).await? {
+        let object = format!("subscription {}/{}", binding.topic, binding.name);
+        if step.reaches(VERDICTS_LEVEL) {
+            let text = "it also gets arrays that match its policy, and feeds a queue that was created anew";
+            notes.push(UpgradeNote::change(&object, text));
+        }
+        let is_lax =
+            !binding.conditions.filter.is_empty() && !binding.annotations.contains_key(STRICT_ANNOTATION);
+        if is_lax && step.to >= VERDICTS_LEVEL {
+            notes.push(UpgradeNote::dormant(&object, "a mismatch of types", "its FilterPolicy is set again"));
         }
     }
-    Ok(has_warned)
+    Ok(notes)
+}
+
+/// Returns whether there are any.
+async fn warn_of_each(client: &Client) -> Result<bool, Error> {
+    let bindings = list_outdated(client).await?;
+    for binding in &bindings {
+        tracing::warn!(
+            namespace = client.namespace(),
+            topic = binding.topic.strip_suffix(TOPIC_SUFFIX),
+            queue = binding.target,
+            "a subscription of SNS is from before feature level 9: while its queue is missing, messages wait \
+             in the topic, also with a RedrivePolicy. Below level 10 it misses arrays and a recreated \
+             queue. To replace it, stop the publishers, drain the queue, then call Unsubscribe, and \
+             Subscribe with the same attributes"
+        );
+    }
+    Ok(!bindings.is_empty())
+}
+
+async fn list_outdated(client: &Client) -> Result<Vec<Binding>, Error> {
+    let admin = client.admin();
+    let mut topics = admin.list_topics().await?;
+    topics.retain(|topic| topic.name.ends_with(TOPIC_SUFFIX));
+    let mut bindings: Vec<Binding> = Vec::new();
+    for topic in topics {
+        match admin.list_bindings(&topic.name).await {
+            Err(error) if error.is_queue_missing() => {}
+            listed => bindings.extend(listed?),
+        }
+    }
+    // Gateways name a binding after its queue.
+    bindings.retain(|binding| binding.name == binding.target);
+    Ok(bindings)
 }

@@ -20,6 +20,9 @@ use crate::wire::errors::{ApiError, SERVICE_UNAVAILABLE};
 pub(super) const VERDICTS_LEVEL: u32 = 10;
 /// Says that the shard of a binding has the filter that reads verdicts. The catalog has it earlier. Stored.
 const READY_ANNOTATION: &str = "sns.reads-verdicts";
+/// Says that the filter policy was set at that level. An earlier one ignored types, and keeps taking all that
+/// it took (ADR 0087). Stored.
+pub(super) const STRICT_ANNOTATION: &str = "sns.compares-types";
 /// Attempts while others change the bindings.
 const ATTEMPTS_MAX: usize = 8;
 
@@ -118,6 +121,9 @@ fn write_verdicts<'a>(
         for (message, verdicts) in &mut judged {
             // A binding without a policy may get one before the message arrives.
             let is_match = policy.as_ref().is_none_or(|policy| policy.matches(message));
+            if !is_match && !binding.annotations.contains_key(STRICT_ANNOTATION) {
+                continue;
+            }
             // A filter may take what its policy does not: the text of an array differs from each excluded
             // value, and may have a wanted prefix. Other filters need not be told to fail.
             if is_match

@@ -1,0 +1,81 @@
+//! Arguments and policy keys that a release only stored. They would drop, delay or return messages, so they
+//! count only where a later version has written them, which leaves its feature level as a mark (ADR 0087).
+//!
+//! Declaring an existing queue leaves no mark, because libraries do that whenever they reconnect.
+
+use std::time::Duration;
+
+use phalanx_client::{Client, Error, Queue};
+use phalanx_gateway::upgrade::{DORMANT_SETTINGS_LEVEL, LevelStep, UpgradeNote};
+
+use super::DeclaredQueue;
+use super::arguments::Arguments;
+use super::policies::PolicySet;
+use super::records::{Entry, KIND};
+
+/// The mark of all that is written below [`ZERO_LIMITS_LEVEL`].
+pub(super) const LOWEST_MARK: u32 = 9;
+pub(super) const ZERO_LIMITS_LEVEL: u32 = 10;
+pub(super) const CONSUMER_TIMEOUT: &str = "consumer-timeout";
+const RETRY_TYPE: &str = "delayed-retry-type";
+const LENGTH_LIMITS: [&str; 2] = ["max-length", "max-length-bytes"];
+/// Only version 0.1 gave its queues this lease.
+const LEASE_OF_0_1: Duration = Duration::from_secs(12 * 3_600);
+
+/// Whether arguments, or the definition of a policy, have such a key.
+pub(super) fn needs_mark(values: &Arguments) -> bool {
+    values.iter().any(|(name, value)| {
+        let key = name.trim_start_matches("x-");
+        key == CONSUMER_TIMEOUT
+            || key.starts_with("delayed-retry-")
+            || (LENGTH_LIMITS.contains(&key) && value.as_u64() == Some(0))
+    })
+}
+
+/// The release after 0.1 enforced consumer timeouts and left no mark either, so the queue's age decides.
+pub(super) fn predates_consumer_timeouts(queue: &Queue) -> bool {
+    queue.settings.lease == Some(LEASE_OF_0_1)
+}
+
+pub(crate) async fn preview_upgrade(client: Client, step: LevelStep) -> Result<Vec<UpgradeNote>, Error> {
+    let mut notes = Vec::new();
+    if step.to < DORMANT_SETTINGS_LEVEL {
+        return Ok(notes);
+    }
+    let mut policies = PolicySet::default();
+    for record in client.records().list(KIND, "").await? {
+        if let Ok(Entry::Policy(policy)) = serde_json::from_slice::<Entry>(&record.value) {
+            policies.insert(policy);
+        }
+    }
+    for queue in client.admin().list_queues().await? {
+        let Some(declared) = DeclaredQueue::of(&queue) else { continue };
+        for setting in dormant_settings(&queue, &declared, &policies) {
+            let until = "a policy sets it again, or the queue is created anew";
+            notes.push(UpgradeNote::dormant(&format!("queue {}", queue.name), &setting, until));
+        }
+    }
+    Ok(notes)
+}
+
+fn dormant_settings(queue: &Queue, declared: &DeclaredQueue, policies: &PolicySet) -> Vec<String> {
+    let marked = |level| policies.definition_since(&queue.name, declared.is_quorum, level);
+    let mut settings = Vec::new();
+    for key in LENGTH_LIMITS {
+        if declared.limit(key) == Some(0) && !declared.has_zero_limit(key, &marked(ZERO_LIMITS_LEVEL)) {
+            settings.push(format!("{key}=0, which counts as 1,"));
+        }
+    }
+    for (key, applies) in
+        [(RETRY_TYPE, declared.is_quorum), (CONSUMER_TIMEOUT, predates_consumer_timeouts(queue))]
+    {
+        if let Some(value) = declared.values(key).next()
+            && applies
+            && declared.set_at_level.is_none()
+            && !marked(LOWEST_MARK).contains_key(key)
+        {
+            settings.push(format!("{key}={value}"));
+        }
+    }
+    settings
+}

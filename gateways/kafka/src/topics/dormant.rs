@@ -1,0 +1,99 @@
+//! Limits that a topic only stored below feature level 9. They would delete or refuse records, so they stay
+//! without effect until they are set again (ADR 0087).
+
+use phalanx_client::{Client, Error};
+use phalanx_gateway::upgrade::{DORMANT_SETTINGS_LEVEL, LevelStep, UpgradeNote};
+
+use super::configs::TopicConfigs;
+use super::{KIND, decode_row};
+use crate::feature_level::KEY_RETENTION_LEVEL;
+
+const POLICY: &str = "cleanup.policy";
+/// With `compact,delete`, they delete the newest record of a key.
+const KEY_LIMITS: [&str; 2] = ["retention.bytes", "retention.ms"];
+/// They can remove a replaced record before `delete.retention.ms`, for which it used to stay.
+const COMPACTION_LIMITS: [&str; 2] = ["max.compaction.lag.ms", "segment.ms"];
+const TIMESTAMP_LIMITS: [&str; 3] = [
+    "message.timestamp.after.max.ms",
+    "message.timestamp.before.max.ms",
+    "message.timestamp.difference.max.ms",
+];
+
+impl TopicConfigs {
+    /// For a row that was written below level 9.
+    pub(super) fn mark_dormant(&mut self) {
+        let mut names = TIMESTAMP_LIMITS.to_vec();
+        if self.is_compacted() {
+            let kept_ms = self.limit("delete.retention.ms");
+            names.extend(COMPACTION_LIMITS.into_iter().filter(|name| self.limit(name) < kept_ms));
+            names.extend(KEY_LIMITS.into_iter().filter(|_| self.deletes()));
+        }
+        names.retain(|name| self.limit(name) < i64::MAX.unsigned_abs());
+        self.dormant = names.into_iter().map(str::to_owned).collect();
+    }
+
+    /// Such as `retention.ms=5000`.
+    pub(crate) fn dormant_settings(&self) -> Vec<String> {
+        self.dormant.iter().map(|name| format!("{name}={}", self.get(name))).collect()
+    }
+
+    /// As [`Self::limit`], but a dormant one is none.
+    pub(super) fn limit_in_force(&self, name: &str) -> u64 {
+        if self.dormant.contains(name) { u64::MAX } else { self.limit(name) }
+    }
+
+    /// Call it when a client sets `name`.
+    pub(super) fn activate(&mut self, name: &str) {
+        self.dormant.remove(name);
+        if name == POLICY {
+            self.dormant.retain(|other| !KEY_LIMITS.contains(&other.as_str()));
+        }
+    }
+
+    /// For settings that replace all of `before`. Their sender must repeat those that it does not mean to
+    /// change, so only another value activates one.
+    pub(crate) fn keep_dormant(&mut self, before: &Self) {
+        self.dormant.clone_from(&before.dormant);
+        for (name, value) in self.all_given().clone() {
+            if before.get(&name) != value {
+                self.activate(&name);
+            }
+        }
+    }
+
+    /// An `AlterConfigs` that changes nothing can only be meant to set its values again.
+    pub(crate) fn activated_if_repeated(mut self, before: &Self) -> Self {
+        let given = self.all_given().clone();
+        if given.iter().all(|(name, value)| before.get(name) == value.as_str())
+            && before.all_given().keys().all(|name| given.contains_key(name) || before.is_inherited(name))
+        {
+            given.keys().for_each(|name| self.activate(name));
+        }
+        self
+    }
+}
+
+pub(crate) async fn preview_upgrade(client: Client, step: LevelStep) -> Result<Vec<UpgradeNote>, Error> {
+    let mut notes = Vec::new();
+    for record in client.records().list(KIND, "").await? {
+        let row = decode_row(&record)?;
+        let object = format!("topic {}", record.key);
+        for setting in row.configs.dormant_settings() {
+            if step.to >= DORMANT_SETTINGS_LEVEL {
+                notes.push(UpgradeNote::dormant(&object, &setting, "it is set again"));
+            } else if step.reaches(KEY_RETENTION_LEVEL) {
+                let text = format!(
+                    "older nodes will DELETE OR REFUSE RECORDS by {setting}, which had no effect: first give \
+                     all nodes this version"
+                );
+                notes.push(UpgradeNote::change(&object, &text));
+            }
+        }
+        let has_size = !row.configs.is_compacted() && row.configs.limit("retention.bytes") != u64::MAX;
+        if has_size && step.reaches(KEY_RETENTION_LEVEL) {
+            let text = "each partition may keep segment.bytes more than retention.bytes";
+            notes.push(UpgradeNote::change(&object, text));
+        }
+    }
+    Ok(notes)
+}

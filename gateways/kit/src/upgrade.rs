@@ -1,0 +1,54 @@
+//! What a gateway tells an operator before the feature level rises (ADR 0087).
+
+use futures::future::BoxFuture;
+use phalanx_client::Error;
+
+/// Versions that know this feature level leave settings dormant. Earlier ones put them into effect.
+pub const DORMANT_SETTINGS_LEVEL: u32 = 10;
+
+/// What [`Gateway::preview_upgrade`](crate::Gateway::preview_upgrade) returns.
+pub type UpgradePreview = BoxFuture<'static, Result<Vec<UpgradeNote>, Error>>;
+
+/// From the feature level of a cluster to the highest that all its nodes know. The two may be equal.
+#[derive(Clone, Copy, Debug)]
+pub struct LevelStep {
+    /// The level before the upgrade.
+    pub from: u32,
+    /// The level after it.
+    pub to: u32,
+}
+
+/// What an upgrade means for one object.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UpgradeNote {
+    /// Its kind and name, such as `topic clicks`.
+    pub object: String,
+    /// For people, without the name of the object.
+    pub text: String,
+    /// Nothing changes: a stored setting stays without effect until its owner sets it again.
+    pub is_dormant: bool,
+}
+
+impl LevelStep {
+    /// Whether the cluster gets this level by the step.
+    #[must_use]
+    pub fn reaches(self, level: u32) -> bool {
+        self.from < level && level <= self.to
+    }
+}
+
+impl UpgradeNote {
+    /// The object behaves differently afterwards.
+    #[must_use]
+    pub fn change(object: &str, text: &str) -> Self {
+        Self { object: object.to_owned(), text: text.to_owned(), is_dormant: false }
+    }
+
+    /// `until` says what gives the setting its effect, such as "it is set again".
+    #[must_use]
+    pub fn dormant(object: &str, setting: &str, until: &str) -> Self {
+        let text = format!("{setting} stays without effect until {until}");
+        Self { object: object.to_owned(), text, is_dormant: true }
+    }
+}

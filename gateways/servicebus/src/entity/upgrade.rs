@@ -1,0 +1,59 @@
+//! What feature level 10 means for the entities that exist (ADR 0087).
+
+use phalanx_client::{Client, Error};
+use phalanx_gateway::upgrade::{LevelStep, UpgradeNote};
+
+use super::targets::NAMED_TARGETS_LEVEL;
+use super::{EngineSettings, Entity};
+use crate::rules;
+
+const UNTIL: &str = "the entity is updated";
+
+pub(crate) async fn preview_upgrade(client: Client, step: LevelStep) -> Result<Vec<UpgradeNote>, Error> {
+    let mut notes = Vec::new();
+    if step.to < NAMED_TARGETS_LEVEL {
+        return Ok(notes);
+    }
+    let admin = client.admin();
+    for queue in admin.extended().list_queues().await? {
+        notes.extend(notes_of(Entity::of_queue(queue).ok(), step));
+    }
+    for topic in admin.extended().list_topics().await? {
+        let subscriptions = match admin.extended().list_subscriptions(&topic.name).await {
+            Err(error) if error.is_queue_missing() => continue,
+            listed => listed?,
+        };
+        for subscription in subscriptions {
+            notes.extend(notes_of(Entity::of_subscription(subscription, &topic.name).ok(), step));
+        }
+        notes.extend(notes_of(Entity::of_topic(topic).ok(), step));
+    }
+    Ok(notes)
+}
+
+fn notes_of(entity: Option<Entity>, step: LevelStep) -> Vec<UpgradeNote> {
+    let mut notes = Vec::new();
+    let Some(entity) = entity.filter(Entity::is_of_service_bus) else { return notes };
+    let object = format!("{} {}", entity.kind.noun(), entity.name);
+    let (is_paused, takes_forwarded) = match &entity.settings {
+        EngineSettings::Queue(queue) => (queue.extra.forward_paused, !queue.extra.refuses_forwarded),
+        EngineSettings::Topic(topic) => (false, !topic.extra.refuses_forwarded),
+        EngineSettings::Subscription(subscription) => (subscription.extra.forward_paused, false),
+    };
+    let forwards = entity.properties.forward_to.is_some() && !is_paused;
+    if (forwards && entity.is_receive_disabled()) || (takes_forwarded && entity.is_send_disabled()) {
+        let setting = format!("for forwarded messages, Status={:?}", entity.properties.status);
+        notes.push(UpgradeNote::dormant(&object, &setting, UNTIL));
+    }
+    if let EngineSettings::Subscription(subscription) = &entity.settings
+        && entity.properties.dead_letter_on_filter_error
+        && rules::fails_silently(&subscription.filter, &entity.annotations)
+    {
+        notes.push(UpgradeNote::dormant(&object, "DeadLetteringOnFilterEvaluationExceptions", UNTIL));
+    }
+    if forwards && step.reaches(NAMED_TARGETS_LEVEL) {
+        let text = "while its ForwardTo is deleted or full, its messages become dead letters and do not wait";
+        notes.push(UpgradeNote::change(&object, text));
+    }
+    notes
+}
