@@ -5,7 +5,7 @@ import os
 
 import pytest
 from brokers import Brokers
-from calls import at_coordinator, error_of, only, produce
+from calls import at_coordinator, consume, error_of, only, produce
 from confluent_kafka import Consumer, KafkaError, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 from phalanx_harness import NODES, TIMEOUT_S, wait_until
@@ -38,6 +38,13 @@ def roll(nodes, binary, external_ports):
         use_group(nodes, nodes.gateway_ports[coordinator])
 
 
+def set_again(nodes, topic, name):
+    admin = AdminClient(nodes.config)
+    value = only(admin.describe_configs([ConfigResource("topic", topic)]))[name].value
+    entry = ConfigEntry(name, value, incremental_operation=AlterConfigOpType.SET)
+    only(admin.incremental_alter_configs([ConfigResource("topic", topic, incremental_configs=[entry])]))
+
+
 def raise_level(nodes):
     admin = AdminClient(nodes.config)
 
@@ -52,6 +59,8 @@ def raise_level(nodes):
     assert error_of(compact) == KafkaError.INVALID_CONFIG
     nodes.ask("cluster", "upgrade")
     wait_until("compaction can be added", lambda: error_of(compact) is None)
+    assert produce_old() == [1]
+    set_again(nodes, "timed", "message.timestamp.before.max.ms")
     wait_until("old records are refused", lambda: error_of(produce_old) == KafkaError.INVALID_TIMESTAMP)
     assert nodes.values("t") == ["v"] * 2 * len(NODES)
 
@@ -79,3 +88,32 @@ def test_after_an_upgrade_limits_for_timestamps_and_a_new_policy_wait_for_featur
     assert old, "OLD_PHALANX must name a binary at feature level 8, such as that of commit 80a86269"
     with rolled(old, phalanx) as nodes:
         raise_level(nodes)
+
+
+@pytest.mark.upgrade
+def test_an_upgrade_keeps_keys_headers_and_filters_and_has_a_preview(phalanx):
+    headers = [("origin", b"shop"), ("sns-message-id", b"7"), ("sns-origin", b"shop")]
+    nodes = Brokers(os.environ["OLD_PHALANX"])
+    nodes.external_ports = {}
+    with nodes:
+        nodes.create("keys", **{"cleanup.policy": "compact,delete", "retention.ms": "1000"})
+        nodes.create("bridge")
+        nodes.ask("subscription", "create", "bridge~0", "mine", "--filter", "\"sns-origin\" = 'shop'")
+        produce(nodes.config, "keys", [{"key": key, "value": key, "headers": headers} for key in "abc"])
+        nodes.binary = phalanx
+        for node in NODES:
+            nodes.kill(node)
+            nodes.restart(node)
+        nodes.ask("cluster", "status", "--wait")
+        produce(nodes.config, "bridge", [{"value": "v", "headers": headers}])
+        assert nodes.ask("queue", "info", "bridge~0/mine")["ready"] > 0
+
+        preview = nodes.ask("cluster", "upgrade", "--dry-run")
+        assert [(one["object"], one["dormant"]) for one in preview["objects"]] == [("topic keys", True)]
+        assert nodes.ask("cluster", "status")["feature_level"] == preview["previous_level"] == 8
+        assert nodes.ask("cluster", "upgrade") == preview | {"dry_run": False}
+        wait_until("the topic is upgraded", lambda: nodes.ask("topic", "info", "keys~0")["settings"]["tombstone_ms"])
+        assert not nodes.ask("topic", "info", "keys~0")["settings"]["key_ttl_ms"]
+        assert [record.headers() for record in consume(nodes.config, "keys", 3)] == [headers] * 3
+        set_again(nodes, "keys", "cleanup.policy")
+        assert nodes.ask("topic", "info", "keys~0")["settings"]["key_ttl_ms"]

@@ -1439,7 +1439,7 @@ class StatusRequest(_message.Message):
     def __init__(self, node: _Optional[int] = ...) -> None: ...
 
 class StatusResponse(_message.Message):
-    __slots__ = ("cluster_id", "node", "version", "nodes", "groups", "placements", "rebalancing", "feature_level", "clock", "resources", "health", "scrub", "critical_domains", "sleeping_groups", "queue_balance")
+    __slots__ = ("cluster_id", "node", "version", "nodes", "groups", "placements", "rebalancing", "feature_level", "clock", "resources", "health", "scrub", "critical_domains", "sleeping_groups", "queue_balance", "newest_level")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
@@ -1455,6 +1455,7 @@ class StatusResponse(_message.Message):
     CRITICAL_DOMAINS_FIELD_NUMBER: _ClassVar[int]
     SLEEPING_GROUPS_FIELD_NUMBER: _ClassVar[int]
     QUEUE_BALANCE_FIELD_NUMBER: _ClassVar[int]
+    NEWEST_LEVEL_FIELD_NUMBER: _ClassVar[int]
     cluster_id: bytes
     node: int
     version: str
@@ -1470,7 +1471,8 @@ class StatusResponse(_message.Message):
     critical_domains: _containers.RepeatedCompositeFieldContainer[CriticalDomain]
     sleeping_groups: _containers.RepeatedScalarFieldContainer[int]
     queue_balance: QueueBalance
-    def __init__(self, cluster_id: _Optional[bytes] = ..., node: _Optional[int] = ..., version: _Optional[str] = ..., nodes: _Optional[_Iterable[_Union[NodeStatus, _Mapping]]] = ..., groups: _Optional[_Iterable[_Union[GroupStatus, _Mapping]]] = ..., placements: _Optional[_Iterable[_Union[Placement, _Mapping]]] = ..., rebalancing: bool = ..., feature_level: _Optional[int] = ..., clock: _Optional[_Union[ClockStatus, _Mapping]] = ..., resources: _Optional[_Union[NodeResources, _Mapping]] = ..., health: _Optional[_Union[NodeHealth, _Mapping]] = ..., scrub: _Optional[_Union[ScrubStatus, _Mapping]] = ..., critical_domains: _Optional[_Iterable[_Union[CriticalDomain, _Mapping]]] = ..., sleeping_groups: _Optional[_Iterable[int]] = ..., queue_balance: _Optional[_Union[QueueBalance, _Mapping]] = ...) -> None: ...
+    newest_level: int
+    def __init__(self, cluster_id: _Optional[bytes] = ..., node: _Optional[int] = ..., version: _Optional[str] = ..., nodes: _Optional[_Iterable[_Union[NodeStatus, _Mapping]]] = ..., groups: _Optional[_Iterable[_Union[GroupStatus, _Mapping]]] = ..., placements: _Optional[_Iterable[_Union[Placement, _Mapping]]] = ..., rebalancing: bool = ..., feature_level: _Optional[int] = ..., clock: _Optional[_Union[ClockStatus, _Mapping]] = ..., resources: _Optional[_Union[NodeResources, _Mapping]] = ..., health: _Optional[_Union[NodeHealth, _Mapping]] = ..., scrub: _Optional[_Union[ScrubStatus, _Mapping]] = ..., critical_domains: _Optional[_Iterable[_Union[CriticalDomain, _Mapping]]] = ..., sleeping_groups: _Optional[_Iterable[int]] = ..., queue_balance: _Optional[_Union[QueueBalance, _Mapping]] = ..., newest_level: _Optional[int] = ...) -> None: ...
 
 class CriticalDomain(_message.Message):
     __slots__ = ("kind", "name", "groups")
