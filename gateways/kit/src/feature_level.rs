@@ -14,6 +14,8 @@ const READ_WAIT_MAX: Duration = Duration::from_secs(3);
 const FOUNDING_LOOKS_MAX: u32 = 50;
 const FOUNDING_PAUSE: Duration = Duration::from_millis(50);
 
+/// From this feature level on, queues count why their messages have ended.
+pub const BOOKS_LEVEL: u32 = 10;
 /// The level that [`Client::record_relay`] needs.
 const RELAYS_LEVEL: u32 = 10;
 

@@ -9,6 +9,8 @@
 //! - [`Interfaces`] lets a gateway use another one of its process.
 //! - [`http`] serves protocols that use HTTP/1.1, within limits, and keeps other web sites out.
 //! - [`publish`] stores what clients send: in order, in batches, once, and through outages.
+//! - [`publish::UnroutedBooks`] counts confirmed messages that have reached no queue. A stored message that
+//!   no consumer gets is never simply acknowledged, but discarded with its reason.
 //! - [`deliver`] feeds the consumers of clients, and carries their settles back.
 //! - [`relay`] passes messages on to other queues, and with [`push`] to the HTTP endpoints of clients.
 //! - [`secret`] keeps the keys with which gateways sign.
@@ -76,7 +78,7 @@ pub use access::{Caller, Credentials, LoginError, LoginOrigin, Resource};
 pub use caller::{AccessKey, Callers, Directory, NodeCertificates, OpenDirectory, RESERVED_PREFIX};
 pub use connections::{ConnectionGuard, Connections, ConsumerGuard};
 pub use election::{Election, Standings};
-pub use feature_level::FeatureLevel;
+pub use feature_level::{BOOKS_LEVEL, FeatureLevel};
 pub use first_bytes::{FirstBytes, PortState};
 pub use gateway::{
     Environment, Gateway, GatewayContext, Listener, ListenerSpec, PART_MARK, Records, Transport,

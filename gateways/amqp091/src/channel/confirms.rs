@@ -107,7 +107,12 @@ impl Confirms {
             returnable,
             guards: Vec::new(),
         });
-        Publication::of_run(count, RunListener { finished: sender, charge })
+        let listener = RunListener { finished: sender, charge };
+        if is_mandatory {
+            // Its publisher gets an unroutable message back, so that one has not ended here.
+            return Publication::of_run(count, listener);
+        }
+        Publication::of_run(count, self.connection.session.unrouted().before(listener))
     }
 
     /// Drops the guard when all publishes so far have their outcomes.

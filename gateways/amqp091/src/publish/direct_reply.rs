@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use phalanx_client::limits::REPLY_QUEUE_EXPIRES;
 use phalanx_client::{Client, Consumer, EncodedMessage, Error, Message, QueueSettings};
 use phalanx_gateway::RESERVED_PREFIX;
-use phalanx_gateway::publish::{Entry, Outcome, Publication, Publisher, Sender};
+use phalanx_gateway::publish::{Entry, Outcome, Publication, Publisher, Sender, UnroutedBooks};
 use tokio::sync::{OnceCell, mpsc};
 use tokio_util::sync::CancellationToken;
 
@@ -147,7 +147,8 @@ impl DirectReplies {
     async fn start(&self) -> Result<(), Error> {
         let queue = queue_name(self.gateway);
         let consumer = open_queue(&self.client, &queue).await?;
-        let forwarding = forward(consumer, self.client.clone(), queue, self.inboxes.clone());
+        let unrouted = UnroutedBooks::new(self.client.clone(), self.shutdown.clone());
+        let forwarding = forward(consumer, self.client.clone(), queue, self.inboxes.clone(), unrouted);
         tokio::spawn(self.shutdown.clone().run_until_cancelled_owned(forwarding));
         Ok(())
     }
@@ -170,12 +171,20 @@ async fn open_queue(client: &Client, queue: &str) -> Result<Consumer, Error> {
 
 /// Hands the messages of the reply queue to their channels. The queue is deleted when this gateway is cut off
 /// for long, and is then created again.
-async fn forward(mut consumer: Consumer, client: Client, queue: String, inboxes: Inboxes) {
+async fn forward(
+    mut consumer: Consumer,
+    client: Client,
+    queue: String,
+    inboxes: Inboxes,
+    unrouted: Arc<UnroutedBooks>,
+) {
     loop {
         while let Some(Ok(mut delivery)) = consumer.next().await {
             let reply = delivery.take_message();
-            if let Some(address) = ReplyAddress::parse(&reply.routing_key) {
-                inboxes.deliver(address, reply);
+            if let Some(address) = ReplyAddress::parse(&reply.routing_key)
+                && inboxes.deliver(address, reply) != Outcome::Stored
+            {
+                unrouted.count_one();
             }
         }
         tokio::time::sleep(REOPEN_PAUSE).await;

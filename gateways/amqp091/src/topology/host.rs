@@ -7,6 +7,7 @@ use std::sync::{Arc, Once};
 use phalanx_client::Client;
 use phalanx_gateway::Callers;
 use phalanx_gateway::FeatureLevel;
+use phalanx_gateway::publish::{UNROUTED_TOPIC, UnroutedBooks};
 use phalanx_gateway::relay::RelayMemory;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -33,6 +34,7 @@ pub(super) struct VirtualHost {
     pub(super) router: Router,
     pub(super) dead_letter_routes: Arc<DeadLetterRoutes>,
     pub(super) delay_queue: DelayQueue,
+    pub(super) unrouted: Arc<UnroutedBooks>,
     pub(super) level: Arc<FeatureLevel>,
     pub(super) length_limits: Arc<LengthLimits>,
     pub(super) policy_applier: PolicyApplier,
@@ -57,6 +59,7 @@ impl VirtualHost {
         let dead_letter_routes =
             Arc::new(DeadLetterRoutes::new(client.clone(), Arc::clone(&records), Arc::clone(&queues)));
         let delay_queue = DelayQueue::new(client.clone(), Arc::clone(&queues));
+        let unrouted = UnroutedBooks::new(client.clone(), closed.clone());
         let level = Arc::new(FeatureLevel::new(client.clone()));
         let length_limits = Arc::new(LengthLimits::new(Arc::clone(&level)));
         let policy_applier = PolicyApplier::new(
@@ -76,6 +79,7 @@ impl VirtualHost {
             router,
             dead_letter_routes,
             delay_queue,
+            unrouted,
             level,
             length_limits,
             policy_applier,
@@ -117,6 +121,10 @@ impl VirtualHost {
         let mut queues = self.client.admin().list_queues().await?;
         queues.retain(|queue| DeclaredQueue::of(queue).is_some() || queue.name.starts_with(KIND));
         for_each(queues, |queue| async move { self.queues.delete(&queue.name).await }).await?;
+        match self.client.admin().delete_topic(UNROUTED_TOPIC).await {
+            Err(error) if error.is_queue_missing() => {}
+            deleted => deleted?,
+        }
         self.records.sync().await?;
         let entries = self.records.read().entries.values().cloned().collect();
         self.records.remove_entries(entries).await

@@ -6,7 +6,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use phalanx_client::Client;
-use phalanx_gateway::publish::Sender;
+use phalanx_gateway::publish::{Sender, UnroutedBooks};
 use phalanx_gateway::{Caller, FeatureLevel};
 
 use super::RefusedMessages;
@@ -86,6 +86,10 @@ impl Session {
     /// Publishes in the caller's name.
     pub(crate) fn sender(&self) -> Arc<Sender> {
         Sender::new(&self.client, Some(self.acting_name())).on_overflow(self.refused_messages()).into()
+    }
+
+    pub(crate) fn unrouted(&self) -> &Arc<UnroutedBooks> {
+        &self.host.unrouted
     }
 
     pub(crate) fn refused_messages(&self) -> RefusedMessages {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use phalanx_amqp10_wire::{SendError, SenderSettleMode};
-use phalanx_client::{Client, EncodedDelivery, ReceivedMessage, SettleItem, SettleOutcome};
+use phalanx_client::{Client, EncodedDelivery, EndReason, ReceivedMessage, SettleItem, SettleOutcome};
 use phalanx_gateway::deliver::{Feed, outlast_outage};
 use phalanx_gateway::metrics::IntCounter;
 use tokio::time::{Instant, sleep_until};
@@ -147,7 +147,7 @@ impl<'a> Transfers<'a> {
         let mut items = Vec::new();
         messages.retain_mut(|received| {
             items.push(match self.source.encoder.screen(received) {
-                Some(Decline::Remove) => SettleItem::ack(received.token),
+                Some(Decline::Remove) => SettleItem::discard(received.token, EndReason::Filtered),
                 Some(Decline::SkipFor(delay)) => SettleItem::release_after(received.token, delay),
                 Some(Decline::ReturnAfter(delay)) => {
                     groups.insert(received.message.group.clone());

@@ -60,6 +60,7 @@ pub(super) async fn enlist(
         // This version comes without `AddPartitionsToTxn` (KIP-890).
         adds: version >= 12,
         aborts_in: None,
+        gaps: Vec::new(),
     };
     let level = &session.gateway.level;
     // Another broker may just have told the client of the upgrade. A batch that was staged without its

@@ -105,6 +105,8 @@ pub(crate) async fn fetch(
         if is_enough || round.is_final || has_errors || Instant::now() >= deadline {
             session.gateway.metrics.fetched_bytes.inc_by(round.bytes as u64);
             session.refused_bytes = round.refused_bytes;
+            let gaps = overtaken(&readers, &mut response);
+            session.gateway.note_gaps(gaps).await;
             return (response, round.memory);
         }
         let _waiting = GaugeGuard::new(&session.gateway.metrics.waiting_fetches);
@@ -125,6 +127,13 @@ pub(crate) async fn fetch(
             has_errors = true;
         }
     }
+}
+
+/// The partitions that begin behind the offset that was asked for.
+fn overtaken(readers: &[Reader], response: &mut FetchResponse) -> Vec<(String, i32)> {
+    let behind =
+        readers.iter().filter(|one| one.bounds.is_some_and(|bounds| one.offset < bounds.first_offset));
+    behind.map(|reader| (reader.topic.name.clone(), reader.slot(response).index)).collect()
 }
 
 /// The response without records, the partitions to read, and whether others were refused.

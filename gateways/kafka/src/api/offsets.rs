@@ -38,6 +38,7 @@ pub(crate) async fn commit(
     let committed = async {
         let coordinator = coordinator_for(session, &group).await?;
         let claim = MemberClaim { member: &member, instance: instance.as_deref(), generation };
+        coordinator.book_missed(&session.gateway, coordinator.possible_jumps(claim, &rows)).await;
         coordinator
             .commit(&group, claim, rows)
             .map_err(|error| if version < 9 { as_classic_error(error) } else { error })?;

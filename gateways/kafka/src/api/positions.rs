@@ -158,6 +158,12 @@ pub(crate) async fn delete_records(
             .topics
             .push(TrimmedTopic { partitions: in_order(partitions.into_iter().map(delete)).await, name });
     }
+    let mut trimmed = Vec::new();
+    for topic in &response.topics {
+        let partitions = topic.partitions.iter().filter(|one| one.start_offset > 0);
+        trimmed.extend(partitions.map(|one| (topic.name.clone(), one.index)));
+    }
+    session.gateway.note_gaps(trimmed).await;
     response
 }
 
@@ -175,7 +181,7 @@ async fn trim(
     let name = topic.log_name(partition);
     let logs = std::slice::from_ref(&name);
     session.check_operation(&DELETE_TOPIC, &topic.name, logs, Some("kafka/DeleteRecords")).await?;
-    if topic.configs.is_compacted() && !topic.configs.deletes() {
+    if topic.is_only_compacted() {
         return Err(ErrorCode::PolicyViolation.into());
     }
     if offset == LATEST {

@@ -38,18 +38,30 @@ pub(crate) struct PartitionLag<'a> {
     pub(crate) commit: Option<Commit>,
     /// Positions among the members.
     pub(crate) owners: Vec<usize>,
-    /// A share group may be done with records behind its offset, so it has a count of its own.
-    share_lag: Option<u64>,
+    /// A share group may be done with records behind its offset, so it has counts of its own.
+    share: Option<ShareProgress>,
 }
 
 impl PartitionLag<'_> {
-    /// Without a commit, the group is not known to have read any record.
+    /// The records that the group can still read.
     pub(crate) fn lag(&self) -> Option<u64> {
+        let removed = if self.share.is_some() { 0 } else { self.missed_count() };
+        Some(self.offset_lag()?.saturating_sub(removed))
+    }
+
+    /// As Kafka's tools count it, with removed records. Without a commit, the group has read no record.
+    fn offset_lag(&self) -> Option<u64> {
         let bounds = self.bounds?;
         // Many clients commit the offset behind their last record, and so never that of a marker.
         let end_offset = bounds.hidden_from.unwrap_or(bounds.end_offset);
         let position = self.commit.map_or(bounds.first_offset, |commit| commit.offset);
-        Some(self.share_lag.unwrap_or(end_offset.saturating_sub(position)))
+        Some(self.share.map_or(end_offset.saturating_sub(position), |share| share.lag))
+    }
+
+    /// The offsets between the group and the start of the log.
+    pub(crate) fn missed_count(&self) -> u64 {
+        let Some((bounds, commit)) = self.bounds.zip(self.commit) else { return 0 };
+        self.share.map_or(bounds.first_offset.saturating_sub(commit.offset), |share| share.missed_count)
     }
 }
 
@@ -137,7 +149,7 @@ impl ConsumedTopics {
                     bounds: bounds.filter(|_| !group.is_share_group || read.is_some()),
                     commit: commit.copied().or(start),
                     owners: used.owners.get(&partition).cloned().unwrap_or_default(),
-                    share_lag: share.map(|share| share.lag),
+                    share,
                 });
             }
         }
@@ -146,7 +158,7 @@ impl ConsumedTopics {
 }
 
 impl Coordinator {
-    /// Keeps the metrics and the history current. Never returns.
+    /// Keeps the metrics, the history and the books current. Never returns.
     pub(super) async fn sample_lag(&self, gateway: &GatewayState) {
         loop {
             let started_at = Instant::now();
@@ -156,6 +168,7 @@ impl Coordinator {
             topics.read(gateway, &groups, deadline).await;
             report(&gateway.metrics.lag, &groups, &topics);
             self.history.lock().add_sample(&groups, &topics, started_at);
+            self.book_sample(gateway, &groups, &topics).await;
             sleep(SAMPLE_INTERVAL).await;
         }
     }
@@ -169,7 +182,9 @@ fn report(metrics: &LagMetrics, groups: &[GroupSnapshot], topics: &ConsumedTopic
     let all = groups.iter().flat_map(|group| topics.lags_of(group).into_iter().map(move |one| (group, one)));
     // Like `kafka_exporter`, these count only partitions with a commit.
     for (group, one) in all.filter(|(_, one)| one.commit.is_some()).take(SERIES_MAX) {
-        let (Some(commit), Some(bounds), Some(lag)) = (one.commit, one.bounds, one.lag()) else { continue };
+        let (Some(commit), Some(bounds), Some(lag)) = (one.commit, one.bounds, one.offset_lag()) else {
+            continue;
+        };
         let labels = [&group.id, &one.topic.name, &one.partition.to_string()];
         metrics.committed.with_label_values(&labels).set(commit.offset as i64);
         metrics.lag.with_label_values(&labels).set(lag as i64);

@@ -14,6 +14,7 @@ mod join;
 mod journal;
 pub(crate) mod lag;
 mod membership;
+mod missed;
 pub(crate) mod progress;
 mod rows;
 pub(crate) mod share;
@@ -69,6 +70,7 @@ pub(crate) struct Coordinator {
     journal: Journal,
     settings: Settings,
     pub(crate) history: Mutex<LagHistory>,
+    reported: Mutex<missed::ReportedOffsets>,
 }
 
 #[derive(Default)]
@@ -145,6 +147,7 @@ async fn coordinate(gateway: &GatewayState) -> Result<(), Error> {
         journal,
         settings: gateway.settings.clone(),
         history: Mutex::default(),
+        reported: Mutex::default(),
     });
     coordinator.recover_conversions();
     gateway.coordinator.current.send_replace(Some(Arc::clone(&coordinator)));

@@ -68,6 +68,16 @@ impl<'a> GroupLag<'a> {
     }
 
     pub(super) fn trouble(&self, now: Instant) -> Option<Trouble> {
+        let missed: u64 = self.partitions.iter().map(PartitionLag::missed_count).sum();
+        let gap = format!("has missed {}, which retention or a deletion removed", counted(missed, "offset"));
+        match (self.lag_trouble(now), missed) {
+            (found, 0) => found.map(|(harm, text)| Trouble::new(harm, text)),
+            (Some((harm, text)), _) => Some(Trouble::new(harm, format!("{gap}, {text}"))),
+            (None, _) => Some(Trouble::new(Harm::Idle, gap)),
+        }
+    }
+
+    fn lag_trouble(&self, now: Instant) -> Option<(Harm, String)> {
         let worst = self.partitions.iter().find(|one| one.lag() > Some(0))?;
         let is_advancing =
             |one: &PartitionLag<'_>| self.progress(one).is_some_and(|past| past.is_advancing(one, now));
@@ -94,7 +104,7 @@ impl<'a> GroupLag<'a> {
         let bound = if self.total().is_some() { "" } else { "at least " };
         let lag = counted(self.known_lag(), "record");
         let (harm, noun) = if is_growing { (Harm::GrowingLag, "growing lag") } else { (harm, "lag") };
-        Some(Trouble::new(harm, format!("has a {noun} of {bound}{lag}, and {cause}")))
+        Some((harm, format!("has a {noun} of {bound}{lag}, and {cause}")))
     }
 
     fn known_lag(&self) -> u64 {

@@ -70,6 +70,8 @@ pub(super) async fn run(
         confirmed.insert("offsets".to_owned(), exact_offsets(&changes));
         return Ok(outcome.with_confirmed_inputs(confirmed));
     }
+    let partitions = changes.iter().map(|change| (change.topic.name.clone(), change.partition)).collect();
+    coordinator.book_missed(&session.gateway, partitions).await;
     if group.is_share_group {
         let locked = LockedGroup::if_empty(&session.gateway, &coordinator, &group.id).await?;
         return reset_share_group(&locked, &changes).await.map(|()| outcome);

@@ -2,10 +2,11 @@
 //!
 //! Leasing comes last, so a record that does not fit the response or cannot be read uses up no delivery.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use phalanx_client::limits::RECEIVE_MESSAGES_MAX;
-use phalanx_client::{Error, FetchedMessage, Id, LogBounds, MessageState, PeekState};
+use phalanx_client::{EndReason, Error, FetchedMessage, Id, LogBounds, MessageState, PeekState};
 
 use super::api::Readable;
 use super::dead_letters;
@@ -49,7 +50,7 @@ pub(super) struct Offer {
     /// The sequences and offsets of those that have references.
     known: Vec<(u64, u64)>,
     /// The sequences of references whose records were deleted, compacted away or aborted.
-    gone: Vec<u64>,
+    gone: BTreeMap<u64, EndReason>,
     new: Vec<Reference>,
     next_offset: u64,
     /// The rest of a batch gets references, too, and waits for the next fetch.
@@ -80,6 +81,9 @@ impl<'a> Window<'a> {
         let log = session.client.log(&source.log).uncommitted();
         let (first, bounds) =
             tokio::try_join!(store.pending(position.sequences(), None, 1), log.wait(0, Duration::ZERO))?;
+        if next_offset < bounds.first_offset {
+            session.gateway.note_gaps(vec![(source.topic.name.clone(), source.id.1)]).await;
+        }
         let start_offset = first.first().map_or(next_offset, |first| first.reference.offset);
         source.partition.leases.lock().retain(|offset, _| (start_offset..next_offset).contains(offset));
 
@@ -135,7 +139,9 @@ impl<'a> Window<'a> {
         for Pending { sequence, reference, .. } in &self.ready[..count] {
             match reader.seek(reference.offset).await? {
                 Next::Record(offset, _) | Next::End(offset) if offset > reference.offset => {
-                    offer.gone.push(*sequence);
+                    let is_removed = reference.offset < self.bounds.first_offset;
+                    let reason = if is_removed { EndReason::Retention } else { EndReason::Superseded };
+                    offer.gone.insert(*sequence, reason);
                 }
                 Next::Record(offset, message) if collected.add(&message) => {
                     offer.known.push((*sequence, offset))

@@ -9,7 +9,9 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use phalanx_client::headers::dead_letter;
-use phalanx_client::{Backoff, Client, Delivery, Error, Message, Overflow, QueueSettings, unix_ms};
+use phalanx_client::{
+    Backoff, Client, Delivery, EndReason, Error, Message, Overflow, QueueSettings, unix_ms,
+};
 use phalanx_gateway::LogLimit;
 use phalanx_gateway::relay::{
     Interruption, Method, Move, Mover, Outgoing, Progress, Relay, Source, keep_running,
@@ -136,7 +138,7 @@ impl DeadLetterRelay<'_> {
             Some((self.gateway.group_configs.get(&group).dead_letter_topic?, group, id))
         });
         let Some((topic, group, id)) = route else {
-            return letters.unread.into_iter().for_each(|letter| drop(letter.ack()));
+            return letters.unread.into_iter().for_each(discard);
         };
         if let Err(refusal) = in_time(self.write(mover, &group, id, &topic, &mut letters)).await {
             warn(&group, &topic, &refusal);
@@ -187,7 +189,13 @@ impl DeadLetterRelay<'_> {
             bytes += message.size();
             let copies = vec![Outgoing { namespace: None, queue: Arc::clone(&log), message }];
             let delivery = unread.pop_front().expect("it was just read");
-            moves.push_back(Move { delivery, copies, method: Method::Transaction, context: () });
+            moves.push_back(Move {
+                delivery,
+                copies,
+                method: Method::Transaction,
+                reason: EndReason::Moved,
+                context: (),
+            });
             if bytes < READ_AHEAD_BYTES && !unread.is_empty() {
                 continue;
             }
@@ -241,6 +249,12 @@ impl Originals<'_> {
         }
         Ok(self.opened.remove(&offset))
     }
+}
+
+/// Ends a letter that has no topic to go to.
+fn discard(letter: Delivery) {
+    let is_rejected = header(&letter, dead_letter::REASON) == "rejected";
+    drop(letter.discard(if is_rejected { EndReason::Rejected } else { EndReason::OutOfAttempts }));
 }
 
 /// A record with only Kafka's headers of a dead letter.

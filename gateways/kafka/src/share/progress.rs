@@ -9,7 +9,7 @@ use super::api::Readable;
 use super::in_time;
 use super::store::{Position, PositionRow, ShareStore};
 use crate::api::positions;
-use crate::codec::ErrorCode;
+use crate::codec::{ErrorCode, Uuid};
 use crate::connection::Session;
 use crate::coordinator::Barrier;
 use crate::error::Refusal;
@@ -22,11 +22,25 @@ pub(crate) struct ShareProgress {
     pub(crate) start_offset: u64,
     /// The records in flight, and the offsets behind them (KIP-1226).
     pub(crate) lag: u64,
+    /// The offsets that have left the log before they were offered to the group.
+    pub(crate) missed_count: u64,
     /// The group has had no record yet, and nobody has set its offset.
     pub(super) is_initial: bool,
 }
 
 impl ShareProgress {
+    /// The first offset that was not offered to the group, if that has begun in this partition.
+    pub(crate) async fn next_offset(
+        own: &Client,
+        group: &str,
+        id: (Uuid, i32),
+    ) -> Result<Option<u64>, Error> {
+        match ShareStore::new(own, group, id).position().await {
+            Err(error) if error.is_queue_missing() => Ok(None),
+            found => Ok(found?.map(|position| position.row.next_offset)),
+        }
+    }
+
     /// `None`: the group has not begun in this partition.
     pub(crate) async fn read(
         own: &Client,
@@ -45,6 +59,7 @@ impl ShareProgress {
             Ok::<_, Error>(Some(Self {
                 start_offset: pending.first().map_or(next_offset, |first| first.reference.offset),
                 lag: pending.len() as u64 + bounds.end_offset.saturating_sub(next_offset),
+                missed_count: next_offset - position.row.next_offset,
                 is_initial: position.is_initial(),
             }))
         };

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use phalanx_client::limits::SETTLES_PER_FRAME;
-use phalanx_client::{Error, Id, PeekState, SettleItem, SettleOutcome};
+use phalanx_client::{EndReason, Error, Id, PeekState, SettleItem, SettleOutcome};
 
 use super::partition::{Lease, SharePartition};
 use crate::codec::ErrorCode;
@@ -128,6 +128,7 @@ impl SharePartition {
                 let item = match ack.kind {
                     RELEASE => SettleItem::nack(ack.token, None),
                     REJECT if config.dead_letter_topic.is_some() => SettleItem::reject(ack.token),
+                    REJECT => SettleItem::discard(ack.token, EndReason::Rejected),
                     _ => SettleItem::ack(ack.token),
                 };
                 transaction = transaction.settle_as(&self.store.queue, holder, item);

@@ -4,13 +4,14 @@
 //! subscription has settled them. Each append ends with the new position, and holds only if the old one is
 //! still the newest. So each record gets one reference, however many gateways try at once.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
 use phalanx_client::limits::{PAGE_SIZE, RECEIVE_MESSAGES_MAX};
 use phalanx_client::{
-    AppendBatch, Client, Error, Id, IfLatest, Message, MessageState, Peek, PeekState, ReceiveOptions,
-    ReceivedMessage, SettleItem, SubscriptionSettings, TopicSettings,
+    AppendBatch, Client, EndReason, Error, Id, IfLatest, Message, MessageState, Peek, PeekState,
+    ReceiveOptions, ReceivedMessage, SettleItem, SubscriptionSettings, TopicSettings,
 };
 use prost::Message as _;
 
@@ -172,8 +173,13 @@ impl ShareStore {
         if self.append(before.as_ref(), &[], PositionRow { next_offset, first_sequence }).await?.is_none() {
             return Ok(false);
         }
-        let obsolete = self.pending(0..first_sequence, None, usize::MAX).await?;
-        self.discard(&obsolete.iter().map(|one| one.sequence).collect::<Vec<_>>()).await?;
+        let mut obsolete = BTreeMap::new();
+        for one in self.pending(0..first_sequence, None, usize::MAX).await? {
+            let reason =
+                if one.reference.offset < next_offset { EndReason::Skipped } else { EndReason::Rewound };
+            obsolete.insert(one.sequence, reason);
+        }
+        self.discard(&obsolete).await?;
         Ok(true)
     }
 
@@ -217,12 +223,16 @@ impl ShareStore {
         Box::pin(self.own.receive_as(&self.queue, holder, options)).await
     }
 
-    /// Removes references, unless they are leased.
-    pub(super) async fn discard(&self, sequences: &[u64]) -> Result<(), Error> {
+    /// Removes the references with these sequences, unless they are leased.
+    pub(super) async fn discard(&self, reasons: &BTreeMap<u64, EndReason>) -> Result<(), Error> {
+        let sequences: Vec<u64> = reasons.keys().copied().collect();
         let holder = self.own.random_id();
         for page in sequences.chunks(RECEIVE_MESSAGES_MAX as usize) {
             let leased = self.lease(holder, page.to_vec(), None).await?;
-            let acks: Vec<_> = leased.iter().map(|one| SettleItem::ack(one.token)).collect();
+            let acks: Vec<_> = leased
+                .iter()
+                .filter_map(|one| Some(SettleItem::discard(one.token, *reasons.get(&one.sequence)?)))
+                .collect();
             self.own.settle_as(&self.queue, holder, &acks).await?;
         }
         Ok(())

@@ -106,6 +106,11 @@ impl KafkaTopic {
         self.configs.settings(self.level)
     }
 
+    /// Whether records go only when a newer one has their key.
+    pub(crate) fn is_only_compacted(&self) -> bool {
+        self.configs.is_compacted() && !self.configs.deletes()
+    }
+
     pub(crate) fn has(&self, partition: i32) -> bool {
         (0..self.partitions).contains(&partition)
     }

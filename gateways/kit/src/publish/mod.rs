@@ -20,6 +20,7 @@ mod room;
 mod sender;
 #[cfg(test)]
 mod tests;
+mod unrouted;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,6 +33,7 @@ pub use halving::Halving;
 pub use publication::{Adapter, Entry, Outcome, OutcomeListener, Publication};
 pub use requests::SendRequest;
 pub use sender::{Diversion, OverflowPolicy, Sender};
+pub use unrouted::{UNROUTED_TOPIC, UnroutedBooks};
 
 /// Parts of the table of lanes, each with a lock of its own.
 const STRIPES: usize = 32;

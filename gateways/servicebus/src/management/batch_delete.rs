@@ -1,6 +1,6 @@
 //! Deletes the oldest active messages. Locked, deferred and scheduled ones stay.
 
-use phalanx_client::{MessageState, Peek, ReceiveOptions};
+use phalanx_client::{EndReason, MessageState, Peek, ReceiveOptions, SettleItem, SettleOutcome};
 
 use super::{Arguments, Call, Response, respond};
 use crate::locks::LockOwner;
@@ -43,14 +43,16 @@ async fn take(call: &Call<'_>, owner: LockOwner, sequences: Vec<u64>) -> Result<
     let mut options = ReceiveOptions::default();
     options.sequences = sequences;
     options.include_ready = true;
-    options.auto_ack = true;
     options.held_group = call.entity.properties.requires_session;
     let mut count = 0;
     while !options.sequences.is_empty() {
         let taken = call.scope.client.receive_as(&call.entity.name, owner.id(), options.clone()).await?;
         let Some(last) = taken.last() else { break };
         options.sequences.retain(|sequence| *sequence > last.sequence);
-        count += taken.len();
+        let items: Vec<_> =
+            taken.iter().map(|one| SettleItem::discard(one.token, EndReason::Deleted)).collect();
+        let outcomes = call.scope.client.settle_as(&call.entity.name, owner.id(), &items).await?;
+        count += outcomes.iter().filter(|outcome| **outcome == SettleOutcome::Acked).count();
     }
     Ok(count)
 }

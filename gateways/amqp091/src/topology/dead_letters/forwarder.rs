@@ -11,7 +11,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use phalanx_client::headers::amqp091::{SERVED, TRAIL};
 use phalanx_client::headers::dead_letter::HISTORY;
 use phalanx_client::headers::deduplication::{KEEP_RECENT, SOURCE, WHILE_QUEUED};
-use phalanx_client::{AccessAction, Delivery, Error, HeaderChanges, Id, Message, SettleItem};
+use phalanx_client::{AccessAction, Delivery, EndReason, Error, HeaderChanges, Id, Message, SettleItem};
 use phalanx_gateway::relay::{
     Interruption, Method, Move, Mover, Outgoing, Progress, Relay, RelayMemory, SendReport, Source,
 };
@@ -48,6 +48,8 @@ type Copies = Vec<Outgoing>;
 enum Routing {
     /// Without copies, the letter is dropped.
     To(Copies),
+    /// The letter is dropped, because it could only go back to a queue that it has died in.
+    Cycle,
     /// The copies for the allowed targets, and why another target is refused.
     Refused(Copies, ReplyError),
     /// It waits until it has a target.
@@ -111,7 +113,8 @@ impl Forwarder<'_> {
                 match self.route(delivery.message(), &mut missing).await {
                     Ok(Routing::To(copies)) => {
                         copy_count += copies.len();
-                        let mut next = self.to_move(delivery, copies).await;
+                        let reason = if copies.is_empty() { EndReason::NoRoute } else { EndReason::Moved };
+                        let mut next = self.to_move(delivery, copies, reason).await;
                         if next.copies.iter().any(|copy| may_become_letter(self.host, self.transit, copy)) {
                             self.forward(mover, &mut moves).await?;
                             self.forward_alone(next, None).await;
@@ -126,8 +129,12 @@ impl Forwarder<'_> {
                         moves.push_back(next);
                     }
                     Ok(Routing::Refused(copies, error)) => {
-                        let next = self.to_move(delivery, copies).await;
+                        let next = self.to_move(delivery, copies, EndReason::Moved).await;
                         self.forward_alone(next, Some(error)).await;
+                    }
+                    Ok(Routing::Cycle) => {
+                        let next = self.to_move(delivery, Vec::new(), EndReason::Cycle).await;
+                        moves.push_back(next);
                     }
                     Ok(Routing::Later) => self.waiting.push(delivery),
                     Err(error) => self.keep(delivery, &error, true, None).await,
@@ -221,7 +228,8 @@ impl Forwarder<'_> {
         if copies.is_empty() && self.is_at_least_once(&death.queue, missing).await? {
             return Ok(Routing::Later);
         }
-        Ok(Routing::To(copies))
+        let is_cycle = copies.is_empty() && route.queues.iter().any(|name| death.is_cycle(name));
+        Ok(if is_cycle { Routing::Cycle } else { Routing::To(copies) })
     }
 
     /// Dead letters without a target are kept while the queue of this name asks for that.
@@ -261,7 +269,7 @@ impl Forwarder<'_> {
         )))
     }
 
-    async fn to_move(&self, delivery: Delivery, mut copies: Copies) -> Move<LetterId> {
+    async fn to_move(&self, delivery: Delivery, mut copies: Copies, reason: EndReason) -> Move<LetterId> {
         let letter = letter_id(&delivery);
         let served: HashSet<_> = self.served.of(letter).collect();
         let noted = NotedTargets::of(&delivery);
@@ -282,7 +290,10 @@ impl Forwarder<'_> {
         // Some targets may have got it before, and a transaction would give them a second copy.
         let is_repeated = delivery.attempt() > 1 || delivery.redelivery().is_some() || !served.is_empty();
         let method = if is_repeated || has_own_id { Method::Send } else { Method::TransactionOrSend };
-        Move { delivery, copies, method, context: letter }
+        // An earlier attempt has reached a queue, whatever the routes are now.
+        let has_arrived = !served.is_empty() || delivery.message().headers.contains_key(SERVED);
+        let reason = if has_arrived { EndReason::Moved } else { reason };
+        Move { delivery, copies, method, reason, context: letter }
     }
 
     async fn forward(&mut self, mover: &mut Mover<'_>, moves: &mut VecDeque<Move<LetterId>>) -> Result<()> {
@@ -301,7 +312,7 @@ impl Forwarder<'_> {
             return self.settle(one.delivery, report, refusal).await;
         }
         let mut served = self.served.take(one.context);
-        if one.delivery.ack().await.is_err() {
+        if one.delivery.discard(one.reason).await.is_err() {
             // It comes again, and by then its id may be free where it has become a dead letter.
             served.extend(report.served);
             self.served.add(one.context, served, false);

@@ -1,4 +1,5 @@
-//! What any gateway asks the coordinator: whether a transaction may write to partitions, and to abort one.
+//! What any gateway asks the coordinator: whether a transaction may write to partitions, to abort one, and to
+//! book the records that groups have missed.
 //!
 //! The nodes relay these questions as they do those of operators (ADR 0066). Gateways of two versions
 //! exchange them, so fields are only added.
@@ -43,6 +44,9 @@ pub(crate) struct PeerQuestion {
     /// In place of all that, the transaction is aborted that the producer has open in this log.
     #[prost(string, optional, tag = "6")]
     pub(crate) aborts_in: Option<String>,
+    /// In place of all that, the records are booked that groups have missed in these partitions.
+    #[prost(message, repeated, tag = "7")]
+    pub(crate) gaps: Vec<TransactionTopicRow>,
 }
 
 #[derive(prost::Message)]
@@ -112,6 +116,14 @@ impl Coordinator {
     }
 
     async fn answer(&self, gateway: &GatewayState, question: &PeerQuestion) -> Result<u64, ErrorCode> {
+        if !question.gaps.is_empty() {
+            let mut partitions = Vec::new();
+            for topic in &question.gaps {
+                partitions.extend(topic.partitions.iter().map(|index| (topic.name.clone(), *index)));
+            }
+            self.book_missed(gateway, partitions).await;
+            return Ok(0);
+        }
         let &PeerQuestion { producer_id, epoch, .. } = question;
         if let Some(log) = &question.aborts_in {
             return Box::pin(self.end_open(gateway, log, Some((producer_id, epoch)))).await.map(|()| 0);

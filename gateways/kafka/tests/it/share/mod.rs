@@ -17,7 +17,7 @@ use crate::support::*;
 
 const ACCEPT: u8 = 1;
 const RELEASE: u8 = 2;
-const REJECT: u8 = 3;
+pub const REJECT: u8 = 3;
 const RENEW: u8 = 4;
 
 /// The first offset, the last one, and the delivery count.

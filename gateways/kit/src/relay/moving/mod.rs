@@ -13,14 +13,14 @@ use std::time::Duration;
 use futures::future::join_all;
 use futures::{FutureExt as _, StreamExt as _};
 use phalanx_client::headers::deduplication::KEEP_RECENT;
-use phalanx_client::{Consumer, Delivery, Error, Id, Message, SettleItem};
+use phalanx_client::{Consumer, Delivery, EndReason, Error, Id, Message, SettleItem};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::memory::{Account, Health};
 use super::{RelayMemory, Source};
-use crate::FeatureLevel;
 use crate::publish::Halving;
+use crate::{BOOKS_LEVEL, FeatureLevel};
 use batch::{Batch, CALL_BYTES_MAX, CALL_COPIES, MESSAGES_MAX};
 pub use copies::{SendReport, send_copies};
 
@@ -49,6 +49,8 @@ pub struct Move<T = ()> {
     pub copies: Vec<Outgoing>,
     /// How each copy is stored exactly once.
     pub method: Method,
+    /// What the books of the source count it as.
+    pub reason: EndReason,
     /// What the protocol needs when the move has ended.
     pub context: T,
 }
@@ -210,10 +212,13 @@ impl<'a> Mover<'a> {
     }
 
     async fn commit<T>(&self, moves: &[Move<T>]) -> Result<(), Error> {
+        // Older nodes take no settle with a reason in a transaction.
+        let has_books = self.level.is_at_least(BOOKS_LEVEL).await;
         let mut transaction = self.source.client.transaction();
-        for Move { delivery, copies, method, .. } in moves {
+        for Move { delivery, copies, method, reason, .. } in moves {
             // A transaction that owned the delivery would release it when it is rejected.
-            let ack = SettleItem::ack(delivery.token());
+            let token = delivery.token();
+            let ack = if has_books { SettleItem::discard(token, *reason) } else { SettleItem::ack(token) };
             transaction = transaction.settle_as(self.source.queue, self.consumer.id(), ack);
             for copy in copies {
                 let mut message = copy.message.clone();
@@ -233,7 +238,8 @@ impl<'a> Mover<'a> {
         is_acked: bool,
     ) -> Result<Progress<T>, Error> {
         // After a transaction, this only tells the consumer that the leases have ended.
-        let (acks, contexts): (Vec<_>, Vec<_>) = moves.map(|one| (one.delivery.ack(), one.context)).unzip();
+        let (acks, contexts): (Vec<_>, Vec<_>) =
+            moves.map(|one| (one.delivery.discard(one.reason), one.context)).unzip();
         if !is_acked {
             join_all(acks).await.into_iter().collect::<Result<(), _>>()?;
         }

@@ -4,7 +4,7 @@ use std::future::pending;
 use std::time::Duration;
 
 use http::header::CONTENT_LENGTH;
-use phalanx_client::{Delivery, Error, Settlement};
+use phalanx_client::{Delivery, EndReason, Error, Settlement};
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
@@ -61,10 +61,10 @@ impl<P: PushProtocol> Attempts<'_, '_, P> {
                 Verdict::Accepted => (delivery.ack(), Outcome::Accepted { is_slow }),
                 Verdict::AcceptedThrottled => (delivery.ack(), Outcome::Throttled),
                 Verdict::Retry(delay) => (delivery.nack(delay), failed),
-                Verdict::GiveUp => (delivery.ack(), failed),
+                Verdict::GiveUp(reason) => (delivery.discard(reason), failed),
                 Verdict::Park => (delivery.park(), failed),
             },
-            Ok(End::Filtered) => (delivery.ack(), Outcome::Skipped),
+            Ok(End::Filtered) => (delivery.discard(EndReason::Filtered), Outcome::Skipped),
             // The endpoint had time left, so the queue must not count this attempt.
             Ok(End::Stalled) => (delivery.release(), failed),
             Ok(End::Cancelled) => (delivery.release(), Outcome::Skipped),

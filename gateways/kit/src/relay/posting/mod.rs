@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use http::{HeaderMap, StatusCode};
-use phalanx_client::Delivery;
+use phalanx_client::{Delivery, EndReason};
 use tokio_util::sync::CancellationToken;
 
 use super::{Interruption, RelayMemory, Source};
@@ -103,8 +103,8 @@ pub enum Verdict {
     AcceptedThrottled,
     /// It is delivered again after this delay. With zero, the queue's back-off applies.
     Retry(Duration),
-    /// It is acknowledged, although the endpoint has not accepted it.
-    GiveUp,
+    /// It ends for this reason, although the endpoint has not accepted it.
+    GiveUp(EndReason),
     /// It is parked.
     Park,
 }

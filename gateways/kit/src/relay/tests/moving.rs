@@ -1,4 +1,4 @@
-use phalanx_client::Error;
+use phalanx_client::{EndReason, Error};
 
 use super::*;
 use crate::FeatureLevel;
@@ -53,7 +53,13 @@ impl TestRelay {
             queue: queue.as_str().into(),
             message: message.clone(),
         };
-        Move { delivery, copies: self.targets.iter().map(copy).collect(), method: self.method, context: () }
+        Move {
+            delivery,
+            copies: self.targets.iter().map(copy).collect(),
+            method: self.method,
+            reason: EndReason::Moved,
+            context: (),
+        }
     }
 }
 
@@ -103,6 +109,7 @@ async fn a_rejected_message_is_isolated_and_a_full_queue_gets_the_others_once_an
         .await;
         assert_eq!(arrived, numbers(0..30), "{method:?}");
         assert_eq!(client.admin().queue_info(&queue).await.unwrap().parked, 1);
+        until(async || client.admin().books(&queue).await.unwrap().count(EndReason::Moved) == 30).await;
     }
 }
 

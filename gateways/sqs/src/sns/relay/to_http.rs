@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use http::StatusCode;
-use phalanx_client::{Delivery, Error};
+use phalanx_client::{Delivery, EndReason, Error};
 use phalanx_gateway::push::PushError;
 use phalanx_gateway::relay::{self, Interruption, PostOptions, PushProtocol, Verdict, send_copies};
 use tokio::sync::Mutex;
@@ -103,14 +103,14 @@ async fn dead_letter(
     let target = Target::find(route, route.policies.dead_letter_queue.as_ref()).await?;
     let Some((target, mut notification)) = target.zip(notification) else {
         route.note_undeliverable(Outcome::Dropped, why);
-        return Ok(Verdict::GiveUp);
+        return Ok(Verdict::GiveUp(EndReason::OutOfAttempts));
     };
     route.mark_failed(&mut notification, "endpoint-failed", &why.to_string()).await;
     let copies = [target.copy(&notification, false)];
     let mut report = send_copies(route.relay.source(), &route.relay.state.level, delivery, &copies).await;
     let Some(error) = report.errors.pop() else {
         route.count(Outcome::DeadLettered, 1);
-        return Ok(Verdict::GiveUp);
+        return Ok(Verdict::GiveUp(EndReason::DeadLettered));
     };
     if let Error::Invalid { message } = target.explain(route, &notification, error).await {
         route.note_undeliverable(Outcome::Parked, &message);

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use phalanx_client::{Delivery, Error};
+use phalanx_client::{Delivery, EndReason, Error};
 use phalanx_gateway::relay::{Interruption, Method, Move, Mover, Progress};
 
 use super::route::{Notification, Route};
@@ -53,7 +53,7 @@ async fn move_all(route: &Route<'_>, mover: &mut Mover<'_>) -> Result<(), Interr
     Ok(())
 }
 
-/// Acknowledges the messages that go nowhere.
+/// Discards the messages that go nowhere.
 async fn address(
     route: &Route<'_>,
     deliveries: Vec<Delivery>,
@@ -68,12 +68,12 @@ async fn address(
     let mut moves = VecDeque::new();
     for mut delivery in deliveries {
         let Some(mut notification) = route.prepare(&mut delivery, &topic).await? else {
-            drop(delivery.ack());
+            drop(delivery.discard(EndReason::Filtered));
             continue;
         };
         let Some(target) = target.clone() else {
             route.note_undeliverable(Outcome::Dropped, &"the queue does not exist");
-            drop(delivery.ack());
+            drop(delivery.discard(EndReason::NoRoute));
             continue;
         };
         if outcome == Outcome::DeadLettered {
@@ -112,6 +112,8 @@ impl Addressed {
         let is_atomic = self.target.takes_transactions(route);
         let method = if is_atomic { Method::Transaction } else { Method::Send };
         let copies = vec![self.target.copy(&self.notification, is_atomic)];
-        Ok(Move { delivery, copies, method, context: self })
+        let is_letter = self.outcome == Outcome::DeadLettered;
+        let reason = if is_letter { EndReason::DeadLettered } else { EndReason::Moved };
+        Ok(Move { delivery, copies, method, reason, context: self })
     }
 }

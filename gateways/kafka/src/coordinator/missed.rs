@@ -1,0 +1,169 @@
+//! Books the records that have left a partition before a group had come to them.
+//!
+//! A partition knows no groups, so the coordinator reports the range between the slowest group and the start
+//! of the log. The partition counts no offset twice, so any coordinator may repeat a report. The range is
+//! forgotten when the group goes on. So it is looked for with each sample of the lag, and before a client
+//! that has learned of the gap can jump over it.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use phalanx_gateway::BOOKS_LEVEL;
+use tokio::time::timeout;
+
+use super::lag::ConsumedTopics;
+use super::snapshot::GroupSnapshot;
+use super::transactions::peers::{self, PeerQuestion};
+use super::{Coordinator, MemberClaim, OffsetRow, TransactionTopicRow};
+use crate::api::in_order;
+use crate::codec::Uuid;
+use crate::error::Refusal;
+use crate::gateway::GatewayState;
+use crate::share::ShareProgress;
+use crate::topics::KafkaTopic;
+
+/// Longest delay of a client's request, and longest time for one partition. The next sample tries again.
+const BOOKING_WAIT_MAX: Duration = Duration::from_secs(3);
+/// Longest time for all partitions of one sample.
+const SAMPLE_BOOKING_WAIT_MAX: Duration = Duration::from_secs(30);
+/// Whoever commits more often is a running consumer, whose fetch finds the gap, ms.
+const RUNNING_COMMIT_GAP_MS: u64 = 1_000;
+
+/// The name of a topic, and a partition of it.
+type NamedPartition = (String, i32);
+
+/// For each partition that has overtaken a group, the offset up to which this coordinator has reported. It
+/// saves a write with each sample for a group that has gone away. `None`: no sample is complete yet.
+pub(super) type ReportedOffsets = Option<HashMap<(Uuid, i32), u64>>;
+
+impl GatewayState {
+    /// Has the coordinator book what groups have missed in these partitions, wherever it runs.
+    pub(crate) async fn note_gaps(&self, partitions: Vec<NamedPartition>) {
+        if !partitions.is_empty() {
+            let _ = timeout(BOOKING_WAIT_MAX, self.tell_coordinator(partitions).boxed()).await;
+        }
+    }
+
+    async fn tell_coordinator(&self, partitions: Vec<NamedPartition>) {
+        // Without a journal there are no groups, and the question would create one.
+        if !self.level.is_at_least(BOOKS_LEVEL).await || self.has_journal().await == Some(false) {
+            return;
+        }
+        let mut question = PeerQuestion::default();
+        for (name, index) in partitions {
+            question.gaps.push(TransactionTopicRow { name, is_native: false, partitions: vec![index] });
+        }
+        let _ = peers::ask(self, &question).await;
+    }
+}
+
+impl Coordinator {
+    /// Books what groups have missed in these partitions, within the time that a request may wait.
+    pub(crate) async fn book_missed(&self, gateway: &GatewayState, partitions: Vec<NamedPartition>) {
+        if !partitions.is_empty() {
+            let _ = timeout(BOOKING_WAIT_MAX, Box::pin(self.book_each(gateway, partitions))).await;
+        }
+    }
+
+    /// The partitions in which a commit may jump over a gap that no fetch has told this coordinator of: a
+    /// tool commits without fetching, and a member may have told the previous coordinator.
+    pub(crate) fn possible_jumps(&self, claim: MemberClaim<'_>, rows: &[OffsetRow]) -> Vec<NamedPartition> {
+        if !claim.is_outsider() && self.reported.lock().is_some() {
+            return Vec::new();
+        }
+        let state = self.state.lock();
+        let jumps = rows.iter().filter(|row| {
+            let earlier = state.groups.get(&row.group).and_then(|group| group.offsets.get(&row.position()));
+            earlier.is_some_and(|earlier| {
+                earlier.offset < row.offset
+                    && earlier.committed_ms + RUNNING_COMMIT_GAP_MS <= row.committed_ms
+            })
+        });
+        jumps.map(OffsetRow::position).collect()
+    }
+
+    pub(super) async fn book_sample(
+        &self,
+        gateway: &GatewayState,
+        groups: &[GroupSnapshot],
+        topics: &ConsumedTopics,
+    ) {
+        let mut overtaken = BTreeMap::new();
+        for group in groups {
+            for one in topics.lags_of(group) {
+                if one.missed_count() > 0 {
+                    overtaken
+                        .insert((one.topic.uuid, one.partition), (one.topic.name.clone(), one.partition));
+                }
+            }
+        }
+        let partitions: Vec<NamedPartition> = overtaken.values().cloned().collect();
+        let _ = timeout(SAMPLE_BOOKING_WAIT_MAX, Box::pin(self.book_each(gateway, partitions))).await;
+        self.reported.lock().get_or_insert_default().retain(|id, _| overtaken.contains_key(id));
+    }
+
+    async fn book_each(&self, gateway: &GatewayState, partitions: Vec<NamedPartition>) {
+        if partitions.is_empty() || !gateway.level.is_at_least(BOOKS_LEVEL).await {
+            return;
+        }
+        let mut bookings = Vec::new();
+        for (name, index) in partitions {
+            bookings.push(self.book_in_time(gateway, name, index));
+        }
+        in_order(bookings).await;
+    }
+
+    async fn book_in_time(&self, gateway: &GatewayState, name: String, index: i32) {
+        let _ = timeout(BOOKING_WAIT_MAX, self.book_partition(gateway, &name, index).boxed()).await;
+    }
+
+    async fn book_partition(&self, gateway: &GatewayState, name: &str, index: i32) -> Result<(), Refusal> {
+        let topic = gateway.topics.get(name).await?;
+        if !topic.has(index) || topic.is_only_compacted() {
+            return Ok(());
+        }
+        let log = gateway.own.log(topic.log_name(index)).uncommitted();
+        // Before the groups are read: Kafka Streams deletes records as soon as it has committed them.
+        let first_offset = log.bounds().await?.first_offset;
+        let id = (topic.uuid, index);
+        if self.reported.lock().as_ref().is_some_and(|reported| reported.get(&id) == Some(&first_offset)) {
+            return Ok(());
+        }
+        let mut slowest = self.lowest_commit(&topic, index).unwrap_or(u64::MAX);
+        for group in self.share_groups_of(topic.uuid) {
+            let next_offset = ShareProgress::next_offset(&gateway.own, &group, id).await?;
+            slowest = slowest.min(next_offset.unwrap_or(u64::MAX));
+        }
+        if slowest < first_offset {
+            // The groups may have gone on with another coordinator.
+            self.confirm().await?;
+            log.report_unread(slowest, first_offset).await?;
+            if let Some(reported) = self.reported.lock().as_mut() {
+                reported.insert(id, first_offset);
+            }
+        }
+        Ok(())
+    }
+
+    /// An offset in an unfinished transaction counts, because its records were read.
+    fn lowest_commit(&self, topic: &KafkaTopic, index: i32) -> Option<u64> {
+        let state = self.state.lock();
+        let position = (topic.name.clone(), index);
+        let pending = state.transactions.values().flat_map(|transaction| &transaction.row.offsets);
+        let pending: Vec<&OffsetRow> =
+            pending.filter(|row| row.topic == topic.name && row.partition == index).collect();
+        let commits = state.groups.values().filter_map(|group| group.offsets.get(&position));
+        let offsets = commits.filter(|row| row.topic_id == topic.id).filter_map(|row| {
+            let later = pending.iter().filter(|later| later.group == row.group);
+            u64::try_from(later.fold(row.offset, |offset, later| offset.max(later.offset))).ok()
+        });
+        offsets.min()
+    }
+
+    fn share_groups_of(&self, topic: Uuid) -> Vec<String> {
+        let mut ids: Vec<String> = self.state.lock().shares.ids().cloned().collect();
+        ids.retain(|id| self.share_topic(id, topic).is_some());
+        ids
+    }
+}

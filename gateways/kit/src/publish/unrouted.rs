@@ -1,0 +1,212 @@
+//! The books of messages that are confirmed although they have reached no queue.
+//!
+//! An empty stand-in for each goes to an internal topic without subscriptions, which counts it as
+//! [`EndReason::NoRoute`](phalanx_client::EndReason::NoRoute) and stores nothing. The confirmation waits for
+//! that, so a gateway that dies has confirmed nothing that the books lack.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use phalanx_client::limits::BATCH_MESSAGES_MAX;
+use phalanx_client::{Client, EncodedMessage, Error, Message, SendAttempts, TopicSettings};
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use super::{BACKOFF, Outcome, OutcomeListener};
+use crate::{BOOKS_LEVEL, FeatureLevel, LogLimit, is_transient};
+
+/// The topic in whose books the messages of a namespace count that have reached no queue.
+pub const UNROUTED_TOPIC: &str = "~gateway.unrouted";
+
+/// Longest wait for the topic's shard. It outlasts a failover, but a publisher whose queues are all served
+/// must not stand still for the sake of a count.
+const BOOKING_WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// Counts the unroutable messages of one namespace. All that arrive during a call share the next one.
+pub struct UnroutedBooks {
+    client: Client,
+    level: FeatureLevel,
+    closed: CancellationToken,
+    /// `None`: no task is at work.
+    waiting: Mutex<Option<Unbooked>>,
+}
+
+#[derive(Default)]
+struct Unbooked {
+    count: usize,
+    /// The memory that their listeners hold bounds them.
+    held: Vec<HeldOutcomes>,
+}
+
+/// Tells its listener when it is dropped.
+struct HeldOutcomes(Option<Box<dyn OutcomeListener>>, Vec<Outcome>);
+
+struct BookingListener<L> {
+    books: Arc<UnroutedBooks>,
+    inner: Box<L>,
+}
+
+impl UnroutedBooks {
+    /// `client` acts in the gateway's name. The first message creates the topic, unless it is `closed`.
+    #[must_use]
+    pub fn new(client: Client, closed: CancellationToken) -> Arc<Self> {
+        let level = FeatureLevel::new(client.clone());
+        Arc::new(Self { client, level, closed, waiting: Mutex::default() })
+    }
+
+    /// Passes outcomes on to `listener` once those that are [`Outcome::Unroutable`] are counted. Without
+    /// such outcomes, it makes no call and does not wait.
+    pub fn before<L: OutcomeListener + 'static>(
+        self: &Arc<Self>,
+        listener: L,
+    ) -> impl OutcomeListener + use<L> {
+        BookingListener { books: Arc::clone(self), inner: Box::new(listener) }
+    }
+
+    /// Counts a message for which no confirmation waits.
+    pub fn count_one(self: &Arc<Self>) {
+        self.add(1, None);
+    }
+
+    fn add(self: &Arc<Self>, count: usize, held: Option<HeldOutcomes>) {
+        let mut waiting = self.waiting.lock();
+        let is_idle = waiting.is_none();
+        let unbooked = waiting.get_or_insert_default();
+        unbooked.count += count;
+        unbooked.held.extend(held);
+        drop(waiting);
+        if is_idle {
+            tokio::spawn(Arc::clone(self).drain());
+        }
+    }
+
+    async fn drain(self: Arc<Self>) {
+        static LOG_LIMIT: LogLimit = LogLimit::new();
+        while let Some(Unbooked { count, held: _until_booked }) = self.next_batch() {
+            let booking = timeout(BOOKING_WAIT_MAX, Box::pin(self.book(count)));
+            let error = match self.closed.run_until_cancelled(booking).await {
+                None | Some(Ok(Ok(()))) => continue,
+                Some(Ok(Err(error))) => error.to_string(),
+                Some(Err(elapsed)) => elapsed.to_string(),
+            };
+            if LOG_LIMIT.admit().is_some() {
+                let namespace = self.client.namespace();
+                tracing::warn!(%error, namespace, count, "the books may lack unroutable messages");
+            }
+        }
+    }
+
+    /// After `None`, the next message starts another task.
+    fn next_batch(&self) -> Option<Unbooked> {
+        let mut waiting = self.waiting.lock();
+        let batch = waiting.take().filter(|batch| batch.count > 0)?;
+        *waiting = Some(Unbooked::default());
+        Some(batch)
+    }
+
+    async fn book(&self, mut count: usize) -> Result<(), Error> {
+        if !self.level.is_at_least(BOOKS_LEVEL).await {
+            return Ok(());
+        }
+        while count > 0 {
+            let stand_ins = vec![EncodedMessage::from(&Message::new("")); count.min(BATCH_MESSAGES_MAX)];
+            self.send(&stand_ins).await?;
+            count -= stand_ins.len();
+        }
+        Ok(())
+    }
+
+    /// All attempts have one request id, so a lost response counts nothing twice.
+    async fn send(&self, stand_ins: &[EncodedMessage]) -> Result<(), Error> {
+        let attempts = SendAttempts::new(self.client.random_id());
+        let mut backoff = BACKOFF;
+        loop {
+            let failure = match self.client.try_send_encoded(UNROUTED_TOPIC, stand_ins, &attempts).await {
+                Ok(_) => return Ok(()),
+                Err(error) if error.is_queue_missing() => {
+                    self.client.admin().create_topic(UNROUTED_TOPIC, TopicSettings::default()).await.err()
+                }
+                Err(error) => Some(error),
+            };
+            if let Some(error) = failure.filter(|error| !is_transient(error)) {
+                return Err(error);
+            }
+            backoff.wait().await;
+        }
+    }
+}
+
+impl Drop for HeldOutcomes {
+    fn drop(&mut self) {
+        if let Some(listener) = self.0.take() {
+            listener.finish(std::mem::take(&mut self.1));
+        }
+    }
+}
+
+impl<L: OutcomeListener + 'static> OutcomeListener for BookingListener<L> {
+    fn finish(self: Box<Self>, outcomes: Vec<Outcome>) {
+        let Self { books, inner } = *self;
+        match outcomes.iter().filter(|outcome| matches!(outcome, Outcome::Unroutable)).count() {
+            0 => inner.finish(outcomes),
+            count => books.add(count, Some(HeldOutcomes(Some(inner), outcomes))),
+        }
+    }
+
+    fn note_failure(&self, outcome: &Outcome) {
+        self.inner.note_failure(outcome);
+    }
+
+    fn outlasts_pushback(&self) -> bool {
+        self.inner.outlasts_pushback()
+    }
+
+    fn is_withdrawn(&self) -> bool {
+        self.inner.is_withdrawn()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use phalanx_client::EndReason;
+    use phalanx_memory::MemoryCluster;
+    use tokio::sync::oneshot;
+
+    use super::*;
+    use crate::publish::Publication;
+
+    struct Confirm(oneshot::Sender<usize>);
+
+    impl OutcomeListener for Confirm {
+        fn finish(self: Box<Self>, outcomes: Vec<Outcome>) {
+            self.0.send(outcomes.len()).unwrap();
+        }
+    }
+
+    fn publish(books: &Arc<UnroutedBooks>, count: usize, outcome: &Outcome) -> oneshot::Receiver<usize> {
+        let (sender, confirmed) = oneshot::channel();
+        Publication::of_run(count, books.before(Confirm(sender))).record(outcome);
+        confirmed
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_confirmed_message_without_a_queue_counts_once_over_lost_responses_and_a_new_leader() {
+        let mut cluster = MemoryCluster::start().await;
+        let client = cluster.client(1);
+        let books = UnroutedBooks::new(client.clone(), CancellationToken::new());
+        assert_eq!(publish(&books, 5, &Outcome::Stored).try_recv(), Ok(5));
+        assert_eq!(publish(&books, 2_000, &Outcome::Unroutable).await, Ok(2_000));
+
+        cluster.move_leader(3).await;
+        cluster.lose_responses(true);
+        let mut confirmed = publish(&books, 7, &Outcome::Unroutable);
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert!(confirmed.try_recv().is_err());
+        cluster.crash(3).await;
+        cluster.lose_responses(false);
+        assert_eq!(confirmed.await, Ok(7));
+        let counted = client.admin().books(UNROUTED_TOPIC).await.unwrap();
+        assert_eq!((counted.accepted, counted.count(EndReason::NoRoute)), (2_007, 2_007));
+    }
+}
