@@ -7,6 +7,7 @@
 pub mod at_most_once;
 pub mod backups;
 mod balancer;
+mod books;
 mod cluster;
 mod dead_letters;
 mod deferral;
@@ -190,9 +191,11 @@ pub fn check(events: &[Event]) -> CheckResults {
     let between_parts = parts::check(&index);
     let in_backups = backups::check(&index);
     let on_standby = backups::check_standby(&index);
+    let in_books = books::check(&index);
     let index = parts::split(index);
     let findings = vec![
         nothing_lost::check(&index),
+        in_books,
         exactly_once_send::check(&index),
         fifo::check(&index),
         fifo_by_search::check(&index),

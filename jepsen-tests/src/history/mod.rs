@@ -84,6 +84,8 @@ pub enum Function {
     Leader,
     /// A queue is empty, after `took_ms`, or is not.
     Drain,
+    /// The books of a queue at the end: `sent` were accepted, `depth` are still there, and the `ends`.
+    Books,
     /// All replicas have applied the same entries, after `took_ms`, or have not.
     Level,
     /// A replica at the end of the run.
@@ -117,7 +119,7 @@ pub enum Function {
 }
 
 impl Function {
-    const ALL: [(Self, &'static str); 37] = [
+    const ALL: [(Self, &'static str); 38] = [
         (Self::Enqueue, "enqueue"),
         (Self::Dequeue, "dequeue"),
         (Self::Ack, "ack"),
@@ -140,6 +142,7 @@ impl Function {
         (Self::Damage, "damage"),
         (Self::Leader, "leader"),
         (Self::Drain, "drain"),
+        (Self::Books, "books"),
         (Self::Level, "level"),
         (Self::Replica, "replica"),
         (Self::Move, "move"),
@@ -300,6 +303,8 @@ facts! {
     driver = "driver",
     /// Sequences, as ranges: `1-3 7`.
     seen = "seen",
+    /// How many messages have ended for each reason: `acked=7 expired=2`.
+    ends = "ends",
     /// The objections in the final report of a promotion.
     objections = "objections",
     /// Why it failed.

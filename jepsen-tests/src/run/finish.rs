@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use phalanx_client::{Client, Error, Peek, QueueInfo, Receiver};
+use phalanx_client::{Books, Client, Error, Peek, QueueInfo, Receiver};
 
 use crate::check::at_most_once::AUTO_ACK_CLASSES;
 use crate::check::source_of;
@@ -74,6 +74,7 @@ fn queues(nemesis: &Nemesis) -> Vec<(String, String)> {
 /// When the machine refuses.
 pub async fn finish(nemesis: &mut Nemesis, client: &Client) -> Result<(), String> {
     drain(nemesis).await;
+    note_books(client, &nemesis.recorder, queues(nemesis)).await;
     compare(nemesis, client).await;
     nemesis.supervise().map_err(|error| error.to_string())?;
     nemesis.cluster.stop_all().await.map_err(|error| error.to_string())?;
@@ -115,6 +116,38 @@ async fn drain(nemesis: &mut Nemesis) {
         }
     });
     futures::future::join_all(drained).await;
+}
+
+/// Records the books after all queues are empty, when no message is on its way between two of them.
+async fn note_books(client: &Client, recorder: &Recorder, queues: Vec<(String, String)>) {
+    let begin = Instant::now();
+    for (queue, class) in queues {
+        // The books under this name are only those of its last queue, if there is one.
+        if class == "lives" {
+            continue;
+        }
+        let (kind, facts) = loop {
+            match client.admin().books(&queue).await {
+                Ok(books) => break (Kind::Ok, facts_of(&books)),
+                Err(error) if error.needs_feature_level() || error.is_unsupported() => return,
+                Err(error) if begin.elapsed() > DRAIN_DEADLINE => {
+                    break outcome(begin, Some(error.to_string()));
+                }
+                Err(_) => tokio::time::sleep(DRAIN_WAIT).await,
+            }
+        };
+        recorder.note(Function::Books, kind, Facts { queue: Some(queue), ..facts });
+    }
+}
+
+fn facts_of(books: &Books) -> Facts {
+    let ends: Vec<String> = books.ends.iter().map(|end| format!("{}={}", end.reason, end.count)).collect();
+    Facts {
+        sent: Some(books.accepted),
+        depth: Some(books.here),
+        ends: Some(ends.join(" ")),
+        ..Facts::default()
+    }
 }
 
 /// The totals of a queue.
