@@ -7,6 +7,8 @@ mod cert;
 mod cluster;
 mod dev;
 #[cfg(test)]
+mod every_option;
+#[cfg(test)]
 mod golden;
 mod import;
 mod message;

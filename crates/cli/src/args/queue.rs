@@ -236,6 +236,7 @@ pub struct MessageExportArgs {
 
 /// Arguments of `topic search`.
 #[derive(Debug, Args)]
+#[command(arg(tls_key()))]
 pub struct LogSearchArgs {
     /// The topic.
     pub name: String,
@@ -246,7 +247,7 @@ pub struct LogSearchArgs {
     #[arg(long, value_name = "TEXT")]
     pub body_contains: Option<String>,
     /// Only records with this key, or messages with this ordering key.
-    #[arg(long, value_name = "KEY")]
+    #[arg(id = "record_key", long = "key", value_name = "KEY")]
     pub key: Option<String>,
     /// Most messages to show. Default: all.
     #[arg(long, short = 'n')]
@@ -257,6 +258,16 @@ pub struct LogSearchArgs {
     /// Export them in this format.
     #[arg(long, value_enum, ignore_case = true)]
     pub format: Option<MessageFormatArg>,
+}
+
+/// The global `--key` under another name, for a command that has a `--key` of its own. clap takes an option
+/// with the id of a global one for that one.
+fn tls_key() -> clap::Arg {
+    clap::Arg::new("key")
+        .long("tls-key")
+        .value_name("FILE")
+        .value_parser(clap::value_parser!(std::path::PathBuf))
+        .help("The private key of your client certificate: the same as --key before the command")
 }
 
 /// Arguments of `queue replace`.
