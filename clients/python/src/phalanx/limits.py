@@ -129,5 +129,7 @@ TAKE_LEVEL = 6
 #: Feature level from which on all nodes know holds, credit, changed headers and every settle in a
 #: transaction.
 HOLDS_LEVEL = 9
+#: This package knows the settings up to this feature level. Its updates leave later ones as they are.
+SETTINGS_LEVEL = 10
 #: Groups that are read from older nodes, which cannot order them, to find old ones.
 UNORDERED_GROUPS_MAX = 10_000

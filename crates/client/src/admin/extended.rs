@@ -3,11 +3,18 @@
 use std::fmt::Debug;
 use std::ops::{Deref, DerefMut};
 
+use phalanx_proto::v1;
+
 use super::{
     Admin, AppliedPolicy, ExtraQueueSettings, ExtraSubscriptionSettings, ExtraTopicSettings, Policy, Queue,
     QueueInfo, QueueSettings, Subscription, SubscriptionSettings, Topic, TopicInfo, TopicSettings,
 };
 use crate::parts::PartInfo;
+
+/// The released structs have the settings up to this feature level.
+const BASE_LEVEL: u32 = 8;
+/// With the extra settings, they have those up to this feature level.
+const EXTRA_LEVEL: u32 = 10;
 
 /// Settings, or something that has settings, together with those that `T` has no field for.
 ///
@@ -40,14 +47,21 @@ mod sealed {
 #[non_exhaustive]
 pub struct ExtendedAdmin<'a> {
     pub(super) admin: &'a Admin,
+    /// The settings that its updates replace.
+    pub(super) known: v1::KnownSettings,
 }
 
 impl Admin {
     /// The calls that also write and read [`ExtraQueueSettings`], and those of subscriptions and topics. An
-    /// update without them gives these settings their defaults.
+    /// update without them leaves these settings as they are.
     #[must_use]
     pub fn extended(&self) -> ExtendedAdmin<'_> {
-        ExtendedAdmin { admin: self }
+        ExtendedAdmin { admin: self, known: v1::KnownSettings { level: EXTRA_LEVEL, level_max: 0 } }
+    }
+
+    /// The same calls, with updates that leave the extra settings as they are.
+    pub(super) fn keeping_extras(&self) -> ExtendedAdmin<'_> {
+        ExtendedAdmin { admin: self, known: v1::KnownSettings { level: BASE_LEVEL, level_max: 0 } }
     }
 }
 

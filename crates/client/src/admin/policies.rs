@@ -45,6 +45,7 @@ impl AppliedPolicy {
 
 impl Admin {
     /// Creates or replaces a policy. It applies to existing queues at once, and to new ones from the start.
+    /// Settings that only [`Self::extended`] can name stay as they are.
     ///
     /// ```
     /// # phalanx_memory::example(async |client| {
@@ -64,7 +65,7 @@ impl Admin {
     /// # Errors
     /// [`Error::Invalid`] if a queue cannot have these settings. Then no queue has changed.
     pub async fn put_policy(&self, policy: Policy) -> Result<(), Error> {
-        self.extended().put_policy(policy.into()).await
+        self.keeping_extras().put_policy(policy.into()).await
     }
 
     /// Deletes a policy. Its settings no longer apply to any queue.
@@ -99,7 +100,11 @@ impl ExtendedAdmin<'_> {
         let settings = Some(policy.settings().to_wire());
         let Policy { name, pattern, precedence, .. } = policy.base;
         let policy = v1::Policy { name, pattern, precedence, settings };
-        let request = v1::PutPolicyRequest { namespace: self.admin.namespace(), policy: Some(policy) };
+        let request = v1::PutPolicyRequest {
+            namespace: self.admin.namespace(),
+            policy: Some(policy),
+            known: Some(self.known),
+        };
         let answer =
             self.admin.client.shared.call(self.admin.to_any_node(Idempotency::Idempotent), |target, _| {
                 let request = request.clone();

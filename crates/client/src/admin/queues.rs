@@ -92,7 +92,8 @@ impl Admin {
         Ok(self.extended().create_owned_queue(name, owner, settings.into(), annotations).await?.base)
     }
 
-    /// Replaces all settings of a queue. With `if_version`, only if the queue still has that version.
+    /// Replaces the settings of a queue. With `if_version`, only if the queue still has that version.
+    /// Those that only [`Self::extended`] can name stay as they are.
     ///
     /// # Errors
     /// [`Error::QueueNotFound`]; [`Error::VersionMismatch`] when someone else changed the settings.
@@ -117,7 +118,7 @@ impl Admin {
         annotations: Option<Annotations>,
         if_version: Option<u64>,
     ) -> Result<Queue, Error> {
-        Ok(self.extended().update_queue(name, settings.into(), annotations, if_version).await?.base)
+        Ok(self.keeping_extras().update_queue(name, settings.into(), annotations, if_version).await?.base)
     }
 
     /// Deletes a queue with its messages. Returns when the name can be used again. If the queue is replaced
@@ -226,6 +227,7 @@ impl ExtendedAdmin<'_> {
                     if_version: resource.version,
                     uid: resource.uid,
                     annotations: annotations.clone(),
+                    known: Some(self.known),
                 };
                 self.admin.client.shared.call(
                     self.admin.to_any_node(Idempotency::Idempotent),

@@ -120,9 +120,10 @@ impl Admin {
         Ok(self.extended().create_subscription(topic, name, settings.into(), start, annotations).await?.base)
     }
 
-    /// Replaces all settings of a subscription. A new pattern or filter applies to messages that are
+    /// Replaces the settings of a subscription. A new pattern or filter applies to messages that are
     /// published from then on, and the backlog stays. With `if_version`, only if the subscription still has
     /// that version.
+    /// Those that only [`Self::extended`] can name stay as they are.
     ///
     /// # Errors
     /// As [`Admin::create_subscription`]; [`Error::VersionMismatch`].
@@ -149,7 +150,7 @@ impl Admin {
         if_version: Option<u64>,
     ) -> Result<Subscription, Error> {
         let update =
-            self.extended().update_subscription(topic, name, settings.into(), annotations, if_version);
+            self.keeping_extras().update_subscription(topic, name, settings.into(), annotations, if_version);
         Ok(update.await?.base)
     }
 
@@ -237,6 +238,7 @@ impl ExtendedAdmin<'_> {
                 if_version: resource.version,
                 uid: resource.uid,
                 annotations: annotations.clone(),
+                known: Some(self.known),
             };
             self.admin.client.shared.call(
                 self.admin.to_any_node(Idempotency::Idempotent),

@@ -132,7 +132,8 @@ impl Admin {
         Ok(self.extended().create_topic(name, beside, settings.into(), annotations).await?.base)
     }
 
-    /// Replaces all settings of a topic. With `if_version`, only if the topic still has that version.
+    /// Replaces the settings of a topic. With `if_version`, only if the topic still has that version.
+    /// Those that only [`Self::extended`] can name stay as they are.
     ///
     /// # Errors
     /// [`Error::QueueNotFound`]; [`Error::VersionMismatch`] when someone else changed the settings.
@@ -156,7 +157,7 @@ impl Admin {
         annotations: Option<Annotations>,
         if_version: Option<u64>,
     ) -> Result<Topic, Error> {
-        Ok(self.extended().update_topic(name, settings.into(), annotations, if_version).await?.base)
+        Ok(self.keeping_extras().update_topic(name, settings.into(), annotations, if_version).await?.base)
     }
 
     /// Deletes a topic with all its subscriptions. Returns when the names can be used again.
@@ -282,6 +283,7 @@ impl ExtendedAdmin<'_> {
                 if_version: resource.version,
                 uid: resource.uid,
                 annotations: annotations.clone(),
+                known: Some(self.known),
             };
             self.admin.client.shared.call(
                 self.admin.to_any_node(Idempotency::Idempotent),

@@ -424,6 +424,7 @@ async fn open_catalog(
         stop: manager.stop.clone(),
         balancer: Default::default(),
         membership_steps: Mutex::default(),
+        policy_changes: tokio::sync::Mutex::default(),
         catalog,
         replicas: RwLock::new(shards),
     })))

@@ -79,6 +79,8 @@ pub struct NodeStateFields {
     pub(crate) gateways: super::attached_gateways::AttachedGateways,
     /// Writes the metrics of the gateways in this process.
     pub(crate) gateway_metrics: OnceLock<Box<dyn Fn() -> String + Send + Sync>>,
+    /// Held from reading a policy to replacing it, since a policy has no version to compare.
+    pub(crate) policy_changes: tokio::sync::Mutex<()>,
     pub(crate) succession: super::succession::Succession,
     pub(crate) balancer: super::balancer_inputs::BalancerInputs,
     pub(crate) catalog: Arc<Replica>,

@@ -29,6 +29,7 @@ mod header_changes;
 mod health;
 mod holds;
 mod id_memory;
+mod known_settings;
 mod layers;
 mod local_api;
 mod logs;

@@ -35,6 +35,7 @@ pub mod settings;
 mod shards;
 mod standalone;
 mod subscriptions;
+mod unknown_settings;
 mod update_queue;
 mod upgrade;
 mod upgrade_filters;

@@ -70,11 +70,11 @@ pub(super) struct RankedPolicies {
 }
 
 /// Encoded settings by field number.
-type SettingFields = BTreeMap<u32, Vec<u8>>;
+pub(super) type SettingFields = BTreeMap<u32, Vec<u8>>;
 
 /// The settings that are set: those that are 0 or off are not encoded. The dead-letter target is one setting,
 /// name and uid.
-fn fields_of(settings: &QueueSettings) -> SettingFields {
+pub(super) fn fields_of(settings: &QueueSettings) -> SettingFields {
     let mut rest = Bytes::from(settings.encode_to_vec());
     let mut fields = SettingFields::new();
     while rest.has_remaining() {
@@ -88,7 +88,7 @@ fn fields_of(settings: &QueueSettings) -> SettingFields {
 }
 
 /// The reverse of [`fields_of`].
-fn settings_from(fields: &SettingFields) -> QueueSettings {
+pub(super) fn settings_from(fields: &SettingFields) -> QueueSettings {
     let fields: Vec<u8> = fields.values().flatten().copied().collect();
     QueueSettings::decode(fields.as_slice()).expect("fields of settings are settings")
 }
@@ -103,7 +103,7 @@ fn infer_own_settings(settings: &QueueSettings) -> QueueSettings {
     QueueSettings { single_active, auto_delete, ..settings_from(&own) }
 }
 
-fn own_settings_of(entry: &QueueEntry) -> QueueSettings {
+pub(super) fn own_settings_of(entry: &QueueEntry) -> QueueSettings {
     entry.own_settings.as_deref().cloned().unwrap_or_else(|| infer_own_settings(&entry.settings))
 }
 

@@ -18,8 +18,8 @@ const ENTITY_ANNOTATION: &str = "servicebus.entity";
 const BY_NAME_ANNOTATIONS: [&str; 4] =
     [ENTITY_ANNOTATION, "servicebus.source", "sqs.attribute.RedrivePolicy", "ibmmq.type"];
 const PUBSUB_ANNOTATION: &str = "pubsub.subscription";
-const SQS_TENANT_HEADER: &str = "sqs-tenant";
-const SQS_FIFO_SUFFIX: &str = ".fifo";
+pub(super) const SQS_TENANT_HEADER: &str = "sqs-tenant";
+pub(super) const SQS_FIFO_SUFFIX: &str = ".fifo";
 
 impl Catalog {
     /// Call it when the level has risen, and when a backup is restored.

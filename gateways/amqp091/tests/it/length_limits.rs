@@ -81,7 +81,7 @@ async fn a_limit_that_an_older_gateway_or_client_has_written_counts_ready_messag
         older.length_max = length_max;
         older.bytes_max = bytes_max;
         older.body_bytes_max = Some(99);
-        admin.update_queue("capped", older, None).await.unwrap();
+        admin.extended().update_queue("capped", older.into(), None, None).await.unwrap();
         tokio::time::sleep(SWEPT).await;
         assert_eq!(read().await, declared);
     }

@@ -115,6 +115,7 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
                 if_version=version,
                 uid=uid,
                 annotations=new_annotations,
+                known=pb.KnownSettings(level=limits.SETTINGS_LEVEL),
             ),
         )
         return Queue.from_wire(queue)
@@ -295,7 +296,8 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
 
         It applies to existing queues at once, and to new ones from the start.
         """
-        request = pb.PutPolicyRequest(namespace=self._namespace, policy=policy.to_wire())
+        known = pb.KnownSettings(level=limits.SETTINGS_LEVEL)
+        request = pb.PutPolicyRequest(namespace=self._namespace, policy=policy.to_wire(), known=known)
         await calls.require_settings_level(self._core, self._namespace, request.policy.settings)
         await self._core.call(rpc.PUT_POLICY, request, Idempotency.IDEMPOTENT)
 

@@ -61,6 +61,7 @@ class TopicAdmin(VersionedChanges):
                 if_version=version,
                 uid=uid,
                 annotations=new_annotations,
+                known=pb.KnownSettings(level=limits.SETTINGS_LEVEL),
             ),
         )
         return Topic.from_wire(topic)
@@ -160,6 +161,7 @@ class TopicAdmin(VersionedChanges):
                 if_version=version,
                 uid=uid,
                 annotations=new_annotations,
+                known=pb.KnownSettings(level=limits.SETTINGS_LEVEL),
             ),
         )
         return Subscription.from_wire(subscription)

@@ -274,21 +274,31 @@ class CreateQueueRequest(_message.Message):
     owner: str
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., colocate_with: _Optional[str] = ..., annotations: _Optional[_Union[Annotations, _Mapping]] = ..., owner: _Optional[str] = ...) -> None: ...
 
+class KnownSettings(_message.Message):
+    __slots__ = ("level", "level_max")
+    LEVEL_FIELD_NUMBER: _ClassVar[int]
+    LEVEL_MAX_FIELD_NUMBER: _ClassVar[int]
+    level: int
+    level_max: int
+    def __init__(self, level: _Optional[int] = ..., level_max: _Optional[int] = ...) -> None: ...
+
 class UpdateQueueRequest(_message.Message):
-    __slots__ = ("namespace", "name", "settings", "if_version", "uid", "annotations")
+    __slots__ = ("namespace", "name", "settings", "if_version", "uid", "annotations", "known")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
     IF_VERSION_FIELD_NUMBER: _ClassVar[int]
     UID_FIELD_NUMBER: _ClassVar[int]
     ANNOTATIONS_FIELD_NUMBER: _ClassVar[int]
+    KNOWN_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     settings: QueueSettings
     if_version: int
     uid: int
     annotations: Annotations
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., if_version: _Optional[int] = ..., uid: _Optional[int] = ..., annotations: _Optional[_Union[Annotations, _Mapping]] = ...) -> None: ...
+    known: KnownSettings
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., if_version: _Optional[int] = ..., uid: _Optional[int] = ..., annotations: _Optional[_Union[Annotations, _Mapping]] = ..., known: _Optional[_Union[KnownSettings, _Mapping]] = ...) -> None: ...
 
 class DeleteQueueRequest(_message.Message):
     __slots__ = ("namespace", "name", "uid")
@@ -541,12 +551,14 @@ class Policy(_message.Message):
     def __init__(self, name: _Optional[str] = ..., pattern: _Optional[str] = ..., precedence: _Optional[int] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ...) -> None: ...
 
 class PutPolicyRequest(_message.Message):
-    __slots__ = ("namespace", "policy")
+    __slots__ = ("namespace", "policy", "known")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     POLICY_FIELD_NUMBER: _ClassVar[int]
+    KNOWN_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     policy: Policy
-    def __init__(self, namespace: _Optional[str] = ..., policy: _Optional[_Union[Policy, _Mapping]] = ...) -> None: ...
+    known: KnownSettings
+    def __init__(self, namespace: _Optional[str] = ..., policy: _Optional[_Union[Policy, _Mapping]] = ..., known: _Optional[_Union[KnownSettings, _Mapping]] = ...) -> None: ...
 
 class PutPolicyResponse(_message.Message):
     __slots__ = ()
@@ -1029,20 +1041,22 @@ class CreateTopicRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., settings: _Optional[_Union[TopicSettings, _Mapping]] = ..., colocate_with: _Optional[str] = ..., annotations: _Optional[_Union[Annotations, _Mapping]] = ...) -> None: ...
 
 class UpdateTopicRequest(_message.Message):
-    __slots__ = ("namespace", "name", "settings", "if_version", "uid", "annotations")
+    __slots__ = ("namespace", "name", "settings", "if_version", "uid", "annotations", "known")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
     IF_VERSION_FIELD_NUMBER: _ClassVar[int]
     UID_FIELD_NUMBER: _ClassVar[int]
     ANNOTATIONS_FIELD_NUMBER: _ClassVar[int]
+    KNOWN_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     settings: TopicSettings
     if_version: int
     uid: int
     annotations: Annotations
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., settings: _Optional[_Union[TopicSettings, _Mapping]] = ..., if_version: _Optional[int] = ..., uid: _Optional[int] = ..., annotations: _Optional[_Union[Annotations, _Mapping]] = ...) -> None: ...
+    known: KnownSettings
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., settings: _Optional[_Union[TopicSettings, _Mapping]] = ..., if_version: _Optional[int] = ..., uid: _Optional[int] = ..., annotations: _Optional[_Union[Annotations, _Mapping]] = ..., known: _Optional[_Union[KnownSettings, _Mapping]] = ...) -> None: ...
 
 class DeleteTopicRequest(_message.Message):
     __slots__ = ("namespace", "name", "uid")
@@ -1239,7 +1253,7 @@ class CreateSubscriptionRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., topic: _Optional[str] = ..., name: _Optional[str] = ..., settings: _Optional[_Union[SubscriptionSettings, _Mapping]] = ..., pattern: _Optional[str] = ..., filter: _Optional[str] = ..., start: _Optional[_Union[Place, _Mapping]] = ..., annotations: _Optional[_Union[Annotations, _Mapping]] = ..., source: _Optional[_Union[TopicName, _Mapping]] = ...) -> None: ...
 
 class UpdateSubscriptionRequest(_message.Message):
-    __slots__ = ("namespace", "topic", "name", "settings", "pattern", "filter", "if_version", "uid", "annotations")
+    __slots__ = ("namespace", "topic", "name", "settings", "pattern", "filter", "if_version", "uid", "annotations", "known")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
@@ -1249,6 +1263,7 @@ class UpdateSubscriptionRequest(_message.Message):
     IF_VERSION_FIELD_NUMBER: _ClassVar[int]
     UID_FIELD_NUMBER: _ClassVar[int]
     ANNOTATIONS_FIELD_NUMBER: _ClassVar[int]
+    KNOWN_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     topic: str
     name: str
@@ -1258,7 +1273,8 @@ class UpdateSubscriptionRequest(_message.Message):
     if_version: int
     uid: int
     annotations: Annotations
-    def __init__(self, namespace: _Optional[str] = ..., topic: _Optional[str] = ..., name: _Optional[str] = ..., settings: _Optional[_Union[SubscriptionSettings, _Mapping]] = ..., pattern: _Optional[str] = ..., filter: _Optional[str] = ..., if_version: _Optional[int] = ..., uid: _Optional[int] = ..., annotations: _Optional[_Union[Annotations, _Mapping]] = ...) -> None: ...
+    known: KnownSettings
+    def __init__(self, namespace: _Optional[str] = ..., topic: _Optional[str] = ..., name: _Optional[str] = ..., settings: _Optional[_Union[SubscriptionSettings, _Mapping]] = ..., pattern: _Optional[str] = ..., filter: _Optional[str] = ..., if_version: _Optional[int] = ..., uid: _Optional[int] = ..., annotations: _Optional[_Union[Annotations, _Mapping]] = ..., known: _Optional[_Union[KnownSettings, _Mapping]] = ...) -> None: ...
 
 class DeleteSubscriptionRequest(_message.Message):
     __slots__ = ("namespace", "topic", "name", "uid")

@@ -4,22 +4,27 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use phalanx_proto::any_message::UnaryMessage;
+use phalanx_proto::v1;
 use phalanx_state_machine::catalog::records::RecordSelection;
 use phalanx_state_machine::catalog::{Catalog, QueueEntry, QueueState};
-use phalanx_state_machine::command::{Command, CommandKind, DeleteQueue, QueueKind};
+use phalanx_state_machine::command::{
+    Annotations, Command, CommandKind, DeleteQueue, QueueKind, UpdateQueue,
+};
+use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::ids::QueueUid;
 use phalanx_state_machine::limits::OWN_DEAD_LETTER_SUFFIX;
 use phalanx_state_machine::reply::Reply;
 use tokio::time::Instant;
 use tonic::{Response, Status};
 
-use super::{AdminCall, new_topic};
+use super::{AdminCall, known_levels, new_topic};
 use crate::api::names;
 use crate::api::retry::time_left;
+use crate::convert;
 use crate::net::forward::CallKind;
 use crate::replica::Replica;
 use crate::routing::catalog_reader;
-use crate::status;
+use crate::status::{self, Reason};
 
 /// Gateways route by what they have read up to 20 ms ago. The rest allows for the rates of their clocks.
 const ROUTING_STALENESS_MAX: Duration = Duration::from_millis(21);
@@ -44,6 +49,27 @@ impl<Q: UnaryMessage> AdminCall<'_, Q> {
         self.at_catalog(CallKind::Write, serve).await
     }
 
+    /// Replaces the settings of a queue, topic or subscription, except those that the sender does not know.
+    pub(in crate::api) async fn update<A: UnaryMessage>(
+        &self,
+        update: UpdateQueue,
+        annotations: Option<&v1::Annotations>,
+        known: Option<v1::KnownSettings>,
+        answer: fn(&QueueEntry) -> A,
+    ) -> Result<Response<A>, Status> {
+        if *known_levels(known).start() == LEVEL {
+            return self.change_catalog(convert::update_command(update, annotations.cloned()), answer).await;
+        }
+        if annotations.is_some() {
+            catalog_reader::check_annotations_level(self.state)?;
+        }
+        let update = &update;
+        let serve = |replica: Arc<Replica>| async move {
+            update_known(&replica, self.deadline, update, annotations, known).await.map(|row| answer(&row))
+        };
+        self.at_catalog(CallKind::Write, serve).await
+    }
+
     /// Deletes a queue, topic, subscription or binding. `uid` 0: whichever has the name.
     pub(in crate::api) async fn delete<A: UnaryMessage + Default>(
         &self,
@@ -55,6 +81,37 @@ impl<Q: UnaryMessage> AdminCall<'_, Q> {
         let delete = DeleteQueue { namespace, name, kind: kind.into(), uid };
         self.change_catalog(CommandKind::DeleteQueue(delete), |_| A::default()).await
     }
+}
+
+/// Reads, completes and writes by version, so that no concurrent change of the other settings is undone.
+async fn update_known(
+    replica: &Replica,
+    deadline: Instant,
+    update: &UpdateQueue,
+    annotations: Option<&v1::Annotations>,
+    known: Option<v1::KnownSettings>,
+) -> Result<QueueEntry, Status> {
+    let entries: Option<Annotations> = annotations.map(|all| all.entries.clone().into_iter().collect());
+    wait_founded(replica, deadline).await?;
+    while Instant::now() < deadline {
+        catalog_reader::linearize(replica, time_left(deadline)).await?;
+        let completed = replica.group.read(|machine| {
+            let catalog = machine.catalog_state()?;
+            let row = catalog.lookup(&update.namespace, &update.name)?;
+            Some(UpdateQueue {
+                settings: catalog.complete_update(row, update, entries.as_ref(), known_levels(known)),
+                if_version: if update.if_version == 0 { row.version } else { update.if_version },
+                uid: if update.uid == 0 { row.uid } else { update.uid },
+                ..update.clone()
+            })
+        });
+        let completed = completed.ok_or_else(|| status::queue_not_found(&update.namespace, &update.name))?;
+        match change(replica, deadline, convert::update_command(completed, annotations.cloned())).await {
+            Err(error) if update.if_version == 0 && status::has_reason(&error, Reason::VersionMismatch) => {}
+            outcome => return outcome,
+        }
+    }
+    Err(status::unavailable("others keep changing these settings"))
 }
 
 async fn change(replica: &Replica, deadline: Instant, command: CommandKind) -> Result<QueueEntry, Status> {

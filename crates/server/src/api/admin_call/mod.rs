@@ -6,6 +6,7 @@
 mod at_leader;
 mod audit_detail;
 mod change;
+mod known_settings;
 mod new_topic;
 mod parts;
 mod settings_diff;
@@ -26,6 +27,7 @@ use crate::routing::node_state::NodeState;
 pub(super) use at_leader::ExpectedQueue;
 pub(super) use audit_detail::topic_of;
 pub(super) use change::{submit, wait_applied, wait_founded};
+pub(super) use known_settings::known_levels;
 pub(super) use parts::all_changed;
 
 /// All administrative services, mounted on one listener. The folder of a service has its RPCs.

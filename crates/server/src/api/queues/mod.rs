@@ -61,8 +61,9 @@ impl Queues for AdminApi {
 
     async fn update_queue(
         &self,
-        request: Request<v1::UpdateQueueRequest>,
+        mut request: Request<v1::UpdateQueueRequest>,
     ) -> Result<Response<v1::Queue>, Status> {
+        request.get_mut().known = Some(self.known_settings(request.get_ref().known, request.metadata()));
         let call =
             self.admit(request, &authorize::UPDATE_QUEUE, |asked| queue(&asked.namespace, &asked.name))?;
         let settings = convert::settings_from_proto(call.request.settings.clone());
@@ -75,8 +76,8 @@ impl Queues for AdminApi {
             uid: call.request.uid,
             ..UpdateQueue::default()
         };
-        let update = convert::update_command(update, call.request.annotations.clone());
-        call.change_catalog(update, convert::queue_to_proto).await
+        call.update(update, call.request.annotations.as_ref(), call.request.known, convert::queue_to_proto)
+            .await
     }
 
     async fn delete_queue(
@@ -182,13 +183,15 @@ impl Queues for AdminApi {
 
     async fn put_policy(
         &self,
-        request: Request<v1::PutPolicyRequest>,
+        mut request: Request<v1::PutPolicyRequest>,
     ) -> Result<Response<v1::PutPolicyResponse>, Status> {
+        request.get_mut().known = Some(self.known_settings(request.get_ref().known, request.metadata()));
         let call =
             self.admit(request, &authorize::PUT_POLICY, |asked| RequestTarget::Namespace(&asked.namespace))?;
         let policy = policies::policy_from_proto(&call.namespace, call.request.policy.clone());
         call.admit_settings(&policy.settings)?;
-        policies::change(&call, &policy.name.clone(), CommandKind::PutPolicy(policy)).await
+        policies::change(&call, &policy.name.clone(), CommandKind::PutPolicy(policy), call.request.known)
+            .await
     }
 
     async fn delete_policy(
@@ -199,7 +202,7 @@ impl Queues for AdminApi {
             .admit(request, &authorize::DELETE_POLICY, |asked| RequestTarget::Namespace(&asked.namespace))?;
         let (namespace, name) = (call.namespace.clone(), call.request.name.clone());
         let delete = CommandKind::DeletePolicy(DeletePolicy { namespace, name });
-        policies::change(&call, &call.request.name, delete).await
+        policies::change(&call, &call.request.name, delete, None).await
     }
 
     async fn list_policies(

@@ -11,10 +11,13 @@ use phalanx_state_machine::reply::Reply;
 use tokio::time::Instant;
 use tonic::{Response, Status};
 
-use crate::api::admin_call::{AdminCall, submit, wait_applied, wait_founded};
+use crate::api::admin_call::{AdminCall, known_levels, submit, wait_applied, wait_founded};
+use crate::api::retry::time_left;
 use crate::convert;
 use crate::net::forward::CallKind;
 use crate::replica::Replica;
+use crate::routing::catalog_reader;
+use crate::routing::node_state::NodeState;
 use crate::status;
 
 /// A policy as clients write it.
@@ -53,30 +56,44 @@ pub(in crate::api) async fn change<Q, A>(
     call: &AdminCall<'_, Q>,
     name: &str,
     command: CommandKind,
+    known: Option<v1::KnownSettings>,
 ) -> Result<Response<A>, Status>
 where
     Q: UnaryMessage,
     A: UnaryMessage + Default,
 {
     call.at_catalog(CallKind::Write, async |replica| {
-        change_and_wait(&replica, call.deadline, (&call.namespace, name), command.clone()).await?;
+        change_and_wait(call.state, &replica, call.deadline, (&call.namespace, name), command.clone(), known)
+            .await?;
         Ok(A::default())
     })
     .await
 }
 
 async fn change_and_wait(
+    state: &NodeState,
     replica: &Replica,
     deadline: Instant,
     policy: (&str, &str),
-    command: CommandKind,
+    mut command: CommandKind,
+    known: Option<v1::KnownSettings>,
 ) -> Result<(), Status> {
     wait_founded(replica, deadline).await?;
+    let turn = tokio::time::timeout_at(deadline, state.policy_changes.lock()).await;
+    let turn = turn.map_err(|_| status::unavailable("other policies are being changed"))?;
+    if let CommandKind::PutPolicy(put) = &mut command {
+        catalog_reader::linearize(replica, time_left(deadline)).await?;
+        let completed = replica
+            .group
+            .read(|machine| Some(machine.catalog_state()?.complete_policy(put, known_levels(known))));
+        put.settings = completed.ok_or_else(|| status::unavailable("the cluster is being founded"))?;
+    }
     let pattern_before = pattern_of(replica, policy);
     match submit(replica, deadline, command).await? {
         Reply::Done => {}
         other => return Err(status::unexpected_reply(other)),
     }
+    drop(turn);
     // Queues that fit only the old pattern lose the settings of the policy.
     let patterns: Vec<_> = pattern_before.into_iter().chain(pattern_of(replica, policy)).collect();
     let mut changed = pending_queues(replica, policy.0, &patterns);

@@ -51,8 +51,9 @@ impl Topics for AdminApi {
 
     async fn update_topic(
         &self,
-        request: Request<v1::UpdateTopicRequest>,
+        mut request: Request<v1::UpdateTopicRequest>,
     ) -> Result<Response<v1::Topic>, Status> {
+        request.get_mut().known = Some(self.known_settings(request.get_ref().known, request.metadata()));
         let call =
             self.admit(request, &authorize::UPDATE_TOPIC, |asked| topic(&asked.namespace, &asked.name))?;
         let update = UpdateQueue {
@@ -65,8 +66,8 @@ impl Topics for AdminApi {
             ..UpdateQueue::default()
         };
         call.admit_settings(&update.settings)?;
-        let update = convert::update_command(update, call.request.annotations.clone());
-        call.change_catalog(update, topics::topic_to_proto).await
+        call.update(update, call.request.annotations.as_ref(), call.request.known, topics::topic_to_proto)
+            .await
     }
 
     async fn delete_topic(
@@ -144,8 +145,9 @@ impl Topics for AdminApi {
 
     async fn update_subscription(
         &self,
-        request: Request<v1::UpdateSubscriptionRequest>,
+        mut request: Request<v1::UpdateSubscriptionRequest>,
     ) -> Result<Response<v1::Subscription>, Status> {
+        request.get_mut().known = Some(self.known_settings(request.get_ref().known, request.metadata()));
         let call = self.admit(request, &authorize::UPDATE_SUBSCRIPTION, |asked| {
             subscription(&asked.namespace, &asked.topic, &asked.name)
         })?;
@@ -165,8 +167,7 @@ impl Topics for AdminApi {
         if asked.topic.is_empty() {
             standalone::admit_conditions(&call, &mut update).await?;
         }
-        let update = convert::update_command(update, asked.annotations.clone());
-        call.change_catalog(update, topics::subscription_to_proto).await
+        call.update(update, asked.annotations.as_ref(), asked.known, topics::subscription_to_proto).await
     }
 
     async fn delete_subscription(

@@ -1,0 +1,46 @@
+//! Which settings the sender of an update knows (ADR 0052).
+
+use std::ops::RangeInclusive;
+
+use phalanx_proto::v1::KnownSettings;
+use phalanx_state_machine::feature_level::LEVEL;
+use tonic::metadata::MetadataMap;
+
+use super::AdminApi;
+use crate::auth::caller::Listener;
+
+/// The feature level of the last release whose requests do not say what they know.
+const SILENT_LEVEL_MAX: u32 = 9;
+
+/// The user agents of the released Rust clients and command lines. Two releases have the version 0.1.
+const RELEASED_AGENTS: [(&str, KnownSettings); 2] = [
+    ("phalanx-rust/0.1.", KnownSettings { level: 1, level_max: 8 }),
+    ("phalanx-rust/0.2.", KnownSettings { level: SILENT_LEVEL_MAX, level_max: 0 }),
+];
+
+impl AdminApi {
+    /// What the request says, or else what its user agent tells. It belongs into the request, because the
+    /// leader does not see the user agent of a forwarded call.
+    pub(in crate::api) fn known_settings(
+        &self,
+        said: Option<KnownSettings>,
+        metadata: &MetadataMap,
+    ) -> KnownSettings {
+        if let Some(said) = said {
+            return said;
+        }
+        if self.listener == Listener::Peer {
+            // An older node has forwarded it. The gateways of that node rely on clearing what they know.
+            return KnownSettings { level: SILENT_LEVEL_MAX, level_max: 0 };
+        }
+        let agent = metadata.get("user-agent").and_then(|agent| agent.to_str().ok()).unwrap_or_default();
+        let released = RELEASED_AGENTS.into_iter().find(|(name, _)| agent.contains(*name));
+        released.map_or(KnownSettings { level: 1, level_max: SILENT_LEVEL_MAX }, |(_, known)| known)
+    }
+}
+
+/// The feature levels that the sender may have.
+pub(in crate::api) fn known_levels(known: Option<KnownSettings>) -> RangeInclusive<u32> {
+    let KnownSettings { level, level_max } = known.unwrap_or_default();
+    level.min(LEVEL)..=level.max(level_max).min(LEVEL)
+}
