@@ -190,7 +190,9 @@ macro_rules! from_body {
 from_body!(Bytes, Vec<u8>, String, &'static str, &'static [u8]);
 
 impl Message {
-    pub(crate) fn into_wire(self) -> v1::Message {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn into_wire(self) -> v1::Message {
         v1::Message {
             body: self.body,
             headers: self.headers.into_iter().collect(),

@@ -1,5 +1,7 @@
 //! What is known of a protocol's objects without a running gateway.
 
+use crate::Prerequisite;
+
 /// A sort of object of one protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -16,6 +18,8 @@ pub struct Kind {
     pub is_local: bool,
     /// `export` writes it, and `apply` makes it.
     pub is_defined: bool,
+    /// What its definitions refer to.
+    pub prerequisites: &'static [Prerequisite],
 }
 
 impl Kind {
@@ -27,13 +31,19 @@ impl Kind {
         plural: &'static str,
         section: Section,
     ) -> Self {
-        Self { name, title, plural, section, is_local: false, is_defined: false }
+        Self { name, title, plural, section, is_local: false, is_defined: false, prerequisites: &[] }
     }
 
     /// Sets [`Self::is_local`].
     #[must_use]
     pub const fn local(self) -> Self {
         Self { is_local: true, ..self }
+    }
+
+    /// Sets [`Self::prerequisites`].
+    #[must_use]
+    pub const fn needing(self, prerequisites: &'static [Prerequisite]) -> Self {
+        Self { prerequisites, ..self }
     }
 
     /// Sets [`Self::is_defined`].

@@ -19,7 +19,7 @@ const SNAPSHOT_PREFIX: &str = "snapshot:";
 const CONCURRENT_READS_MAX: usize = 16;
 
 /// What is known of a namespace beside what a file can say.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Observed {
     /// The version of each resource that has one.
     pub versions: BTreeMap<(ResourceKind, String), u64>,
@@ -27,6 +27,8 @@ pub struct Observed {
     pub deleted_targets: BTreeSet<String>,
     /// What only its gateway may delete.
     pub of_gateways: BTreeSet<String>,
+    /// What an export leaves out, and pruning therefore keeps.
+    pub unexported: BTreeSet<(ResourceKind, String)>,
     /// The queues and subscriptions that end with a client or an owner, or only save a backlog.
     pub temporary: Vec<String>,
 }

@@ -1,7 +1,7 @@
 //! The files of `phalanx apply`: what they declare, and the steps that lead there.
 //!
-//! A file fully describes what it names: a setting that it leaves out has its default. Only annotations that
-//! it leaves out stay as they are, since other programs may have set them.
+//! A file fully describes what it names: a setting that it leaves out has its default, unless the setting is
+//! newer than the file. Annotations that it leaves out stay, since other programs may have set them.
 
 mod current;
 mod file_form;
@@ -15,6 +15,7 @@ mod sections;
 #[cfg(test)]
 mod tests;
 mod topic;
+mod unknown_settings;
 
 use std::collections::BTreeSet;
 
@@ -24,10 +25,11 @@ pub use current::Observed;
 pub use object::{DeclaredObject, DeclaredObjects, kind_path};
 pub use plan::{Difference, Plan, ResourceChange, plan};
 pub use policy::DeclaredPolicy;
-pub use queue::{DeclaredQueue, DeclaredSource, DeclaredStandalone};
+pub use queue::{DEAD_LETTER, DeclaredQueue, DeclaredSource, DeclaredStandalone};
 pub use resource::{Resource, ResourceKind};
 pub use schedule::DeclaredSchedule;
 pub use topic::{DeclaredBinding, DeclaredTopic};
+pub use unknown_settings::{KNOWN_LEVEL, SECTIONS_LEVEL, level_of_keys};
 
 /// The section of policies.
 pub const POLICY: &str = "policy";
@@ -39,7 +41,7 @@ pub const DELETED_PREFIX: &str = "~deleted.";
 pub const TEMPORARY_PREFIX: char = '~';
 
 /// A file for `phalanx apply`.
-#[derive(Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct ResourceFile {
     /// Namespace of all that it declares. `--namespace` takes precedence.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -48,6 +50,12 @@ pub struct ResourceFile {
     /// a protocol, or one of its kinds. Older files could name none of these, and must not prune them.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub covers: BTreeSet<String>,
+    /// It knows the settings up to this feature level. Later ones stay as they are.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub known_level: Option<u32>,
+    /// It has the key `covers` or `namespaces`, as every export does.
+    #[serde(skip)]
+    pub is_export: bool,
     /// It has other sections, but none for queues, topics or subscriptions, and so must not prune those.
     #[serde(skip)]
     pub spares_stored: bool,

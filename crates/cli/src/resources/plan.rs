@@ -151,6 +151,7 @@ pub fn plan(
     let of_gateways = known
         .extract_if(.., |(_, name), thing| thing.stored().is_some() && observed.of_gateways.contains(name));
     plan.of_gateways.extend(of_gateways.map(|((_, name), _)| name));
+    known.retain(|id, _| !observed.unexported.contains(id));
     if prune {
         plan.steps.extend(known.into_values().rev().map(ResourceChange::Delete));
     } else {

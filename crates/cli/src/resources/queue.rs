@@ -6,7 +6,7 @@ use phalanx_formats::settings::{SettingValues, Value};
 use crate::annotations::DeclaredAnnotations;
 
 /// Key of the setting that names a dead-letter target.
-pub(super) const DEAD_LETTER: &str = "dead_letter";
+pub const DEAD_LETTER: &str = "dead_letter";
 
 /// A queue or a subscription as a file declares it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! One native thing of a file, whatever its kind.
 
 use phalanx_client::{Annotations, QueueSettings, SubscriptionSettings};
-use phalanx_formats::settings::{SETTINGS, Setting};
+use phalanx_formats::settings::{SETTINGS, Setting, Value};
 use phalanx_gateway::objects::Stored;
 
 use super::file_form::{COLOCATE_WITH, TOPIC, TOPIC_NAMESPACE};
@@ -104,6 +104,17 @@ impl Resource {
             Self::Queue(one) | Self::Subscription(_, one) | Self::Standalone(_, one) => one.dead_letter(),
             Self::Policy(one) => dead_letter_of(&one.settings),
             Self::Topic(_) | Self::Binding(..) | Self::Schedule(_) => None,
+        }
+    }
+
+    /// The queue or topic to which it passes its messages on.
+    pub fn forward_target(&self) -> Option<&str> {
+        match self {
+            Self::Queue(one) | Self::Subscription(_, one) | Self::Standalone(_, one) => {
+                if let Value::Text(target) = one.settings.get("forward_to")? { Some(target) } else { None }
+            }
+            Self::Binding(_, one) => Some(&one.to),
+            Self::Topic(_) | Self::Policy(_) | Self::Schedule(_) => None,
         }
     }
 

@@ -32,7 +32,7 @@ pub struct DeclaredSchedule {
     paused: bool,
     /// In the form of `send --json`.
     #[serde(deserialize_with = "read_message", serialize_with = "write_message")]
-    message: Message,
+    pub message: Message,
 }
 
 impl DeclaredSchedule {

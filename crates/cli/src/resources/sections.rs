@@ -11,7 +11,7 @@ use serde::de::{Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
 use super::file_form::{KeyOf, SUBSCRIPTION, TOPIC};
-use super::{DeclaredObject, POLICY, ResourceFile, SCHEDULE, kind_path};
+use super::{DeclaredObject, KNOWN_LEVEL, POLICY, ResourceFile, SCHEDULE, kind_path};
 
 const NAMESPACE: &str = "namespace";
 const NAMESPACES: &str = "namespaces";
@@ -19,7 +19,7 @@ const COVERS: &str = "covers";
 const QUEUE: &str = "queue";
 
 static KEYS: LazyLock<Vec<&str>> = LazyLock::new(|| {
-    let native = [NAMESPACE, NAMESPACES, COVERS, QUEUE, TOPIC, SUBSCRIPTION, POLICY, SCHEDULE];
+    let native = [NAMESPACE, NAMESPACES, COVERS, QUEUE, TOPIC, SUBSCRIPTION, POLICY, SCHEDULE, KNOWN_LEVEL];
     native.into_iter().chain(PROTOCOLS.0.iter().map(|protocol| protocol.name)).collect()
 });
 
@@ -49,6 +49,7 @@ impl<'de> Visitor<'de> for Sections {
                 NAMESPACE => file.namespace = map.next_value()?,
                 NAMESPACES => file.namespaces = map.next_value()?,
                 COVERS => file.covers.extend(map.next_value::<Vec<String>>()?),
+                KNOWN_LEVEL => file.known_level = map.next_value()?,
                 QUEUE => file.queues = map.next_value()?,
                 TOPIC => file.topics = map.next_value()?,
                 SUBSCRIPTION => file.standalone = map.next_value()?,
@@ -61,6 +62,7 @@ impl<'de> Visitor<'de> for Sections {
             }
             file.covers.extend([POLICY, SCHEDULE].contains(&key).then(|| key.to_owned()));
         }
+        file.is_export = seen.contains(COVERS) || seen.contains(NAMESPACES);
         file.spares_stored =
             !file.covers.is_empty() && ![QUEUE, TOPIC, SUBSCRIPTION].iter().any(|key| seen.contains(key));
         file.check_sections().map_err(M::Error::custom)?;

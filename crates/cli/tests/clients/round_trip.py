@@ -127,6 +127,17 @@ def check_snapshot(cluster):
     assert "in_trouble=0" in problems("monday"), problems("monday")
 
 
+def check_missing_references(cluster, file):
+    for section in [
+        "pubsub: {subscription: [{name: early, topic: lost}]}",
+        "pubsub: {topic: [{name: early, schemaSettings: {schema: lost, encoding: JSON}}]}",
+        "servicebus: {subscription: [{name: lost/Subscriptions/early}]}",
+        "sqs: {subscription: [{name: lost/unmade}]}",
+    ]:
+        file.write_text(f"queue: [{{name: unmade}}]\n{section}")
+        assert "nothing was changed" in cluster.run("apply -f", file, status=1).stderr, section
+
+
 def run(clients, directory):
     as_toml, as_json = directory / "all.toml", directory / "all.json"
     with Cluster("--region", "us-east-1") as source:
@@ -137,6 +148,9 @@ def run(clients, directory):
         assert "monday" in exported.stderr and "~gateway" not in exported.stdout, exported
         as_toml.write_text(exported.stdout)
         as_json.write_text(source.run("export --all-namespaces --output json").stdout)
+        for file in [as_toml, as_json]:
+            assert not any(plan["steps"] for plan in source.ask("apply --prune -f", file)["namespaces"])
+        check_missing_references(source, directory / "broken.yaml")
         natively, expected = stored(source), call_all(clients, "read", source)
         for check in [check_group, check_connection, check_lookups, check_snapshot]:
             check(source)

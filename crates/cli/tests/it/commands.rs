@@ -212,11 +212,10 @@ async fn queues_that_are_declared_together_know_where_their_dead_letters_go() {
     failed.fails(1, &["256 bytes", "nothing was changed"]);
     shell.run("queue info last").fails(1, &["last"]);
 
-    // Only the cluster refuses this.
     let beside = |name: &str, other: &str| format!("[[queue]]\nname = '{name}'\ncolocate_with = '{other}'\n");
     let bad = [&beside("hen", "egg"), &beside("egg", "hen"), "[[queue]]\nname = 'last'\n"].concat();
-    shell.run_with_input("apply --file -", &bad).fails(1, &["1 of 3 steps were done"]);
-    assert_eq!(version("last"), version("failed"), "the other one was not given up half way");
+    shell.run_with_input("apply --file -", &bad).fails(1, &["colocate_with", "nothing was changed"]);
+    shell.run("queue info last").fails(1, &["last"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -60,6 +60,14 @@ async fn a_dry_run_refuses_what_the_real_run_refuses() {
         ("topic: [{name: t, binding: [{name: b, to: nowhere}]}]", "nowhere"),
         ("policy: [{name: p, pattern: a}]", "sets nothing"),
         ("queue: [{name: a}]\nschedule: [{queue: a, name: s, cron: often, message: {body: x}}]", "often"),
+        ("topic: [{name: t, binding: [{name: b, to: u}]}, {name: u, binding: [{name: b, to: t}]}]", "round"),
+        ("topic: [{name: t, subscription: [{name: s, dead_letter: t}]}]", "own topic"),
+        ("queue: [{name: a, dead_letter: b}, {name: b, parts: 2}]", "partitioned"),
+        ("queue: [{name: a, colocate_with: b}, {name: b, colocate_with: a}]", "colocate_with"),
+        ("queue: [{name: a}, {name: b, annotations: {'': x}}]", "annotation"),
+        ("queue: [{name: a}]\npolicy: [{name: p, pattern: a, bytes_max: 1KiB}]", "must fit"),
+        ("queue: [{name: a}]\nsubscription: [{name: s, topic: a}]", "not a topic"),
+        ("queue: [{name: a}]\nsubscription: [{name: s, topic: far, topic_namespace: b}]", "far"),
         ("kafka: {topics: [{name: k}]}", "kafka.topic k"),
         ("kafka: {topik: []}", "only topic"),
         ("covers: [kafak]", "kafak"),
@@ -68,6 +76,9 @@ async fn a_dry_run_refuses_what_the_real_run_refuses() {
         shell.run_with_input("apply -f - --dry-run", file).fails(1, &[word]);
         shell.run_with_input("apply -f -", file).fails(1, &[word]);
     }
+    assert_eq!((shell.json("queue list"), shell.json("topic list")), (json!([]), json!([])));
+    shell.run("queue create a").ok();
+    shell.run_with_input("apply -f -", "topic: [{name: t}, {name: a}]").fails(1, &["nothing was changed"]);
     cluster.stop().await.expect("it stops");
 }
 
@@ -91,5 +102,60 @@ async fn an_incomplete_file_deletes_no_queue_and_resets_no_setting() {
     assert!(shell.run_with_input("apply -f -", &exported).ok().starts_with("0 to change, 2"));
     let pruned = shell.run_with_input("apply -f - --prune --yes", &format!("{policies}\nqueue: []")).ok();
     assert!(pruned.contains("- queue second"), "{pruned}");
+    cluster.stop().await.expect("it stops");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn applying_a_fresh_export_keeps_all_that_it_leaves_out() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut cluster, shell) = start(dir.path(), 1).await;
+    let check = || {
+        for export in ["export", "export -o json", "export -A"] {
+            let plan = shell.run_with_input("apply -f - --prune --yes", &shell.run(export).ok()).ok();
+            assert!(plan.starts_with("0 to change"), "{export}: {plan}");
+        }
+    };
+    check();
+    for line in [
+        "queue create work --delay-retroactive",
+        "queue create audit --owner work",
+        "topic create log",
+        "topic create gone",
+        "binding create log feed --to audit",
+        "binding create log stale --to gone",
+        "subscription create gone orphan --standalone",
+        "subscription create log reader --dead-letter gone",
+        "queue create jobs --dead-letter audit",
+        "policy put only a.* --dead-letter audit",
+        "policy put more b.* --dead-letter gone --lease 1m",
+        "schedule create audit yearly --cron @yearly report",
+        "send gone x",
+        "topic delete gone --yes",
+    ] {
+        shell.run(line).ok();
+    }
+    check();
+    cluster.stop().await.expect("it stops");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_file_resets_only_the_settings_that_it_knows() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut cluster, shell) = start(dir.path(), 1).await;
+    shell.run("queue create q --count-all-deliveries --ready-max 2 --delay-retroactive").ok();
+    let all = ["count_all_deliveries", "ready_max", "delay_retroactive"];
+    for (file, count) in [
+        ("queue = [{ name = 'q' }]", 0),
+        ("queue = [{ name = 'q', count_all_deliveries = false }]", 1),
+        ("queue = [{ name = 'q', forward_to = '' }]", 2),
+        ("covers = ['policy']\nqueue = [{ name = 'q' }]", 2),
+        ("known_level = 10\nqueue = [{ name = 'q' }]", 3),
+    ] {
+        let plan = shell.run_with_input("apply -f - --dry-run", file).ok();
+        let reset: Vec<_> = all.into_iter().filter(|key| plan.contains(*key)).collect();
+        assert_eq!(reset, &all[..count], "{file}");
+    }
+    shell.run_with_input("apply -f -", "queue = [{ name = 'q', lease = '45s' }]").ok();
+    assert_eq!(shell.json("queue info q")["settings"]["ready_max"], 2);
     cluster.stop().await.expect("it stops");
 }

@@ -8,6 +8,7 @@ pub mod messages;
 pub mod precheck;
 pub mod queues;
 pub mod records;
+pub mod rehearsal;
 pub mod topics;
 
 mod admin_call;

@@ -4,11 +4,12 @@ use phalanx_proto::v1;
 use phalanx_state_machine::catalog::check_policy;
 use phalanx_state_machine::catalog::settings::check_kind;
 use phalanx_state_machine::command::{CreateQueue, PutPolicy, QueueKind, QueueSettings, Source};
+use phalanx_state_machine::limits::NAME_BYTES_MAX;
 
 use super::names::{lookalike_problem, reserved_prefix_problem};
+use super::queues::schedules::check_schedule;
 use crate::convert::topics::{full_name, subscription_settings_from_proto, topic_settings_from_proto};
 use crate::convert::{new_queue_name, settings_from_proto};
-use crate::leader_tasks::cron::CronSchedule;
 
 /// Why a node would refuse a definition; `None`: not by these checks.
 pub type Refusal = Option<String>;
@@ -24,6 +25,12 @@ pub fn new_name(topic: Option<&str>, name: &str, settings: v1::QueueSettings) ->
     let create = CreateQueue { name: name.to_owned(), settings, ..CreateQueue::default() };
     let problem = lookalike_problem(name).or_else(|| reserved_prefix_problem(&create));
     refused.map(|status| status.message().to_owned()).or(problem.map(|why| format!("name {why}")))
+}
+
+/// The name of a new policy or schedule.
+#[must_use]
+pub fn new_plain_name(name: &str) -> Refusal {
+    lookalike_problem(name).map(|why| format!("name {why}"))
 }
 
 /// The settings of a queue.
@@ -66,8 +73,12 @@ pub fn policy(namespace: &str, name: &str, pattern: &str, settings: v1::QueueSet
     check_policy(&policy).err()
 }
 
-/// The times of a schedule.
+/// The name, times and message of a schedule.
 #[must_use]
-pub fn schedule(cron: &str, time_zone: &str) -> Refusal {
-    CronSchedule::new(cron, time_zone).err()
+pub fn schedule(schedule: v1::Schedule) -> Refusal {
+    if [&schedule.name, &schedule.cron].iter().any(|text| text.len() > NAME_BYTES_MAX) {
+        return Some(format!("its name and its cron expression have at most {NAME_BYTES_MAX} bytes"));
+    }
+    let request = v1::PutScheduleRequest { schedule: Some(schedule), ..Default::default() };
+    check_schedule(&request).err().map(|status| status.message().to_owned())
 }

@@ -15,7 +15,7 @@ mod source;
 mod spec;
 
 use http::StatusCode;
-use phalanx_gateway::objects::{Action, Kind, ObjectError, ObjectId, Section, Stored, Value};
+use phalanx_gateway::objects::{Action, Kind, ObjectError, ObjectId, Prerequisite, Section, Stored, Value};
 use phalanx_gateway::{Connections, Gateway as _};
 
 use crate::AmqpGateway;
@@ -43,10 +43,15 @@ pub(crate) const KINDS: &[Kind] = &[
     Kind::new(OPERATOR_POLICY, "operator policy", "operator policies", Section::Other).defined(),
     Kind::new(EXCHANGE, "exchange", "exchanges", Section::Routing).defined(),
     Kind::new(QUEUE, "queue", "queues", Section::Queues).defined(),
-    Kind::new(BINDING, "binding", "bindings", Section::Routing).defined(),
+    Kind::new(BINDING, "binding", "bindings", Section::Routing).defined().needing(BINDING_NEEDS),
     Kind::new(DEAD_LETTER_QUEUE, "dead-letter queue", "dead-letter queues", Section::Other),
     Connections::KIND,
     Connections::CHANNEL_KIND,
+];
+
+const BINDING_NEEDS: &[Prerequisite] = &[
+    Prerequisite::in_spec(&[EXCHANGE], &["source"]).except("amq."),
+    Prerequisite::in_spec(&[QUEUE, EXCHANGE], &["destination"]).except("amq."),
 ];
 
 const DELETE: &str = "delete";

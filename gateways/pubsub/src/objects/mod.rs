@@ -10,7 +10,7 @@ use phalanx_client::{AccessAction, Annotations, StandaloneSubscription};
 use phalanx_gateway::Answer;
 use phalanx_gateway::catalog_objects::{Catalog, Entry, Plan, Selection, Viewer};
 use phalanx_gateway::objects::{
-    Definition, Kind, Object, ObjectError, ObjectId, Owner, Role, Section, Spec, Stored,
+    Definition, Kind, Object, ObjectError, ObjectId, Owner, Prerequisite, Role, Section, Spec, Stored,
 };
 use tonic::{Code, Status};
 
@@ -24,9 +24,18 @@ pub(crate) const SUBSCRIPTION: &str = "subscription";
 pub(crate) const SNAPSHOT: &str = "snapshot";
 pub(crate) const KINDS: &[Kind] = &[
     Kind::new(SCHEMA, "schema", "schemas", Section::Other).defined(),
-    Kind::new(TOPIC, "topic", "topics", Section::Topics).defined(),
-    Kind::new(SUBSCRIPTION, "subscription", "subscriptions", Section::Subscriptions).defined(),
+    Kind::new(TOPIC, "topic", "topics", Section::Topics).defined().needing(TOPIC_NEEDS),
+    Kind::new(SUBSCRIPTION, "subscription", "subscriptions", Section::Subscriptions)
+        .defined()
+        .needing(SUBSCRIPTION_NEEDS),
     Kind::new(SNAPSHOT, "snapshot", "snapshots", Section::Other),
+];
+
+const TOPIC_NEEDS: &[Prerequisite] =
+    &[Prerequisite::in_spec(&[SCHEMA], &["schemaSettings", "schema"]).except("projects/")];
+const SUBSCRIPTION_NEEDS: &[Prerequisite] = &[
+    Prerequisite::in_spec(&[TOPIC], &["topic"]).except("projects/"),
+    Prerequisite::in_spec(&[TOPIC], &["deadLetterPolicy", "deadLetterTopic"]).except("projects/"),
 ];
 
 pub(crate) struct PubSubCatalog(pub(crate) Arc<State>);

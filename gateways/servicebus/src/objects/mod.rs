@@ -11,7 +11,8 @@ use phalanx_gateway::catalog_objects::{
     Catalog, CatalogObjects, Entry, FileForm, Plan, Selection, Viewer, unless_missing,
 };
 use phalanx_gateway::objects::{
-    Definition, Edge, Field, Kind, Object, ObjectError, ObjectId, Owner, Role, Section, Spec, Stored,
+    Definition, Edge, Field, Kind, Object, ObjectError, ObjectId, Owner, Prerequisite, Role, Section, Spec,
+    Stored,
 };
 use phalanx_gateway::{Answer, Connections, PART_MARK};
 
@@ -26,10 +27,14 @@ const SESSION: &str = "session";
 pub(crate) const KINDS: &[Kind] = &[
     Kind::new(QUEUE, "queue", "queues", Section::Queues).defined(),
     Kind::new(TOPIC, "topic", "topics", Section::Topics).defined(),
-    Kind::new(SUBSCRIPTION, "subscription", "subscriptions", Section::Subscriptions).defined(),
+    Kind::new(SUBSCRIPTION, "subscription", "subscriptions", Section::Subscriptions)
+        .defined()
+        .needing(SUBSCRIPTION_NEEDS),
     Kind::new(SESSION, "session", "sessions", Section::Sessions),
     Connections::KIND,
 ];
+
+const SUBSCRIPTION_NEEDS: &[Prerequisite] = &[Prerequisite::in_name(&[TOPIC], "/Subscriptions/")];
 
 struct EntityCatalog(Arc<State>);
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use phalanx_client::AccessAction;
 use phalanx_gateway::Answer;
 use phalanx_gateway::catalog_objects::{Catalog, Entry, Plan, Selection, Viewer};
-use phalanx_gateway::objects::{Definition, Kind, Object, ObjectError, Section, Spec};
+use phalanx_gateway::objects::{Definition, Kind, Object, ObjectError, Prerequisite, Section, Spec};
 use serde_json::{Value, json};
 
 use crate::call::Call;
@@ -26,9 +26,13 @@ pub(crate) const DEAD_LETTER_QUEUE: &str = phalanx_gateway::inspect::DEAD_LETTER
 pub(crate) const KINDS: &[Kind] = &[
     Kind::new(QUEUE, "queue", "queues", Section::Queues),
     Kind::new(TOPIC, "SNS topic", "SNS topics", Section::Topics).defined(),
-    Kind::new(SUBSCRIPTION, "SNS subscription", "SNS subscriptions", Section::Subscriptions).defined(),
+    Kind::new(SUBSCRIPTION, "SNS subscription", "SNS subscriptions", Section::Subscriptions)
+        .defined()
+        .needing(SUBSCRIPTION_NEEDS),
     Kind::new(DEAD_LETTER_QUEUE, "SNS dead-letter queue", "SNS dead-letter queues", Section::Other),
 ];
+
+const SUBSCRIPTION_NEEDS: &[Prerequisite] = &[Prerequisite::in_name(&[TOPIC], "/")];
 
 pub(crate) struct SqsCatalog {
     pub(crate) state: Arc<State>,

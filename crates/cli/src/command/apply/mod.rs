@@ -3,7 +3,9 @@
 mod namespace_plan;
 mod native_steps;
 mod object_steps;
+mod references;
 mod refusals;
+mod rehearsal;
 mod report;
 
 use std::path::Path;
@@ -19,21 +21,27 @@ use crate::command::connect;
 use crate::command::export::check_complete;
 use crate::command::queue::confirm;
 use crate::files;
-use crate::resources::ResourceFile;
+use crate::resources::{ResourceFile, SECTIONS_LEVEL, level_of_keys};
 use crate::terminal::output::{self, Failure, Outcome, progress, show};
 use crate::usage::showing_warnings;
 use namespace_plan::NamespacePlan;
 
+const DECLARES_NOTHING: &str =
+    "it declares no queue and no topic, nor anything else, so --prune would delete all";
+
 /// Runs `phalanx apply`.
 pub async fn apply(args: ApplyArgs, common: &CommonArgs) -> Outcome {
     let file = read(&args.file, common)?;
-    if args.prune && file.parts().iter().any(ResourceFile::is_empty) {
-        let why = "it declares no queue and no topic, nor anything else, so --prune would delete all";
-        return Err(file_error(&args.file, why));
+    if args.prune && file.parts().iter().any(|part| part.is_empty() && !part.is_export) {
+        return Err(file_error(&args.file, DECLARES_NOTHING));
     }
     let client = connect(common).await?;
     let in_file = |failure: Failure| file_error(&args.file, &failure.message);
     let mut plans = plan(&client, &file, common.namespace.as_ref(), args.prune).await.map_err(in_file)?;
+    // The export of an empty namespace may be applied as long as it deletes nothing.
+    if file.parts().iter().zip(&plans).any(|(part, plan)| part.is_empty() && plan.deletion_count() > 0) {
+        return Err(file_error(&args.file, DECLARES_NOTHING));
+    }
     refusals::foresee(&mut plans).await?;
     if !args.dry_run {
         check_refusals(&plans).map_err(in_file)?;
@@ -64,10 +72,20 @@ pub async fn apply_file(client: &Client, file: &ResourceFile, namespace: Option<
 pub fn read(path: &Path, common: &CommonArgs) -> Result<ResourceFile, Failure> {
     let text = files::read_text(Some(path).filter(|path| path.as_os_str() != "-"))?;
     check_complete(&text).map_err(|why| file_error(path, &why))?;
-    let file: ResourceFile =
+    let mut file: ResourceFile =
         showing_warnings(|| document::read(&text)).map_err(|why| file_error(path, &why))?;
     if common.namespace.is_some() && !file.namespaces.is_empty() {
         return Err(Failure::usage("the file has a list of namespaces, so --namespace cannot be given"));
+    }
+    // The types above have dropped the keys that switch a setting off.
+    let mut level = document::read::<serde_json::Value>(&text).map_or(1, |keys| level_of_keys(&keys));
+    if document::Format::of(&text) == Some(document::Format::Yaml) {
+        // No earlier release could read it.
+        level = level.max(SECTIONS_LEVEL);
+    }
+    file.known_level = file.known_level.max(Some(level));
+    for part in &mut file.namespaces {
+        part.known_level = part.known_level.max(file.known_level);
     }
     Ok(file)
 }

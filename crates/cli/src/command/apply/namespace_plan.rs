@@ -4,15 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::stream::{self, StreamExt as _};
 use phalanx_client::Client;
+use phalanx_formats::format::listed;
 use phalanx_gateway::Protocol;
 use phalanx_gateway::objects::{Change, Definition, ObjectError, ObjectId, Objects, Section};
 use phalanx_host::PROTOCOLS;
 
 use super::object_steps::{CONCURRENT_QUESTIONS_MAX, ObjectStep};
+use crate::command::export;
 use crate::gateway_data::Ownership;
 use crate::object_kinds::{self, title};
 use crate::resources::{
-    DeclaredPolicy, DeclaredSchedule, POLICY, Plan, Resource, ResourceChange, ResourceFile, SCHEDULE, plan,
+    DeclaredPolicy, DeclaredSchedule, KNOWN_LEVEL, Observed, POLICY, Plan, Resource, ResourceChange,
+    ResourceFile, SCHEDULE, plan,
 };
 use crate::terminal::output::{Failure, Outcome, note};
 
@@ -25,6 +28,8 @@ pub(super) struct NamespacePlan {
     pub(super) refusals: Vec<String>,
     /// The queues and topics that exist, or that native steps create.
     pub(super) known: BTreeSet<String>,
+    /// The native things that exist, except the bindings whose target was deleted.
+    pub(super) existing: Vec<Resource>,
 }
 
 /// The native steps, by when they run.
@@ -44,7 +49,7 @@ impl NamespacePlan {
         if file.covers.contains(SCHEDULE) {
             current.schedules = DeclaredSchedule::read_all(&admin).await.map_err(object_kinds::failure)?;
         }
-        let existing = current.resources();
+        let mut existing = current.resources();
         let owned = existing.iter().filter(|one| Ownership::of(one) != Ownership::Native);
         observed.of_gateways = owned.map(Resource::name).collect();
         let mut defined = Vec::new();
@@ -53,8 +58,11 @@ impl NamespacePlan {
             let definitions = current_definitions(&client, protocol, file, prune).await?;
             let stored = definitions.iter().flat_map(|definition| &definition.stored);
             of_objects.extend(stored.map(|stored| stored.name().to_owned()));
-            of_objects.extend(adoptable_names(protocol, file));
             defined.push((protocol, definitions));
+        }
+        let file = &completed(file, &current, &mut observed, &of_objects);
+        for (protocol, _) in &defined {
+            of_objects.extend(adoptable_names(protocol, file));
         }
         observed.of_gateways.extend(of_objects.iter().cloned());
         let mut native = plan(file, &current, &observed, prune).map_err(Failure::new)?;
@@ -69,7 +77,8 @@ impl NamespacePlan {
         let known =
             stored_names(&existing).into_iter().chain(named.clone()).chain(observed.temporary).collect();
         named.extend(file.topics.iter().map(|topic| topic.name.clone()));
-        let mut plan = Self { client, native, objects: Vec::new(), refusals: Vec::new(), known };
+        existing.retain(|one| !observed.deleted_targets.contains(&one.name()));
+        let mut plan = Self { client, native, objects: Vec::new(), refusals: Vec::new(), known, existing };
         for (protocol, definitions) in defined {
             let mut others = plan.add_declared(protocol, file, definitions, prune).await?;
             // Older files name an object by its queues and topics.
@@ -193,6 +202,29 @@ impl NamespacePlan {
     fn id(&self, protocol: &Protocol, definition: &Definition) -> ObjectId {
         ObjectId::new(protocol.name, &definition.kind, self.client.namespace(), &definition.name)
     }
+}
+
+/// The file with the settings that it cannot have. Also fills in [`Observed::unexported`]. `defined` is what
+/// the objects of gateways consist of.
+fn completed(
+    file: &ResourceFile,
+    current: &ResourceFile,
+    observed: &mut Observed,
+    defined: &BTreeSet<String>,
+) -> ResourceFile {
+    let mut exported = ResourceFile { covers: file.covers.clone(), ..current.clone() };
+    export::trim(&mut exported, observed.clone(), defined, &[]);
+    observed.unexported = current.resources().iter().map(|one| (one.kind(), one.name())).collect();
+    for one in exported.resources() {
+        observed.unexported.remove(&(one.kind(), one.name()));
+    }
+    let mut file = file.clone();
+    let kept = file.keep_unknown(current.clone(), exported);
+    if let Some(level) = kept.values().max() {
+        let keys = listed(kept.keys().copied());
+        note(&format!("kept, since the file may be older: {keys} (`{KNOWN_LEVEL} = {level}` resets them)"));
+    }
+    file
 }
 
 fn stored_names(resources: &[Resource]) -> BTreeSet<String> {

@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 
 use phalanx_client::{AccessAction, AccessQuestion, QueueSettings, SubscriptionSettings, TopicSettings};
 use phalanx_gateway::objects::{Inputs, ObjectError, Objects};
+use phalanx_proto::v1;
 use phalanx_server::api::precheck::{self, Refusal};
 
 use super::namespace_plan::NamespacePlan;
+use super::{references, rehearsal};
 use crate::object_kinds::title;
 use crate::resources::{Resource, ResourceChange};
 use crate::terminal::output::Outcome;
@@ -16,7 +18,12 @@ const QUESTIONS_MAX: usize = 1_000;
 
 /// Adds to the refusals of each plan.
 pub(super) async fn foresee(plans: &mut [NamespacePlan]) -> Outcome {
-    for plan in plans {
+    let mut of_references = Vec::new();
+    for plan in plans.iter() {
+        of_references.push(Box::pin(references::refusals(plan, plans)).await);
+    }
+    for (plan, of_references) in plans.iter_mut().zip(of_references) {
+        plan.refusals.extend(of_references);
         let created = plan.objects.iter().filter(|step| !step.is_deletion());
         let new_words: BTreeSet<String> = created.flat_map(|step| words(&step.id.name)).collect();
         // Only a gateway knows the names of the queues and topics that it will make, but it derives them from
@@ -31,6 +38,10 @@ pub(super) async fn foresee(plans: &mut [NamespacePlan]) -> Outcome {
             plan.refusals.extend(refusal.map(|why| refused(resource, &why)));
         }
         foresee_denials(plan).await?;
+        if plan.refusals.is_empty() && !plan.native.steps.is_empty() {
+            let refusals = Box::pin(rehearsal::refusals(plan)).await?;
+            plan.refusals.extend(refusals);
+        }
     }
     Ok(())
 }
@@ -39,7 +50,11 @@ fn words(name: &str) -> impl Iterator<Item = String> {
     name.split(|letter: char| !letter.is_alphanumeric()).map(str::to_lowercase)
 }
 
-fn refused(resource: &Resource, why: &str) -> String {
+pub(super) fn missing(name: &str) -> String {
+    format!("it needs {name:?}, which neither exists nor is declared")
+}
+
+pub(super) fn refused(resource: &Resource, why: &str) -> String {
     format!("{} {}: {why}", resource.kind().noun(), resource.name())
 }
 
@@ -51,7 +66,8 @@ fn bad_name(step: &ResourceChange) -> Refusal {
         Resource::Subscription(topic, one) => (Some(topic.as_str()), &one.name, Some(&one.settings)),
         Resource::Standalone(_, one) => (Some(""), &one.name, Some(&one.settings)),
         Resource::Binding(topic, one) => (Some(topic.as_str()), &one.name, None),
-        Resource::Policy(_) | Resource::Schedule(_) => return None,
+        Resource::Policy(one) => return precheck::new_plain_name(&one.name),
+        Resource::Schedule(one) => return precheck::new_plain_name(&one.name),
     };
     let settings = settings.map(|settings| settings.to::<QueueSettings>().to_wire());
     precheck::new_name(topic, name, settings.unwrap_or_default())
@@ -70,7 +86,13 @@ fn bad_settings(resource: &Resource, namespace: &str) -> Refusal {
         Resource::Policy(one) => {
             precheck::policy(namespace, &one.name, &one.pattern, one.settings.to::<QueueSettings>().to_wire())
         }
-        Resource::Schedule(one) => precheck::schedule(&one.cron, &one.time_zone),
+        Resource::Schedule(one) => precheck::schedule(v1::Schedule {
+            name: one.name.clone(),
+            cron: one.cron.clone(),
+            time_zone: one.time_zone.clone(),
+            message: Some(one.message.clone().into_wire()),
+            ..v1::Schedule::default()
+        }),
     }
 }
 
@@ -87,30 +109,45 @@ fn bad_reference(step: &ResourceChange, may_exist: &dyn Fn(&str) -> bool) -> Ref
     if resource.stored().is_some_and(|stored| references.contains(&stored.name())) {
         return Some("it refers to itself".to_owned());
     }
-    let missing = references.into_iter().find(|name| !may_exist(name))?;
-    Some(format!("it needs {missing:?}, which neither exists nor is declared"))
+    references.into_iter().find(|name| !may_exist(name)).map(missing)
 }
 
 async fn foresee_denials(plan: &mut NamespacePlan) -> Outcome {
     let admin = plan.client.admin();
-    for steps in plan.native.steps.chunks(QUESTIONS_MAX) {
-        let question = |step: &ResourceChange| {
-            let name = match step.resource() {
-                Resource::Policy(_) => String::new(),
-                Resource::Schedule(one) => one.queue.clone(),
-                Resource::Binding(topic, _) => topic.clone(),
-                other => other.name(),
-            };
-            AccessQuestion::new(AccessAction::Manage, plan.client.namespace(), name)
+    let mut needed = Vec::new();
+    for step in &plan.native.steps {
+        let resource = step.resource();
+        let name = match resource {
+            Resource::Policy(_) => String::new(),
+            Resource::Schedule(one) => one.queue.clone(),
+            Resource::Binding(topic, _) => topic.clone(),
+            other => other.name(),
         };
-        let check = match admin.check_access(None, &steps.iter().map(question).collect::<Vec<_>>()).await {
+        needed.push((resource, AccessQuestion::new(AccessAction::Manage, plan.client.namespace(), name)));
+        if !step.is_deletion() {
+            for target in resource.dead_letter().into_iter().chain(resource.forward_target()) {
+                needed.push((
+                    resource,
+                    AccessQuestion::new(AccessAction::Send, plan.client.namespace(), target),
+                ));
+            }
+        }
+    }
+    for some in needed.chunks(QUESTIONS_MAX) {
+        let questions: Vec<_> = some.iter().map(|(_, question)| question.clone()).collect();
+        let check = match admin.check_access(None, &questions).await {
             // An older node, or a name that is refused anyway.
             Err(error) if error.is_unsupported() || !plan.refusals.is_empty() => continue,
             check => check?,
         };
-        let denied = steps.iter().zip(check.decisions).filter(|(_, decision)| !decision.is_allowed);
-        let why = format!("{} may not manage it", check.subject);
-        plan.refusals.extend(denied.map(|(step, _)| refused(step.resource(), &why)));
+        for ((resource, question), _) in some.iter().zip(&check.decisions).filter(|(_, one)| !one.is_allowed)
+        {
+            let why = match question.action {
+                AccessAction::Send => format!("{} may not send to {:?}", check.subject, question.queue),
+                _ => format!("{} may not manage it", check.subject),
+            };
+            plan.refusals.push(refused(resource, &why));
+        }
     }
     let objects = Objects::new(plan.client.clone());
     for step in plan.objects.iter().filter(|step| step.is_deletion()) {

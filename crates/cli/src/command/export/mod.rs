@@ -17,6 +17,7 @@ use crate::object_kinds::Kinds;
 use crate::resources::ResourceFile;
 use crate::terminal::output::{self, Failure, Outcome};
 use namespace::NamespaceExport;
+pub use native::trim;
 
 /// TOML that is cut off is mostly still valid, but lacks queues and settings. These two lines reveal that.
 const FIRST_LINE: &str = "# Start of phalanx export.";

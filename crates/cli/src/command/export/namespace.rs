@@ -45,6 +45,7 @@ impl NamespaceExport {
         let defined = export.add_objects(client).await?;
         let colocations = admin.colocations().await?;
         export.left_out.extend(native::trim(&mut export.file, observed, &defined, &colocations));
+        export.file.declare_level();
         Ok(export)
     }
 

@@ -9,7 +9,8 @@ use crate::resources::{DeclaredQueue, DeclaredTopic, Observed, Resource, Resourc
 type Names = BTreeSet<String>;
 
 /// `defined` is what applying the objects makes. Returns what is left out that people could miss.
-pub(super) fn trim(
+/// `apply` calls it too, to keep what is left out.
+pub fn trim(
     file: &mut ResourceFile,
     mut observed: Observed,
     defined: &Names,

@@ -73,6 +73,9 @@ fn a_definition_that_its_gateway_refuses_stops_all_before_any_change() {
     for line in ["apply -f - --dry-run", "apply -f -"] {
         dev.shell.run_with_input(line, file).fails(1, &["kafka.topic clicks", "nothing was changed"]);
     }
+    let unbound = "amqp: {binding: [{name: lost -> shipping, source: lost, destination: shipping}]}";
+    let file = format!("queue: [{{name: new}}]\n{unbound}");
+    dev.shell.run_with_input("apply -f -", &file).fails(1, &["lost", "nothing was changed"]);
     dev.shell.run("queue info new").fails(1, &["new"]);
     let misspelt = "amqp: {queue: [{name: failed}]}\nqueue: [{name: jobs, dead_letter: faild}]";
     dev.shell.run_with_input("apply -f - --dry-run", misspelt).fails(1, &["faild"]);

@@ -13,7 +13,7 @@ use crate::leader_tasks::cron::CronSchedule;
 use crate::status;
 
 /// Checks that a schedule can run.
-fn check_schedule(request: &v1::PutScheduleRequest) -> Result<(), Status> {
+pub(in crate::api) fn check_schedule(request: &v1::PutScheduleRequest) -> Result<(), Status> {
     let schedule = request.schedule.as_ref().ok_or_else(|| status::invalid("schedule", "is missing"))?;
     if schedule.name.is_empty() {
         return Err(status::invalid("schedule.name", "must not be empty"));

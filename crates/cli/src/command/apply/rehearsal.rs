@@ -1,0 +1,137 @@
+//! Runs the native steps on a copy of the namespace, with the code of the cluster's catalog.
+
+use phalanx_client::{
+    AccessAction, AccessQuestion, Error, QueueSettings, SubscriptionSettings, TopicSettings,
+};
+use phalanx_proto::v1;
+use phalanx_server::api::precheck::Refusal;
+use phalanx_server::api::rehearsal::Rehearsal;
+
+use super::namespace_plan::NamespacePlan;
+use super::refusals::refused;
+use crate::resources::{DEAD_LETTER, DeclaredPolicy, DeclaredQueue, Resource, ResourceChange};
+
+/// Why the catalog would refuse steps.
+pub(super) async fn refusals(plan: &NamespacePlan) -> Result<Vec<String>, Error> {
+    let mut rehearsal = copy_of_namespace(plan).await?;
+    let mut refusals = Vec::new();
+    for similar_steps in plan.native.steps.chunk_by(ResourceChange::can_run_with) {
+        let mut steps: Vec<&ResourceChange> = similar_steps.iter().collect();
+        steps.sort_by_key(|step| step.resource().neighbour().is_some());
+        // They may refer to each other, so only the second round counts.
+        for step in &steps {
+            try_step(&mut rehearsal, step);
+        }
+        for step in steps {
+            refusals.extend(try_step(&mut rehearsal, step).map(|why| refused(step.resource(), &why)));
+        }
+    }
+    Ok(refusals)
+}
+
+async fn copy_of_namespace(plan: &NamespacePlan) -> Result<Rehearsal, Error> {
+    let admin = plan.client.admin();
+    let namespace = plan.client.namespace();
+    // A read that is denied would show in the audit log.
+    let questions = [
+        AccessQuestion::new(AccessAction::Observe, "", ""),
+        AccessQuestion::new(AccessAction::Browse, namespace, ""),
+        AccessQuestion::new(AccessAction::Cluster, "", ""),
+    ];
+    let decisions = match admin.check_access(None, &questions).await {
+        Err(error) if error.is_unsupported() => Vec::new(),
+        check => check?.decisions,
+    };
+    let [sees_level, sees_policies, sees_quotas] =
+        [0, 1, 2].map(|index: usize| decisions.get(index).is_some_and(|one| one.is_allowed));
+    let level = if sees_level { admin.status().await?.feature_level } else { 0 };
+    let policies = if sees_policies { DeclaredPolicy::read_all(&admin).await? } else { Vec::new() };
+    let access = if sees_quotas { admin.access_list().await? } else { Vec::new() };
+
+    let mut rehearsal = Rehearsal::new(namespace, level);
+    for policy in policies {
+        put(&mut rehearsal, &Resource::Policy(policy));
+    }
+    for resource in &plan.existing {
+        put(&mut rehearsal, &resource.without_dead_letter());
+    }
+    if let Some(entry) = access.iter().find(|entry| entry.name.strip_prefix("namespace:") == Some(namespace))
+    {
+        rehearsal.limit(entry.quota.queues, entry.quota.bytes);
+    }
+    Ok(rehearsal)
+}
+
+fn try_step(rehearsal: &mut Rehearsal, step: &ResourceChange) -> Refusal {
+    match step {
+        ResourceChange::Delete(Resource::Policy(policy)) => rehearsal.delete_policy(&policy.name),
+        ResourceChange::Delete(_) => None,
+        // A target that was deleted may stay, whatever has its name now.
+        ResourceChange::Update { wanted, differences, .. }
+            if differences.iter().all(|one| one.setting != DEAD_LETTER) =>
+        {
+            put(rehearsal, &wanted.without_dead_letter())
+        }
+        ResourceChange::Create(wanted) | ResourceChange::Update { wanted, .. } => put(rehearsal, wanted),
+    }
+}
+
+fn put(rehearsal: &mut Rehearsal, resource: &Resource) -> Refusal {
+    let annotations =
+        resource.annotations().map(|all| v1::Annotations { entries: all.into_iter().collect() });
+    let colocate_with = resource.neighbour().unwrap_or_default().to_owned();
+    match resource {
+        Resource::Queue(one) => rehearsal.queue(v1::CreateQueueRequest {
+            name: one.name.clone(),
+            settings: Some(one.settings.to::<QueueSettings>().to_wire()),
+            colocate_with,
+            annotations,
+            ..Default::default()
+        }),
+        Resource::Topic(one) => rehearsal.topic(v1::CreateTopicRequest {
+            name: one.name.clone(),
+            settings: Some(one.settings.to::<TopicSettings>().to_wire()),
+            colocate_with,
+            annotations,
+            ..Default::default()
+        }),
+        Resource::Subscription(topic, one) => rehearsal.subscription(v1::CreateSubscriptionRequest {
+            topic: topic.clone(),
+            annotations,
+            ..subscription(one)
+        }),
+        Resource::Standalone(source, _) if !source.namespace.is_empty() => None,
+        Resource::Standalone(source, one) => rehearsal.subscription(v1::CreateSubscriptionRequest {
+            source: Some(v1::TopicName { namespace: String::new(), name: source.topic.clone() }),
+            annotations,
+            ..subscription(one)
+        }),
+        Resource::Binding(topic, one) => rehearsal.binding(v1::CreateBindingRequest {
+            topic: topic.clone(),
+            name: one.name.clone(),
+            target: one.to.clone(),
+            pattern: one.pattern.clone(),
+            filter: one.filter.clone(),
+            annotations,
+            ..Default::default()
+        }),
+        Resource::Policy(one) => rehearsal.policy(v1::Policy {
+            name: one.name.clone(),
+            pattern: one.pattern.clone(),
+            precedence: one.precedence,
+            settings: Some(one.settings.to::<QueueSettings>().to_wire()),
+        }),
+        Resource::Schedule(one) => rehearsal.schedule(&one.queue, &one.name, one.message.body.len() as u64),
+    }
+}
+
+fn subscription(declared: &DeclaredQueue) -> v1::CreateSubscriptionRequest {
+    let settings = declared.settings.to::<SubscriptionSettings>();
+    v1::CreateSubscriptionRequest {
+        name: declared.name.clone(),
+        settings: Some(settings.to_wire()),
+        pattern: settings.base.pattern,
+        filter: settings.base.filter,
+        ..Default::default()
+    }
+}

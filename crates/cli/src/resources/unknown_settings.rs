@@ -1,0 +1,114 @@
+//! Keeps the settings that a file cannot have meant to reset, because it is older than they are (ADR 0052).
+
+use std::collections::BTreeMap;
+
+use phalanx_formats::settings::{SETTINGS, Setting, SettingValues};
+use serde_json::Value;
+
+use super::queue::DEAD_LETTER;
+use super::{ResourceFile, ResourceKind};
+
+/// The key with which a file says up to which feature level it knows the settings.
+pub const KNOWN_LEVEL: &str = "known_level";
+/// The feature level of the release that brought annotations.
+const ANNOTATIONS_LEVEL: u32 = 8;
+/// The feature level of the release that brought all sections but `queue` and `topic`.
+pub const SECTIONS_LEVEL: u32 = 9;
+
+/// The newest feature level that the keys of a file show, also those with an empty value.
+pub fn level_of_keys(file: &Value) -> u32 {
+    highest(file, &|key, value| match key {
+        "namespace" => 1,
+        "queue" => level_of_tables(ResourceKind::Queue, value),
+        "topic" => level_of_tables(ResourceKind::Topic, value),
+        "namespaces" => level_of_keys(value).max(SECTIONS_LEVEL),
+        KNOWN_LEVEL => value.as_u64().map_or(1, |level| u32::try_from(level).unwrap_or(u32::MAX)),
+        _ => level_of_tables(ResourceKind::Queue, value).max(SECTIONS_LEVEL),
+    })
+}
+
+fn level_of_tables(kind: ResourceKind, tables: &Value) -> u32 {
+    highest(tables, &|key, value| match key {
+        "annotations" => ANNOTATIONS_LEVEL,
+        "colocate_with" | "external" => SECTIONS_LEVEL,
+        _ => match SETTINGS.iter().find(|setting| setting.key == key) {
+            Some(setting) => level_of(kind, setting),
+            None => level_of_tables(ResourceKind::Subscription, value),
+        },
+    })
+}
+
+/// The highest level of the entries of a table, or of a list of tables.
+fn highest(tables: &Value, level: &dyn Fn(&str, &Value) -> u32) -> u32 {
+    match tables {
+        Value::Array(list) => list.iter().map(|table| highest(table, level)).fold(1, u32::max),
+        Value::Object(table) => table.iter().map(|(key, value)| level(key, value)).fold(1, u32::max),
+        _ => 1,
+    }
+}
+
+fn level_of(kind: ResourceKind, setting: &Setting) -> u32 {
+    // Topics got this setting later than queues.
+    if kind == ResourceKind::Topic && setting.key == "expires" { SECTIONS_LEVEL } else { setting.level }
+}
+
+impl ResourceFile {
+    /// Has an export say its level, so that it still knows a setting whose line somebody removes. Released
+    /// command lines refuse the key, so only an export gets it that they cannot read anyway.
+    pub fn declare_level(&mut self) {
+        let all = self.settings_mut();
+        let level = all.values().flat_map(|settings| settings.iter()).map(|(setting, _)| setting.level).max();
+        drop(all);
+        self.known_level = level.filter(|level| *level > SECTIONS_LEVEL);
+    }
+
+    /// Takes from `current` what this file cannot say. `exported` is what an export has of `current`. Returns
+    /// the keys of the settings that stay because the file does not know them, with their levels.
+    pub fn keep_unknown(&mut self, mut current: Self, mut exported: Self) -> BTreeMap<&'static str, u32> {
+        let known_level = self.known_level.unwrap_or(1);
+        let is_export = self.is_export;
+        let current = current.settings_mut();
+        let exported = exported.settings_mut();
+        let mut kept = BTreeMap::new();
+        for (id, wanted) in self.settings_mut() {
+            let Some(stored) = current.get(&id) else { continue };
+            let lacks_target =
+                is_export && exported.get(&id).is_some_and(|all| all.get(DEAD_LETTER).is_none());
+            for (setting, value) in stored.iter() {
+                let level = level_of(id.0, setting);
+                let is_unknown = level > known_level;
+                let is_left_out = lacks_target && setting.key == DEAD_LETTER;
+                if (is_unknown || is_left_out) && wanted.get(setting.key).is_none() {
+                    wanted.set(setting.key, Some(value.clone()));
+                    kept.extend(is_unknown.then_some((setting.key, level)));
+                }
+            }
+        }
+        kept
+    }
+
+    fn settings_mut(&mut self) -> BTreeMap<(ResourceKind, String), &mut SettingValues> {
+        let mut all = BTreeMap::new();
+        for queue in &mut self.queues {
+            all.insert((ResourceKind::Queue, queue.name.clone()), &mut queue.settings);
+        }
+        for topic in &mut self.topics {
+            for one in &mut topic.subscriptions {
+                all.insert(
+                    (ResourceKind::Subscription, format!("{}/{}", topic.name, one.name)),
+                    &mut one.settings,
+                );
+            }
+            if !topic.is_external {
+                all.insert((ResourceKind::Topic, topic.name.clone()), &mut topic.settings);
+            }
+        }
+        for one in self.standalone.iter_mut().map(|one| &mut one.subscription) {
+            all.insert((ResourceKind::Subscription, format!("/{}", one.name)), &mut one.settings);
+        }
+        for policy in &mut self.policies {
+            all.insert((ResourceKind::Policy, policy.name.clone()), &mut policy.settings);
+        }
+        all
+    }
+}

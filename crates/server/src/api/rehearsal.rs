@@ -1,0 +1,198 @@
+//! Tries definitions on a private catalog, so that `phalanx apply` learns which of them do not fit together.
+//!
+//! A reference to something that this catalog lacks is not tried, since a gateway may bring that.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use phalanx_proto::v1;
+use phalanx_state_machine::catalog::{Catalog, QueueEntry};
+use phalanx_state_machine::command::{
+    Access, Bootstrap, CommandKind, ConfirmQueue, CreateQueue, DeletePolicy, GroupRow, NodeRow, QueueKind,
+    QueueSettings, Quota, ReplicaRow, UpdateQueue,
+};
+use phalanx_state_machine::feature_level::LEVEL;
+use phalanx_state_machine::ids::Id128;
+use phalanx_state_machine::limits::SCHEDULES_MAX;
+use phalanx_state_machine::reply::{Rejection, Reply};
+use phalanx_state_machine::wall_clock::WallClock;
+
+use super::precheck::Refusal;
+use super::queues::policies::policy_from_proto;
+use crate::convert::topics::{subscription_settings_from_proto, topic_settings_from_proto};
+use crate::convert::{create_command, settings_from_proto, update_command};
+use crate::status;
+
+/// The catalog of one namespace. Each definition is created, or replaces the one of its name.
+pub struct Rehearsal {
+    catalog: Catalog,
+    namespace: String,
+    /// The names of the schedules of each queue, which no catalog has.
+    schedules: BTreeMap<String, BTreeSet<String>>,
+}
+
+impl Rehearsal {
+    /// An empty namespace in a cluster of this feature level; 0: the newest.
+    #[must_use]
+    pub fn new(namespace: &str, level: u32) -> Self {
+        let group = |group| GroupRow {
+            group,
+            replicas: vec![ReplicaRow { replica: group + 1, node: 1, learner: false }],
+            ..GroupRow::default()
+        };
+        let mut rehearsal =
+            Self { catalog: Catalog::new(), namespace: namespace.to_owned(), schedules: BTreeMap::new() };
+        rehearsal.run(&CommandKind::Bootstrap(Bootstrap {
+            cluster: Id128 { hi: 0, lo: 1 },
+            nodes: vec![NodeRow { node: 1, ..NodeRow::default() }],
+            groups: vec![group(0), group(1)],
+            level: if level == 0 { LEVEL } else { level.min(LEVEL) },
+        }));
+        rehearsal
+    }
+
+    /// Gives the namespace its quota. 0 is no limit.
+    pub fn limit(&mut self, queues: u64, bytes: u64) {
+        let name = format!("namespace:{}", self.namespace);
+        let quota = Some(Quota { queues, bytes, ..Quota::default() });
+        self.run(&CommandKind::PutNewAccess(Access { name, quota, ..Access::default() }));
+    }
+
+    /// Tries a queue.
+    pub fn queue(&mut self, asked: v1::CreateQueueRequest) -> Refusal {
+        let create = CreateQueue {
+            name: asked.name,
+            settings: settings_from_proto(asked.settings),
+            colocate_with: asked.colocate_with,
+            ..CreateQueue::default()
+        };
+        self.put(create, asked.annotations)
+    }
+
+    /// Tries a topic.
+    pub fn topic(&mut self, asked: v1::CreateTopicRequest) -> Refusal {
+        let create = CreateQueue {
+            kind: QueueKind::Topic.into(),
+            name: asked.name,
+            settings: topic_settings_from_proto(asked.settings.unwrap_or_default()),
+            colocate_with: asked.colocate_with,
+            ..CreateQueue::default()
+        };
+        self.put(create, asked.annotations)
+    }
+
+    /// Tries a subscription whose topic is in this namespace.
+    pub fn subscription(&mut self, asked: v1::CreateSubscriptionRequest) -> Refusal {
+        let create = CreateQueue {
+            kind: QueueKind::Subscription.into(),
+            name: format!("{}/{}", asked.topic, asked.name),
+            settings: subscription_settings_from_proto(asked.settings.unwrap_or_default()),
+            topic_namespace: if asked.source.is_some() { self.namespace.clone() } else { String::new() },
+            topic: asked.source.map_or(asked.topic, |source| source.name),
+            pattern: asked.pattern,
+            filter: asked.filter,
+            ..CreateQueue::default()
+        };
+        self.put(create, asked.annotations)
+    }
+
+    /// Tries a binding.
+    pub fn binding(&mut self, asked: v1::CreateBindingRequest) -> Refusal {
+        let create = CreateQueue {
+            kind: QueueKind::Binding.into(),
+            name: format!("{}/{}", asked.topic, asked.name),
+            topic: asked.topic,
+            target: asked.target,
+            pattern: asked.pattern,
+            filter: asked.filter,
+            ..CreateQueue::default()
+        };
+        self.put(create, asked.annotations)
+    }
+
+    /// Tries a policy.
+    pub fn policy(&mut self, asked: v1::Policy) -> Refusal {
+        let mut policy = policy_from_proto(&self.namespace, Some(asked));
+        self.clear_if_missing(&mut policy.settings.dead_letter);
+        if policy.settings == QueueSettings::default() {
+            return None;
+        }
+        self.above_level(&policy.settings).or_else(|| self.run(&CommandKind::PutPolicy(policy)))
+    }
+
+    /// Tries to delete a policy.
+    pub fn delete_policy(&mut self, name: &str) -> Refusal {
+        let exists = self.catalog.policies(&self.namespace).iter().any(|policy| policy.name == name);
+        let delete = DeletePolicy { namespace: self.namespace.clone(), name: name.to_owned() };
+        if exists { self.run(&CommandKind::DeletePolicy(delete)) } else { None }
+    }
+
+    /// Tries a schedule whose message has a body of this size.
+    pub fn schedule(&mut self, queue: &str, name: &str, body_bytes: u64) -> Refusal {
+        let names = self.schedules.entry(queue.to_owned()).or_default();
+        if names.len() >= SCHEDULES_MAX && !names.contains(name) {
+            return Some(format!("a queue may have {SCHEDULES_MAX} schedules"));
+        }
+        names.insert(name.to_owned());
+        let row = self.find(queue)?;
+        if body_bytes > row.settings.body_bytes_max {
+            return Some(format!("its body is larger than the body_bytes_max of {queue:?}"));
+        }
+        if row.is_partitioned() {
+            return Some(format!("{queue:?} is partitioned, and cannot have a schedule"));
+        }
+        row.source.is_some().then(|| format!("{queue:?} is a {}, which takes no sends", row.kind().noun()))
+    }
+
+    fn put(&mut self, mut create: CreateQueue, annotations: Option<v1::Annotations>) -> Refusal {
+        if let Some(why) = self.above_level(&create.settings) {
+            return Some(why);
+        }
+        if !create.topic.is_empty() && self.find(&create.topic)?.kind() != QueueKind::Topic {
+            return Some(format!("{:?} is not a topic", create.topic));
+        }
+        if !create.target.is_empty() && self.find(&create.target).is_none() {
+            return None;
+        }
+        create.namespace.clone_from(&self.namespace);
+        self.clear_if_missing(&mut create.settings.dead_letter);
+        self.clear_if_missing(&mut create.colocate_with);
+        if self.find(&create.name).is_none_or(|row| row.kind != create.kind) {
+            return self.run(&create_command(create, annotations));
+        }
+        let CreateQueue { namespace, name, settings, pattern, filter, kind, .. } = create;
+        let update =
+            UpdateQueue { namespace, name, settings, pattern, filter, kind, ..UpdateQueue::default() };
+        self.run(&update_command(update, annotations.filter(|all| !all.entries.is_empty())))
+    }
+
+    fn find(&self, name: &str) -> Option<&QueueEntry> {
+        self.catalog.lookup(&self.namespace, name)
+    }
+
+    fn clear_if_missing(&self, name: &mut String) {
+        if self.find(name).is_none() {
+            name.clear();
+        }
+    }
+
+    fn above_level(&self, settings: &QueueSettings) -> Refusal {
+        self.catalog.check_settings_level(settings).err().as_ref().map(text)
+    }
+
+    fn run(&mut self, command: &CommandKind) -> Refusal {
+        match self.catalog.apply(0, WallClock::default(), command) {
+            Reply::Rejected(rejection) => Some(text(&rejection)),
+            // Only what its shard has confirmed can be the target of a binding.
+            Reply::Queue(row) => self.run(&CommandKind::ConfirmQueue(ConfirmQueue {
+                uid: row.uid,
+                version: row.version,
+                dropped: false,
+            })),
+            _ => None,
+        }
+    }
+}
+
+fn text(rejection: &Rejection) -> String {
+    status::from_rejection(rejection).message().to_owned()
+}
