@@ -12,12 +12,13 @@ use phalanx_server::config::{self, ConfigError, Key, NodeConfig, ValueKind, spli
 use toml::Value;
 
 use crate::PROTOCOLS;
+use crate::services::is_needed_by;
 use file::FileValues;
 
 /// A configuration that satisfies all rules, those of the gateways included.
 pub struct Config {
     pub(crate) node: NodeConfig,
-    /// Those that have an address.
+    /// Those that have an address, or that one of these needs.
     pub(crate) gateways: Vec<ConfiguredGateway>,
 }
 
@@ -38,10 +39,11 @@ impl Config {
         let mut node = read_keys(text, environment)?;
         node.limits.detect_memory();
         node.host.gateway_listeners = listener_count();
-        let mut gateways = Vec::new();
+        let mut gateways: Vec<ConfiguredGateway> = Vec::new();
         for protocol in PROTOCOLS.0 {
             let gateway = configure(protocol, &node)?;
-            if !gateway.addresses.is_empty() {
+            let is_needed = gateways.iter().any(|earlier| is_needed_by(protocol, earlier.protocol));
+            if is_needed || !gateway.addresses.is_empty() {
                 gateways.push(gateway);
             }
         }

@@ -18,9 +18,7 @@ use tracing_subscriber::fmt::writer::BoxMakeWriter;
 use crate::config::{ConfiguredGateway, node_settings};
 use crate::directory::NodeDirectory;
 use crate::otlp::OtlpExporter;
-use crate::services::{
-    OpenGateway, OpenListener, Surroundings, add_jms_gateway, channel_settings, listener, share_port,
-};
+use crate::services::{OpenGateway, OpenListener, Surroundings, channel_settings, listener, share_port};
 use crate::{Config, Error, Services, kubernetes, logging};
 
 /// Calls without a socket need no address, but a client wants one.
@@ -147,7 +145,6 @@ async fn start_gateways(
         }
         opened.push(OpenGateway { protocol: *protocol, start, listeners });
     }
-    add_jms_gateway(&mut opened);
     let mut gateways = Vec::new();
     for gateway in opened {
         // A client for each, so that one gateway cannot use up the calls of another.

@@ -13,7 +13,7 @@ use phalanx_gateway::{
     Accepted, Callers, Gateway as _, GatewayContext, Interfaces, Listener, ListenerSpec, MemoryBudget,
     ObjectServer, ObjectSlot, Peer, PortState, Protocol, Starter, Transport,
 };
-use phalanx_gateway_amqp10::{Amqp10Gateway, Settings as Amqp10Settings};
+use phalanx_gateway_amqp10::Amqp10Gateway;
 use phalanx_gateway_servicebus::ServiceBusGateway;
 use phalanx_server::config::Limits;
 use phalanx_server::net::descriptors::{DescriptorBudget, Share};
@@ -145,16 +145,10 @@ impl Services {
     }
 }
 
-/// The gateway for AMQP 1.0 serves the JMS clients of Service Bus. If it is off, it is added without a port.
-pub(crate) fn add_jms_gateway(opened: &mut Vec<OpenGateway>) {
-    let is_open = |name: &str| opened.iter().any(|gateway| gateway.protocol.name == name);
-    if is_open(ServiceBusGateway::NAME) && !is_open(Amqp10Gateway::NAME) {
-        opened.push(OpenGateway {
-            protocol: Protocol::of::<Amqp10Gateway>(),
-            start: Box::new(|context| Amqp10Gateway::start(Amqp10Settings::default(), context)),
-            listeners: Vec::new(),
-        });
-    }
+/// Whether `protocol` must run for the sake of `running`, even without a port. The gateway for AMQP 1.0
+/// serves the JMS clients of Service Bus, and so comes after it in [`crate::PROTOCOLS`].
+pub(crate) fn is_needed_by(protocol: &Protocol, running: &Protocol) -> bool {
+    protocol.name == Amqp10Gateway::NAME && running.name == ServiceBusGateway::NAME
 }
 
 /// The clients of `protocol` on the port that another gateway has at `address`, if they can share it.

@@ -18,7 +18,7 @@ use toml::Table;
 use super::selection::{PortWish, Selection, listener_name};
 use super::tls::DevTls;
 use crate::config::read_keys;
-use crate::services::{OpenGateway, OpenListener, Surroundings, add_jms_gateway, share_port};
+use crate::services::{OpenGateway, OpenListener, Surroundings, is_needed_by, share_port};
 use crate::{Binder, Config, Error, PROTOCOLS, Services};
 
 /// The keys without which no configuration loads.
@@ -93,7 +93,6 @@ impl DevGateways {
                 let section = sections.get(protocol.name).and_then(toml::Value::as_table).cloned();
                 gateways.open_one(binder, protocol, section.unwrap_or_default(), &options).await?;
             }
-            add_jms_gateway(&mut gateways.opened);
             Ok(gateways)
         })
     }
@@ -152,13 +151,16 @@ impl DevGateways {
             listeners.push(OpenListener { spec, address: listener.address.clone(), listener });
             self.ports.push(port);
         }
-        if listeners.is_empty() {
+        let is_needed = self.opened.iter().any(|earlier| is_needed_by(protocol, &earlier.protocol));
+        if listeners.is_empty() && !is_needed {
             let unused = || Error::Usage(format!("the gateway {} has settings, but is off", protocol.name));
             return if section.is_empty() { Ok(()) } else { Err(unused()) };
         }
         let wrong = |error: ConfigError| Error::Usage(error.message);
         let start = protocol.configure(section.clone(), &self.node).map_err(wrong)?;
-        self.environment.extend(protocol.dev_environment(section).map_err(wrong)?);
+        if !listeners.is_empty() {
+            self.environment.extend(protocol.dev_environment(section).map_err(wrong)?);
+        }
         self.opened.push(OpenGateway { protocol: *protocol, start, listeners });
         Ok(())
     }

@@ -89,6 +89,8 @@ fn what_cannot_be_served_as_asked_is_refused_and_leaves_nothing() {
         ("--gateways kafak", 2, "no gateway"),
         ("--gateways sqs=http", 2, "no port"),
         ("--gateways kafka --region eu-west-1", 2, "is off"),
+        // Without a port, that gateway still serves the JMS clients of Service Bus, so its settings count.
+        ("--gateways servicebus=0 --set gateway.amqp10.transaction_bytes=1", 2, "transaction_bytes is"),
         ("--set gateway.kafka.partitions=0", 2, "gateway.kafka.partitions is 0"),
         ("--set node.id=2", 2, "no key of a gateway"),
         ("--preset ibm-mq --listen 0.0.0.0", 2, "loopback"),
