@@ -54,7 +54,7 @@ pub use queue::{
 pub use record::{RecordCommand, RecordPutArgs, RecordSelectionArgs, RecordWatchArgs};
 pub use run::{BenchArgs, ConsoleArgs, DemoArgs, ServerArgs, Workload};
 pub use schedule::{ScheduleArgs, ScheduleCommand};
-pub use stats::{NamespaceCommand, QueueNameArgs, QueueStatsArgs};
+pub use stats::{BooksArgs, CheckQueuesArgs, NamespaceCommand, QueueStatsArgs};
 pub use topic::{ReadArgs, StandaloneArgs, SubscriptionCommand, TopicCommand};
 
 const EXIT_STATUS_HELP: &str = "Exit status: 0 done, 1 failed, 2 wrong command line, 3 outcome unknown; `check` has those of monitoring plugins.";
@@ -171,6 +171,8 @@ pub enum Command {
     /// namespaces.
     #[command(visible_alias = "search")]
     Find(FindArgs),
+    /// Show where messages went: acknowledged, still here, or ended unread, and why.
+    Books(BooksArgs),
     /// Send messages to a queue, or publish them to a topic.
     #[command(visible_aliases = ["publish", "produce"])]
     Send(SendArgs),

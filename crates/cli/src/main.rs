@@ -100,6 +100,7 @@ async fn run(cli: Cli) -> Outcome {
         Command::Channel(verb) => command::object::connection("channel", verb, &common).await,
         Command::Session(verb) => command::object::view("session", verb, &common).await,
         Command::Object(object) => command::object::run(object, &common).await,
+        Command::Books(args) => command::books::run(args, &common).await,
         Command::Find(args) => command::object::find::run(args, &common).await,
         Command::Send(args) => command::send::run(args, &common).await,
         Command::Receive(args) => command::receive::run(args, &common).await,

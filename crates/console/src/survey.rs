@@ -7,6 +7,7 @@ use futures::{StreamExt as _, stream};
 use phalanx_client::{Error, QueueStatsPage};
 use phalanx_gateway::Protocol;
 use phalanx_gateway::objects::{Kind, PAGE_OBJECTS_MAX, Query, Section};
+use phalanx_operator::books::{DiscardSurvey, discards_of_last_day};
 use phalanx_operator::harm::{Survey, queues_in_trouble};
 
 use crate::html::object_table::gap_texts;
@@ -20,6 +21,7 @@ const PARALLEL: usize = 8;
 
 pub struct ClusterSurvey {
     pub survey: Survey,
+    pub discards: DiscardSurvey,
     /// The queues in trouble, and the totals. `None`: they could not be read in time.
     pub namespaces: BTreeMap<String, Option<QueueStatsPage>>,
     /// A node that is silent may be the only one that runs some gateway.
@@ -39,6 +41,7 @@ impl ClusterSurvey {
         let is_cut = |page: &QueueStatsPage| page.is_estimate && page.totals.queues >= ESTIMATED_QUEUES_MAX;
         let mut pages = self.namespaces.values().flatten();
         !self.has_silent_nodes
+            && !self.discards.is_partial
             && self.survey.gaps.is_empty()
             && pages.all(|page| page.missing_shards.is_empty() && !is_cut(page))
     }
@@ -50,11 +53,15 @@ impl ClusterSurvey {
             matches!(kind.section, Queues | Topics | Subscriptions | ConsumerGroups)
         };
         let mut namespaces = BTreeMap::from([(request.namespace().to_owned(), None)]);
-        let (served, queues, listings) = tokio::join!(
+        let mut discards = DiscardSurvey::default();
+        let (discards_read, served, queues, listings) = tokio::join!(
+            part(read_discards(request, &mut discards)),
             objects::served(request),
             part(read_queues(request, &mut namespaces)),
             objects::list(request, &has_backlog, &query)
         );
+        discards.is_partial |=
+            !matches!(discards_read, Ok(()) | Err(PageError::Cluster(Error::Denied { .. })));
         let mut survey = Survey::default();
         survey.gaps = gap_texts(&listings);
         let unread = namespaces.values().filter(|page| page.is_none()).count() as u64;
@@ -76,7 +83,7 @@ impl ClusterSurvey {
             survey.add_objects(listing.page.objects);
         }
         let has_silent_nodes = served.is_some_and(|served| !served.gaps.is_empty());
-        Arc::new(Self { survey: survey.ranked(), namespaces, has_silent_nodes })
+        Arc::new(Self { survey: survey.ranked(), discards, namespaces, has_silent_nodes })
     }
 }
 
@@ -106,4 +113,22 @@ async fn read_queues(
         };
     }
     listed.map(drop)
+}
+
+/// Fills `discards` in the same way. The namespace of the page is read even if its last queue was deleted.
+async fn read_discards(request: &PageRequest, discards: &mut DiscardSurvey) -> Result<(), Error> {
+    let own = discards_of_last_day(&request.admin).await;
+    discards.add(request.namespace(), own);
+    let mut names = request.admin.list_namespaces().await?;
+    names.retain(|name| name != request.namespace());
+    let reads = stream::iter(names).map(|name| async move {
+        let admin = request.client.in_namespace(&name).admin();
+        let page = discards_of_last_day(&admin).await;
+        (name, page)
+    });
+    let mut reads = reads.buffered(PARALLEL);
+    while let Some((name, page)) = reads.next().await {
+        discards.add(&name, page);
+    }
+    Ok(())
 }

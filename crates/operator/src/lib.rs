@@ -1,8 +1,9 @@
 //! What operators see and do, for the console and the command line: stored [`messages`], the verdict on a
-//! [`cluster`], and the queues that are in [trouble](harm).
+//! [`cluster`], the queues that are in [trouble](harm), and the [`books`].
 //!
 //! This crate knows the public API, and neither the server nor any protocol.
 
+pub mod books;
 pub mod cluster;
 pub mod harm;
 #[deny(missing_docs)]

@@ -186,8 +186,8 @@ pub enum CheckCommand {
     /// Check depth, message age and consumers of a queue.
     Queue(CheckQueueArgs),
     /// Warn of queues in trouble: nearly full, without a consumer, stalled, falling behind, or with parked
-    /// messages or dead letters.
-    Queues(super::QueueNameArgs),
+    /// messages or dead letters. Also warn of messages that were just discarded.
+    Queues(super::CheckQueuesArgs),
 }
 
 /// Arguments of `check queue`.

@@ -1,7 +1,7 @@
-//! Arguments of `phalanx queue stats`, `check queues` and `namespace`.
+//! Arguments of `phalanx queue stats`, `books`, `check queues` and `namespace`.
 
 use clap::{Args, Subcommand, ValueEnum};
-use phalanx_client::{QueueFilter, QueueOrder, QueueStatsQuery};
+use phalanx_client::{EndReason, QueueFilter, QueueOrder, QueueStatsQuery};
 
 /// Which queues a command is about.
 #[derive(Debug, Args)]
@@ -14,6 +14,28 @@ pub struct QueueNameArgs {
     /// Also the queues that gateways keep for themselves, even if they are well.
     #[arg(long)]
     pub internal: bool,
+}
+
+/// Arguments of `check queues`.
+#[derive(Debug, Args)]
+pub struct CheckQueuesArgs {
+    #[command(flatten)]
+    pub names: QueueNameArgs,
+    /// Do not warn of messages that are discarded for these reasons, such as expired,over_limit.
+    #[arg(long, value_name = "REASONS", value_delimiter = ',', value_parser = discard_reason)]
+    pub expected_discards: Vec<EndReason>,
+}
+
+/// Arguments of `books`.
+#[derive(Debug, Args)]
+pub struct BooksArgs {
+    /// A queue, subscription, topic, consumer group or exchange; or a queue or topic that was deleted within
+    /// the last day. Default: a list of the namespace, the most discards first.
+    pub name: Option<String>,
+    /// Most rows of the list, at most 1000.
+    #[arg(long, value_name = "N", default_value_t = 100, conflicts_with = "name")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    pub count: u32,
 }
 
 /// Arguments of `queue stats`.
@@ -128,4 +150,12 @@ impl QueueStatsArgs {
         };
         query
     }
+}
+
+fn discard_reason(text: &str) -> Result<EndReason, String> {
+    let reasons = || EndReason::ALL.iter().copied().filter(|reason| reason.is_discard());
+    let wanted = text.replace('-', "_");
+    reasons().find(|reason| reason.name() == wanted).ok_or_else(|| {
+        format!("expected one of {}", reasons().map(EndReason::name).collect::<Vec<_>>().join(", "))
+    })
 }

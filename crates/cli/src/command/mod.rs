@@ -2,6 +2,7 @@
 
 pub mod apply;
 pub mod bench;
+pub mod books;
 pub mod cluster;
 pub mod console;
 pub mod consume;

@@ -70,10 +70,9 @@ async fn golden_json_keeps_every_field() {
     note("apply", &format!("apply --dry-run -f {}", dir.path().join("f.toml").display()));
     note("queue delete", "queue delete orders --yes");
     note_topics(&shell, &mut note);
-    for command in ["queue stats", "queue history", "namespace list", "check queues"] {
+    for command in ["queue stats", "queue history", "namespace list", "check queues", "books"] {
         note(command, command);
     }
-    note("find", "find copies");
     note("object kinds", "object kinds");
     compare(&fields);
     cluster.stop().await.expect("a clean end");
@@ -86,6 +85,8 @@ fn note_topics(shell: &Shell, note: &mut impl FnMut(&str, &str)) {
     note("subscription list", "subscription list news");
     note("subscription update", "subscription update news eu --filter not(exists(n))");
     shell.run("send news hello --routing-key a.eu --mandatory").ok();
+    note("find", "find news");
+    note("find --message", "find --message hello");
     note("topic info", "topic info news");
     note("topic list", "topic list");
     note("topic update", "topic update news --length-max 10");

@@ -8,6 +8,7 @@ mod access;
 mod annotations;
 mod attacks;
 mod backup;
+mod books;
 mod canaries;
 mod commands;
 mod conformance;

@@ -2,6 +2,7 @@
 
 pub mod batch;
 pub mod body;
+pub mod books;
 pub mod chart;
 pub mod command;
 pub mod flow;

@@ -101,7 +101,7 @@ pub fn margin(cluster: &ClusterView) -> Markup {
     }
 }
 
-/// Answers "is anything lost?", and says no more than the reports of the nodes show.
+/// What the reports of the nodes show about the replicas. They know nothing of discarded messages.
 pub fn reassurance(cluster: &ClusterView) -> &'static str {
     let conditions = || cluster.reports.values().flat_map(|report| &report.conditions);
     let has = |kind| conditions().any(|condition| condition.kind == kind);
@@ -112,9 +112,9 @@ pub fn reassurance(cluster: &ClusterView) -> &'static str {
     } else if !cluster.stopped_groups().is_empty() {
         "What was confirmed is safe as long as the nodes keep their disks."
     } else if conditions().any(|condition| condition.is_critical) {
-        "Nothing is lost."
+        "No node reports lost data."
     } else {
-        "Nothing is lost, and all shards are served."
+        "All shards are served."
     }
 }
 

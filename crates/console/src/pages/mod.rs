@@ -2,6 +2,7 @@
 
 pub mod access;
 pub mod activity;
+pub mod books;
 pub mod cluster;
 pub mod dead_letters;
 mod diagnosis;

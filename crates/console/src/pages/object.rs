@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 use phalanx_gateway::Protocol;
 use phalanx_gateway::objects::{Action, Detail, Field, Kind, Object, Outcome, Query, Section, Stored, Value};
+use phalanx_operator::books::{ObjectBooks, scope, stored_names};
 
 use super::diagnosis;
 use crate::html::object_table::{self, RowExtras};
@@ -24,8 +25,10 @@ pub async fn show(request: &PageRequest) -> PageResult {
     }
     let questions = || detail.actions.iter().filter(|action| !action.is_change);
     let asked = questions().find(|action| action.name == request.params.text("do"));
-    let (mut related, groups, answer) =
-        tokio::join!(children(request, kind, &detail), groups(request, kind, object), async {
+    let counted = stored_names(kind.section, object);
+    let books = part(ObjectBooks::of_stored(&request.admin, &counted));
+    let (books, mut related, groups, answer) =
+        tokio::join!(books, children(request, kind, &detail), groups(request, kind, object), async {
             let inputs = object_detail::typed_inputs(request, asked?);
             Some(part(request.objects().act(&id, &asked?.name, &inputs, true)).await)
         });
@@ -39,11 +42,13 @@ pub async fn show(request: &PageRequest) -> PageResult {
             @if let Some(finding) = diagnosis::of_object(request, object) {
                 (banner(finding.tone, finding.details, html! {}))
             }
+            @if scope(kind.section).is_none() { (super::books::warning(&books).unwrap_or_default()) }
         }
         (numbers(object))
         @for action in questions() {
             (question(request, object, action, answer.as_ref().filter(|_| asked == Some(action))))
         }
+        @if !counted.is_empty() { (crate::html::books::cards(&books, scope(kind.section))) }
         div #detail.stack data-live {
             @for field in &object.fields {
                 @if let Value::Trend(samples) = &field.value { (chart::trend(&heading(field), samples)) }

@@ -54,6 +54,7 @@ pub async fn show(request: &PageRequest) -> PageResult {
         h1 #health data-live aria-live="polite" aria-atomic="true" { (health(&findings, cluster, &survey)) }
         div #findings data-live {
             @for (index, finding) in findings.iter().enumerate() { (finding.banner(index == 0)) }
+            (super::books::line(request, &survey.discards))
             (object_table::gap_banner(&survey.survey.gaps))
             @if omitted > 0 {
                 p.more { a href=(request.here().with("more", 1)) { (counted(omitted, "lesser problem")) } }
@@ -105,9 +106,12 @@ fn health(findings: &[Finding], cluster: Option<&ClusterView>, survey: &ClusterS
         @match (findings.first(), &namespaces[..]) {
             (Some(worst), _) => (worst.headline),
             (None, _) if namespaces.is_empty() || !survey.is_whole() => "Not everything could be read.",
+            (None, _) if !survey.discards.rows.is_empty() => "",
+            (None, _) if survey.discards.is_uncounted => "No queue is in trouble.",
             (None, [only]) => { "All is well in the namespace " (name(only)) "." }
             (None, all) => { "All is well in " (counted(all.len() as u64, "namespace")) "." }
         }
+        " " (survey.discards.headline())
         @if let Some(cluster) = cluster { " " (diagnosis::reassurance(cluster)) }
     }
 }

@@ -40,10 +40,11 @@ struct QueueView {
 
 pub async fn show(request: &PageRequest) -> PageResult {
     let (admin, queue) = (&request.admin, request.name());
-    let (info, stats, history, permissions) = tokio::join!(
+    let (info, stats, history, books, permissions) = tokio::join!(
         admin.extended().queue_info(queue),
         request.viewer.stats.read_one(admin, queue),
         part(admin.queue_history(queue)),
+        super::books::read(request),
         Permissions::read(request, queue),
     );
     let (info, mut stats) = (info?, stats?);
@@ -68,9 +69,10 @@ pub async fn show(request: &PageRequest) -> PageResult {
     let content = html! {
         (head(request, &view))
         @if !has_own_name { (object_detail::ownership(request, &view.ownership)) }
-        div #health data-live { (sentence(request, &view)) }
+        div #health data-live { (sentence(request, &view, super::books::warning(&books))) }
         (numbers(&view))
         (chart::history(&history))
+        (crate::html::books::cards(&books, None))
         @if !view.info.parts().is_empty() { div #parts data-live { (parts(request, &view)) } }
         div #holders.stack data-live { (gateways.holders(request)) }
         div #groups data-live { @if view.info.groups > 0 { (group_card(request, &view)) } }
@@ -151,7 +153,7 @@ fn head(request: &PageRequest, view: &QueueView) -> Markup {
     }
 }
 
-fn sentence(request: &PageRequest, view: &QueueView) -> Markup {
+fn sentence(request: &PageRequest, view: &QueueView, discards: Option<Markup>) -> Markup {
     let Some(finding) = diagnosis::of_queue(request, &view.stats) else {
         let (stats, consumers) = (&view.stats, counted(view.stats.consumers.into(), "consumer"));
         let text = html! {
@@ -159,11 +161,11 @@ fn sentence(request: &PageRequest, view: &QueueView) -> Markup {
                 "Nothing waits. It has " (consumers) "."
             }
             @else {
-                "It is well: with " (consumers) ", " (rate(stats.acked_per_second))
+                "With " (consumers) ", " (rate(stats.acked_per_second))
                 " messages a second are acknowledged."
             }
         };
-        return banner(Tone::Well, text, html! {});
+        return discards.unwrap_or_else(|| banner(Tone::Well, text, html! {}));
     };
     let (info, oldest_group) = (&view.info, view.groups.iter().flatten().next());
     let text = html! {
@@ -176,7 +178,8 @@ fn sentence(request: &PageRequest, view: &QueueView) -> Markup {
         @if let Some(reason) = oldest_group.and_then(|group| groups::blockage(group, info)) { " " (reason) }
     };
     let (label, link) = &finding.help;
-    banner(finding.tone, text, html! { @if link.page() != "queue" { (button(label, link, "", None)) } })
+    let help = html! { @if link.page() != "queue" { (button(label, link, "", None)) } };
+    html! { (banner(finding.tone, text, help)) (discards.unwrap_or_default()) }
 }
 
 fn numbers(view: &QueueView) -> Markup {

@@ -21,7 +21,8 @@ const PARTS_SHOWN: usize = 24;
 
 pub async fn show(request: &PageRequest) -> PageResult {
     let (admin, topic) = (&request.admin, request.name());
-    let (info, permissions) = tokio::join!(admin.topic_info(topic), Permissions::read(request, topic));
+    let (info, permissions, books) =
+        tokio::join!(admin.topic_info(topic), Permissions::read(request, topic), super::books::read(request));
     let info = info?;
     let (stats, subscriptions, standalone, bindings) = tokio::try_join!(
         subscription_stats(request, topic, ROWS_SHOWN),
@@ -41,6 +42,7 @@ pub async fn show(request: &PageRequest) -> PageResult {
             div { h1 { (name(&id.name)) } (object_detail::ownership(request, &ownership)) }
             (part_tabs(request, id).await)
             (log.unwrap_or_default())
+            (crate::html::books::cards(&books, None))
             @if !subscriptions.is_empty() {
                 (subscription_card(request, &stats, &subscriptions, &permissions))
             }
@@ -73,6 +75,7 @@ pub async fn show(request: &PageRequest) -> PageResult {
             ("Kept for", value(info.topic.settings.retain.map_or_else(|| "no time".to_owned(), span)), ""),
             ("Subscriptions", value(thousands((subscriptions.len() + standalone.len()) as u64)), ""),
         ]))
+        (crate::html::books::cards(&books, None))
         @if standalone.is_empty() || !subscriptions.is_empty() {
             (subscription_card(request, &stats, &subscriptions, &permissions))
         }

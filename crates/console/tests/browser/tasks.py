@@ -54,7 +54,7 @@ class Keyboard(Mouse):
 
 def what_is_wrong(hand, shop):
     """What is wrong, and is anything lost?"""
-    hand.sees("Node 3 has not answered .* Nothing is lost, and all shards are served.", "h1")
+    hand.sees("Node 3 has not answered .* All shards are served.", "h1")
     hand.sees("Node 3 .*uploads is nearly full.*orders has had no consumer", "#findings")
 
 

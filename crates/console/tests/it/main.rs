@@ -2,6 +2,7 @@
 //! access rules is in `tests/browser`.
 #![allow(clippy::unwrap_used)]
 
+mod books;
 mod budgets;
 mod changes;
 mod dead_letters;

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use std::time::{Duration, SystemTime};
 
 use phalanx_client::{Error, QueueInfo};
+use phalanx_operator::books::discard_reasons;
 use phalanx_operator::cluster::{ClusterView, group_name};
 use serde::Serialize;
 
@@ -40,6 +41,10 @@ impl Finding {
 
     pub(super) fn add(&mut self, level: Severity, what: String) {
         self.verdict.add(level, what);
+    }
+
+    pub(super) fn note(&mut self, what: String) {
+        self.notes.push(what);
     }
 
     /// The line that is printed: the worst problem first, then the performance data.
@@ -79,13 +84,23 @@ async fn run_check(args: CheckArgs, common: &CommonArgs) -> Result<Finding, Fail
     let client = connect(common);
     match args.what {
         Some(CheckCommand::Node { port }) => super::check_node::check_node(port, common).await,
-        Some(CheckCommand::Queue(args)) => match client.await?.admin().queue_info(&args.name).await {
-            Ok(info) => Ok(check_queue(&args, &info)),
-            Err(error @ Error::QueueNotFound { .. }) => Err(Failure::new(error.to_string())),
-            Err(error) => Err(error.into()),
-        },
-        Some(CheckCommand::Queues(names)) => {
-            Ok(super::check_queues::check_queues(&client.await?, &names).await?)
+        Some(CheckCommand::Queue(args)) => {
+            let admin = client.await?.admin();
+            let mut finding = match admin.queue_info(&args.name).await {
+                Ok(info) => check_queue(&args, &info),
+                Err(error @ Error::QueueNotFound { .. }) => return Err(Failure::new(error.to_string())),
+                Err(error) => return Err(error.into()),
+            };
+            // The status follows only from the limits that the caller has named.
+            if let Ok(books) = admin.books(&args.name).await
+                && books.discarded > 0
+            {
+                finding.note(format!("discarded so far: {}", discard_reasons(&books)));
+            }
+            Ok(finding)
+        }
+        Some(CheckCommand::Queues(args)) => {
+            Ok(super::check_queues::check_queues(&client.await?, &args).await?)
         }
         Some(CheckCommand::Cluster { lag_warning }) => check_region(lag_warning, common).await,
         None => check_region(u64::MAX, common).await,

@@ -2,16 +2,19 @@
 
 use phalanx_client::{Client, Error, QueueStatsReader};
 use phalanx_formats::escape::escape_line;
+use phalanx_gateway::PART_MARK;
 use phalanx_gateway::objects::{Object, Query, Section, Value};
 use phalanx_host::PROTOCOLS;
+use phalanx_operator::books::{DiscardSurvey, discards_of_last_day};
 use phalanx_operator::harm::{Subject, Survey, queues_in_trouble};
 use phalanx_operator::messages::{dead_letter_queues, keep_troubled};
 use phalanx_proto::queue_stats::QueueSelector;
 use phalanx_proto::v1::ListQueueStatsRequest;
 
 use super::check::Finding;
+use super::check_discards::add_discards;
 use super::verdict::Severity;
-use crate::args::QueueNameArgs;
+use crate::args::CheckQueuesArgs;
 use crate::object_kinds::{Kinds, Listing, title};
 use crate::terminal::output::thousands;
 
@@ -19,10 +22,12 @@ use crate::terminal::output::thousands;
 const NAMED_MAX: usize = 5;
 /// Objects of one kind that are checked.
 const OBJECTS_MAX: usize = 100_000;
+/// Queues that have numbers while a node is too old to list them.
+const ESTIMATED_QUEUES_MAX: u64 = 500;
 
 /// Finds what is in trouble, the worst first.
-pub(super) async fn check_queues(client: &Client, names: &QueueNameArgs) -> Result<Finding, Error> {
-    let query = names.query();
+pub(super) async fn check_queues(client: &Client, args: &CheckQueuesArgs) -> Result<Finding, Error> {
+    let query = args.names.query();
     let mut page = queues_in_trouble(&QueueStatsReader::default(), &client.admin(), &query).await?;
     let (dead, groups, others) = if page.missing_shards.is_empty() {
         tokio::join!(
@@ -50,7 +55,12 @@ pub(super) async fn check_queues(client: &Client, names: &QueueNameArgs) -> Resu
     survey.add_queues(client.namespace(), &page);
     survey.add_objects(objects);
     survey.gaps = [groups.gaps, others.gaps].concat();
+    if page.is_estimate && page.totals.queues > ESTIMATED_QUEUES_MAX {
+        survey.gaps.push(format!("nodes of an older version show only {ESTIMATED_QUEUES_MAX} queues"));
+    }
     let survey = survey.ranked();
+    let discards = read_discards(client, &selector).await;
+    let discarded: u64 = discards.rows.iter().map(|(_, books)| books.discarded).sum();
 
     let in_trouble = survey.problems.len() as u64 + survey.omitted;
     let mut metrics = vec![
@@ -61,6 +71,7 @@ pub(super) async fn check_queues(client: &Client, names: &QueueNameArgs) -> Resu
         ("dead_letters", page.totals.dead_letters),
     ];
     metrics.extend(lag.map(|lag| ("lag", lag)));
+    metrics.extend((discarded > 0).then_some(("discarded", discarded)));
     let mut finding = Finding::new("no queue is in trouble".to_owned(), metrics);
     for shard in &page.missing_shards {
         finding.add(Severity::Critical, format!("no answer for the queues of shard {shard}"));
@@ -74,7 +85,23 @@ pub(super) async fn check_queues(client: &Client, names: &QueueNameArgs) -> Resu
         // A bar would begin the performance data.
         finding.add(Severity::Warning, escape_line(&warning).replace('|', "\\x7c"));
     }
+    add_discards(&mut finding, &discards, &args.expected_discards);
+    if args.names.name.is_some() || args.names.pattern.is_some() {
+        finding.note("only the chosen names were checked".to_owned());
+    }
     Ok(finding)
+}
+
+async fn read_discards(client: &Client, selector: &QueueSelector<'_>) -> DiscardSurvey {
+    let page = discards_of_last_day(&client.admin()).await;
+    let mut discards = DiscardSurvey::default();
+    discards.add(client.namespace(), page);
+    // People name a topic, not its partitions.
+    discards.rows.retain(|(_, books)| {
+        let whole = books.name.rsplit_once(PART_MARK).map(|(whole, _)| whole);
+        selector.selects_name(&books.name) || whole.is_some_and(|whole| selector.selects_name(whole))
+    });
+    discards
 }
 
 async fn list(client: &Client, sections: &[Section], only_trouble: bool) -> Listing {

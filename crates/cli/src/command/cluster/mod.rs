@@ -8,6 +8,7 @@ pub mod audit;
 pub mod backup;
 mod backup_folder;
 pub mod check;
+mod check_discards;
 mod check_node;
 mod check_queues;
 mod queue_balance;

@@ -1,0 +1,40 @@
+//! What `phalanx check` says about discarded messages.
+
+use phalanx_client::{Books, EndCount, EndReason};
+use phalanx_formats::escape::escape_line;
+use phalanx_operator::books::{DiscardSurvey, discard_reasons, is_alarming, shown_name};
+
+use super::check::Finding;
+use super::verdict::Severity;
+
+/// Queues and topics that the line names. Further ones are counted.
+const NAMED_MAX: usize = 5;
+
+/// Warns of those that are alarming, unless their reason is `expected`. The others are notes.
+pub(super) fn add_discards(finding: &mut Finding, discards: &DiscardSurvey, expected: &[EndReason]) {
+    let warns = |end: &EndCount| is_alarming(end) && !expected.contains(&end.reason);
+    let mut rows: Vec<&Books> = discards.rows.iter().map(|(_, books)| books).collect();
+    rows.sort_by_key(|books| !books.ends.iter().any(warns));
+    for books in rows.iter().take(NAMED_MAX) {
+        let text = format!("{} has discarded messages: {}", shown_name(&books.name), discard_reasons(books));
+        // A bar would begin the performance data.
+        let text = escape_line(&text).replace('|', "\\x7c");
+        if books.ends.iter().any(warns) {
+            finding.add(Severity::Warning, text);
+        } else {
+            finding.note(text);
+        }
+    }
+    if rows.len() > NAMED_MAX {
+        finding.note(format!("{} more have discarded messages", rows.len() - NAMED_MAX));
+    }
+    if discards.omitted > 0 {
+        finding.note(format!("{} more with discards were not checked", discards.omitted));
+    }
+    if discards.is_uncounted {
+        finding.note("discards are not counted below feature level 10".to_owned());
+    }
+    if discards.is_partial {
+        finding.add(Severity::Warning, "not all discards could be checked".to_owned());
+    }
+}

@@ -1,0 +1,40 @@
+//! `phalanx books`, and what `check` says about discarded messages.
+
+use serde_json::json;
+
+use crate::commands::start;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn discards_are_a_warning_when_the_queue_is_empty_and_outlive_it() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut cluster, shell) = start(dir.path(), 1).await;
+    shell.run("queue create orders").ok();
+    shell.run_with_input("send orders --lines", "1\n2\n3\n").ok();
+    shell.run("queue purge orders --yes").ok();
+    assert!(shell.run("check queues").ok().contains("orders has discarded messages: 3 purged"));
+
+    for line in ["send orders 4", "receive orders", "send orders 5", "receive orders --reject"] {
+        shell.run(line).ok();
+    }
+    let (status, line) = shell.run("check queues").status_and_output();
+    assert!(
+        status == 1 && line.contains("3 purged and 1 rejected") && line.contains("discarded=4"),
+        "{line}"
+    );
+    shell.run("check queues --expected-discards expired,rejected").ok();
+    shell.run("check queues other").ok();
+    assert!(shell.run("check queue orders").ok().contains("1 rejected"));
+
+    shell.run("send orders 6").ok();
+    for line in ["books", "books orders"] {
+        assert!(shell.run(line).ok().contains("6 accepted = 1 settled + 1 still here + 4 ended unread"));
+    }
+    shell.run("queue delete orders --yes").ok();
+    let deleted = shell.json("books orders");
+    assert_eq!((&deleted["here"], &deleted["ends"]["queue_deleted"]["count"]), (&json!(0), &json!(1)));
+    shell.run("queue create orders").ok();
+    let again = shell.json("books orders");
+    assert_eq!((&again["accepted"], &again["predecessor"]["accepted"]), (&json!(0), &json!(6)));
+    shell.run("books nothing").fails(1, &["nothing"]);
+    cluster.stop().await.expect("a clean end");
+}

@@ -1,0 +1,117 @@
+//! Where messages were discarded lately, and when that is a warning.
+
+use std::cmp::Reverse;
+use std::time::{Duration, SystemTime};
+
+use phalanx_client::{Admin, Books, BooksPage, BooksQuery, EndCount, EndReason, Error};
+
+use super::ROWS_MAX;
+
+/// As long as the books of a deleted queue are kept.
+const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// The queues and topics of any number of namespaces that have discarded a message within the last day.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct DiscardSurvey {
+    /// Each with its namespace. The alarming ones come first, then those with the most discards.
+    pub rows: Vec<(String, Books)>,
+    /// Further ones, which were only counted.
+    pub omitted: u64,
+    /// Whether some books could not be read.
+    pub is_partial: bool,
+    /// Whether the cluster keeps no books yet, because of its feature level.
+    pub is_uncounted: bool,
+}
+
+impl DiscardSurvey {
+    /// Adds a result of [`discards_of_last_day`].
+    pub fn add(&mut self, namespace: &str, page: Result<BooksPage, Error>) {
+        match page {
+            Ok(page) => {
+                self.is_partial |= !page.missing_shards.is_empty();
+                self.omitted += page.matching.saturating_sub(page.books.len() as u64);
+                self.rows.extend(page.books.into_iter().map(|books| (namespace.to_owned(), books)));
+                self.rows
+                    .sort_by_key(|(_, books)| Reverse((books.ends.iter().any(is_alarming), books.discarded)));
+                self.omitted += (self.rows.len() as u64).saturating_sub(ROWS_MAX.into());
+                self.rows.truncate(ROWS_MAX as usize);
+            }
+            Err(error) if error.needs_feature_level() => self.is_uncounted = true,
+            Err(Error::Denied { .. }) => {}
+            Err(_) => self.is_partial = true,
+        }
+    }
+
+    /// Whether any of them [is alarming](is_alarming).
+    #[must_use]
+    pub fn has_alarm(&self) -> bool {
+        self.rows.iter().any(|(_, books)| books.ends.iter().any(is_alarming))
+    }
+
+    /// One sentence without numbers. It denies discards only if all books were read.
+    #[must_use]
+    pub fn headline(&self) -> &'static str {
+        if self.has_alarm() {
+            "Messages were discarded in the last 10 minutes."
+        } else if !self.rows.is_empty() {
+            "Messages were discarded in the last day."
+        } else if self.is_uncounted {
+            "Discards are not counted until the cluster is upgraded."
+        } else if self.is_partial {
+            "Whether messages were discarded is unknown."
+        } else {
+            "No discards were counted in the last day."
+        }
+    }
+}
+
+/// The books of the namespace that have a discard of the last day.
+///
+/// # Errors
+/// As [`Admin::list_books`].
+pub async fn discards_of_last_day(admin: &Admin) -> Result<BooksPage, Error> {
+    let mut query = BooksQuery::default();
+    query.discarded_within = Some(DAY);
+    query.limit = ROWS_MAX;
+    admin.list_books(&query).await
+}
+
+/// Whether messages were discarded just now, and not on request. The alert `PhalanxMessagesDiscarded` has the
+/// same rule. Programs purge and delete their temporary queues all day, so that is shown without a warning.
+#[must_use]
+pub fn is_alarming(end: &EndCount) -> bool {
+    use EndReason::{Deleted, Purged, QueueDeleted, Skipped};
+    end.recent > 0
+        && end.reason.is_discard()
+        && !matches!(end.reason, Purged | Deleted | QueueDeleted | Skipped)
+}
+
+/// When a message was last discarded.
+#[must_use]
+pub fn last_discard(books: &Books) -> Option<SystemTime> {
+    books.ends.iter().filter(|end| end.reason.is_discard()).filter_map(|end| end.last_at).max()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn headline(page: Result<BooksPage, Error>) -> &'static str {
+        let mut survey = DiscardSurvey::default();
+        survey.add("quiet", Ok(BooksPage::default()));
+        survey.add("shop", page);
+        survey.headline()
+    }
+
+    #[test]
+    fn discards_are_denied_only_if_all_books_were_read() {
+        let mut page = BooksPage::default();
+        assert!(headline(Ok(page.clone())).starts_with("No discards"));
+        page.missing_shards.push(2);
+        assert!(headline(Ok(page)).contains("unknown"));
+        assert!(headline(Err(Error::Unavailable { message: String::new() })).contains("unknown"));
+        let too_old = Error::Invalid { message: "needs feature level 10".into() };
+        assert!(headline(Err(too_old)).contains("not counted"));
+    }
+}

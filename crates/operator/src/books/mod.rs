@@ -1,0 +1,127 @@
+//! Where messages went, as the console and the command line show it.
+
+mod discards;
+mod words;
+
+use phalanx_client::{Admin, Books, BooksQuery, Error};
+use phalanx_gateway::PART_MARK;
+use phalanx_objects::{Object, Section, Stored};
+
+pub use discards::{DiscardSurvey, discards_of_last_day, is_alarming, last_discard};
+pub use words::{discard_reasons, explanation, label, shown_name};
+
+/// The topic that counts the messages which no exchange of its namespace could route.
+const UNROUTED_TOPIC: &str = "~gateway.amqp.unrouted";
+/// Most rows of one call.
+const ROWS_MAX: u32 = 1_000;
+/// Names of one call. The other rows are left for their deleted predecessors.
+const NAMES_MAX: usize = 250;
+
+/// The books of what people know by one name. It may be stored in parts, and may have been deleted.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ObjectBooks {
+    /// The sum of what exists; `None`: it does not exist.
+    pub current: Option<Books>,
+    /// The sum of what had its names and was deleted within the last day.
+    pub deleted: Option<Books>,
+    /// Whether counts may be missing, mostly because a shard did not answer.
+    pub is_partial: bool,
+}
+
+impl ObjectBooks {
+    /// The books of a queue, subscription or topic, which may have been deleted.
+    ///
+    /// # Errors
+    /// As [`Admin::books`].
+    pub async fn of_name(admin: &Admin, name: &str) -> Result<Self, Error> {
+        let mut names = vec![name.to_owned()];
+        let missing = match admin.books(name).await {
+            Ok(current) => {
+                // These counts are whole, whichever other shard is silent.
+                let deleted = Self::of_stored(admin, &names).await.ok().and_then(|listed| listed.deleted);
+                return Ok(Self { current: Some(current), deleted, is_partial: false });
+            }
+            Err(error) if error.is_queue_missing() => error,
+            Err(error) => return Err(error),
+        };
+        // Nobody remembers the partitions of a deleted topic, so the first ones are tried.
+        names.extend((0..ROWS_MAX - 1).map(|partition| format!("{name}{PART_MARK}{partition}")));
+        match Self::of_stored(admin, &names).await {
+            Ok(listed) if listed.deleted.is_some() => {
+                Ok(Self { current: listed.current.filter(|current| current.accepted > 0), ..listed })
+            }
+            _ => Err(missing),
+        }
+    }
+
+    /// The sum of the queues, subscriptions or topics with these names.
+    ///
+    /// # Errors
+    /// As [`Admin::list_books`].
+    pub async fn of_stored(admin: &Admin, names: &[String]) -> Result<Self, Error> {
+        let mut all = Self { current: Some(Books::default()), ..Self::default() };
+        for batch in names.chunks(NAMES_MAX) {
+            let mut query = BooksQuery::default();
+            query.names = batch.to_vec();
+            query.limit = ROWS_MAX;
+            let page = admin.list_books(&query).await?;
+            all.is_partial |= !page.missing_shards.is_empty() || page.matching > page.books.len() as u64;
+            for books in &page.books {
+                let sum = if books.deleted_at.is_some() { &mut all.deleted } else { &mut all.current };
+                add(sum.get_or_insert_default(), books);
+            }
+        }
+        Ok(all)
+    }
+}
+
+/// The names under which the messages of a gateway's object are counted. Empty: it has no books.
+#[must_use]
+pub fn stored_names(section: Section, object: &Object) -> Vec<String> {
+    let names = object.stored.iter().map(Stored::name).map(str::to_owned);
+    match section {
+        // Further ones are the targets of a subscription.
+        Section::Queues | Section::Subscriptions => names.take(1).collect(),
+        Section::Topics | Section::ConsumerGroups => names.collect(),
+        Section::Routing if object.id.kind == "exchange" => vec![UNROUTED_TOPIC.to_owned()],
+        _ => Vec::new(),
+    }
+}
+
+/// A sentence for the objects whose [`stored_names`] count more than their own messages.
+#[must_use]
+pub fn scope(section: Section) -> Option<&'static str> {
+    match section {
+        Section::ConsumerGroups => {
+            Some("These are the partitions that it reads. A record is unread if any group has missed it.")
+        }
+        Section::Routing => {
+            Some("This is what no exchange of the namespace could route. Queues count the rest.")
+        }
+        _ => None,
+    }
+}
+
+fn add(sum: &mut Books, books: &Books) {
+    sum.is_topic = books.is_topic;
+    sum.accepted += books.accepted;
+    sum.settled += books.settled;
+    sum.here += books.here;
+    sum.unread += books.unread;
+    sum.discarded += books.discarded;
+    sum.since = sum.since.max(books.since);
+    sum.deleted_at = sum.deleted_at.max(books.deleted_at);
+    for end in &books.ends {
+        match sum.ends.binary_search_by_key(&end.reason, |known| known.reason) {
+            Ok(index) => {
+                let known = &mut sum.ends[index];
+                known.count += end.count;
+                known.recent += end.recent;
+                known.per_second += end.per_second;
+                known.last_at = known.last_at.max(end.last_at);
+            }
+            Err(index) => sum.ends.insert(index, *end),
+        }
+    }
+}
