@@ -178,6 +178,17 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: producers are refused because a queue is at its limit"
 
+      # The gauge comes from replicated counts, so a failover neither raises nor ends the alert. What somebody
+      # asked to remove is left out. Add the reasons that your queues are meant to have, such as `expired`.
+      - alert: PhalanxMessagesDiscarded
+        expr: >-
+          sum by (job, reason) (
+            max_over_time(phalanx_discarded_recently{reason!~"purged|deleted|queue_deleted|skipped"}[1m])
+          ) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has discarded messages ({{ $labels.reason }}): `phalanx books` says where"
+
       - alert: PhalanxInternalErrors
         expr: sum by (job) (increase(phalanx_call_errors_total{reason="INTERNAL"}[10m])) > 0
         labels: {severity: warning}

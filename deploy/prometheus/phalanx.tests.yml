@@ -255,3 +255,18 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: phalanx}
             exp_annotations: {summary: "phalanx: more than a fifth of the pushes of Pub/Sub fail"}
+
+  - name: a discard alerts through a failover, and a purge does not
+    interval: 15s
+    input_series:
+      - {series: 'phalanx_discarded_recently{job="phalanx", instance="a", reason="expired"}', values: "0x7 1x7 stale"}
+      - {series: 'phalanx_discarded_recently{job="phalanx", instance="b", reason="expired"}', values: "0x17 1x20 0x20"}
+      - {series: 'phalanx_discarded_recently{job="phalanx", instance="b", reason="purged"}', values: "900x60"}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: PhalanxMessagesDiscarded}
+      - eval_time: 4m15s
+        alertname: PhalanxMessagesDiscarded
+        exp_alerts:
+          - exp_labels: {severity: warning, job: phalanx, reason: expired}
+            exp_annotations: {summary: "phalanx has discarded messages (expired): `phalanx books` says where"}
+      - {eval_time: 12m, alertname: PhalanxMessagesDiscarded}

@@ -57,6 +57,10 @@ def find(queue, condition=""):
     return [json.loads(line) for line in run("queue", "export", queue, "--filter", condition).splitlines()]
 
 
+def places(text):
+    return {hit["name"] for hit in ask("find", "--message", text, "--time-max", "5m")["messages"]}
+
+
 def page(address):
     return urllib.request.urlopen(dev["console"] + address).read().decode()
 
@@ -89,6 +93,7 @@ def rabbitmq():
         channel.basic_reject(channel.basic_get("shipping")[0].delivery_tag, requeue=False)
     channel.basic_publish("", "shipping", b"late", pika.BasicProperties(expiration="1"))
     expect_reasons("shipping.dead", {"rejected": 4, "expired": 1})
+    assert "shipping.dead" in places("m-3") & places("anvil 3")
     (found,) = find("shipping.dead", "message_id = 'm-3' and type = 'parcel' and x-death.count = 1")
     assert found["body_text"] == "=anvil 3"
     sheet = csv.DictReader(io.StringIO(run("queue", "export", "shipping.dead", "1", "--format", "csv")))
@@ -133,6 +138,7 @@ def sqs_and_sns():
     receive(jobs, VisibilityTimeout=0)
     assert "Messages" not in sqs.receive_message(QueueUrl=jobs, WaitTimeSeconds=1)
     expect_reasons("jobs-dead", {"max-deliveries": 1})
+    assert "jobs-dead" in places(sent_id)
     assert len(find("jobs-dead", f"MessageId = '{sent_id}'")) == 1
     send_back("jobs-dead", "max-deliveries", 1)
     assert receive(jobs)["MessageId"] == find("jobs")[0]["properties"]["MessageId"]
@@ -165,6 +171,7 @@ def pubsub():
     policy = {"dead_letter_topic": topic("failures"), "max_delivery_attempts": 5}
     subscriber.create_subscription({"name": mailer, "topic": topic("events"), "dead_letter_policy": policy})
     sent_id = publisher.publish(topic("events"), b"signed up", plan="free").result()
+    assert "/mailer" in places(sent_id)
     assert len(find("/mailer", f"messageId = '{sent_id}'")) == 1
 
     def pull():
@@ -193,6 +200,7 @@ def service_bus():
             receiver.dead_letter_message(next(receiver), reason=reason, error_description="no luck")
         dead = "orders/stock/$deadletterqueue"
         expect_reasons(dead, {"SoldOut": 1, "BadAddress": 1})
+        assert dead in places("id-SoldOut")
         (found,) = find(dead, "MessageId = 'id-SoldOut' and Subject = 'new'")
         assert found["dead_letter"]["cause"] == "no luck"
         send_back(dead, "SoldOut", 1)
@@ -223,6 +231,7 @@ def ibm_mq_and_amqp10():
     receiver.reject()
     receiver.close()
     expect_reasons("BACKOUT", {"max-deliveries": 1, "rejected": 1})
+    assert "BACKOUT" in places(put_id) & places(put_id.removeprefix("ID:").upper()) & places("p-6")
     assert find("BACKOUT", f"messageId = '{put_id}'")[0]["body"] == "pay 5"
     assert find("BACKOUT", "message-id = 'p-6' and subject = 'rent'")[0]["body"] == "pay 6"
     send_back("BACKOUT", "max-deliveries", 1)
