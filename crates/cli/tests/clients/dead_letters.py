@@ -251,6 +251,9 @@ def kafka():
     assert producer.flush(TIMEOUT_S) == 0
     found = ask("topic", "search", "clicks", "--filter", "n = 217 and offset > 200")
     assert (found["offset"], found["enqueued_ms"], found["body_text"]) == (217, 1_217, "page 217")
+    assert places("clicks-0@217") == places("page 217") == {"clicks~0"}
+    assert ask("books", "clicks")["accepted"] == 300
+    assert "<strong>300</strong> accepted" in page("object?kind=kafka.topic&name=clicks")
     assert "user-217" in page("records?name=clicks&body=page+217")
     assert "Offset 217" in page("topic?name=clicks~0&open=217")
     assert len(page("export-messages?name=clicks&kind=topic").splitlines()) == 300

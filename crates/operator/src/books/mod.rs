@@ -5,13 +5,12 @@ mod words;
 
 use phalanx_client::{Admin, Books, BooksQuery, Error};
 use phalanx_gateway::PART_MARK;
+use phalanx_gateway::publish::UNROUTED_TOPIC;
 use phalanx_objects::{Object, Section, Stored};
 
 pub use discards::{DiscardSurvey, discards_of_last_day, is_alarming, last_discard};
 pub use words::{discard_reasons, explanation, label, shown_name};
 
-/// The topic that counts the messages which no exchange of its namespace could route.
-const UNROUTED_TOPIC: &str = "~gateway.amqp.unrouted";
 /// Most rows of one call.
 const ROWS_MAX: u32 = 1_000;
 /// Names of one call. The other rows are left for their deleted predecessors.
@@ -97,7 +96,7 @@ pub fn scope(section: Section) -> Option<&'static str> {
             Some("These are the partitions that it reads. A record is unread if any group has missed it.")
         }
         Section::Routing => {
-            Some("This is what no exchange of the namespace could route. Queues count the rest.")
+            Some("This is all that gateways could not route in the namespace. Queues count the rest.")
         }
         _ => None,
     }

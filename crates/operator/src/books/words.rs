@@ -4,8 +4,7 @@ use std::cmp::Reverse;
 
 use phalanx_client::{Books, EndCount, EndReason};
 use phalanx_formats::format::{listed, thousands};
-
-use super::UNROUTED_TOPIC;
+use phalanx_gateway::publish::UNROUTED_TOPIC;
 
 /// What follows a number of messages, as in `900 over a limit`.
 #[must_use]
@@ -30,7 +29,7 @@ pub fn discard_reasons(books: &Books) -> String {
 /// What people call the owner of the books with this name.
 #[must_use]
 pub fn shown_name(name: &str) -> &str {
-    if name == UNROUTED_TOPIC { "(exchanges)" } else { name }
+    if name == UNROUTED_TOPIC { "(routing)" } else { name }
 }
 
 fn words(reason: EndReason) -> (&'static str, &'static str) {
