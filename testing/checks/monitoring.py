@@ -61,11 +61,13 @@ def had_slow_write(watched: WatchedCluster) -> bool:
 
 
 def use(watched: WatchedCluster) -> None:
-    """Two messages come and go, so that everything has something to tell."""
+    """Two messages come and go and one is purged, so that everything has something to tell."""
     for words, text in [
         ("queue create orders", ""),
         ("send orders --lines", "1\n2\n"),
         ("consume orders --count 2", ""),
+        ("send orders 3", ""),
+        ("queue purge orders --yes", ""),
     ]:
         subprocess.run(watched.command(words), input=text, text=True, stdout=subprocess.DEVNULL, check=True)
 

@@ -140,3 +140,23 @@ async fn queries_share_the_walk_over_a_large_shard_for_two_seconds() {
     assert_eq!(whole_page(&admin, &everything).await.totals.waiting, 1);
     cluster.stop_all().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_outbox_is_listed_and_counted_while_it_has_parked_messages() {
+    let mut cluster = TestCluster::started(1).await;
+    let client = client_of(&cluster, 1).await;
+    let admin = client.admin();
+    create_with_messages(&client, "near", QueueSettings::default(), 0).await;
+    create_with_messages(&client, "far", QueueSettings { length_max: Some(1), ..Default::default() }, 1)
+        .await;
+    client.transaction().send("near", ["one"]).send("far", ["two"]).commit().await.unwrap();
+    admin.delete_queue("far").await.unwrap();
+
+    let outbox = eventually("the message is parked", async || {
+        Some(names_with(&admin, QueueFilter::Parked).await).filter(|name| name.starts_with("~outbox."))
+    })
+    .await;
+    assert_eq!(whole_page(&admin, &QueueStatsQuery::default()).await.totals.parked, 1);
+    assert_eq!(admin.queue_stats_of(&outbox).await.unwrap().parked, 1);
+    cluster.stop_all().await;
+}
