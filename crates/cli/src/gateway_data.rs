@@ -11,7 +11,7 @@ use phalanx_host::PROTOCOLS;
 use serde::Serialize;
 
 use crate::resources::{DELETED_PREFIX, Resource, kind_path};
-use crate::terminal::output::{Failure, Outcome};
+use crate::terminal::output::{Failure, Outcome, note};
 
 /// After this wait for a shard, the catalog is searched instead.
 const SHARD_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -123,8 +123,9 @@ pub fn check_not_internal(noun: &str, name: &str, is_forced: bool) -> Outcome {
     )))
 }
 
-/// Refuses to take one part out of something that clients of a gateway made.
-pub async fn check_not_part(admin: &Admin, stored: &Stored, is_forced: bool) -> Outcome {
+/// Refuses to take one part out of something that clients of a gateway made. `--yes` with the
+/// name of a part is no accident, so `is_confirmed` makes that a warning.
+pub async fn check_not_part(admin: &Admin, stored: &Stored, is_forced: bool, is_confirmed: bool) -> Outcome {
     if is_forced {
         return Ok(());
     }
@@ -134,12 +135,19 @@ pub async fn check_not_part(admin: &Admin, stored: &Stored, is_forced: bool) -> 
         // The deletion reports that in its own words.
         Err(Error::QueueNotFound { .. } | Error::QueueGone { .. } | Error::Invalid { .. }) => return Ok(()),
         // Deleting needs no right to observe, unless the name looks like that of a part.
-        Err(Error::Denied { .. }) if !name.contains(PART_MARK) => return Ok(()),
+        Err(Error::Denied { .. }) if is_confirmed || !name.contains(PART_MARK) => return Ok(()),
         Err(error) => return Err(error.into()),
     };
     let Some((protocol, owner)) = PROTOCOLS.owner_of(stored, &annotations) else { return Ok(()) };
     let Owner { kind, name: whole, role, .. } = owner;
     let why = match role {
+        Role::Part(part) if is_confirmed => {
+            let system = protocol.system;
+            let warning =
+                format!("{name} is {part} of the {system} {kind} {whole}, whose clients will miss it");
+            note(&format!("phalanx: {}", escape_line(&warning)));
+            return Ok(());
+        }
         Role::Part(part) => format!(
             "{name} is {part} of the {} {kind} {whole}, whose clients would miss it: `phalanx object delete \
              {} {whole}` deletes the whole, or",
@@ -147,6 +155,7 @@ pub async fn check_not_part(admin: &Admin, stored: &Stored, is_forced: bool) -> 
             kind_path(protocol.name, kind),
         ),
         Role::Internal => format!("{name} belongs to a gateway, that of {}:", protocol.system),
+        // The nodes refuse to delete a queue of dead letters that is in use.
         Role::Whole | Role::Transient | Role::DeadLetters => return Ok(()),
     };
     Err(Failure::new(format!("{why} add --force to go on")))

@@ -20,6 +20,7 @@ mod jobs;
 mod objects;
 mod pages;
 mod queue_facts;
+mod queue_labels;
 mod selection;
 mod settings;
 mod survey;
@@ -36,6 +37,7 @@ use phalanx_operator::messages::MessageReader;
 use tokio_util::sync::CancellationToken;
 
 use crate::jobs::Jobs;
+use crate::queue_labels::QueueLabels;
 use crate::web::notices::Notices;
 use crate::web::session::Sessions;
 pub use crate::web::session::{KeyAnnouncer, SignIn};
@@ -74,6 +76,7 @@ struct ConsoleState {
     jobs: Jobs,
     reader: MessageReader,
     notices: Notices,
+    queue_labels: QueueLabels,
     shutdown: CancellationToken,
 }
 
@@ -95,6 +98,7 @@ impl Console {
             jobs,
             reader,
             notices: Notices::default(),
+            queue_labels: QueueLabels::default(),
             shutdown,
         }))
     }

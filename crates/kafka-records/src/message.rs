@@ -133,6 +133,12 @@ pub fn mark_empty_value(fetched: &mut FetchedMessage) {
     }
 }
 
+/// Whether the body of a message of [`to_message`] is empty, although its record is no tombstone.
+#[must_use]
+pub fn has_empty_value(message: &Message) -> bool {
+    message.body.is_empty() && flags_of(message) & VALUE_IS_EMPTY != 0
+}
+
 fn add_flag(message: &mut Message, flag: u8) {
     let flags = flags_of(message) | flag;
     let extras = message.headers.entry(EXTRAS.to_owned()).or_default();

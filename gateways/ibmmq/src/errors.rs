@@ -90,6 +90,10 @@ impl Error {
         Reason::Csrf.because(refusal.reason())
     }
 
+    pub(crate) fn into_message(self) -> String {
+        self.message
+    }
+
     /// For a body that the listener did not take.
     pub(crate) fn of_body(status: StatusCode) -> Self {
         match status {

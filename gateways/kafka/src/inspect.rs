@@ -4,7 +4,7 @@ use phalanx_client::Message;
 use phalanx_gateway::inspect::{
     InspectedMessage, MessageInspector, MessageProperties, PackedRecord, Relation,
 };
-use phalanx_kafka_records::{to_message, unpack_records};
+use phalanx_kafka_records::{has_empty_value, to_message, unpack_records};
 
 pub(crate) struct Inspector;
 
@@ -20,6 +20,10 @@ impl MessageInspector for Inspector {
 
     fn properties(&self, _: &InspectedMessage<'_>) -> MessageProperties {
         MessageProperties::default()
+    }
+
+    fn has_empty_value(&self, record: &Message) -> bool {
+        has_empty_value(record)
     }
 
     fn records(&self, message: &Message) -> Option<Box<dyn Iterator<Item = PackedRecord> + Send>> {

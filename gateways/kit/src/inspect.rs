@@ -5,7 +5,7 @@
 use std::fmt::Display;
 
 use bytes::Bytes;
-use phalanx_client::{Annotations, Message};
+use phalanx_client::{Annotations, Message, Queue};
 
 use crate::message_ids::MessageIds;
 
@@ -35,6 +35,16 @@ pub trait MessageInspector: Sync {
         _of_nodes: Option<&DeadLetter>,
     ) -> Option<DeadLetter> {
         None
+    }
+
+    /// Whether its clients have made a queue that has no [owner](crate::Gateway::owner_of).
+    fn has_made(&self, _queue: &Queue) -> bool {
+        false
+    }
+
+    /// Whether the empty body of a record is a value, which must not delete its key.
+    fn has_empty_value(&self, _record: &Message) -> bool {
+        false
     }
 
     /// As [`Gateway::unpack`](crate::Gateway::unpack), with the place and the time of each record.

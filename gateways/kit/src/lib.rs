@@ -25,6 +25,7 @@
 //! - [`upgrade`] tells operators what a higher feature level means for each object.
 //! - An [`ObjectSource`] shows operators the [`objects`] that clients made, and their [`Connections`].
 //! - [`catalog_objects`] is that source for objects that are each one queue, topic or subscription.
+//! - [`test_message`] is the action with which an operator sends a message to an object.
 //! - [`metrics`] collects what the node shows of its gateways on `/metrics`.
 //!
 //! A gateway keeps nothing that must last, and many gateways work on one cluster. These parts help with that:
@@ -72,6 +73,7 @@ pub mod sasl;
 mod scope;
 pub mod secret;
 mod setting_effect;
+pub mod test_message;
 pub mod upgrade;
 
 pub use access::{Caller, Credentials, LoginError, LoginOrigin, Resource};

@@ -32,6 +32,10 @@ impl MessageInspector for Inspector {
         &["MessageId"]
     }
 
+    fn has_made(&self, queue: &phalanx_client::Queue) -> bool {
+        crate::objects::is_of_sqs(queue)
+    }
+
     fn relation(&self, stored: &InspectedMessage<'_>) -> Relation {
         if [SENDER, TYPES, TENANT, TRACE, TOPIC].iter().any(|name| stored.message.headers.contains_key(*name))
             || stored.has_annotation("sqs.")

@@ -96,7 +96,22 @@ pub enum QueueCommand {
         yes: bool,
     },
     /// Deliver parked messages again, with a fresh delivery count: all, by sequence, or by selection.
-    Redrive(SelectionJobArgs),
+    /// Deferred messages stay, unless their sequences are given.
+    Redrive {
+        #[command(flatten)]
+        sift: SelectionJobArgs,
+        /// Also deferred messages. A program that asks for one by its sequence will not find it.
+        #[arg(long)]
+        include_deferred: bool,
+    },
+    /// Free messages in flight, as if their leases had run out: for example after their worker has died.
+    EndLease {
+        #[command(flatten)]
+        sift: SelectionJobArgs,
+        /// All messages in flight.
+        #[arg(long)]
+        all: bool,
+    },
     /// Move messages that are not in flight to another queue, or dead letters back to where they came from:
     /// all, by sequence, or by selection.
     Move {
@@ -113,7 +128,7 @@ pub enum QueueCommand {
         parked: bool,
     },
     /// Remove a message that is not in flight and send one with another body, both or neither: for example to
-    /// correct a dead letter. Headers and keys are kept, except for the dead-letter headers.
+    /// correct a dead letter. Without --to, it goes back as with `queue move --back`.
     Replace(ReplaceArgs),
     /// Copy messages to another queue, which may be in another cluster. The originals stay, and consumers do
     /// not notice.
@@ -278,9 +293,10 @@ pub struct ReplaceArgs {
     pub name: String,
     /// Sequence of the message, as `queue peek` shows it.
     pub sequence: u64,
-    /// Queue or topic to send the new message to; it may be the same queue.
+    /// Queue, topic or subscription to send the new message to. Default: where a dead letter came from, and
+    /// otherwise the same queue.
     #[arg(long, value_name = "TARGET")]
-    pub to: String,
+    pub to: Option<String>,
     /// Body of the new message.
     pub body: String,
 }

@@ -80,6 +80,16 @@ pub enum TopicCommand {
     Read(ReadArgs),
     /// Search or export the log of a topic, with all its partitions.
     Search(super::LogSearchArgs),
+    /// Publish a record or message of the log again, at its end. All its readers get the copy.
+    Resend {
+        /// Name of the topic.
+        name: String,
+        /// Offset of the record, or sequence of the message, as `topic search` shows it.
+        position: u64,
+        /// The partition, if the topic has several.
+        #[arg(long, value_name = "N")]
+        partition: Option<usize>,
+    },
     /// Show at which offsets the log of a topic begins and ends. Offsets count records, from 0.
     Offsets {
         /// Name of the topic.
@@ -214,5 +224,8 @@ pub enum SubscriptionCommand {
         /// Do not ask for confirmation.
         #[arg(long, short = 'y')]
         yes: bool,
+        /// Delete it even if a gateway keeps it for itself.
+        #[arg(long)]
+        force: bool,
     },
 }

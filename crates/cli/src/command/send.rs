@@ -2,17 +2,21 @@
 
 use std::time::Duration;
 
-use phalanx_client::{Message, Sent};
+use phalanx_client::{Client, Error, Message, Sent};
+use phalanx_gateway::objects::Section;
 
 use crate::args::{CommonArgs, SendArgs};
-use crate::command::{connect, with_create_hint};
+use crate::command::{connect, object, with_create_hint};
 use crate::files;
+use crate::gateway_data::check_not_internal;
+use crate::resources::kind_path;
 use crate::terminal::messages::message_input::BODY_BYTES_MAX;
 use crate::terminal::messages::stream_send::StreamSend;
 use crate::terminal::output::{Failure, Outcome, messages, show, thousands};
 
 /// Runs `phalanx send`.
 pub async fn run(args: SendArgs, common: &CommonArgs) -> Outcome {
+    check_not_internal("the target", &args.queue, args.force)?;
     if args.lines || args.json {
         return stream(&args, common).await;
     }
@@ -27,7 +31,10 @@ pub async fn run(args: SendArgs, common: &CommonArgs) -> Outcome {
     } else {
         client.send(&args.queue, messages).await
     };
-    let sent = sent.map_err(with_create_hint("queue", &args.queue))?;
+    let sent = match sent {
+        Ok(sent) => sent,
+        Err(error) => return Err(explain(&client, &args.queue, error).await),
+    };
     let Sent { sequence, duplicate, matched } =
         sent.first().copied().ok_or_else(|| Failure::new("the answer was empty"))?;
     let json = serde_json::json!({ "sequence": sequence, "duplicate": duplicate, "matched": matched });
@@ -37,6 +44,20 @@ pub async fn run(args: SendArgs, common: &CommonArgs) -> Outcome {
         (false, 1) => format!("sent as sequence {sequence} to 1 subscription"),
         (false, _) => format!("sent as sequence {sequence} to {} subscriptions", thousands(matched)),
     })
+}
+
+/// The name may be that of an object which only its gateway can send to.
+async fn explain(client: &Client, name: &str, error: Error) -> Failure {
+    let sections = [Section::Queues, Section::Topics, Section::Routing];
+    let Ok(Some(detail)) = object::instead_of_native(client, &sections, name, &error).await else {
+        return with_create_hint("queue", name)(error);
+    };
+    let kind = kind_path(&detail.object.id.protocol, &detail.object.id.kind);
+    let mut failure = Failure::from(error);
+    failure
+        .message
+        .push_str(&format!("; `phalanx object run {kind} {name} send body=TEXT` sends to the {kind}"));
+    failure
 }
 
 fn message(args: &SendArgs, body: Vec<u8>) -> Message {

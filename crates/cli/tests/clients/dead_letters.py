@@ -1,15 +1,19 @@
 """Dead letters of each protocol's own client are found by their properties, and go back to it exactly once.
+Operators also edit them, end leases, and send test messages.
 
 Usage: .ci/with-clients crates/cli/tests/clients/dead_letters.py PHALANX
 """
 
 import csv
 import gzip
+import html
 import io
 import json
 import os
+import re
 import subprocess
 import sys
+import urllib.parse
 import urllib.request
 import zlib
 from concurrent.futures import ThreadPoolExecutor
@@ -20,7 +24,8 @@ import boto3
 import confluent_kafka
 import pika
 import proton
-from azure.servicebus import ServiceBusClient, ServiceBusMessage
+from azure.servicebus import ServiceBusClient, ServiceBusMessage, ServiceBusSubQueue
+from confluent_kafka.admin import AdminClient, NewTopic
 from google.cloud import pubsub_v1
 from phalanx_harness import TIMEOUT_S, wait_until
 from phalanx_harness.cluster import clean_environment
@@ -63,6 +68,28 @@ def places(text):
 
 def page(address):
     return urllib.request.urlopen(dev["console"] + address).read().decode()
+
+
+def submit(address, **typed):
+    """Sends a form of the console with what it offers, but for what is typed."""
+    form = page(address).split('id="change"')[-1]
+    offered = {name: html.unescape(value) for name, value in re.findall(r'name="([^"]+)" value="([^"]*)"', form)}
+    body = urllib.parse.urlencode(offered | typed).encode()
+    headers = {"Origin": dev["console"].rstrip("/"), "Sec-Fetch-Site": "same-origin"}
+    return urllib.request.urlopen(urllib.request.Request(dev["console"] + address, body, headers)).read().decode()
+
+
+def only_sequence(queue):
+    wait_until(f"{queue} has one message", lambda: len(find(queue)) == 1)
+    return str(find(queue)[0]["sequence"])
+
+
+def edit(queue, body, *options):
+    run("queue", "replace", queue, only_sequence(queue), body, *options)
+
+
+def send_test(kind, name, status=0, **inputs):
+    run("object", "run", kind, name, "send", *(f"{key}={text}" for key, text in inputs.items()), "--yes", status=status)
 
 
 def expect_reasons(queue, expected):
@@ -120,6 +147,29 @@ def rabbitmq():
     assert len(find("copies", "type = 'parcel'")) == 4
 
 
+def rabbitmq_at_night():
+    channel = pika.BlockingConnection(pika.URLParameters(os.environ["AMQP_URL"])).channel()
+    channel.queue_declare("work.dead")
+    channel.queue_declare("work", arguments={"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "work.dead"})
+    channel.queue_bind("work", "amq.topic", "order.*")
+    deliveries = channel.consume("work", inactivity_timeout=TIMEOUT_S)
+
+    def reject(expected):
+        method, properties, body = next(deliveries)
+        assert (method.exchange, method.routing_key, body) == ("amq.topic", "order.created", expected)
+        assert properties.headers["pages"] == 3
+        channel.basic_reject(method.delivery_tag, requeue=False)
+
+    send_test("amqp.exchange", "amq.topic", status=1, routing_key="nowhere")
+    send_test("amqp.exchange", "amq.topic", body="bad", routing_key="order.created", headers="pages=3")
+    reject(b"bad")
+    edit("work.dead", "better", "--to", "work")
+    reject(b"better")
+    submit(f"edit-message?name=work.dead&open={only_sequence('work.dead')}", body="good")
+    reject(b"good")
+    wait_until("it has kept its deaths", lambda: find("work.dead", "x-death.count = 3"))
+
+
 def sqs_and_sns():
     sqs, sns = (boto3.client(name, endpoint_url=os.environ["AWS_ENDPOINT_URL"]) for name in ("sqs", "sns"))
 
@@ -160,6 +210,42 @@ def sqs_and_sns():
     assert json.loads(receive(billing)["Body"])["MessageId"] == sent["MessageId"]
     wait_until("the other subscriber has it once", lambda: len(find("audit")) == 1)
 
+    sqs.delete_queue(QueueUrl=billing)
+    send_test("sqs.topic", "sales.fifo", body="bad", key="g", headers="plan=free")
+    only_sequence("lost.fifo")
+    create("billing.fifo", FifoQueue="true")
+    edit("lost.fifo", "good")
+    notification = json.loads(receive(billing)["Body"])
+    assert (notification["Message"], notification["MessageAttributes"]["plan"]["Value"]) == ("good", "free")
+    wait_until("the other subscriber has no edit", lambda: [one["body"] for one in find("audit")] == ["sold", "bad"])
+    sns.create_topic(Name="plain")
+    assert ">plain.topic<" not in page("topics?q=plain")
+
+    # The worker of a whole batch dies. With its second lease, the batch is out of attempts.
+    policy = {"deadLetterTargetArn": create("stuck-dead.fifo", FifoQueue="true")[1], "maxReceiveCount": 2}
+    stuck, _ = create("stuck.fifo", FifoQueue="true", RedrivePolicy=json.dumps(policy))
+    for body in "ab":
+        sqs.send_message(QueueUrl=stuck, MessageBody=body, MessageGroupId="g", MessageDeduplicationId=body)
+
+    def hold():
+        batch = sqs.receive_message(QueueUrl=stuck, MaxNumberOfMessages=10, VisibilityTimeout=36_000)["Messages"]
+        assert [message["Body"] for message in batch] == ["a", "b"]
+        return batch
+
+    hold()
+    run("queue", "end-lease", "stuck.fifo", status=2)
+    assert ask("queue", "end-lease", "stuck.fifo", "--all", "--dry-run")["expected"] == 2
+    assert ask("queue", "end-lease", "stuck.fifo", "1")["freed"] == 1
+    sqs.delete_message(QueueUrl=stuck, ReceiptHandle=hold()[0]["ReceiptHandle"])
+    assert "End its lease" in page("messages?name=stuck.fifo&open=2")
+    submit("start-job?name=stuck.fifo&do=end-lease&seq=2")
+    wait_until("the lease has ended", lambda: ask("queue", "info", "stuck.fifo")["leased"] == 0)
+    assert "Messages" not in sqs.receive_message(QueueUrl=stuck, WaitTimeSeconds=1)
+    edit("stuck-dead.fifo", "c")
+    again = receive(stuck, AttributeNames=["All"])
+    assert (again["Body"], again["Attributes"]["MessageDeduplicationId"]) == ("c", "b")
+    wait_until("the list says whose it is", lambda: "Amazon SQS queue" in page("queues?q=stuck"))
+
 
 def pubsub():
     publisher, subscriber = pubsub_v1.PublisherClient(), pubsub_v1.SubscriberClient()
@@ -187,6 +273,19 @@ def pubsub():
     assert (again.delivery_attempt, dict(again.message.attributes)) == (1, {"plan": "free"})
     assert (len(find("/all-events")), find("/all-failures")) == (1, [])
 
+    subscriber.acknowledge(subscription=mailer, ack_ids=[again.ack_id])
+    send_test("pubsub.topic", "events", body="bad", headers="plan=free")
+    for _ in range(5):
+        subscriber.modify_ack_deadline(subscription=mailer, ack_ids=[pull().ack_id], ack_deadline_seconds=0)
+    edit("/all-failures", "good")
+    again = pull()
+    assert (again.delivery_attempt, again.message.data, dict(again.message.attributes)) == (
+        1,
+        b"good",
+        {"plan": "free"},
+    )
+    assert (len(find("/all-events")), find("/all-failures")) == (2, [])
+
 
 def service_bus():
     run("topic", "create", "orders")
@@ -206,12 +305,31 @@ def service_bus():
         send_back(dead, "SoldOut", 1)
         again = next(receiver)
         assert (again.message_id, again.delivery_count, again.dead_letter_source) == ("id-SoldOut", 0, None)
+        receiver.defer_message(again)
+        assert ask("queue", "stats", "--only", "parked")["matching"] == 0
+        for options in ([], ["--filter", "Subject = 'new'"]):
+            assert ask("queue", "redrive", "orders/stock", *options)["redriven"] == 0
+        assert ask("queue", "redrive", "orders/stock", "--include-deferred", "--dry-run")["expected"] == 1
+        assert "without a redrive" not in page("queue?name=orders/stock")
+        receiver.complete_message(*receiver.receive_deferred_messages(again.sequence_number))
+
+        submit(f"edit-message?name={dead}&open={only_sequence(dead)}", body="good")
+        again = next(receiver)
+        assert (again.message_id, str(again), again.dead_letter_source) == ("id-BadAddress", "good", None)
+        run("queue", "delete", dead, "--yes", "--force", status=1)
+        receiver.dead_letter_message(again)
+        only_sequence(dead)
+        with client.get_subscription_receiver("orders", "stock", sub_queue=ServiceBusSubQueue.DEAD_LETTER) as letters:
+            assert [str(letter) for letter in letters.peek_messages()] == ["good"]
+        send_test("servicebus.topic", "orders", body="test", headers="plan=free")
+        assert next(receiver).application_properties[b"plan"] == b"free"
     assert (len(find("orders/mail", "Subject = 'new'")), len(find(dead))) == (2, 1)
 
 
 def ibm_mq_and_amqp10():
     script = Path(dev["data"]) / "queues.mqsc"
-    script.write_text("DEFINE QLOCAL(BACKOUT)\nDEFINE QLOCAL(PAY) BOTHRESH(1) BOQNAME(BACKOUT)\n")
+    queues = ["QLOCAL(BACKOUT)", "QLOCAL(PAY) BOTHRESH(1) BOQNAME(BACKOUT)", "QALIAS(PAYMENTS) TARGET(PAY)"]
+    script.write_text("".join(f"DEFINE {queue}\n" for queue in queues))
     run("import", "ibm-mq", str(script))
 
     def rest(method, body=None):
@@ -237,8 +355,18 @@ def ibm_mq_and_amqp10():
     send_back("BACKOUT", "max-deliveries", 1)
     assert rest("DELETE") == put_id
     send_back("BACKOUT", "rejected", 1)
-    again = connection.create_receiver("PAY", name="again").receive()
+    receiver = connection.create_receiver("PAY", name="again")
+    again = receiver.receive()
     assert (again.id, again.delivery_count) == ("p-6", 0)
+    receiver.reject()
+    receiver.close()
+    edit("BACKOUT", "pay 7")
+    receiver = connection.create_receiver("PAY", name="edited")
+    again = receiver.receive()
+    assert (again.id, again.body, again.delivery_count) == ("p-6", "pay 7", 0)
+    receiver.accept()
+    send_test("ibmmq.alias", "PAYMENTS", body="pay 8")
+    assert receiver.receive().body == "pay 8"
     connection.close()
 
 
@@ -259,7 +387,36 @@ def kafka():
     assert len(page("export-messages?name=clicks&kind=topic").splitlines()) == 300
 
 
-CHECKS = [rabbitmq, sqs_and_sns, pubsub, service_bus, ibm_mq_and_amqp10, kafka]
+def kafka_at_night():
+    servers = {"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"]}
+    admin = AdminClient(servers)
+    admin.create_topics([NewTopic("views", 7)])["views"].result()
+    producer = confluent_kafka.Producer(servers | {"partitioner": "murmur2"})
+    consumer = confluent_kafka.Consumer(servers | {"group.id": "night"})
+    consumer.assign([confluent_kafka.TopicPartition("views", number, 0) for number in range(7)])
+
+    def read():
+        record = consumer.poll(TIMEOUT_S)
+        return record.partition(), record.key(), record.value(), record.headers()
+
+    for key in ("a", "anna", "customer-42"):
+        producer.produce("views", "page", key, headers=[("z", "1"), ("a", "2")])
+        assert producer.flush(TIMEOUT_S) == 0
+        produced = read()
+        send_test("kafka.topic", "views", body="page", key=key, headers="z=1,a=2")
+        assert read() == produced
+        if key == "a":
+            run("topic", "resend", "views", "0", "--partition", str(produced[0]))
+            submit(f"send-again?name=views~{produced[0]}&open=0")
+            assert [read(), read()] == [produced, produced]
+    submit("change-object?kind=kafka.topic&name=views&do=send", **{"input-body": "a\r\nb", "input-partition": "6"})
+    assert read()[:3] == (6, None, b"a\nb")
+    send_test("kafka.topic", "views", status=1, partition=7)
+    assert "Publish one" not in page("topic?name=~gateway.kafka.coordinator")
+    consumer.close()
+
+
+CHECKS = [rabbitmq, rabbitmq_at_night, sqs_and_sns, pubsub, service_bus, ibm_mq_and_amqp10, kafka, kafka_at_night]
 
 if __name__ == "__main__":
     with dev_cluster(), ThreadPoolExecutor() as pool:

@@ -75,11 +75,11 @@ async fn what_belongs_to_gateways_is_deleted_only_by_force() {
     shell.run(&format!("topic create {STAGE} --retain 1d")).ok();
     shell.run("record put ~gateway.kafka.topic t {}").ok();
     let commands = [
+        (format!("send {TRANSIT} x"), "belongs to a gateway"),
         (format!("queue purge {TRANSIT} --yes"), "belongs to a gateway"),
         (format!("queue delete {TRANSIT} --yes"), "belongs to a gateway"),
         (format!("topic trim {STAGE} --before 0 --yes"), "belongs to a gateway"),
         (format!("topic delete {JOURNAL} --yes"), "belongs to a gateway"),
-        ("topic delete t~0 --yes".to_owned(), "partition 0 of the Kafka topic t"),
         ("record delete ~gateway.kafka.topic t".to_owned(), "belongs to a gateway"),
     ];
     for (line, reason) in &commands {
@@ -91,6 +91,8 @@ async fn what_belongs_to_gateways_is_deleted_only_by_force() {
     for (line, _) in &commands {
         shell.run(&format!("{line} --force")).ok();
     }
+    shell.run("topic delete t~0").fails(1, &["partition 0 of the Kafka topic t"]);
+    shell.run("topic delete t~0 --yes").ok();
     assert_has(&shell, &["extra"], &[STAGE]);
     cluster.stop().await.expect("it stops");
 }

@@ -108,7 +108,8 @@ impl Admin {
 
     /// Makes parked messages of a queue available again, as if they had never been delivered: those with the
     /// given sequences, at most 4,096, or all if there are none. Returns how many. The call is not retried
-    /// when a reply is lost.
+    /// when a reply is lost. From feature level 10 on, "all" leaves out the deferred messages of an entity of
+    /// Service Bus.
     ///
     /// # Errors
     /// [`Error::QueueNotFound`]; [`Error::OutcomeUnknown`] when no reply came.

@@ -15,6 +15,7 @@ use crate::parts::PartInfo;
 use crate::router::QueueKey;
 
 const SUBSCRIPTION_MOVES_LEVEL: u32 = 9;
+const FAILED_PARKS_LEVEL: u32 = 10;
 /// Messages that one call may scan.
 const PAGE_MESSAGES_MAX: u32 = 1_000;
 /// With a rate limit, a page has no more messages than the rate allows in this time.
@@ -255,6 +256,14 @@ impl Admin {
     /// [`Error::QueueNotFound`].
     pub async fn can_move_from_subscription(&self, name: &str) -> Result<bool, Error> {
         Ok(self.lookup(name).await?.feature_level >= SUBSCRIPTION_MOVES_LEVEL)
+    }
+
+    /// Whether [`SelectionAction::Redrive`] leaves the deferred messages of this queue.
+    ///
+    /// # Errors
+    /// [`Error::QueueNotFound`].
+    pub async fn redrive_leaves_deferred(&self, name: &str) -> Result<bool, Error> {
+        Ok(!name.starts_with("~gateway.") && self.lookup(name).await?.feature_level >= FAILED_PARKS_LEVEL)
     }
 
     /// The old name of [`run_on_selection`](Self::run_on_selection).

@@ -1,4 +1,4 @@
-//! Sends selected messages back, moves, redrives or deletes them: first the count, then a job.
+//! Sends selected messages back, moves, redrives, frees or deletes them: first the count, then a job.
 
 use std::time::{Duration, SystemTime};
 
@@ -31,13 +31,15 @@ enum JobKind {
     SendBack,
     Move,
     Redrive,
+    EndLease,
     Delete,
 }
 
-const KINDS: [Choice<JobKind>; 4] = [
+const KINDS: [Choice<JobKind>; 5] = [
     ("back", "Send back", JobKind::SendBack),
     ("move", "Move", JobKind::Move),
     ("redrive", "Redrive", JobKind::Redrive),
+    ("end-lease", "Free", JobKind::EndLease),
     ("delete", "Delete", JobKind::Delete),
 ];
 
@@ -133,6 +135,7 @@ pub async fn start_job(request: &PageRequest) -> PageResult<Done> {
         }
         (JobKind::Move, target) => ("Moving from", SelectionAction::Move(target.to_owned())),
         (JobKind::Redrive, _) => ("Redriving in", SelectionAction::Redrive),
+        (JobKind::EndLease, _) => ("Freeing in", SelectionAction::EndLease),
         (JobKind::Delete, _) => ("Deleting from", SelectionAction::Delete),
     };
     let uid = params.required_number("uid")?;
@@ -146,8 +149,13 @@ pub async fn start_job(request: &PageRequest) -> PageResult<Done> {
         }
     }
     // Messages that came after the count are none of those that the person agreed to.
-    let options =
-        JobOptions { is_dry_run: false, rate: plan.rate()?, end_sequence: Some(end), uid: Some(uid) };
+    let options = JobOptions {
+        is_dry_run: false,
+        rate: plan.rate()?,
+        end_sequence: Some(end),
+        uid: Some(uid),
+        includes_deferred: false,
+    };
     let job = Box::pin(plan.queue.job(plan.selection(), action, options)).await?;
     request.console.jobs.start_on_selection(request, doing, expected, job)?;
     Ok(Done { notice: None, next: request.link_to("queue", request.name()) })
@@ -157,6 +165,11 @@ pub async fn stop_job(request: &PageRequest) -> PageResult {
     let job = request.console.jobs.stop(request, request.params.required_number("id")?);
     let job = job.ok_or_else(|| PageError::Input("This console does not know that job any more.".into()))?;
     Ok(Reply::Redirect(Link::to("activity").with("ns", job.namespace)))
+}
+
+/// The page that asks whether to end the lease of a message, in the queue that the request is about.
+pub fn end_lease_link(request: &PageRequest, sequence: u64) -> Link {
+    request.link_to("start-job", request.name()).with("do", "end-lease").with("seq", sequence)
 }
 
 /// Where messages will go, and which will stay.
@@ -191,6 +204,7 @@ impl<'a> JobPlan<'a> {
         let is_named = selection.state.is_some() || !self.sequences.is_empty();
         let only_parked = match self.kind {
             JobKind::SendBack => false,
+            JobKind::EndLease => return Selection { state: Some(MessageState::Leased), ..selection },
             JobKind::Move => self.is_subscription && !is_named,
             JobKind::Delete => self.is_subscription,
             JobKind::Redrive => true,
@@ -204,7 +218,8 @@ impl<'a> JobPlan<'a> {
     }
 
     fn rate_text(&self) -> &'a str {
-        let default = if self.kind == JobKind::Delete { "" } else { RATE_DEFAULT };
+        let default =
+            if matches!(self.kind, JobKind::Delete | JobKind::EndLease) { "" } else { RATE_DEFAULT };
         self.request.params.get("rate").unwrap_or(default).trim()
     }
 
@@ -222,10 +237,18 @@ impl<'a> JobPlan<'a> {
         let selection = self.selection();
         let state = if selection.parked { Some(MessageState::Parked) } else { selection.state };
         let is_contradiction = selection.parked && selection.state.is_some();
-        if state == Some(MessageState::Leased) || is_contradiction {
+        if (state == Some(MessageState::Leased) && self.kind != JobKind::EndLease) || is_contradiction {
             return Ok(SelectionCount::default());
         }
-        if self.sequences.is_empty() && !self.search.has_conditions() && self.kind != JobKind::SendBack {
+        let has_decisions = match self.kind {
+            JobKind::SendBack => true,
+            JobKind::Redrive => {
+                let stats = self.request.admin.queue_stats_of(self.request.name()).await;
+                stats.is_ok_and(|stats| stats.deferred > 0)
+            }
+            JobKind::Move | JobKind::EndLease | JobKind::Delete => false,
+        };
+        if self.sequences.is_empty() && !self.search.has_conditions() && !has_decisions {
             let count = if state.is_some() { count_in(info, state) } else { info.ready + info.parked };
             return Ok(SelectionCount { count, ..SelectionCount::default() });
         }
@@ -234,8 +257,12 @@ impl<'a> JobPlan<'a> {
 
     async fn count_before(&self, end_sequence: u64) -> PageResult<SelectionCount> {
         // The target of a move is not known yet.
-        let action =
-            if self.kind == JobKind::SendBack { SelectionAction::MoveBack } else { SelectionAction::Count };
+        let action = match self.kind {
+            JobKind::SendBack => SelectionAction::MoveBack,
+            JobKind::Redrive => SelectionAction::Redrive,
+            JobKind::EndLease => SelectionAction::EndLease,
+            JobKind::Move | JobKind::Delete => SelectionAction::Count,
+        };
         let options =
             JobOptions { is_dry_run: true, end_sequence: Some(end_sequence), ..JobOptions::default() };
         let mut job = Box::pin(self.queue.job(self.selection(), action, options)).await?;
@@ -266,9 +293,17 @@ impl<'a> JobPlan<'a> {
                     JobKind::Move if self.selection().parked => ": parked ones, in their order.",
                     JobKind::Move => ", in their order.",
                     JobKind::Redrive => ": parked ones are delivered again, as if for the first time.",
+                    JobKind::EndLease => {
+                        ": their leases end as if the time had run out, with those behind them in their "
+                        "groups, and the lock of their session. That can be a message's last attempt. If a "
+                        "consumer is still at work, the message may be processed twice."
+                    }
                     JobKind::Delete => " for good.",
                 }
-                @if info.leased > 0 {
+                @if self.kind == JobKind::Redrive && !self.sequences.is_empty() {
+                    " If you have selected a deferred one, its program will not find it by its sequence."
+                }
+                @if info.leased > 0 && self.kind != JobKind::EndLease {
                     " The queue has " (thousands(info.leased))
                     " in flight. They stay, unless they are returned "
                     "before the job reaches them."
@@ -287,6 +322,7 @@ impl<'a> JobPlan<'a> {
         let words = match self.kind {
             JobKind::SendBack | JobKind::Move => "queue move",
             JobKind::Redrive => "queue redrive",
+            JobKind::EndLease => "queue end-lease",
             JobKind::Delete => "queue delete-messages",
         };
         let command = self.request.command(words).argument(self.request.name());
@@ -298,6 +334,9 @@ impl<'a> JobPlan<'a> {
                 Some(self.request.params.typed("to")).filter(|to| !to.is_empty()).unwrap_or("NAME"),
             ),
             JobKind::Redrive => command,
+            JobKind::EndLease => {
+                command.flag("all", self.sequences.is_empty() && !self.search.has_conditions())
+            }
             JobKind::Delete => command.flag("all", self.selection() == Selection::default()),
         };
         let needs_parked =

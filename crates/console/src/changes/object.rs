@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 use phalanx_gateway::objects::{Action, Inputs, Kind, Object, ObjectError, ObjectId, Outcome, Section};
+use phalanx_gateway::test_message::SEND;
 
 use super::{Confirmation, Done, check_name_field, name_field};
 use crate::html::object_detail::{self, typed_inputs};
@@ -49,7 +50,7 @@ pub async fn ask(request: &PageRequest) -> PageResult<Confirmation> {
         content,
         command,
         button: action.title,
-        is_destructive: true,
+        is_destructive: action.name != SEND,
         missing: None,
         back: object_link(&id),
     })
@@ -60,7 +61,10 @@ pub async fn run(request: &PageRequest) -> PageResult<Done> {
     let (object, action) = offered_action(request, &id).await?;
     let previewed: Option<(Inputs, Inputs)> =
         request.params.form_field(PREVIEWED).and_then(|json| serde_json::from_str(json).ok());
-    let Some((_, confirmed)) = previewed.filter(|(typed, _)| *typed == typed_inputs(request, &action)) else {
+    let typed = typed_inputs(request, &action);
+    let confirmed = previewed.filter(|(seen, _)| *seen == typed).map(|(_, confirmed)| confirmed);
+    // A message is what was typed, so it need not wait for a preview.
+    let Some(confirmed) = confirmed.or((action.name == SEND).then_some(typed)) else {
         return Err(PageError::Input("Nothing was changed. Look at this preview first.".to_owned()));
     };
     if needs_name(kind, &object, &action) {

@@ -1,14 +1,16 @@
-//! Sends one message: a new one, or a corrected one in place of one that has failed.
+//! Sends one message: a new one, a copy from a log, or a corrected one in place of one that has failed.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use maud::html;
 use phalanx_client::{AccessAction, Id, Message, Peeked};
+use phalanx_gateway::RESERVED_PREFIX;
 
 use super::{Confirmation, Done, seen_field, text_area, text_field};
 use crate::html::text::{excerpt, thousands};
 use crate::html::widgets::name;
+use crate::pages::log;
 use crate::pages::message::read_message;
 use crate::queue_facts::inspect;
 use crate::web::error::{PageError, PageResult};
@@ -17,10 +19,12 @@ use crate::web::request::PageRequest;
 
 /// Largest body that a form takes, bytes.
 pub const EDITABLE_BYTES_MAX: usize = 256 * 1024;
-const TOPIC_HINT: &str = "A topic without retention drops a message that no subscription takes.";
+const EXCERPT_CHARS: usize = 200;
+const TOPIC_HINT: &str = "A topic gives it to all subscriptions that match, which may be none.";
 
 pub async fn ask_send(request: &PageRequest) -> PageResult<Confirmation> {
     let (target, params) = (request.name(), &request.params);
+    check_not_internal(target)?;
     let is_topic = params.text("kind") == "topic";
     let content = html! {
         // The same form, sent twice, stores one message.
@@ -54,8 +58,8 @@ pub async fn ask_send(request: &PageRequest) -> PageResult<Confirmation> {
 
 pub async fn send(request: &PageRequest) -> PageResult<Done> {
     let (target, params) = (request.name(), &request.params);
-    let id: Id =
-        params.text("request-id").parse().map_err(|_| PageError::Input("The form is not whole.".into()))?;
+    check_not_internal(target)?;
+    let id = request_id(request)?;
     let mut message = Message::new(typed_body(request, false))
         .group(params.typed("key").to_owned())
         .routing_key(params.typed("routing-key"))
@@ -73,12 +77,44 @@ pub async fn send(request: &PageRequest) -> PageResult<Done> {
     Ok(Done::new(notice, request.link_to("messages", target)))
 }
 
+pub async fn ask_again(request: &PageRequest) -> PageResult<Confirmation> {
+    let (target, position) = (request.name(), request.params.required_number("open")?);
+    check_not_internal(target)?;
+    let topic = log::inspect(request, target).await?;
+    let entry = log::read_entry(&topic, position).await?;
+    let noun = if topic.has_offsets { "offset" } else { "message" };
+    let content = html! {
+        input type="hidden" name="request-id" value=(request.client.random_id());
+        p { "A copy with the same key, headers and body goes to the end of the log. All readers get it." }
+        p.name { (excerpt(&entry.message.body, EXCERPT_CHARS)) }
+    };
+    Ok(Confirmation {
+        section: "topics",
+        title: format!("Send {noun} {} of {target} again", thousands(position)),
+        content,
+        command: request.command("topic resend").argument(target).argument(position),
+        button: "Send again".to_owned(),
+        is_destructive: false,
+        missing: Permissions::read(request, target).await.lacks(AccessAction::Send),
+        back: request.link_to("topic", target),
+    })
+}
+
+pub async fn again(request: &PageRequest) -> PageResult<Done> {
+    let topic = log::inspect(request, request.name()).await?;
+    let (position, id) = (request.params.required_number("open")?, request_id(request)?);
+    let copy = topic.send_again(position, id).await?;
+    let noun = if topic.has_offsets { "offset" } else { "message" };
+    let notice = html! { "It was sent again, as " (noun) " " (thousands(copy)) "." };
+    Ok(Done::new(notice, request.link_to("topic", request.name())))
+}
+
 pub async fn ask_edit(request: &PageRequest) -> PageResult<Confirmation> {
     let (queue, sequence) = (request.name(), request.params.required_number("open")?);
     let (inspected, permissions) = tokio::join!(inspect(request, queue), Permissions::read(request, queue));
     let inspected = inspected?;
     let (old, body) = editable(request, sequence).await?;
-    let origin = inspected.dead_letter(&old).map_or_else(|| queue.to_owned(), |letter| letter.source);
+    let origin = inspected.way_back(&old);
     let new_body =
         request.params.get("body").map_or_else(|| body.clone(), |_| typed_body(request, body.contains('\r')));
     let content = html! {
@@ -89,14 +125,14 @@ pub async fn ask_edit(request: &PageRequest) -> PageResult<Confirmation> {
         }
         (seen_field(request, "uid", inspected.info.queue.uid))
         (text_area(request, "body", "Body", &body, 14))
-        (text_field(request, "to", "To the queue or topic", &origin, TOPIC_HINT))
+        (text_field(request, "to", "To the queue, topic or subscription", &origin, TOPIC_HINT))
     };
     let command = request.command("queue replace").argument(queue).argument(sequence).argument(new_body);
     Ok(Confirmation {
         section: "queues",
         title: format!("Edit message {} of {queue}", thousands(sequence)),
         content,
-        command: command.option("to", request.params.get("to").unwrap_or(&origin).trim()),
+        command: command.option("to", other_target(request, &origin).unwrap_or_default()),
         button: "Send and remove the old one".to_owned(),
         is_destructive: false,
         missing: permissions.lacks(AccessAction::Manage).or(permissions.lacks(AccessAction::Receive)),
@@ -105,16 +141,15 @@ pub async fn ask_edit(request: &PageRequest) -> PageResult<Confirmation> {
 }
 
 pub async fn edit(request: &PageRequest) -> PageResult<Done> {
-    let (queue, target) = (request.name(), request.params.typed("to"));
+    let queue = request.name();
     let sequence = request.params.required_number("open")?;
-    let (Peeked { mut message, .. }, old_body) = editable(request, sequence).await?;
-    message.body = Bytes::from(typed_body(request, old_body.contains('\r')));
-    message.headers.retain(|name, _| !phalanx_client::headers::is_of_dead_letter(name));
-    // With its old id the target could take it for a duplicate, and with its old delay it would wait again.
-    let message = Message { deduplication_id: String::new(), delay: None, deliver_at: None, ..message };
-    let admin = request.admin.only_uid(request.params.required_number("uid")?);
-    admin.replace_message(queue, sequence, target, message).await?;
-    let notice = html! { "The new message was sent to " (name(target)) ", and the old one is removed." };
+    let inspected = inspect(request, queue).await?;
+    let (old, old_body) = editable(request, sequence).await?;
+    let body = Bytes::from(typed_body(request, old_body.contains('\r')));
+    let to = other_target(request, &inspected.way_back(&old));
+    check_not_internal(to.unwrap_or_default())?;
+    let target = inspected.edit(request.params.required_number("uid")?, &old, body, to).await?;
+    let notice = html! { "The new message was sent to " (name(&target)) ", and the old one is removed." };
     Ok(Done::new(notice, request.link_to("messages", queue)))
 }
 
@@ -122,6 +157,22 @@ pub async fn edit(request: &PageRequest) -> PageResult<Done> {
 pub fn is_editable(body: &[u8]) -> bool {
     let keeps_breaks = |text: &str| !text.contains('\r') || !text.replace("\r\n", "").contains(['\r', '\n']);
     body.len() <= EDITABLE_BYTES_MAX && !body.contains(&0) && str::from_utf8(body).is_ok_and(keeps_breaks)
+}
+
+/// `None`: the person has kept the target that the form offers.
+fn other_target<'a>(request: &'a PageRequest, offered: &str) -> Option<&'a str> {
+    Some(request.params.typed("to")).filter(|to| !to.is_empty() && *to != offered)
+}
+
+fn request_id(request: &PageRequest) -> PageResult<Id> {
+    request.params.text("request-id").parse().map_err(|_| PageError::Input("The form is not whole.".into()))
+}
+
+fn check_not_internal(target: &str) -> PageResult<()> {
+    if target.starts_with(RESERVED_PREFIX) {
+        return Err(PageError::Input(format!("{target} belongs to a gateway, which alone writes to it.")));
+    }
+    Ok(())
 }
 
 async fn editable(request: &PageRequest, sequence: u64) -> PageResult<(Peeked, String)> {

@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 use phalanx_gateway::objects::{Action, Detail, Field, Inputs, Object, ObjectId, Outcome, Role, Value};
+use phalanx_gateway::test_message::BODY;
 
 use super::text::Visible;
 use super::value::{cell, heading, object_name, whole};
@@ -70,7 +71,9 @@ pub fn change_button(id: &ObjectId, action: &Action) -> Markup {
 /// What was typed for an action, or else the defaults. Empty fields are left out.
 pub fn typed_inputs(request: &PageRequest, action: &Action) -> Inputs {
     let values = action.inputs.iter().map(|input| {
-        (input.key.clone(), request.params.get(&field_name(&input.key)).unwrap_or(&input.default).to_owned())
+        let typed = request.params.get(&field_name(&input.key)).unwrap_or(&input.default);
+        // Browsers send each line break as CR LF, and scripts as LF.
+        (input.key.clone(), typed.replace("\r\n", "\n"))
     });
     values.filter(|(_, value)| !value.is_empty()).collect()
 }
@@ -81,9 +84,16 @@ pub fn input_fields(action: &Action, typed: &Inputs, has_focus: bool) -> Markup 
             @let list = (!input.choices.is_empty()).then(|| format!("{}-{}", action.name, input.key));
             label {
                 (Visible(&input.title))
-                input name=(field_name(&input.key)) value=[typed.get(&input.key)] list=[&list]
-                    required[input.is_required] autofocus[has_focus && index == 0] autocapitalize="none"
-                    spellcheck="false";
+                @if input.key == BODY {
+                    // HTML drops the first line break.
+                    textarea name=(field_name(BODY)) rows="6" autofocus[has_focus] spellcheck="false" {
+                        "\n" (typed.get(BODY).map_or("", String::as_str))
+                    }
+                } @else {
+                    input name=(field_name(&input.key)) value=[typed.get(&input.key)] list=[&list]
+                        required[input.is_required] autofocus[has_focus && index == 0] autocapitalize="none"
+                        spellcheck="false";
+                }
                 @if !input.hint.is_empty() { small { (Visible(&input.hint)) } }
             }
             @if let Some(id) = list {

@@ -44,7 +44,9 @@ pub fn render(
                         input type="checkbox" name="queue" value=(queue.name)
                             aria-label=(Visible(&queue.name));
                     }
-                    a href=(request.link_to("queue", &queue.name)) { (Visible(&queue.name)) }
+                    @let label = request.console.queue_labels.of(queue);
+                    a href=(request.link_to("queue", &queue.name)) { (Visible(&label.name)) }
+                    @if !label.owner.is_empty() { br; small { (Visible(&label.owner)) } }
                 }
                 td { (condition(queue)) }
                 td { (thousands(queue.waiting)) }

@@ -278,7 +278,8 @@ fn parked_card(request: &PageRequest, parked: &QueueStatsPage) -> Markup {
             @let list = request.link_to("messages", &queue.name).with("state", "parked");
             tr {
                 td { (queue_link(request, &queue.name)) }
-                td { (thousands(queue.parked)) } td { (button("Look at them", &list, "", None)) }
+                td { (thousands(queue.parked.saturating_sub(queue.deferred))) }
+                td { (button("Look at them", &list, "", None)) }
             }
         }
     };

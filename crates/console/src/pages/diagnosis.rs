@@ -191,7 +191,10 @@ pub fn of_queue(request: &PageRequest, queue: &QueueStats) -> Option<Finding> {
             help = ("Look at them", request.link_to("messages", &queue.name).with("state", "parked"));
             (
                 html! { (name) " has parked messages." },
-                html! { (messages(queue.parked)) " will not be delivered without a redrive." },
+                html! {
+                    (messages(queue.parked.saturating_sub(queue.deferred)))
+                    " will not be delivered without a redrive."
+                },
             )
         }
         QueueCondition::DeadLetters => {

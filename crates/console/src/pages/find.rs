@@ -50,6 +50,7 @@ pub async fn show(request: &PageRequest) -> PageResult {
     let (mut queues, mut topics) =
         tokio::try_join!(request.queue_stats(&query), request.admin.list_topics())?;
     objects::mark_dead_letter_queues(request, &mut queues.queues).await;
+    request.console.queue_labels.refresh(request, &queues.queues).await;
     topics.retain(|topic| {
         let ownership = Ownership::of(request, &Stored::Topic(topic.name.clone()), &topic.annotations);
         super::topics::fits(topic, text)

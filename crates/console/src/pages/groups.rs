@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 use phalanx_client::{ConsumerInfo, Error, Holder, OrderingGroup, Peek, PeekState, Peeked, QueueInfo};
 
+use crate::changes::messages::end_lease_link;
 use crate::html::text::{Visible, counted, excerpt, since, span, thousands};
 use crate::html::widgets::{card, columns, empty, name, queue_link, table};
 use crate::web::error::PageResult;
@@ -130,6 +131,7 @@ fn progress(request: &PageRequest, first: &Peeked) -> Markup {
                 "in flight"
                 @if let Some(delivered) = first.delivered { " for " (span(since(delivered, request.now))) }
                 ", delivery " (first.attempts)
+                ". " a href=(end_lease_link(request, first.sequence)) { "End its lease …" }
             }
             PeekState::Delayed { left }
             if first.attempts > 0 => {

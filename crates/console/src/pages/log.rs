@@ -10,7 +10,7 @@ use super::export;
 use super::message::{self, ShownMessage};
 use crate::html::batch::body_excerpt;
 use crate::html::text::{excerpt, thousands, time};
-use crate::html::widgets::{card, columns, empty, hidden_fields, pager, table};
+use crate::html::widgets::{button, card, columns, empty, hidden_fields, pager, table};
 use crate::web::error::{PageError, PageResult};
 use crate::web::link::Link;
 use crate::web::request::PageRequest;
@@ -124,6 +124,7 @@ pub fn cells(request: &PageRequest, topic: &InspectedTopic, entry: &LogEntry, he
 }
 
 fn panel(request: &PageRequest, topic: &InspectedTopic, entry: &LogEntry) -> PageResult<Markup> {
+    let again = request.link_to("send-again", request.name()).with("open", entry.position);
     let shown = ShownMessage {
         noun: if topic.has_offsets { "Offset" } else { "Message" },
         position: entry.position,
@@ -131,7 +132,7 @@ fn panel(request: &PageRequest, topic: &InspectedTopic, entry: &LogEntry) -> Pag
         view: &topic.view(entry),
         past: &[],
         facts: html! { dt { "Published" } dd { (time(entry.time)) } },
-        buttons: html! {},
+        buttons: html! { @if !topic.is_internal() { (button("Send again …", &again, "", None)) } },
     };
     message::render(request, &shown)
 }

@@ -12,6 +12,7 @@ use phalanx_operator::messages::{InspectedQueue, MessageView};
 
 use super::groups::holder_text;
 use super::log;
+use crate::changes::messages::end_lease_link;
 use crate::changes::send::is_editable;
 use crate::html::text::{Visible, escape, excerpt, since, size, span, thousands, time};
 use crate::html::widgets::{button, columns, empty, name, offset_links, pager, queue_link, table, tabs};
@@ -109,6 +110,10 @@ pub async fn panel(
         let label = if view.dead_letter.is_some() { "Edit and send back …" } else { "Edit …" };
         let edit = request.link_to("edit-message", request.name()).with("open", sequence);
         let buttons = html! {
+            @if matches!(peeked.state, PeekState::Leased { .. }) {
+                @let link = end_lease_link(request, sequence);
+                (button("End its lease …", &link, "", permissions.lacks(AccessAction::Manage)))
+            }
             @if is_at_rest && is_editable(&peeked.message.body) {
                 (button(label, &edit, "", permissions.lacks(AccessAction::Manage)))
             }

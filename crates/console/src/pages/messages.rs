@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 use phalanx_client::{AccessAction, MessageState, Peek, PeekState, Peeked, QueueInfo};
+use phalanx_gateway::RESERVED_PREFIX;
 use phalanx_operator::messages::{InspectedQueue, MessageView};
 use tokio::time::Instant;
 
@@ -73,7 +74,7 @@ pub async fn show(request: &PageRequest) -> PageResult {
     let content = html! {
         div.head {
             div { p { (queue_link(request, queue)) } h1 { "Messages in " (name(queue)) } }
-            @if !is_subscription {
+            @if !is_subscription && !queue.starts_with(RESERVED_PREFIX) {
                 (button(
                     "Send one",
                     &request.link_to("send", queue),
@@ -251,11 +252,13 @@ fn actions(
     is_subscription: bool,
 ) -> Markup {
     let has_parked = result.rows.iter().any(|(peeked, _)| peeked.state == PeekState::Parked);
+    let has_leased = result.rows.iter().any(|(peeked, _)| matches!(peeked.state, PeekState::Leased { .. }));
     let can_leave = search.state.2 != Some(MessageState::Leased);
     let has_dead_letters = can_leave && result.rows.iter().any(is_dead_letter);
     let buttons = [
         ("back", "Send back …", "primary", has_dead_letters),
         ("redrive", "Redrive …", if has_dead_letters { "" } else { "primary" }, has_parked),
+        ("end-lease", "End leases …", "", has_leased),
         ("move", "Move …", "", can_leave),
         ("delete", "Delete …", "danger", can_leave && (has_parked || !is_subscription)),
     ];

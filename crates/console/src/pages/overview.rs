@@ -44,6 +44,9 @@ pub async fn show(request: &PageRequest) -> PageResult {
     if let (Err(error), Err(_), true) = (&cluster, &stats, survey.namespaces.values().all(Option::is_none)) {
         return Err(error.clone());
     }
+    if let Ok(stats) = &stats {
+        request.console.queue_labels.refresh(request, &stats.queues).await;
+    }
     let cluster = cluster.as_deref().ok();
     let (findings, omitted) = findings(request, cluster, &survey);
     let numbers = numbers(cluster, stats.as_ref().ok(), &groups, &logs);

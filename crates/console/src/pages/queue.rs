@@ -141,7 +141,9 @@ fn head(request: &PageRequest, view: &QueueView) -> Markup {
                 }
             }
             (button("Messages", &link("messages"), "primary", lacks(AccessAction::Browse)))
-            @if topic.is_none() { (button("Send one", &link("send"), "", lacks(AccessAction::Send))) }
+            @if !view.stats.is_subscription && !matches!(view.ownership, Ownership::Internal) {
+                (button("Send one", &link("send"), "", lacks(AccessAction::Send)))
+            }
             (button("Change", &change, "", view.missing_for_settings))
             @if !Removal::Purge.is_refused_for(&view.ownership) {
                 (button("Purge …", &link("purge-queue"), "danger", lacks(AccessAction::Manage)))
@@ -184,11 +186,15 @@ fn sentence(request: &PageRequest, view: &QueueView, discards: Option<Markup>) -
 
 fn numbers(view: &QueueView) -> Markup {
     let (info, value) = (&view.info, |text: String| html! { (text) });
+    let deferred = match view.stats.deferred {
+        0 => String::new(),
+        count => format!("({} deferred)", thousands(count)),
+    };
     figures(&[
         ("Waiting", value(thousands(count_in(info, Some(phalanx_client::MessageState::Ready)))), ""),
         ("In flight", value(thousands(info.leased)), ""),
         ("Delayed", value(thousands(info.delayed)), ""),
-        ("Parked", value(thousands(info.parked)), ""),
+        ("Parked", value(thousands(info.parked)), deferred.as_str()),
         ("Oldest", value(span_or_none(info.oldest_age)), ""),
         ("Full", value(percent(view.stats.fullness)), ""),
     ])

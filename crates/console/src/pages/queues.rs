@@ -32,6 +32,7 @@ pub async fn show(request: &PageRequest) -> PageResult {
     query.limit = ROWS_PER_PAGE;
     let mut page = request.queue_stats(&query).await?;
     mark_dead_letter_queues(request, &mut page.queues).await;
+    request.console.queue_labels.refresh(request, &page.queues).await;
     let first_page = request.here().without(&["offset"]);
     let filters = FILTERS.map(|(word, label, filter)| {
         (label.to_owned(), first_page.clone().with("only", word), filter == query.filter)

@@ -64,7 +64,9 @@ pub async fn show(request: &PageRequest) -> PageResult {
                     }
                 }
             }
-            (button("Publish one", &publish, "primary", permissions.lacks(AccessAction::Send)))
+            @if !matches!(ownership, Ownership::Internal) {
+                (button("Publish one", &publish, "primary", permissions.lacks(AccessAction::Send)))
+            }
         }
         (object_detail::ownership(request, &ownership))
         (figures(&[

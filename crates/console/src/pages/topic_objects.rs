@@ -67,6 +67,11 @@ impl TopicObjects {
         })
     }
 
+    /// Whether one of the objects is this stored topic. A plain topic of SNS has no annotation that tells.
+    pub fn shows(&self, topic: &str) -> bool {
+        objects_of(&self.topics).flat_map(|object| &object.stored).any(|stored| stored.name() == topic)
+    }
+
     pub fn render(&self, request: &PageRequest) -> Markup {
         let children = |topic: &Object, column_count| self.child_rows(topic, column_count);
         let extras = RowExtras { buttons: None, children: Some(&children) };

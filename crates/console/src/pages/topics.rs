@@ -35,6 +35,7 @@ pub async fn show(request: &PageRequest) -> PageResult {
         match Ownership::of(request, &Stored::Topic(topic.name.clone()), &topic.annotations) {
             _ if request.shows_internal() => found.push(topic.name.clone()),
             Ownership::Internal => {}
+            Ownership::Native if objects.shows(&topic.name) => {}
             Ownership::Object(id, _) if objects.covers(&id) => {}
             Ownership::Object(id, Role::Part(_)) => *unserved.entry(id).or_default() += 1,
             Ownership::Native | Ownership::Object(..) => found.push(topic.name.clone()),

@@ -89,6 +89,7 @@ fn change(request: &PageRequest) -> Option<Change<'_>> {
         "change-object" => pair!(object::ask, object::run),
         "move-queue" => pair!(queue::ask_move, queue::move_to_shard),
         "send" => pair!(send::ask_send, send::send),
+        "send-again" => pair!(send::ask_again, send::again),
         "edit-message" => pair!(send::ask_edit, send::edit),
         "start-job" => pair!(messages::ask, messages::start_job),
         "seek" => pair!(subscription::ask_seek, subscription::seek),

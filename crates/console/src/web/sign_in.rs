@@ -14,6 +14,10 @@ use crate::ConsoleState;
 use crate::html::frame;
 use crate::html::widgets::{Tone, banner};
 
+/// Every refusal has it, so that it does not tell which users exist.
+const IMPORTED_HINT: &str = "the password was imported from RabbitMQ. That holds only for AMQP and the \
+    management API: for the console, an administrator sets one with phalanx access password";
+
 /// The answer to a browser without a session. It comes back to `page` afterwards.
 pub fn ask(console: &ConsoleState, page: &str, query: &str, is_post: bool) -> Response<Bytes> {
     let problem = is_post.then_some("Your session has ended, and nothing was changed.");
@@ -39,7 +43,12 @@ pub async fn sign_in(console: &ConsoleState, request: &Request<Bytes>, params: &
             let opened = sessions
                 .open_with_password(user.strip_prefix("user:").unwrap_or(user), secret, request)
                 .await;
-            opened.map_err(|(LoginError::Refused(why) | LoginError::Unavailable(why))| sentence(&why))
+            opened.map_err(|error| match error {
+                LoginError::Refused(why) if params.typed("token").is_empty() => {
+                    sentence(&format!("{why}, or {IMPORTED_HINT}"))
+                }
+                LoginError::Refused(why) | LoginError::Unavailable(why) => sentence(&why),
+            })
         }
         SignIn::Accounts(_) => return form(console, next, "", None),
         SignIn::Open(_) => return reply::redirect("overview"),

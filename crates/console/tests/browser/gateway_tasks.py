@@ -16,6 +16,7 @@ PAGES = {
     "reset": "change-object?kind=kafka.consumer-group&name=analytics&do=reset&",
     "exchanges": "exchanges?",
     "route": "object?kind=amqp.exchange&name=orders&do=route&input-routing_key=order.paid&",
+    "test-message": "change-object?kind=amqp.exchange&name=orders&do=send&",
     "holders": "queue?name=labels&",
     "connections": "connections?",
 }

@@ -120,7 +120,10 @@ async fn an_edited_dead_letter_goes_back_in_place_of_the_old_one() {
         .submit(&form, &[("body", "amount: 12")])
         .await
         .assert_says(StatusCode::BAD_REQUEST, "not here any more");
-    let back = visitor.client.admin().peek("invoices", Peek::default()).await.unwrap().messages;
+    let mut back = visitor.client.admin().peek("invoices", Peek::default()).await.unwrap().messages;
+    let headers = &mut back[0].message.headers;
+    assert!(headers["phalanx-dead-letter-history"].ends_with(b" moved 0 failed"));
+    headers.retain(|name, _| !phalanx_client::headers::is_of_dead_letter(name));
     let expected = Message::new("amount: 12").header("country", "de").group("k");
     assert_eq!(back.into_iter().map(|peeked| peeked.message).collect::<Vec<_>>(), [expected]);
     assert_eq!(visitor.count("failed").await, 0);

@@ -20,7 +20,7 @@ const NAMES: [&str; 4] = [
 ];
 /// Addresses of each page that are followed. More would only repeat the same code.
 const VISITS_PER_PAGE: usize = 12;
-const PAGES: [&str; 34] = [
+const PAGES: [&str; 35] = [
     "access",
     "activity",
     "add-rule",
@@ -54,6 +54,7 @@ const PAGES: [&str; 34] = [
     "schedules",
     "seek",
     "send",
+    "send-again",
     "start-job",
 ];
 

@@ -75,7 +75,7 @@ async fn a_link_leads_through_the_sign_in_to_its_page_and_never_to_another_site(
     visitor
         .post(&action, &[("user", "ann"), ("password", "wrong")])
         .await
-        .assert_says(StatusCode::UNAUTHORIZED, "is wrong");
+        .assert_says(StatusCode::UNAUTHORIZED, "is wrong, or the password was imported from RabbitMQ");
     let signed_in = visitor.post(&action, &ANN).await;
     signed_in.assert_says(StatusCode::OK, "user:ann");
     assert!(signed_in.html().contains(r#"name="q" value="a&amp;b""#));

@@ -78,8 +78,11 @@ impl DeadLetterQueues {
         if matches!(queue.condition, QueueCondition::Well | QueueCondition::NoConsumer)
             && queue.waiting + queue.delayed > 0
         {
-            queue.condition =
-                if queue.parked > 0 { QueueCondition::Parked } else { QueueCondition::DeadLetters };
+            queue.condition = if queue.parked > queue.deferred {
+                QueueCondition::Parked
+            } else {
+                QueueCondition::DeadLetters
+            };
         }
     }
 }

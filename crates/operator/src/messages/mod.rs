@@ -6,11 +6,12 @@
 //! - A [`Job`] moves, sends back, redrives or deletes a selection. Its dry run makes the same decisions.
 //! - [`export`] writes JSON lines and CSV, and [`body`] decompresses.
 //!
-//! This module knows no protocol: it asks their [inspectors](phalanx_gateway::inspect). It never carries a
+//! This module knows no protocol: it asks their [inspectors](phalanx_gateway::inspect). A job never carries a
 //! message from one queue to another: it names sequences, and the nodes move them exactly once.
 
 pub mod body;
 mod dead_letter_queues;
+mod edit;
 pub mod export;
 pub mod filter;
 mod job;
@@ -31,4 +32,4 @@ pub use queue::InspectedQueue;
 pub use reader::MessageReader;
 pub use search::{GlobalSearch, SearchGap, SearchHit, SearchReport};
 pub use topic::{InspectedTopic, LogEntry, LogSearch, LogSearchPage};
-pub use view::{MessageView, Property};
+pub use view::{MessageView, Property, maker_of};

@@ -5,9 +5,10 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use memchr::memmem;
-use phalanx_client::{Client, Error, Message, unix_ms};
-use phalanx_gateway::PART_MARK;
+use phalanx_client::headers::{deduplication, sqs};
+use phalanx_client::{AppendBatch, AppendMessage, Client, Error, Id, Message, unix_ms};
 use phalanx_gateway::objects::{ObjectError, ObjectId, Objects, Role, Section, Stored};
+use phalanx_gateway::{PART_MARK, RESERVED_PREFIX};
 use tokio::time::Instant;
 
 use crate::messages::body::{DECOMPRESSED_BYTES_MAX, decompress};
@@ -137,6 +138,46 @@ impl InspectedTopic {
     #[must_use]
     pub fn view(&self, entry: &LogEntry) -> MessageView {
         self.location.view(&self.location.locate(&entry.message, entry.sequence, entry.time))
+    }
+
+    /// Whether a gateway keeps it for itself.
+    #[must_use]
+    pub fn is_internal(&self) -> bool {
+        let Location { protocols, name, annotations, .. } = &self.location;
+        let owner = protocols.owner_of(&Stored::Topic(name.clone()), annotations);
+        name.starts_with(RESERVED_PREFIX) || owner.is_some_and(|(_, owner)| owner.role == Role::Internal)
+    }
+
+    /// Publishes a copy of the entry at `position`, and returns the position of the copy. A retry with the
+    /// same `request_id` makes no second copy.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] for an internal topic and for a missing entry; those of a send.
+    pub async fn send_again(&self, position: u64, request_id: Id) -> Result<u64, Error> {
+        let name = &self.location.name;
+        if self.is_internal() {
+            return Err(Error::Invalid { message: format!("{name} belongs to a gateway") });
+        }
+        let found = self.search(&LogSearch::default(), position, 1, Instant::now()).await?.entries.pop();
+        let Some(LogEntry { mut message, .. }) = found.filter(|entry| entry.position == position) else {
+            return Err(Error::Invalid { message: format!("{name} has no message at {position}") });
+        };
+        // With its old ids it could be dropped as a duplicate, and with its old delay it would wait again.
+        message.deduplication_id.clear();
+        message.headers.remove(deduplication::ALIAS);
+        message.headers.remove(sqs::DEDUPLICATION_ID);
+        message.delay = None;
+        message.deliver_at = None;
+        if !self.has_offsets {
+            return Ok(self.client.send_with_id(name, [message], request_id).await?.remove(0).sequence);
+        }
+        let keeps_key =
+            inspectors(self.location.protocols).any(|(_, inspector)| inspector.has_empty_value(&message));
+        let mut record = AppendMessage::new(message, 1, None);
+        record.keeps_key = keeps_key;
+        let mut batch = AppendBatch::new([record]);
+        batch.request_id = Some(request_id);
+        Ok(self.client.log(name).append(vec![batch]).await?.remove(0)?.first_offset)
     }
 
     /// Which partition it is, if it is one.

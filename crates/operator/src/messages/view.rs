@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use phalanx_client::headers::dead_letter::{CAUSE, QUEUE, REASON, TIME_MS};
 use phalanx_client::headers::{is_of_dead_letter, is_private};
-use phalanx_client::{Annotations, Error, Message, unix_ms};
+use phalanx_client::{Annotations, Error, Message, Queue, unix_ms};
 use phalanx_gateway::inspect::{DeadLetter, InspectedMessage, MessageInspector, Relation};
 use phalanx_gateway::message_ids::MessageIds;
 use phalanx_gateway::{Protocol, Protocols};
@@ -125,6 +125,12 @@ impl Location {
             .find_map(|(_, inspector)| inspector.dead_letter(stored, of_nodes.as_ref()));
         of_protocol.filter(is_away).or(of_nodes)
     }
+}
+
+/// The protocol whose clients have made a queue that belongs to no object, such as a queue of SQS.
+#[must_use]
+pub fn maker_of(protocols: Protocols, queue: &Queue) -> Option<&'static Protocol> {
+    inspectors(protocols).find(|(_, inspector)| inspector.has_made(queue)).map(|(protocol, _)| protocol)
 }
 
 pub(crate) fn inspectors(

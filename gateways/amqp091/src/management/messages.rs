@@ -47,7 +47,11 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
 }
 
 /// Returns whether a queue got the message.
-async fn publish(publisher: &Publisher, session: &Session, mut message: AmqpMessage) -> Result<bool> {
+pub(crate) async fn publish(
+    publisher: &Publisher,
+    session: &Session,
+    mut message: AmqpMessage,
+) -> Result<bool> {
     let targets = Target::find_all(session, &mut message, Instant::now()).await?;
     let message = message.into_stored(session.level()).await?;
     let mut is_routed = false;

@@ -18,7 +18,7 @@ mod form;
 mod health;
 pub(crate) mod hosts;
 mod listing;
-mod messages;
+pub(crate) mod messages;
 mod parameters;
 mod permissions;
 pub(crate) mod policies;

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::{
     DEFAULT_EXCHANGE, EDGES_MAX, EXCHANGE, Result, arguments_text, bindings, counted, delete_action,
-    exchange_id, features, policies, queues, route, spec,
+    exchange_id, features, policies, queues, route, send, spec,
 };
 use crate::topology::records::{Binding, Exchange};
 use crate::topology::{DeclaredQueue, Destination, ExchangeDeclaration, PolicyTarget, Session, arguments};
@@ -53,6 +53,7 @@ pub(super) async fn describe(session: &Session, id: &ObjectId) -> Result<Detail>
     detail.edges.retain(|edge| edge.to != here);
     detail.edges.extend(incoming.into_iter().filter(|edge| edge.to == here));
     detail.actions.extend(check_deletable(session, &exchange).is_ok().then(delete_action));
+    detail.actions.extend(send::action(session, id, &exchange).ok());
     Ok(bindings::with_bounded_picture(detail))
 }
 

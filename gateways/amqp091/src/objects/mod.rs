@@ -11,6 +11,7 @@ mod overlay;
 mod policies;
 mod queues;
 mod route;
+mod send;
 mod source;
 mod spec;
 

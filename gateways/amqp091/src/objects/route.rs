@@ -14,7 +14,7 @@ use crate::topology::records::Exchange;
 use crate::topology::{Explanation, RoutingStep, Session, arguments};
 
 pub(super) const ACTION: &str = "route";
-const ROUTING_KEY: &str = "routing_key";
+pub(super) const ROUTING_KEY: &str = "routing_key";
 const HEADERS: &str = "headers";
 /// Queues that the summary names.
 const NAMED_QUEUES_MAX: usize = 5;
@@ -86,7 +86,7 @@ fn row(session: &Session, step: &RoutingStep) -> Vec<Field> {
     ]
 }
 
-fn read_message(exchange: &Exchange, inputs: &Inputs) -> std::result::Result<AmqpMessage, String> {
+pub(super) fn read_message(exchange: &Exchange, inputs: &Inputs) -> std::result::Result<AmqpMessage, String> {
     let mut message = AmqpMessage { exchange: exchange.name.clone(), ..AmqpMessage::default() };
     let properties = &mut message.properties;
     for (key, text) in inputs.iter().filter(|(_, text)| !text.is_empty()) {

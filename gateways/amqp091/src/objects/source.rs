@@ -3,11 +3,12 @@
 use phalanx_gateway::objects::{
     Change, Definition, Detail, Export, Inputs, Object, ObjectError, ObjectId, Outcome, Page, Query,
 };
+use phalanx_gateway::test_message::SEND;
 use phalanx_gateway::{Answer, Caller, Connections, ObjectSource};
 
 use super::{
     BINDING, DEAD_LETTER_QUEUE, DELETE, EXCHANGE, OPERATOR_POLICY, POLICY, QUEUE, Result, VHOST, bindings,
-    exchanges, export, hosts, policies, queues, route,
+    exchanges, export, hosts, policies, queues, route, send,
 };
 use crate::AmqpGateway;
 use crate::topology::{Session, host_name, namespace_of};
@@ -71,6 +72,7 @@ impl ObjectSource for AmqpObjects {
             let session = &self.session_of(caller, id).await?;
             let (what, edges) = match (id.kind.as_str(), action) {
                 (EXCHANGE, route::ACTION) => return route::run(session, id, inputs).await,
+                (EXCHANGE, SEND) => return send::run(&self.gateway, session, id, inputs, is_preview).await,
                 (_, DELETE) if !inputs.is_empty() => {
                     return Err(ObjectError::Invalid(format!("{DELETE} takes no inputs")));
                 }

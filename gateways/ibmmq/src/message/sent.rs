@@ -7,6 +7,7 @@ use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use http::{HeaderValue, Request};
 use phalanx_amqp10_wire::{Body, Header, Map, Message as AmqpMessage, Properties, Value};
 use phalanx_client::Message;
+use phalanx_gateway::test_message::TestMessage;
 use phalanx_gateway_amqp10_kit::message::jms;
 
 use super::ids::{self, IdKind};
@@ -60,6 +61,16 @@ impl SentMessage {
             outcome.map_err(|why| Reason::Invalid.because(format!("The header '{name}' {why}.")))?;
         }
         Ok(message)
+    }
+
+    pub(crate) fn of_test(message: TestMessage) -> Self {
+        Self {
+            text: message.body,
+            media_type: "text/plain".to_owned(),
+            is_persistent: true,
+            properties: message.headers.into_iter().collect(),
+            ..Self::default()
+        }
     }
 
     fn set(

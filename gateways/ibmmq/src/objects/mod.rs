@@ -5,11 +5,15 @@
 
 mod names;
 mod queues;
+mod send;
 mod subscriptions;
 
 use phalanx_client::AccessAction;
 use phalanx_gateway::catalog_objects::{Catalog, CatalogObjects, Entry, Plan, Selection, Viewer};
-use phalanx_gateway::objects::{Definition, Field, Kind, Object, ObjectError, Section, Spec, TABLE_ROWS_MAX};
+use phalanx_gateway::objects::{
+    Action, Definition, Field, Kind, Object, ObjectError, Section, Spec, TABLE_ROWS_MAX,
+};
+use phalanx_gateway::test_message::{self, SEND, TestMessage};
 use phalanx_gateway::{Answer, Callers};
 
 use crate::{IbmMqGateway, Settings};
@@ -75,6 +79,20 @@ impl Catalog for MqCatalog {
         current: Option<&'a Spec>,
     ) -> Answer<'a, Plan<'a>> {
         Box::pin(names::plan(&self.callers, viewer, definition, current))
+    }
+
+    fn send_action(&self, viewer: &Viewer, object: &Object) -> Result<Action, ObjectError> {
+        match object.id.kind.as_str() {
+            QUEUE => viewer.require(AccessAction::Send, &object.id.name)?,
+            // The rights are those on what the name stands for when the message is sent.
+            ALIAS | TOPIC => {}
+            _ => return Err(ObjectError::no_action(&object.id, SEND)),
+        }
+        Ok(test_message::action(None, "Properties"))
+    }
+
+    fn send<'a>(&'a self, viewer: &'a Viewer, object: &'a Object, message: TestMessage) -> Answer<'a, ()> {
+        Box::pin(send::run(&self.callers, viewer, object, message))
     }
 
     fn remove<'a>(&'a self, viewer: &'a Viewer, object: &'a Object, is_preview: bool) -> Answer<'a, ()> {

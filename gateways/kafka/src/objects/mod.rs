@@ -6,6 +6,7 @@ mod groups;
 mod rates;
 mod reset;
 mod reset_target;
+mod send;
 mod spec;
 mod topics;
 
@@ -16,6 +17,7 @@ use phalanx_formats::format::thousands;
 use phalanx_gateway::objects::{
     Change, Definition, Detail, Export, Inputs, Kind, ObjectError, ObjectId, Outcome, Page, Query, Section,
 };
+use phalanx_gateway::test_message::SEND;
 use phalanx_gateway::{Answer, Caller, Connections, Gateway as _, ObjectSource};
 
 use self::rates::ProduceRates;
@@ -100,6 +102,7 @@ impl ObjectSource for KafkaObjects {
                     check_inputs(inputs, &[])?;
                     groups::delete(&session, id, is_preview).await
                 }
+                SEND if id.kind == TOPIC.name => send::run(&session, id, inputs, is_preview).await,
                 "delete" => topics::delete(&session, id, inputs, is_preview).await,
                 _ => Err(ObjectError::no_action(id, action)),
             }

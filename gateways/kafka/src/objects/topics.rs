@@ -10,7 +10,7 @@ use phalanx_gateway::objects::{
 use tokio::time::{Instant, sleep};
 
 use super::rates::{ProduceRates, SPAN_MIN};
-use super::{FIGURES_WAIT_MAX, TOPIC, check_inputs, counted, id_of};
+use super::{FIGURES_WAIT_MAX, TOPIC, check_inputs, counted, id_of, send};
 use crate::api::configs::check_manages;
 use crate::codec::ErrorCode;
 use crate::connection::Session;
@@ -64,6 +64,9 @@ pub(super) async fn describe(
     if topic.log_names().all(|log| session.allows(AccessAction::Manage, &log, None)) {
         detail = detail.with_action(Action::new("delete", "Delete").with_change(true));
     }
+    if topic.log_names().any(|log| session.allows(AccessAction::Send, &log, None)) {
+        detail = detail.with_action(send::action());
+    }
     Ok(detail)
 }
 
@@ -116,7 +119,7 @@ pub(super) fn check_may_manage(
     }
 }
 
-async fn find(session: &Session, id: &ObjectId) -> Result<Arc<KafkaTopic>, ObjectError> {
+pub(super) async fn find(session: &Session, id: &ObjectId) -> Result<Arc<KafkaTopic>, ObjectError> {
     let missing = [ErrorCode::UnknownTopicOrPartition, ErrorCode::InvalidTopic];
     match session.gateway.topics.read(&id.name).await {
         Ok(topic) if !topic.is_native && session.may_see(&topic) => Ok(topic),

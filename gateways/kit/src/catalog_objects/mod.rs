@@ -12,10 +12,11 @@ use std::sync::Arc;
 
 pub use phalanx_formats::settings::SettingValues;
 use phalanx_objects::{
-    Change, Definition, Detail, Edge, Export, Field, Inputs, Kind, Object, ObjectError, ObjectId, Outcome,
-    Page, Query, Spec,
+    Action, Change, Definition, Detail, Edge, Export, Field, Inputs, Kind, Object, ObjectError, ObjectId,
+    Outcome, Page, Query, Spec,
 };
 
+use crate::test_message::{SEND, TestMessage};
 use crate::{Answer, Caller, Callers, Gateway, ObjectSource};
 pub use definitions::{changed_keys, check_keys};
 pub use overlay::{OVERLAY_KEY, Overlay};
@@ -59,6 +60,19 @@ pub trait Catalog: Send + Sync {
     ) -> Answer<'a, Plan<'a>> {
         let refusal = format!("a file cannot define objects of the kind {}", definition.kind);
         Box::pin(std::future::ready(Err(ObjectError::Invalid(refusal))))
+    }
+
+    /// The form of a [test message](crate::test_message) for an object.
+    ///
+    /// # Errors
+    /// The object takes no messages, or none of the viewer.
+    fn send_action(&self, _viewer: &Viewer, object: &Object) -> Result<Action, ObjectError> {
+        Err(ObjectError::no_action(&object.id, SEND))
+    }
+
+    /// Sends to an object that has a [`Self::send_action`], as its clients would.
+    fn send<'a>(&'a self, _viewer: &'a Viewer, object: &'a Object, _message: TestMessage) -> Answer<'a, ()> {
+        Box::pin(std::future::ready(Err(ObjectError::no_action(&object.id, SEND))))
     }
 
     /// Deletes an object as its clients would. A preview only checks that the viewer could.
@@ -160,6 +174,26 @@ impl CatalogObjects {
         Ok(self.catalog.entries(viewer, Selection { kind, name: Some(name), query: None }).await?.pop())
     }
 
+    async fn send(
+        &self,
+        caller: &Caller,
+        id: &ObjectId,
+        inputs: &Inputs,
+        is_preview: bool,
+    ) -> Result<Outcome, ObjectError> {
+        let viewer = self.viewer(caller, &id.namespace);
+        let object = self.get(&viewer, id).await?.object;
+        let message = TestMessage::read(&self.catalog.send_action(&viewer, &object)?, inputs)?;
+        let (kind, name) = (&id.kind, &object.id.name);
+        if is_preview {
+            return Ok(Outcome::new(format!(
+                "Would send the message to {kind} {name}, which checks it then."
+            )));
+        }
+        self.catalog.send(&viewer, &object, message).await?;
+        Ok(Outcome::new(format!("Sent the message to {kind} {name}.")))
+    }
+
     async fn get(&self, viewer: &Viewer, id: &ObjectId) -> Result<Entry, ObjectError> {
         self.find(viewer, &id.kind, &id.name).await?.ok_or_else(|| ObjectError::not_found(id))
     }
@@ -190,6 +224,7 @@ impl ObjectSource for CatalogObjects {
     ) -> Answer<'a, Outcome> {
         let refusal = match (self.other_source(&id.kind), inputs.keys().next()) {
             (Some(source), _) => return source.act(caller, id, action, inputs, is_preview),
+            _ if action == SEND => return Box::pin(self.send(caller, id, inputs, is_preview)),
             _ if action != DELETE => ObjectError::no_action(id, action),
             (_, Some(key)) => ObjectError::Invalid(format!("{DELETE} takes no {key:?}")),
             (_, None) => return Box::pin(self.delete(caller, id, is_preview)),

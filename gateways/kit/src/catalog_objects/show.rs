@@ -75,6 +75,7 @@ impl CatalogObjects {
         {
             detail.actions.push(Action::new(DELETE, format!("Delete {}", id.kind)).with_change(true));
         }
+        detail.actions.extend(self.catalog.send_action(&viewer, &detail.object).ok());
         Ok(detail)
     }
 

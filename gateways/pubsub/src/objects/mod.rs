@@ -10,13 +10,14 @@ use phalanx_client::{AccessAction, Annotations, StandaloneSubscription};
 use phalanx_gateway::Answer;
 use phalanx_gateway::catalog_objects::{Catalog, Entry, Plan, Selection, Viewer};
 use phalanx_gateway::objects::{
-    Definition, Kind, Object, ObjectError, ObjectId, Owner, Prerequisite, Role, Section, Spec, Stored,
+    Action, Definition, Kind, Object, ObjectError, ObjectId, Owner, Prerequisite, Role, Section, Spec, Stored,
 };
+use phalanx_gateway::test_message::{self, SEND, TestMessage};
 use tonic::{Code, Status};
 
 use crate::names::{SNAPSHOT_PREFIX, SchemaName, TopicName};
 use crate::resource::annotations::{Annotated as _, LONG_ID};
-use crate::{Call, State, api, schemas, snapshots, subscriptions, topics};
+use crate::{Call, State, api, publish, schemas, snapshots, subscriptions, topics};
 
 pub(crate) const SCHEMA: &str = "schema";
 pub(crate) const TOPIC: &str = "topic";
@@ -151,6 +152,28 @@ impl Catalog for PubSubCatalog {
                 SUBSCRIPTION => subscriptions::object::plan(view, definition, current).await?,
                 _ => return Err(invalid("a file cannot define a snapshot").into()),
             })
+        })
+    }
+
+    fn send_action(&self, viewer: &Viewer, object: &Object) -> Result<Action, ObjectError> {
+        if object.id.kind != TOPIC {
+            return Err(ObjectError::no_action(&object.id, SEND));
+        }
+        viewer.require(AccessAction::Send, &object.id.name)?;
+        Ok(test_message::action(Some("Ordering key"), "Attributes"))
+    }
+
+    fn send<'a>(&'a self, viewer: &'a Viewer, object: &'a Object, message: TestMessage) -> Answer<'a, ()> {
+        Box::pin(async move {
+            let view = self.view(viewer).await?;
+            let message = api::PubsubMessage {
+                data: message.body.into(),
+                attributes: message.headers.into_iter().collect(),
+                ordering_key: message.key.unwrap_or_default(),
+                ..api::PubsubMessage::default()
+            };
+            let request = api::PublishRequest { topic: object.aliases[0].clone(), messages: vec![message] };
+            publish::publish(&view.call, request).await.map(drop).map_err(object_error)
         })
     }
 

@@ -6,18 +6,21 @@ mod sessions;
 
 use std::sync::Arc;
 
+use phalanx_amqp10_wire::{Body, Message as AmqpMessage, Properties};
 use phalanx_client::{AccessAction, Annotations};
 use phalanx_gateway::catalog_objects::{
     Catalog, CatalogObjects, Entry, FileForm, Plan, Selection, Viewer, unless_missing,
 };
 use phalanx_gateway::objects::{
-    Definition, Edge, Field, Kind, Object, ObjectError, ObjectId, Owner, Prerequisite, Role, Section, Spec,
-    Stored,
+    Action, Definition, Edge, Field, Kind, Object, ObjectError, ObjectId, Owner, Prerequisite, Role, Section,
+    Spec, Stored,
 };
+use phalanx_gateway::test_message::{self, SEND, TestMessage};
 use phalanx_gateway::{Answer, Connections, PART_MARK};
 
 use crate::address::{Address, EntityPath};
 use crate::entity::{self, DEAD_LETTER_SUFFIX, Entity, EntityKind};
+use crate::send::Destination;
 use crate::{Scope, ServiceBusGateway, State, rules};
 
 const QUEUE: &str = "queue";
@@ -112,6 +115,36 @@ impl Catalog for EntityCatalog {
         current: Option<&'a Spec>,
     ) -> Answer<'a, Plan<'a>> {
         Box::pin(definition::plan(scope_of(&self.0, viewer), viewer, definition, current))
+    }
+
+    fn send_action(&self, viewer: &Viewer, object: &Object) -> Result<Action, ObjectError> {
+        if !matches!(object.id.kind.as_str(), QUEUE | TOPIC) {
+            return Err(ObjectError::no_action(&object.id, SEND));
+        }
+        viewer.require(AccessAction::Send, object.stored[0].name())?;
+        Ok(test_message::action(Some("SessionId"), "Properties"))
+    }
+
+    fn send<'a>(&'a self, viewer: &'a Viewer, object: &'a Object, message: TestMessage) -> Answer<'a, ()> {
+        Box::pin(async move {
+            let scope = scope_of(&self.0, viewer);
+            let address =
+                Address::parse(&object.id.name).ok_or_else(|| ObjectError::not_found(&object.id))?;
+            let destination = Destination::of(&scope, &address).await?;
+            let sent = AmqpMessage {
+                properties: Some(Properties {
+                    message_id: Some(viewer.client.random_id().to_string().into()),
+                    group_id: message.key,
+                    ..Properties::default()
+                }),
+                application_properties: message.headers.into_iter().collect(),
+                body: Body::Data(vec![message.body.into()]),
+                ..AmqpMessage::default()
+            };
+            let messages = destination.prepare(&sent.to_bytes(), 0)?;
+            viewer.client.send(destination.entity.name.clone(), messages).await?;
+            Ok(())
+        })
     }
 
     fn remove<'a>(&'a self, viewer: &'a Viewer, object: &'a Object, is_preview: bool) -> Answer<'a, ()> {

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use phalanx_client::AccessAction;
 use phalanx_gateway::Answer;
 use phalanx_gateway::catalog_objects::{Catalog, Entry, Plan, Selection, Viewer};
-use phalanx_gateway::objects::{Definition, Kind, Object, ObjectError, Prerequisite, Section, Spec};
+use phalanx_gateway::objects::{Action, Definition, Kind, Object, ObjectError, Prerequisite, Section, Spec};
+use phalanx_gateway::test_message::{self, SEND, TestMessage};
 use serde_json::{Value, json};
 
 use crate::call::Call;
@@ -17,6 +18,7 @@ use crate::queue::{Arn, name};
 use crate::sns::{subscription, topic};
 use crate::wire::{ApiError, Input, errors};
 use crate::{actions, sns};
+pub(crate) use queues::is_of_sqs;
 
 pub(crate) const QUEUE: &str = "queue";
 pub(crate) const TOPIC: &str = "topic";
@@ -108,6 +110,35 @@ impl Catalog for SqsCatalog {
                 }
                 _ => Err(ObjectError::Invalid("a file declares a queue of SQS as [[queue]]".to_owned())),
             }
+        })
+    }
+
+    fn send_action(&self, viewer: &Viewer, object: &Object) -> Result<Action, ObjectError> {
+        if !matches!(object.id.kind.as_str(), QUEUE | TOPIC) {
+            return Err(ObjectError::no_action(&object.id, SEND));
+        }
+        viewer.require(AccessAction::Send, object.stored[0].name())?;
+        Ok(test_message::action(Some("MessageGroupId"), "Attributes"))
+    }
+
+    fn send<'a>(&'a self, viewer: &'a Viewer, object: &'a Object, message: TestMessage) -> Answer<'a, ()> {
+        Box::pin(async move {
+            let (action, address, body) = match object.id.kind.as_str() {
+                QUEUE => ("SendMessage", "QueueUrl", "MessageBody"),
+                _ => ("Publish", "TopicArn", "Message"),
+            };
+            let mut input = json!({ address: object.aliases[0], body: message.body });
+            for (name, value) in message.headers {
+                input["MessageAttributes"][name] = json!({ "DataType": "String", "StringValue": value });
+            }
+            if let Some(group) = message.key {
+                input["MessageGroupId"] = group.into();
+            }
+            // Deduplication by content would drop a second test with the same body.
+            if name::is_fifo(&object.id.name) {
+                input["MessageDeduplicationId"] = viewer.client.random_id().to_string().into();
+            }
+            run(&self.call(viewer)?, action, input).await
         })
     }
 

@@ -45,7 +45,7 @@ pub(super) async fn entries(
 }
 
 /// A queue without attributes has no annotation, only the settings that `CreateQueue` gives it.
-fn is_of_sqs(queue: &Queue) -> bool {
+pub(crate) fn is_of_sqs(queue: &Queue) -> bool {
     queue.settings.fair_by.as_deref() == Some(headers::TENANT)
         || name::is_fifo(&queue.name)
         || queue.annotations.keys().any(|key| key.starts_with("sqs."))

@@ -6,10 +6,13 @@ use std::time::Duration;
 use phalanx_client::{Admin, Extended, Queue, QueueFilter, QueueStatsQuery, QueueStatsReader};
 use phalanx_formats::escape::escape_line;
 use phalanx_gateway::objects::Stored;
+use phalanx_host::PROTOCOLS;
+use phalanx_operator::messages::maker_of;
 
 use super::{QueueJson, parts, queue_json};
 use crate::args::OutputFormat;
 use crate::gateway_data::{internal_prefix, is_hidden};
+use crate::resources::kind_path;
 use crate::terminal::output::{Outcome, note, show, table};
 
 /// The list itself needs only the catalog, so it must not wait long for shards.
@@ -35,7 +38,12 @@ pub(super) async fn run(admin: &Admin, shows_internal: bool, output: OutputForma
             return "no queues; `phalanx queue create NAME` makes one".to_owned();
         }
         let mut head = vec!["queue", "shard", "state", "settings version"];
-        head.extend(rows.iter().any(|queue| queue.object.is_some()).then_some("made as"));
+        let maker = |listed: &Extended<Queue>| {
+            maker_of(PROTOCOLS, listed).map(|protocol| kind_path(protocol.name, "queue"))
+        };
+        let has_makers = rows.iter().any(|queue| queue.object.is_some())
+            || queues.iter().any(|listed| maker(listed).is_some());
+        head.extend(has_makers.then_some("made as"));
         let row = |(queue, listed): (&QueueJson, &Extended<Queue>)| {
             let mut cells = vec![
                 queue.name.clone(),
@@ -43,7 +51,9 @@ pub(super) async fn run(admin: &Admin, shows_internal: bool, output: OutputForma
                 queue.state.clone(),
                 queue.version.to_string(),
             ];
-            cells.extend(queue.object.iter().map(|object| object.text(&queue.name)));
+            cells.extend(
+                queue.object.as_ref().map(|object| object.text(&queue.name)).or_else(|| maker(listed)),
+            );
             cells
         };
         table(&head, rows.iter().zip(&queues).map(row).collect())

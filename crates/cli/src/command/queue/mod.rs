@@ -135,8 +135,13 @@ pub async fn run(command: QueueCommand, common: &CommonArgs) -> Outcome {
         QueueCommand::DeleteMessages { sift, parked, all, yes } => {
             selection_job::delete(&client, &sift, (parked, all, yes), common.output).await
         }
-        QueueCommand::Replace(args) => replace::run(&admin, args, common.output).await,
-        QueueCommand::Redrive(sift) => selection_job::redrive(&client, &sift, common.output).await,
+        QueueCommand::Replace(args) => replace::run(&client, args, common.output).await,
+        QueueCommand::Redrive { sift, include_deferred } => {
+            selection_job::redrive(&client, &sift, include_deferred, common.output).await
+        }
+        QueueCommand::EndLease { sift, all } => {
+            selection_job::end_lease(&client, &sift, all, common.output).await
+        }
         QueueCommand::Move { sift, to, back: _, parked } => {
             selection_job::move_messages(&client, &sift, to, parked, common.output).await
         }
@@ -157,7 +162,7 @@ pub async fn run(command: QueueCommand, common: &CommonArgs) -> Outcome {
 async fn delete(client: &Client, name: &str, yes: bool, force: bool, output: OutputFormat) -> Outcome {
     let admin = client.admin();
     check_not_internal("queue", name, force)?;
-    check_not_part(&admin, &Stored::Queue(name.to_owned()), force).await?;
+    check_not_part(&admin, &Stored::Queue(name.to_owned()), force, yes).await?;
     confirm(yes, &format!("Delete queue {name} with all its messages?"))?;
     admin.delete_queue(name).await?;
     show(output, &serde_json::json!({ "deleted": name }), || format!("queue {name} is deleted"))

@@ -1,4 +1,4 @@
-//! `phalanx queue delete-messages`, `redrive` and `move`: act on all messages that match a selection.
+//! `phalanx queue delete-messages`, `redrive`, `end-lease` and `move`: act on the messages of a selection.
 
 use std::time::{Duration, SystemTime};
 
@@ -75,15 +75,30 @@ pub async fn delete(
         confirm(yes, &format!("Delete messages of queue {}?", args.name))?;
     }
     let which = to_selection(&args.which, &args.sequences, parked);
-    let totals = run(client, args, which, SelectionAction::Delete, "deleting").await?;
+    let totals = run(client, args, which, SelectionAction::Delete, "deleting", false).await?;
     show_totals(args, &totals, "deleted", output)
 }
 
 /// Runs `phalanx queue redrive`.
-pub async fn redrive(client: &Client, args: &SelectionJobArgs, output: OutputFormat) -> Outcome {
+pub async fn redrive(
+    client: &Client,
+    args: &SelectionJobArgs,
+    includes_deferred: bool,
+    output: OutputFormat,
+) -> Outcome {
     let which = to_selection(&args.which, &args.sequences, true);
-    let totals = run(client, args, which, SelectionAction::Redrive, "redriving").await?;
+    let totals = run(client, args, which, SelectionAction::Redrive, "redriving", includes_deferred).await?;
     show_totals(args, &totals, "redriven", output)
+}
+
+/// Runs `phalanx queue end-lease`.
+pub async fn end_lease(client: &Client, args: &SelectionJobArgs, all: bool, output: OutputFormat) -> Outcome {
+    let which = to_selection(&args.which, &args.sequences, false);
+    if which == Selection::default() && !all {
+        return Err(Failure::usage("select messages: sequences, --group and the like, or --all"));
+    }
+    let totals = run(client, args, which, SelectionAction::EndLease, "freeing", false).await?;
+    show_totals(args, &totals, "freed", output)
 }
 
 /// Runs `phalanx queue move`. Without `to`, dead letters return to where they came from.
@@ -96,7 +111,7 @@ pub async fn move_messages(
 ) -> Outcome {
     let which = to_selection(&args.which, &args.sequences, parked);
     let action = to.map_or(SelectionAction::MoveBack, SelectionAction::Move);
-    let totals = run(client, args, which, action, "moving").await?;
+    let totals = run(client, args, which, action, "moving", false).await?;
     show_totals(args, &totals, "moved", output)
 }
 
@@ -106,8 +121,11 @@ async fn run(
     which: Selection,
     action: SelectionAction,
     what: &str,
+    includes_deferred: bool,
 ) -> Result<JobProgress, Failure> {
-    let options = JobOptions { is_dry_run: args.dry_run, rate: args.rate, ..JobOptions::default() };
+    let options =
+        JobOptions { is_dry_run: args.dry_run, rate: args.rate, includes_deferred, ..JobOptions::default() };
+    let ends_leases = action == SelectionAction::EndLease;
     let names_parked = which.parked;
     let mut job = Box::pin(inspect(client, &args.name).await?.job(which, action, options)).await?;
     let bar = progress::bar(None, what);
@@ -117,6 +135,9 @@ async fn run(
     bar.finish_and_clear();
     if job.takes_only_parked() && !names_parked {
         note("phalanx: of a subscription, only parked messages are taken, unless --state names others");
+    }
+    if job.progress().leased > 0 && !ends_leases {
+        note("phalanx: `phalanx queue end-lease` frees a message in flight");
     }
     for warning in job.warnings() {
         note(&format!("phalanx: {}", escape_line(&warning)));

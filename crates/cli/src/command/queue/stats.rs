@@ -218,6 +218,7 @@ fn queue_json(queue: &QueueStats) -> Value {
         "delayed": queue.delayed,
         "in_flight": queue.in_flight,
         "parked": queue.parked,
+        "deferred": queue.deferred,
         "bytes": queue.bytes,
         "groups": queue.groups,
         "oldest_age_ms": queue.oldest_age.map(millis),

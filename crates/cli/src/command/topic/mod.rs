@@ -6,6 +6,7 @@ mod list;
 mod offsets;
 pub mod partitioned;
 pub mod read_log;
+mod resend;
 mod search;
 pub mod subscribe;
 mod subscription;
@@ -91,6 +92,9 @@ pub async fn topic(command: TopicCommand, common: &CommonArgs) -> Outcome {
             })
         }
         TopicCommand::Search(args) => search::run(&client, args, common.output).await,
+        TopicCommand::Resend { name, position, partition } => {
+            resend::run(&client, &name, position, partition, common.output).await
+        }
         TopicCommand::Read(args) => read_log::run(&client, args, common).await,
         TopicCommand::Offsets { name, since } => offsets::offsets(&client, &name, since, common.output).await,
         TopicCommand::Trim { name, before, yes, force } => {
@@ -107,7 +111,7 @@ pub async fn topic(command: TopicCommand, common: &CommonArgs) -> Outcome {
                     format!("{name} holds the messages of standalone subscriptions; --force deletes them");
                 return Err(Failure::new(why));
             }
-            check_not_part(&admin, &Stored::Topic(name.clone()), force).await?;
+            check_not_part(&admin, &Stored::Topic(name.clone()), force, yes).await?;
             delete(&client, &name, yes).await?;
             show(common.output, &serde_json::json!({ "deleted": name }), || {
                 format!("topic {name} is deleted")

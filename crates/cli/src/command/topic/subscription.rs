@@ -4,6 +4,7 @@ use phalanx_client::{
     Admin, Annotations, Client, Error, Extended, Place, StandaloneSubscription, Subscription,
     SubscriptionSettings, SubscriptionStart, TopicName,
 };
+use phalanx_gateway::objects::Stored;
 use serde::Serialize;
 
 use super::partitioned::PartitionedTopic;
@@ -11,6 +12,7 @@ use crate::annotations::DeclaredAnnotations;
 use crate::args::{CommonArgs, OutputFormat, StandaloneArgs, SubscriptionCommand};
 use crate::command::queue::confirm;
 use crate::command::{connect, object, with_create_hint};
+use crate::gateway_data::check_not_part;
 use crate::settings::SettingsJson;
 use crate::terminal::messages::print;
 use crate::terminal::output::{Failure, Outcome, show, table};
@@ -164,7 +166,8 @@ async fn run_in_topic(client: &Client, command: SubscriptionCommand, common: &Co
                 format!("mark {mark} {done} at sequence {sequence}")
             })
         }
-        SubscriptionCommand::Delete { topic, name, yes } => {
+        SubscriptionCommand::Delete { topic, name, yes, force } => {
+            check_not_part(&admin, &Stored::Subscription(format!("{topic}/{name}")), force, true).await?;
             confirm(yes, &format!("Delete {} with all that waits for it?", title(&topic, &name)))?;
             admin.delete_subscription(&topic, &name).await?;
             show(common.output, &serde_json::json!({ "deleted": name, "topic": topic }), || {

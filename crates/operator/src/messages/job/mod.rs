@@ -1,4 +1,4 @@
-//! Moves, sends back, redrives or deletes a selection.
+//! Moves, sends back, redrives or deletes a selection, or ends its leases.
 //!
 //! The job reads a page without bodies, decides about each message, and gives the nodes the sequences. A dry
 //! run leaves out only the last step. Where there is nothing to decide, the nodes do it all.
@@ -7,7 +7,7 @@ mod steps;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use phalanx_client::{Error, Peek, ResourceKind, Selection, SelectionAction, SelectionJob};
+use phalanx_client::{Error, MessageState, Peek, ResourceKind, Selection, SelectionAction, SelectionJob};
 use tokio::time::Instant;
 
 use crate::messages::progress::NAMED_MAX;
@@ -25,6 +25,8 @@ pub struct JobOptions {
     pub end_sequence: Option<u64>,
     /// The job fails unless the queue has this uid. Default: the one that it had when it was opened.
     pub uid: Option<u64>,
+    /// A redrive also takes deferred messages that the selection does not name by their sequences.
+    pub includes_deferred: bool,
 }
 
 /// A job on selected messages. It may be dropped at any time: each message is then in one place.
@@ -36,6 +38,8 @@ pub struct Job {
     end_sequence: u64,
     /// Why messages that are not parked stay, if they do.
     unparked_refusal: Option<&'static str>,
+    /// The number of deferred messages in the queue, if the job leaves them.
+    spared_count: Option<u64>,
     at_nodes: Option<SelectionJob>,
     /// Where the next page begins; `None`: all were read.
     next_sequence: Option<u64>,
@@ -61,6 +65,11 @@ impl InspectedQueue {
     ) -> Result<Job, Error> {
         let name = &self.location.name;
         which.parked |= action == SelectionAction::Redrive;
+        if action == SelectionAction::EndLease
+            && *which.state.get_or_insert(MessageState::Leased) != MessageState::Leased
+        {
+            return Err(Error::Invalid { message: "only messages in flight have a lease".to_owned() });
+        }
         let action =
             if action == SelectionAction::Move(String::new()) { SelectionAction::MoveBack } else { action };
         self.check_end(&which, &action, options)?;
@@ -83,7 +92,7 @@ impl InspectedQueue {
             && action != SelectionAction::MoveBack
             && which.state.is_none()
             && which.sequences.is_empty();
-        let unparked_refusal = if !is_subscription || which.parked {
+        let unparked_refusal = if !is_subscription || which.parked || action == SelectionAction::EndLease {
             None
         } else if action == SelectionAction::Delete {
             Some("of a subscription, only parked messages can be deleted")
@@ -101,6 +110,7 @@ impl InspectedQueue {
             action,
             options,
             unparked_refusal,
+            spared_count: None,
             at_nodes: None,
             next_sequence: Some(0),
             steps: VecDeque::new(),
@@ -175,6 +185,12 @@ impl Job {
                 "without the right to browse, this is only a count: some may not go back".to_owned(),
             ];
         }
+        if let Some(count @ 1..) = self.spared_count {
+            return vec![format!(
+                "a redrive leaves deferred messages, which programs ask for by sequence: the queue has \
+                 {count}. To take them, name their sequences or use `queue redrive --include-deferred`"
+            )];
+        }
         let moved_to = |target| match self.action {
             SelectionAction::MoveBack => self.progress.targets.get(target).copied(),
             _ => Some(self.progress.done),
@@ -190,6 +206,17 @@ impl Job {
         // A count of nothing needs the same right and feature level as the job.
         let nothing = Selection { sequences: vec![0], ..self.which.clone() };
         self.start_at_nodes(nothing, SelectionAction::Count).await?.finish().await?;
+        let (admin, name) = (&self.queue.admin, &self.queue.location.name);
+        let nodes_spare = self.action == SelectionAction::Redrive
+            && self.which.sequences.is_empty()
+            && admin.redrive_leaves_deferred(name).await?;
+        if nodes_spare && self.options.includes_deferred {
+            // Nodes take them only by their sequences.
+            return Ok(());
+        }
+        if nodes_spare {
+            self.spared_count = Some(admin.queue_stats_of(name).await.map_or(0, |stats| stats.deferred));
+        }
         let has_decisions = self.options.is_dry_run
             || self.action == SelectionAction::MoveBack
             || self.unparked_refusal.is_some();
@@ -233,6 +260,8 @@ impl Job {
         let rest = so_far.chosen.saturating_sub(done + so_far.leased + so_far.homeless);
         match self.unparked_refusal {
             Some(why) => self.progress.refuse(why, rest),
+            // Their leases have ended by themselves meanwhile.
+            None if self.action == SelectionAction::EndLease => {}
             None => self.progress.leaving = rest,
         }
         self.progress.refuse("their source is gone, or unknown without the right to browse", so_far.homeless);

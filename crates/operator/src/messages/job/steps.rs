@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use phalanx_client::{Error, Peek, PeekState, Peeked, Selection, SelectionAction};
+use phalanx_client::{Error, ParkedReason, Peek, PeekState, Peeked, Selection, SelectionAction};
 use phalanx_gateway::RESERVED_PREFIX;
 use tokio::time::Instant;
 
@@ -25,13 +25,16 @@ impl Job {
         let peek = Peek { from_sequence, max_messages: PAGE_MESSAGES_MAX, body_bytes_max: Some(0), ..which };
         let mut page = self.queue.peek(peek).await?;
         page.messages.retain(|peeked| peeked.sequence < self.end_sequence);
+        if self.spared_count.is_some() {
+            page.messages.retain(|peeked| peeked.parked != Some(ParkedReason::Deferred));
+        }
         let mut progress = self.progress.clone();
         progress.looked_at += page.looked_at;
         progress.chosen += page.messages.len() as u64;
         let mut by_source: BTreeMap<Option<String>, Vec<u64>> = BTreeMap::new();
         for peeked in &page.messages {
             match peeked.state {
-                PeekState::Leased { .. } => progress.leased += 1,
+                PeekState::Leased { .. } if self.action != SelectionAction::EndLease => progress.leased += 1,
                 PeekState::Leaving => progress.leaving += 1,
                 _ => match self.decide(peeked).await? {
                     Ok(source) => by_source.entry(source).or_default().push(peeked.sequence),

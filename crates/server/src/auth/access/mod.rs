@@ -328,7 +328,10 @@ impl AccessControl {
         let Some(revoked) = self.check_password(&name, password).await? else {
             self.audit.record_failed_login(&name, origin);
             self.check_rules_are_current()?;
-            return Err(status::unauthenticated("the user name or the password is wrong"));
+            return Err(status::unauthenticated(
+                "the user name or the password is wrong, or the password was imported from RabbitMQ: that \
+                 holds only for RabbitMQ's protocols, until an administrator runs `phalanx access password`",
+            ));
         };
         Ok(AuthenticatedCall { revoked: Some(revoked), ..AuthenticatedCall::of(Principal::Named(name)) })
     }
