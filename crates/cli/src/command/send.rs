@@ -53,7 +53,7 @@ async fn explain(client: &Client, name: &str, error: Error) -> Failure {
         return with_create_hint("queue", name)(error);
     };
     let kind = kind_path(&detail.object.id.protocol, &detail.object.id.kind);
-    let mut failure = Failure::from(error);
+    let mut failure = Failure { missing_name: Some(name.to_owned()), ..Failure::from(error) };
     failure
         .message
         .push_str(&format!("; `phalanx object run {kind} {name} send body=TEXT` sends to the {kind}"));

@@ -412,7 +412,8 @@ def kafka_at_night():
     submit("change-object?kind=kafka.topic&name=views&do=send", **{"input-body": "a\r\nb", "input-partition": "6"})
     assert read()[:3] == (6, None, b"a\nb")
     send_test("kafka.topic", "views", status=1, partition=7)
-    assert "Publish one" not in page("topic?name=~gateway.kafka.coordinator")
+    run("topic", "create", "~gateway.journal")
+    assert "Publish one" not in page("topic?name=~gateway.journal")
     consumer.close()
 
 

@@ -102,12 +102,12 @@ async fn an_internal_queue_is_in_every_total_and_is_listed_while_it_is_in_troubl
     let dir = tempfile::tempdir().expect("a directory");
     let (mut cluster, shell) = start(dir.path(), 1).await;
     shell.run(&format!("queue create {TRANSIT} --length-max 2 --lease 1h")).ok();
-    shell.run(&format!("send {TRANSIT} first")).ok();
+    shell.run(&format!("send {TRANSIT} first --force")).ok();
     shell.run(&format!("receive {TRANSIT} --no-ack")).ok();
     let stats = shell.json("queue stats");
     assert_eq!((&stats["queues"], &stats["totals"]["in_flight"]), (&json!([]), &json!(1)));
 
-    shell.run(&format!("send {TRANSIT} second")).ok();
+    shell.run(&format!("send {TRANSIT} second --force")).ok();
     for line in ["queue list", "queue stats", "top --once --interval 200ms", "find dead"] {
         assert!(shell.run(&format!("{line} -o json")).ok().contains(TRANSIT), "{line}");
     }

@@ -147,7 +147,10 @@ pub async fn explain(failure: Failure, common: &CommonArgs) -> Failure {
     let Ok(Some(topic)) = PartitionedTopic::find(&client.admin(), whole).await else { return failure };
     let (_, first) = &topic.partitions[0];
     Failure::new(if subscription.is_empty() {
-        format!("{topic}: `phalanx topic read {whole}` reads it; sends go to one, such as '{first}'")
+        format!(
+            "{topic}: `phalanx topic read {whole}` reads it; sends go to one, such as '{first}', and \
+             `phalanx object run topic {whole} send body=TEXT key=KEY` chooses it by the key"
+        )
     } else {
         format!("there is no queue {name}: {topic}, whose queues `phalanx subscription list {whole}` names")
     })
