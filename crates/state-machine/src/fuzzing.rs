@@ -7,6 +7,7 @@
 use bytes::Bytes;
 use prost::Message;
 
+use crate::books::QueueBooks;
 use crate::catalog::QueueEntry;
 use crate::catalog::records::RecordRow;
 use crate::command::{Batch, CommandKind, GroupRow, NodeRow, PutQueue};
@@ -44,9 +45,10 @@ pub fn batch(data: &[u8]) -> bool {
 
 /// The value of a checkpoint row, of any kind.
 pub fn row(data: &[u8]) -> bool {
-    let readers: [fn(&[u8]) -> bool; 16] = [
+    let readers: [fn(&[u8]) -> bool; 17] = [
         message::<MachineRow>,
         message::<QueueRow>,
+        message::<QueueBooks>,
         message::<ConsumerRow>,
         message::<PageRow>,
         message::<PageStateRow>,

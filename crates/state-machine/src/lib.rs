@@ -5,6 +5,7 @@
 //! randomness, threads or async. Time is an argument.
 #![deny(missing_docs)]
 
+pub mod books;
 pub mod catalog;
 pub mod command;
 pub mod digest;

@@ -20,6 +20,7 @@ use crate::wall_clock::{ApplyTime, WallClock};
 pub mod accounting;
 mod activity;
 pub mod binding_transfer;
+mod books;
 mod cancel;
 mod checkpoint;
 mod commands;
@@ -49,6 +50,7 @@ pub use crate::queue::selectors::{
 };
 pub use crate::queue::{BodyCheck, Isolation, LogProducer, LogView, MessageTransaction, OffsetMessage};
 pub use activity::{QueueActivity, QueueUsage};
+pub use books::BooksScope;
 pub use damaged_page::replacement_page;
 pub use interface::{
     Changes, Conditions, ConsumerInfo, DelayedPage, Entry, GroupInfo, GroupKey, GroupKeyPage, GroupPage,
@@ -85,6 +87,7 @@ pub struct Machine {
     topics: BTreeMap<QueueUid, Box<Queue>>,
     /// Queues that were dropped here: a late command must not create one again.
     tombstones: BTreeSet<QueueUid>,
+    deleted_books: books::DeletedBooks,
     /// Queues that moved to or from another shard, or are about to.
     migrations: BTreeMap<QueueUid, queue_migration::MigrationState>,
     /// Queues by the machine time at which something is due in them.
@@ -170,6 +173,7 @@ impl Machine {
             queues: BTreeMap::new(),
             topics: BTreeMap::new(),
             tombstones: BTreeSet::new(),
+            deleted_books: books::DeletedBooks::default(),
             migrations: BTreeMap::new(),
             due: BTreeSet::new(),
             wall_due: BTreeSet::new(),

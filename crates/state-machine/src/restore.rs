@@ -17,8 +17,8 @@ use crate::command::{
     Access, PutPolicy, QueueKind, QueueSettings, RestoredRow, Source, TopicPosition, TopicPositionKind,
 };
 use crate::feature_level::{
-    DEDUP_OPTIONS_LEVEL, ENQUEUE_DUE_LEVEL, GATEWAY_OPTIONS_LEVEL, ID_MEMORY_LEVEL, KEY_RETENTION_LEVEL,
-    LAST_HOLDER_LEVEL, LEVEL, OFFSETS_LEVEL, RESTORED_RULES_LEVEL, STANDALONE_LEVEL,
+    BOOKS_LEVEL, DEDUP_OPTIONS_LEVEL, ENQUEUE_DUE_LEVEL, GATEWAY_OPTIONS_LEVEL, ID_MEMORY_LEVEL,
+    KEY_RETENTION_LEVEL, LAST_HOLDER_LEVEL, LEVEL, OFFSETS_LEVEL, RESTORED_RULES_LEVEL, STANDALONE_LEVEL,
 };
 use crate::ids::{QueueUid, RaftGroupId, Sequence};
 use crate::limits::{TOKENS_PER_QUEUE, first_token};
@@ -312,6 +312,8 @@ impl Translator {
                 row.name
             )));
         }
+        // Older nodes keep no books. They open anew after the upgrade.
+        row.books.take_if(|_| self.level < BOOKS_LEVEL);
         self.is_in_topic = row.kind == QueueKind::Topic as i32;
         // With `keep_scheduled`, the inboxes of its bindings have numbers of outboxes, not its sequences.
         if self.is_in_topic && !row.settings.keep_scheduled {

@@ -7,6 +7,7 @@
 //! 01 uid                              a queue that was dropped here (tombstone)
 //! 02                                  how far a backup is restored
 //! 03 uid                              a queue that migrated here or elsewhere, or is about to
+//! 04 uid                              the books of a queue that was dropped here
 //! 10 uid table id…                    a queue's rows, see `Table`; its queue row first
 //! 40 …                                the catalog's rows
 //! ```
@@ -18,6 +19,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use crate::books::BooksRow;
 use crate::command::{NewMessage, QueueKind, QueueSettings, Source};
 use crate::ids::{QueueUid, Sequence, TimestampMs, Token};
 
@@ -49,6 +51,8 @@ pub const TOMBSTONE: u8 = 0x01;
 pub const RESTORE: u8 = 0x02;
 /// First key byte of the rows about migrations.
 pub const MIGRATION: u8 = 0x03;
+/// First key byte of the books of deleted queues.
+pub const DELETED_BOOKS: u8 = 0x04;
 /// First key byte of a queue's rows.
 pub const QUEUE: u8 = 0x10;
 /// First key byte of the catalog's rows.
@@ -153,6 +157,10 @@ pub fn tombstone_key(uid: QueueUid) -> Bytes {
 #[must_use]
 pub fn migration_key(uid: QueueUid) -> Bytes {
     uid_key(MIGRATION, uid)
+}
+
+pub(crate) fn deleted_books_key(uid: QueueUid) -> Bytes {
+    uid_key(DELETED_BOOKS, uid)
 }
 
 fn uid_key(table: u8, uid: QueueUid) -> Bytes {
@@ -434,6 +442,9 @@ pub struct QueueRow {
     /// Of a subscription: its time to live counts at the earliest from this machine time.
     #[prost(uint64, tag = "83")]
     pub ttl_start_ms: TimestampMs,
+    /// Set once its books are open.
+    #[prost(message, optional, tag = "85")]
+    pub books: Option<BooksRow>,
 }
 
 /// The last round that a fair queue has reached in one priority. Stored.

@@ -259,6 +259,8 @@ pub enum EventKind {
     MoveFailed { uid: u64, why: String },
     /// A replica could start from its pages, but not from their indexes.
     WrongPageIndex { node: u64, group: u64 },
+    /// A replica had a queue whose books did not balance.
+    UnbalancedBooks { node: u64, books: String },
 }
 
 /// An event with its simulated time.

@@ -114,7 +114,7 @@ impl Groups {
                 return Err(refusal("another replica may have the bodies"));
             }
             let mut queues = DamagedQueues::default();
-            let (machine, pages) = load_with_replacements(&checkpoint, &spec, mode, &mut queues)?;
+            let (mut machine, mut pages) = load_with_replacements(&checkpoint, &spec, mode, &mut queues)?;
             if pages.is_empty() || machine.level() < LOST_BODIES_LEVEL {
                 return Err(refusal("no page is damaged, or its feature level knows no lost bodies"));
             }
@@ -131,6 +131,7 @@ impl Groups {
                 pages = pages.len(),
                 "the bodies of damaged pages are given up"
             );
+            pages.extend(machine.count_damage());
             let changes = pages.into_iter().map(|(key, page)| (key, Some(page))).collect();
             checkpoint
                 .commit(ManifestFields { digest: machine.digest(), ..fields }, changes, Vec::new())

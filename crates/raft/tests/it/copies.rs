@@ -254,7 +254,7 @@ fn backups_beside_each_other_and_a_copy_keep_their_state_while_all_of_it_is_cons
     let (sent, first) = (cluster.sent_total(cluster.leader(1), 1), backup());
     cluster.send(1, 1, b"only in the second");
     let second = backup();
-    let delete = DeleteMessages { uid: QUEUE, sequences: (1..=sent + 1).collect() };
+    let delete = DeleteMessages { uid: QUEUE, sequences: (1..=sent + 1).collect(), end_reason: 0 };
     cluster.propose(1, &CommandKind::DeleteMessages(delete));
     cluster.block_on(leader.checkpoint_now()).expect("checkpoint");
     assert_eq!(messages_in(&cluster, backup()), 0);

@@ -5,6 +5,7 @@ use bytes::Bytes;
 #[cfg(doc)]
 use super::CommandKind;
 use super::{AckOrder, GroupMode, HeaderChanges};
+use crate::books::EndReason;
 use crate::ids::{Id128, QueueUid, Sequence, Token};
 
 /// See [`CommandKind::Receive`]. A repeated request gets the same leases again, as far as they are live. An
@@ -313,6 +314,9 @@ pub struct SettleItem {
     /// Ack: what it does while an earlier message of its group is unsettled.
     #[prost(enumeration = "AckOrder", tag = "60")]
     pub ack_order: i32,
+    /// Ack: how the books count the message, if not as acknowledged.
+    #[prost(enumeration = "EndReason", tag = "85")]
+    pub end_reason: i32,
 }
 
 /// Names a delivery whose lease the machine may have forgotten.

@@ -135,4 +135,10 @@ pub struct TrimTopic {
     /// The log begins with this record, unless it begins later already.
     #[prost(uint64, tag = "2")]
     pub before: Offset,
+    /// A consumer group has not read the records from here up to `unread_end`.
+    #[prost(uint64, tag = "3")]
+    pub unread_from: Offset,
+    /// 0 = nothing is reported as unread.
+    #[prost(uint64, tag = "4")]
+    pub unread_end: Offset,
 }

@@ -5,6 +5,7 @@ use bytes::Bytes;
 #[cfg(doc)]
 use super::CommandKind;
 use super::{HeldState, Settle};
+use crate::books::EndReason;
 use crate::ids::{Id128, QueueUid, Sequence, TimestampMs};
 
 /// See [`CommandKind::DeleteMessages`]. Messages in flight stay. Of a subscription only parked messages can
@@ -17,6 +18,9 @@ pub struct DeleteMessages {
     /// The messages to delete.
     #[prost(uint64, repeated, tag = "2")]
     pub sequences: Vec<Sequence>,
+    /// How the books count them, if not as deleted. Cancellations and transactions ignore it.
+    #[prost(enumeration = "EndReason", tag = "85")]
+    pub end_reason: i32,
 }
 
 /// See [`CommandKind::MoveMessages`]. Messages in flight stay. A subscription must have pulled them, and

@@ -40,8 +40,10 @@ impl Machine {
 
     /// Recounts the queues that this entry touched, and tells which of them have something to deliver.
     pub(super) fn finish_entry(&mut self, effects: &mut Effects) {
+        let now = self.apply_time();
         for uid in std::mem::take(&mut self.touched) {
             let Some(queue) = queue_mut(&mut self.queues, &mut self.topics, uid) else { continue };
+            queue.finish_books(now);
             if queue.has_offer() {
                 effects.push(Effect::Ready { uid });
             }

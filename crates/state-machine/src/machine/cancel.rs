@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use super::{Machine, mark_touched};
+use crate::books::EndReason;
 use crate::command::DeleteMessages;
 use crate::effects::Effects;
 use crate::ids::Sequence;
 use crate::limits::PULLS_PER_COMMAND_MAX;
 use crate::reply::{Rejection, Reply};
-use crate::rows::ScheduleMark;
 
 /// Most messages that all subscriptions together pull to reach the cancelled ones.
 const PULLS_PER_CANCEL_MAX: usize = 4 * PULLS_PER_COMMAND_MAX;
@@ -34,7 +34,7 @@ impl Machine {
         if let Some(topic) = self.topics.get_mut(&cancel.uid) {
             mark_touched(&mut self.touched, topic);
             with_copies.extend(removed.iter().flat_map(|sequence| topic.copies_of(*sequence)));
-            with_copies.iter().for_each(|sequence| topic.end_schedule(*sequence, ScheduleMark::Cancelled));
+            with_copies.iter().for_each(|sequence| topic.drop_scheduled(*sequence, EndReason::Cancelled));
             uids = topic.topic().into_iter().flat_map(|topic| topic.subscriptions()).collect();
         }
         let mut budget = PULLS_PER_CANCEL_MAX;

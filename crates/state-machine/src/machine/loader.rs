@@ -226,6 +226,7 @@ impl Loader {
         }
         match key.first() {
             Some(&rows::TOMBSTONE) => self.load_tombstone(&key[1..]),
+            Some(&rows::DELETED_BOOKS) => self.machine.deleted_books.load_row(key, value),
             Some(&rows::MIGRATION) => self.load_migration(&key[1..], value),
             Some(&rows::RESTORE) if key.len() == 1 && self.machine.kind != MachineKind::Catalog => {
                 let staging = Machine::new(self.machine.kind);

@@ -4,7 +4,7 @@ use super::binding_transfer::Cascade;
 use super::{Isolation, LogView, Machine, invalid, mark_touched, queue_gone};
 use crate::command::{Append, AppendBatch, TrimTopic};
 use crate::effects::Effects;
-use crate::feature_level::{LOG_TRANSACTIONS_LEVEL, OFFSETS_LEVEL};
+use crate::feature_level::{BOOKS_LEVEL, LOG_TRANSACTIONS_LEVEL, OFFSETS_LEVEL};
 use crate::ids::QueueUid;
 use crate::limits::{
     APPEND_BATCHES_MAX, APPEND_CONDITIONS_MAX, FANOUT_MAX, SEND_BYTES_MAX, SEND_MESSAGES_MAX,
@@ -74,9 +74,20 @@ impl Machine {
         if let Some(refusal) = self.refuse_log_command(trim.uid) {
             return refusal;
         }
+        let now = self.apply_time();
         let Some(topic) = self.topics.get_mut(&trim.uid) else { return queue_gone() };
         mark_touched(&mut self.touched, topic);
-        topic.trim_log(trim.before, self.now_ms).map_or_else(Reply::Rejected, Reply::Trimmed)
+        let reports = trim.unread_end != 0 && now.level >= BOOKS_LEVEL;
+        // A mere report is also taken by a topic that cannot be trimmed.
+        let bounds = if reports && trim.before == 0 {
+            Ok(topic.log_bounds())
+        } else {
+            topic.trim_log(trim.before, now.ms)
+        };
+        if reports && bounds.is_ok() {
+            topic.report_unread(trim.unread_from..trim.unread_end, now);
+        }
+        bounds.map_or_else(Reply::Rejected, Reply::Trimmed)
     }
 
     /// Below the level, this is what replicas answer that do not know the command.

@@ -71,7 +71,9 @@ impl Machine {
             ^ digest::words_if_used(70, &[self.wall.offset_ms().cast_unsigned(), self.wall.last_step_ms()]);
         let catalog = self.catalog_state().map_or(0, Catalog::digest);
         let restoring = self.restoring.as_ref().map_or(0, super::restore::RestoreState::digest);
-        head.wrapping_add(self.digest_sum).wrapping_add(catalog).wrapping_add(restoring)
+        [self.digest_sum, self.deleted_books.hash_sum, catalog, restoring]
+            .into_iter()
+            .fold(head, u64::wrapping_add)
     }
 
     /// Payload bytes in memory.

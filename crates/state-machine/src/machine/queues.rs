@@ -76,6 +76,7 @@ impl Machine {
     }
 
     pub(super) fn drop_with_tombstone(&mut self, uid: QueueUid, effects: &mut Effects) {
+        self.keep_last_books(uid);
         self.remove_queue(uid, effects);
         self.set_migration(uid, None);
         self.add_tombstone(uid);

@@ -27,6 +27,7 @@ use crate::parts::Part;
 use crate::reply::Reply;
 use crate::wall_clock::{ApplyTime, WallClock};
 
+mod books;
 mod forwarding;
 mod part;
 mod promotion;
@@ -58,6 +59,7 @@ pub(crate) use topic::copies::NO_PAST_COPIES;
 pub use topic::log_view::{Isolation, LogProducer, LogView, MessageTransaction, OffsetMessage};
 pub(crate) use topic::{Routes, parse_conditions};
 
+use books::BooksState;
 use collections::lazy::Lazy;
 use commands::schedules::Schedules;
 use store::bookkeeping::Bookkeeping;
@@ -139,6 +141,7 @@ pub(crate) struct Queue {
     /// With `priority_burst`: the messages that have left since the oldest one had its turn.
     priority_turn: u64,
     totals: Totals,
+    books: BooksState,
     /// What the machine's totals and the checkpoint have of it.
     bookkeeping: Bookkeeping,
 }
@@ -160,6 +163,7 @@ impl Queue {
             messages: Messages::new(role.order(&put.settings), first_sequence, first_token),
             role,
             totals: Totals::default(),
+            books: BooksState::default(),
             idle_expiry: IdleExpiry::default(),
             revisions: Lazy::default(),
             priority_turn: 0,

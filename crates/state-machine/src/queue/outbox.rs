@@ -12,6 +12,7 @@
 
 use super::store::messages::{OutboxEntry, PendingTransfer, SlotState};
 use super::{ApplyContext, Queue};
+use crate::books::EndReason;
 use crate::command::{MoveMessages, ParkUndeliverable, QueueKind, Redrive};
 use crate::feature_level::{ORDERED_TRANSIT_LEVEL, RECEIVER_OPTIONS_LEVEL};
 use crate::ids::{QueueUid, Sequence};
@@ -57,7 +58,7 @@ impl Queue {
             Some(target) => {
                 self.move_to_outbox(sequence, PendingTransfer { target, reason, left_ms: now.ms }, now.level)
             }
-            None => self.remove_unleased(sequence, now.level).is_some(),
+            None => self.remove_unleased(sequence, reason_of_drop(reason), now.level).is_some(),
         }
     }
 
@@ -173,9 +174,11 @@ impl Queue {
     /// Removes the messages that have arrived at their target, up to the number `through`.
     pub(crate) fn remove_arrived(&mut self, target: QueueUid, through: u64) {
         let there = self.messages.outbox().entries_for(target).take_while(|(number, _)| *number <= through);
-        let there: Vec<Sequence> = there.take(SEND_MESSAGES_MAX).map(|(_, entry)| entry.sequence).collect();
-        for sequence in there {
-            self.remove_without_round(sequence);
+        let there: Vec<OutboxEntry> = there.take(SEND_MESSAGES_MAX).map(|(_, entry)| *entry).collect();
+        for OutboxEntry { sequence, transfer, .. } in there {
+            let reason =
+                if transfer.reason.is_dead_letter() { EndReason::DeadLettered } else { EndReason::Moved };
+            self.remove_without_round(sequence, reason);
         }
     }
 
@@ -220,5 +223,16 @@ impl Queue {
             self.redrive(context, &Redrive { uid: self.uid(), sequences });
         }
         Reply::Done
+    }
+}
+
+/// How the books count a message that has to leave and has no target.
+fn reason_of_drop(reason: LeaveReason) -> EndReason {
+    match reason {
+        LeaveReason::Rejected => EndReason::Rejected,
+        LeaveReason::MaxDeliveries => EndReason::OutOfAttempts,
+        LeaveReason::Expired => EndReason::Expired,
+        LeaveReason::Overflow => EndReason::OverLimit,
+        _ => EndReason::NoRoute,
     }
 }

@@ -3,6 +3,7 @@
 //! See `tests/golden/README.md`. Every field of a sample has a unique value other than the default, so that a
 //! field with a changed number or type does not go unnoticed.
 
+mod books;
 mod catalog_commands;
 mod checkpoint;
 mod commands;
@@ -97,6 +98,7 @@ fn golden_files_are_all_checked_by_some_test() {
         .collect();
     names.sort();
     let mut known: Vec<String> = commands::names().into_iter().chain(rows::names()).collect();
+    known.extend(books::NAMES.map(str::to_owned));
     known.extend(checkpoint::NAMES.map(str::to_owned));
     known.extend(group_modes::NAMES.map(str::to_owned));
     known.extend(options::NAMES.map(str::to_owned));

@@ -5,6 +5,7 @@
 mod access;
 mod annotations;
 mod bindings;
+mod books;
 mod bounded;
 mod catalog;
 mod commitment;

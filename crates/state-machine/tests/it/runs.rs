@@ -158,7 +158,7 @@ impl History {
             }
             11 => {
                 let sequences = (0..5).map(|_| self.sent.saturating_sub(self.rng.below(200))).collect();
-                CommandKind::DeleteMessages(DeleteMessages { uid: QUEUE, sequences })
+                CommandKind::DeleteMessages(DeleteMessages { uid: QUEUE, sequences, end_reason: 0 })
             }
             _ => self.settle(consumer),
         };

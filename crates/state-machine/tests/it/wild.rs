@@ -194,6 +194,7 @@ fn settle(rng: &mut Rng) -> Settle {
             reject_details: rng.chance(20).then(|| text(rng).into()),
             header_changes: rng.chance(5).then(|| header_changes(rng)),
             failed: rng.chance(20),
+            end_reason: if rng.chance(80) { 0 } else { rng.below(80) as i32 },
             ack_order: if rng.chance(80) { 0 } else { rng.below(4) as i32 },
         })
         .collect();
@@ -418,7 +419,11 @@ fn credit(rng: &mut Rng) -> Credit {
 }
 
 fn cancel(rng: &mut Rng) -> DeleteMessages {
-    DeleteMessages { uid: uid(rng), sequences: (0..rng.below(4)).map(|_| number(rng)).collect() }
+    DeleteMessages {
+        uid: uid(rng),
+        sequences: (0..rng.below(4)).map(|_| number(rng)).collect(),
+        end_reason: 0,
+    }
 }
 
 fn of_holds_and_credit(rng: &mut Rng) -> CommandKind {
@@ -529,6 +534,7 @@ fn transaction(rng: &mut Rng) -> CommandKind {
             .map(|_| DeleteMessages {
                 uid: uid(rng),
                 sequences: (0..rng.below(3)).map(|_| number(rng)).collect(),
+                end_reason: 0,
             })
             .collect(),
     })
@@ -594,7 +600,7 @@ fn access(rng: &mut Rng) -> CommandKind {
 
 fn delete_messages(rng: &mut Rng) -> CommandKind {
     let sequences = (0..rng.below(6)).map(|_| number(rng)).collect();
-    CommandKind::DeleteMessages(DeleteMessages { uid: uid(rng), sequences })
+    CommandKind::DeleteMessages(DeleteMessages { uid: uid(rng), sequences, end_reason: 0 })
 }
 
 fn schedule(rng: &mut Rng) -> CommandKind {

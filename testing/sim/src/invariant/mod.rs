@@ -6,6 +6,7 @@
 
 mod applied;
 mod at_most_once;
+mod books;
 mod copies;
 mod dead_letters;
 mod dedup;
@@ -81,6 +82,7 @@ pub const RULES: &[(&str, Rule)] = &[
     ("all-arrive", ledger::check),
     ("copies-are-whole", copies::check),
     ("sends-go-on", sends_go_on::check),
+    ("books-balance", books::check),
     ("equal-digests", digests::check),
     ("one-leader-per-term", leaders::check),
     ("applied-never-back", applied::check),

@@ -58,12 +58,20 @@ impl World {
                 if self.last_samples.get(&(id, status.group)) != Some(&replica) {
                     self.last_samples.insert((id, status.group), replica.clone());
                     self.recorder.add(EventKind::Replica(replica));
+                    shard.group.read(|machine| self.record_unbalanced_books(id, machine));
                     if status.is_leader {
                         shard.group.read(|machine| self.record_failed_moves(machine));
                         self.seen.extend(shard.group.read(actions_in));
                     }
                 }
             }
+        }
+    }
+
+    fn record_unbalanced_books(&self, node: u64, machine: &Machine) {
+        let mut all = machine.queue_uids().filter_map(|uid| machine.books(uid, 0));
+        if let Some(books) = all.find(|books| books.unaccounted() != 0) {
+            self.recorder.add(EventKind::UnbalancedBooks { node, books: format!("{books:?}") });
         }
     }
 

@@ -1,6 +1,7 @@
 //! Consumers' streams: attach, detach, change the window, and the first entry of a leader's term.
 
 use super::grace::grace_end;
+use crate::books::EndReason;
 use crate::command::{Attach, Detach, SetWindow, TokenRange};
 use crate::feature_level::{
     CONSUMER_PROGRESS_LEVEL, GATEWAY_OPTIONS_LEVEL, GROUP_WINDOW_LEVEL, RECEIVER_OPTIONS_LEVEL,
@@ -143,8 +144,7 @@ impl Queue {
             .collect();
         for (token, is_last) in missing {
             if is_last {
-                self.end_and_remove(token, SettleResult::LeaseOver);
-                self.totals.acked += 1;
+                self.end_and_remove(token, SettleResult::LeaseOver, EndReason::Acked);
             } else if let Some(delivery) = self.repeat_delivery(token, context.topic.as_deref()) {
                 self.consumers.spend_credit(number, self.messages.bytes_of(delivery.sequence));
                 context.effects.push(Effect::Deliver {

@@ -1,5 +1,6 @@
 //! `CancelScheduled`: removes messages that wait for the time of their first delivery, and no others.
 
+use crate::books::EndReason;
 use crate::command::QueueKind;
 use crate::ids::Sequence;
 use crate::limits::{DELETE_MESSAGES_MAX, FANOUT_MAX};
@@ -41,7 +42,7 @@ impl Queue {
         for &sequence in sequences {
             self.pull_through(context, sequence, budget);
             if self.messages.get(sequence).is_some_and(|slot| slot.until().is_some()) {
-                self.remove_unleased(sequence, context.level);
+                self.remove_unleased(sequence, EndReason::Cancelled, context.level);
             }
         }
         self.assign(context);

@@ -4,13 +4,14 @@
 //! No lease is involved, so a message may leave from the middle of its group, also while a consumer holds the
 //! group: the holder keeps it, and the other messages keep their order.
 
+use crate::books::EndReason;
 use crate::command::{DeleteMessages, MoveMessages, QueueKind};
-use crate::feature_level::{EDITED_MOVES_LEVEL, SUBSCRIPTION_MOVES_LEVEL};
+use crate::feature_level::{BOOKS_LEVEL, EDITED_MOVES_LEVEL, SUBSCRIPTION_MOVES_LEVEL};
 use crate::ids::Sequence;
 use crate::limits::DELETE_MESSAGES_MAX;
 use crate::queue::store::messages::{PendingTransfer, Slot, SlotState};
 use crate::queue::{ApplyContext, Queue};
-use crate::reply::{LeaveReason, Rejection, Reply};
+use crate::reply::{LeaveReason, ParkReason, Rejection, Reply};
 
 impl Queue {
     pub(crate) fn delete_messages(
@@ -22,12 +23,14 @@ impl Queue {
         if delete.sequences.len() > DELETE_MESSAGES_MAX {
             return invalid(format!("{} sequences, at most {DELETE_MESSAGES_MAX}", delete.sequences.len()));
         }
+        // Older replicas would not add to their total of acks.
+        let named = if context.level >= BOOKS_LEVEL { delete.end_reason() } else { EndReason::Unspecified };
         let (mut removed, mut leased) = (Vec::new(), Vec::new());
         for &sequence in &delete.sequences {
             match self.messages.get(sequence).map(|slot| slot.state) {
                 Some(SlotState::Leased) => leased.push(sequence),
                 Some(state) if self.may_remove(state) => {
-                    self.remove_unleased(sequence, context.level);
+                    self.remove_unleased(sequence, named.or(EndReason::Deleted), context.level);
                     removed.push(sequence);
                 }
                 Some(_) | None => {}
@@ -91,7 +94,7 @@ impl Queue {
     pub(crate) fn take_checked(&mut self, context: &mut ApplyContext<'_>, take: &DeleteMessages) -> Reply {
         for &sequence in &take.sequences {
             if self.messages.get(sequence).is_some() {
-                self.remove_unleased(sequence, context.level);
+                self.remove_unleased(sequence, EndReason::Moved, context.level);
             }
         }
         self.assign(context);
@@ -111,17 +114,29 @@ impl Queue {
     }
 
     /// Removes a message that is not leased. Its group goes on.
-    pub(in crate::queue) fn remove_unleased(&mut self, sequence: Sequence, level: u32) -> Option<Slot> {
+    pub(in crate::queue) fn remove_unleased(
+        &mut self,
+        sequence: Sequence,
+        reason: EndReason,
+        level: u32,
+    ) -> Option<Slot> {
         let vacancy = self.messages.vacancy_of(sequence, level);
-        let slot = self.remove_without_round(sequence)?;
+        let slot = self.remove_without_round(sequence, reason)?;
         self.messages.close_round_gap(&mut self.consumers, vacancy);
         Some(slot)
     }
 
     /// The same for a message that has no place in a fair queue: one of a subscription, or in the outbox.
-    pub(in crate::queue) fn remove_without_round(&mut self, sequence: Sequence) -> Option<Slot> {
+    pub(in crate::queue) fn remove_without_round(
+        &mut self,
+        sequence: Sequence,
+        reason: EndReason,
+    ) -> Option<Slot> {
         let slot = self.messages.remove(&mut self.consumers, sequence)?;
         self.release_in_topic(sequence);
+        // It was lost before anybody removed what was left of it.
+        let is_damaged = reason.is_discard() && slot.park_reason() == ParkReason::Damaged;
+        self.count_end(if is_damaged { EndReason::Damaged } else { reason }, 1);
         Some(slot)
     }
 }

@@ -9,6 +9,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::books::EndReason;
 use crate::command::{DeliveryOptions, DueMessage, NewMessage, Send};
 use crate::feature_level::ENQUEUE_DUE_LEVEL;
 use crate::ids::Sequence;
@@ -92,13 +93,22 @@ impl Queue {
             due.truncate(due.len() / 2);
         }
         for (sequence, _) in due {
-            if self.topic().is_some() {
-                self.end_schedule(sequence, ScheduleMark::Cancelled);
-            } else {
-                self.remove_unleased(sequence, context.level);
+            match (self.topic().is_some(), self.is_deleted_topic()) {
+                (true, true) => self.drop_scheduled(sequence, EndReason::QueueDeleted),
+                (true, false) => self.end_schedule(sequence, ScheduleMark::Cancelled),
+                (false, true) => _ = self.remove_unleased(sequence, EndReason::QueueDeleted, context.level),
+                (false, false) => self.remove_entered(sequence, context.level),
             }
         }
         self.assign_and_evict(context, 0);
+    }
+
+    /// This is no end for the books: the message goes on under its new sequence.
+    fn remove_entered(&mut self, sequence: Sequence, level: u32) {
+        let vacancy = self.messages.vacancy_of(sequence, level);
+        if self.messages.remove(&mut self.consumers, sequence).is_some() {
+            self.messages.close_round_gap(&mut self.consumers, vacancy);
+        }
     }
 
     /// The time to live that filters see, ms. A message that asked to be scheduled has the limit of its topic

@@ -7,6 +7,7 @@
 //!
 //! A late nack, under the same condition, sets how long the message waits before its next delivery.
 
+use crate::books::EndReason;
 use crate::command::{LateAck, SettleAction, SettleItem};
 use crate::feature_level::{GATEWAY_OPTIONS_LEVEL, RECEIVER_OPTIONS_LEVEL, STANDBY_LEVEL};
 use crate::limits::LEASE_MAX_MS;
@@ -87,8 +88,7 @@ impl Queue {
         if !waits || !was_delivered || self.finished_attempts(&slot, level) > attempt {
             return false;
         }
-        self.remove_unleased(sequence, level);
-        self.totals.acked += 1;
+        self.remove_unleased(sequence, EndReason::Acked, level);
         true
     }
 }

@@ -1,6 +1,7 @@
 //! `Purge` and the end of a queue. Both take O(1) for the messages; later entries free the memory in slices.
 //! Only a purge that must leave some messages removes the others one by one, a page in each command.
 
+use crate::books::EndReason;
 use crate::command::Purge;
 use crate::feature_level::GATEWAY_OPTIONS_LEVEL;
 use crate::ids::Sequence;
@@ -58,7 +59,7 @@ impl Queue {
         }
         // What is withheld has not reached a subscription yet, so its purge leaves that.
         let withheld = context.topic.as_deref().and_then(|topic| self.copy_withheld(topic));
-        let (reply, deferred) = self.purge_all(context);
+        let (reply, deferred) = self.purge_all(context, EndReason::Purged, 0);
         if let Some(topic) = context.topic.as_deref_mut() {
             match withheld {
                 Some(withheld) => _ = self.start_with_backlog(topic, &withheld),
@@ -79,14 +80,22 @@ impl Queue {
             .take(DELETE_MESSAGES_MAX)
             .collect();
         for sequence in &page {
-            self.remove_unleased(*sequence, context.level);
+            self.remove_unleased(*sequence, EndReason::Purged, context.level);
         }
         self.assign(context);
         Reply::Purged { count: page.len() as u64 }
     }
 
-    pub(in crate::queue) fn purge_all(&mut self, context: &mut ApplyContext<'_>) -> (Reply, DeferredFree) {
+    /// All messages end for this reason, except that a seek is about to offer `rewound` of them again.
+    pub(in crate::queue) fn purge_all(
+        &mut self,
+        context: &mut ApplyContext<'_>,
+        reason: EndReason,
+        rewound: u64,
+    ) -> (Reply, DeferredFree) {
         let count = self.messages.len() + self.waiting().0;
+        self.count_end(EndReason::Rewound, rewound);
+        self.count_end(reason, count.saturating_sub(rewound));
         for (number, consumer) in self.consumers.iter() {
             for (token, _) in self.leases_of(number) {
                 let (uid, consumer, reason) = (self.uid(), consumer.id, ReturnReason::Unspecified);

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::iter::Peekable;
 
+use crate::books::EndReason;
 use crate::command::{AckOrder, GroupMode, LateAck, Settle, SettleAction, SettleItem, TokenRange};
 use crate::feature_level::{
     ENDS_LEVEL, FAILED_PARKS_LEVEL, GATEWAY_OPTIONS_LEVEL, GROUP_MODES_LEVEL, HOLDS_LEVEL, LOST_BODIES_LEVEL,
@@ -253,8 +254,11 @@ impl Queue {
                 if item.group_state.is_none() && item.ack_order() == AckOrder::Any {
                     self.messages.leases().grow_run(run, following);
                 }
-                self.end_and_remove_run(run, SettleResult::Acked);
-                self.totals.acked += u64::from(run.tokens.len());
+                let reason = item.end_reason().or(EndReason::Acked);
+                self.end_and_remove_run(run, SettleResult::Acked, reason);
+                if reason != EndReason::Acked {
+                    self.count_relabelled_acks(run.tokens.len().into());
+                }
                 SettleResult::Acked
             }
             SettleAction::Reject => {

@@ -3,6 +3,7 @@
 //! An ack that waits leaves its message leased. If an earlier message returns, that lease ends with it as any
 //! other does, and the message comes again. If the earlier messages leave, the ack takes effect.
 
+use crate::books::EndReason;
 use crate::command::{AckOrder, SettleAction, SettleItem};
 use crate::feature_level::GROUP_MODES_LEVEL;
 use crate::ids::Token;
@@ -61,8 +62,7 @@ impl Queue {
             && let Some(&lease) = self.messages.leases().get(token)
         {
             next = self.ack_behind(token);
-            self.remove_run(&LeaseRun::of(token, &lease), SettleResult::Acked);
-            self.totals.acked += 1;
+            self.remove_run(&LeaseRun::of(token, &lease), SettleResult::Acked, EndReason::Acked);
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Leases that end: whether their messages go, wait, or come again.
 
+use crate::books::EndReason;
 use crate::feature_level::{GROUP_MODES_LEVEL, LAST_HOLDER_LEVEL, SUSPECTS_LEVEL};
 use crate::ids::{TimestampMs, Token};
 use crate::limits::YIELD_MAX_MS;
@@ -10,25 +11,31 @@ use crate::reply::{Effect, LeaveReason, ParkReason, ReturnReason, SettleResult};
 
 impl Queue {
     /// Ends a lease and removes its message for good.
-    pub(in crate::queue) fn end_and_remove(&mut self, token: Token, result: SettleResult) {
+    pub(in crate::queue) fn end_and_remove(&mut self, token: Token, result: SettleResult, reason: EndReason) {
         if let Some(lease) = self.messages.leases().get(token) {
-            self.end_and_remove_run(&LeaseRun::of(token, lease), result);
+            self.end_and_remove_run(&LeaseRun::of(token, lease), result, reason);
         }
     }
 
     /// Ends leases and removes their messages for good.
-    pub(in crate::queue) fn end_and_remove_run(&mut self, run: &LeaseRun, result: SettleResult) {
+    pub(in crate::queue) fn end_and_remove_run(
+        &mut self,
+        run: &LeaseRun,
+        result: SettleResult,
+        reason: EndReason,
+    ) {
         // While acks wait, a run has a single lease.
         let waiting = run.tokens.iter().next().and_then(|token| self.ack_behind(token));
-        self.remove_run(run, result);
+        self.remove_run(run, result, reason);
         self.finish_acks(waiting);
     }
 
     /// As [`Self::end_and_remove_run`], without the acks that have waited for these messages.
-    pub(super) fn remove_run(&mut self, run: &LeaseRun, result: SettleResult) {
+    pub(super) fn remove_run(&mut self, run: &LeaseRun, result: SettleResult, reason: EndReason) {
         self.messages.remove_leased(&mut self.consumers, run);
         run.sequences.iter().for_each(|sequence| self.release_in_topic(sequence));
         self.consumers.record_results(run.first.consumer, run.tokens, result);
+        self.count_end(reason, run.tokens.len().into());
     }
 
     /// Ends the lease of an auto-acknowledged message, which its holder did not return: nobody gets it any
@@ -42,15 +49,14 @@ impl Queue {
         if let Some(lease) = self.messages.leases().get(token) {
             self.notify_lease_ended(context, lease.consumer, token, reason);
         }
-        self.end_and_remove(token, SettleResult::LeaseOver);
-        self.totals.acked += 1;
+        self.end_and_remove(token, SettleResult::LeaseOver, EndReason::Acked);
     }
 
     /// Ends a lease whose message its consumer rejected.
     pub(in crate::queue) fn end_and_reject(&mut self, token: Token, now_ms: TimestampMs, level: u32) {
         self.totals.rejected += 1;
         match self.dead_letter_target(LeaveReason::Rejected) {
-            None => self.end_and_remove(token, SettleResult::Rejected),
+            None => self.end_and_remove(token, SettleResult::Rejected, EndReason::Rejected),
             Some(target) => {
                 let end = LeaseEnd { reason: ReturnReason::Nacked, now_ms };
                 let transfer = PendingTransfer { target, reason: LeaveReason::Rejected, left_ms: now_ms };
@@ -182,7 +188,7 @@ impl Queue {
         self.notify_lease_ended(context, lease.consumer, token, ReturnReason::GroupReturned);
         if is_removed {
             self.release_in_topic(lease.sequence);
-            self.totals.acked += 1;
+            self.count_end(EndReason::Acked, 1);
         } else if self.keeps_deadlines(lease.consumer, end.reason) && !lease.has_waiting_ack() {
             if lease.leaves_dead_letter_to_receive() && self.counts_whole_batches(context.level) {
                 self.messages.count_delivery(&self.consumers, &lease, end);

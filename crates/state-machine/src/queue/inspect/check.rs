@@ -13,6 +13,7 @@ impl Queue {
         self.group_states.check()?;
         self.inboxes.check()?;
         self.check_record_log()?;
+        self.check_books()?;
         self.idempotency.check()
     }
 

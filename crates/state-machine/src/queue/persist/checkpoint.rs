@@ -55,7 +55,7 @@ impl Queue {
         (rows, payload_bytes + rows as u64 * 128)
     }
 
-    fn row(&self) -> QueueRow {
+    pub(crate) fn row(&self) -> QueueRow {
         let (namespace, name) = self.full_name();
         let [dedup_first, send_requests_first, receive_requests_first] = self.idempotency.first_ids();
         let mut row = QueueRow {
@@ -83,6 +83,7 @@ impl Queue {
             last_outbox_number: self.messages.outbox().last_number(),
             dead_letter_total: self.totals.dead,
             dropped_total: self.totals.dropped,
+            books: self.books.to_row(),
             rounds: self.messages.reached_rounds(),
             priority_turn: self.priority_turn,
             revisions: self.revisions.to_rows(),

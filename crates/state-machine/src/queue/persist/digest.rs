@@ -12,7 +12,7 @@ use crate::queue::Queue;
 impl Queue {
     /// Hash of everything in the logical state of the queue. Call at the end of an entry.
     pub(crate) fn digest(&mut self) -> u64 {
-        self.digest_with(words_if_used(58, &[self.row_uid() ^ self.uid()]))
+        self.digest_with(words_if_used(58, &[self.row_uid() ^ self.uid()]) ^ self.books.hash())
     }
 
     /// Hashes that leave out where its rows are.
@@ -20,7 +20,7 @@ impl Queue {
         let numbers = self.numbers(None);
         let counters = [
             self.uid(),
-            self.counters_hash(),
+            self.counters_hash() ^ self.books.hash_of_ends(),
             numbers.ready_count,
             numbers.delayed_count,
             numbers.parked_count,
@@ -32,10 +32,11 @@ impl Queue {
         MoveProof { digest: self.digest_with(0), counters: digest::words(58, &counters) }
     }
 
-    fn digest_with(&mut self, row_uid_hash: u64) -> u64 {
+    /// `local_hash` covers what may differ between the source and the destination of a move.
+    fn digest_with(&mut self, local_hash: u64) -> u64 {
         let consumers = self.consumers.update_digest();
         let sums = [
-            self.head_hash() ^ row_uid_hash,
+            self.head_hash() ^ local_hash,
             self.role.hash(),
             self.messages.hash_sum(),
             consumers,

@@ -10,6 +10,7 @@ use crate::ids::{QueueUid, Sequence};
 use crate::invariants::ensure;
 use crate::limits::{COUNTER_END, SOURCES_MAX};
 use crate::machine::LoadError;
+use crate::queue::books::BooksState;
 use crate::queue::persist::rows::{decode, parse_number};
 use crate::queue::store::bookkeeping::Bookkeeping;
 use crate::queue::store::consumers::Consumers;
@@ -95,6 +96,7 @@ impl QueueLoader {
         queue.priority_turn = row.priority_turn;
         queue.revisions = Revisions::of_rows(&row.revisions)?;
         queue.totals = load_totals(&row)?;
+        queue.books = BooksState::of_row(row.books.as_ref(), row.acked_total)?;
         let order = queue.role.order(&put.settings);
         let messages = MessagesLoader::new(&row, order, queue.kind() == QueueKind::Queue)?;
         Ok(Self { queue, messages, idempotency: IdempotencyLoader::new(&row)? })
@@ -181,6 +183,7 @@ impl QueueLoader {
         queue.check_copies()?;
         queue.load_hold_counts();
         queue.count_retained();
+        queue.count_scheduled();
         queue.load_latest();
         queue.shrink();
         queue.bookkeeping = Bookkeeping::loaded(queue.messages.start_sequence());

@@ -5,6 +5,7 @@
 //! may be gone. Messages in the outbox are never evicted. A command evicts a bounded number; the rest is due
 //! at once. A send is refused only if its last message has no room beside those that cannot be evicted.
 
+use crate::books::EndReason;
 use crate::command::Overflow;
 use crate::ids::Sequence;
 use crate::limits::{SEND_BYTES_MAX, SEND_MESSAGES_MAX};
@@ -122,7 +123,7 @@ impl Queue {
         if self.dead_letters_oldest() {
             self.dead_letter_or_drop(sequence, LeaveReason::Overflow, now);
         } else {
-            self.remove_unleased(sequence, now.level);
+            self.remove_unleased(sequence, EndReason::OverLimit, now.level);
             self.totals.dropped += 1;
         }
     }

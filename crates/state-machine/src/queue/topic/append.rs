@@ -76,6 +76,8 @@ impl Queue {
         let appended = AppendedBatchRow { record_count, first_offset, first_sequence };
         self.record_batch(batch, appended, plan.routes.copies.messages.len(), context.now_ms);
         let sent = self.send_prepared(context, &batch.send, plan);
+        // The send has counted messages, but the books count records.
+        self.count_accepted(i64::from(record_count) - i64::from(is_marker) - i64::from(sent.count));
         if let Some(request) = batch.send.request {
             self.idempotency.remember_appended(request, &sent, first_offset, context.now_ms);
         }

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use super::chunk_masks;
 use super::copies::NO_PAST_COPIES;
 use super::subscription::{ReplayRange, Subscription, takes_all};
+use crate::books::EndReason;
 use crate::command::{Backlog, Replay};
 use crate::ids::Sequence;
 use crate::queue::collections::seq_map::{bit_of, bits, chunk_of, first_in_chunk};
@@ -81,14 +82,25 @@ impl Queue {
         context: &mut ApplyContext<'_>,
         copy: &BacklogCopy,
     ) -> (Reply, Option<DeferredFree>) {
+        let released_end = context.topic.as_deref().map_or(0, Self::released_end);
+        let rewound = copy.sequences().filter(|at| *at < released_end && self.has_unsettled(*at)).count();
         // The topic removes what this releases only in a later step, so the copy stays whole.
-        let (_, deferred) = self.purge_all(context);
+        let (_, deferred) = self.purge_all(context, EndReason::Skipped, rewound as u64);
         if let Some(subscription) = self.subscription_mut().filter(|_| copy.restarts_ttl) {
             subscription.ttl.restart(context.now_ms);
         }
         let sequence = context.topic.as_deref_mut().map_or(0, |topic| self.start_with_backlog(topic, copy));
         self.assign(context);
         (Reply::Position { sequence }, Some(deferred))
+    }
+
+    /// Whether this subscription has pulled a live message of its topic, or has yet to.
+    fn has_unsettled(&self, sequence: Sequence) -> bool {
+        if sequence < self.messages.next_sequence() {
+            return self.messages.get(sequence).is_some();
+        }
+        let matches = self.subscription().and_then(|subscription| subscription.matches.as_ref());
+        matches.is_none_or(|matches| matches.contains(sequence))
     }
 
     /// Lets these messages wait for a subscription for which none waits. Returns its position.
@@ -105,6 +117,7 @@ impl Queue {
             self.give_up_cursor(topic);
         }
         self.messages.move_cursor(first);
+        self.count_accepted(copy.sequences().take_while(|at| *at < topic.released_end()).count() as i64);
         let Some(subscription) = self.subscription_mut() else { return first };
         copy.sequences().for_each(|sequence| subscription.add_match(topic, sequence, true));
         if !copy.is_matched

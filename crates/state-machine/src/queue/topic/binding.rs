@@ -8,6 +8,7 @@
 
 use phalanx_canary::Canary;
 
+use crate::books::EndReason;
 use crate::command::{DeliveryOptions, NewMessage, Send, TransferMessage, TransferTimes};
 use crate::feature_level::TRANSACTION_TARGETS_LEVEL;
 use crate::ids::{QueueUid, Sequence};
@@ -115,7 +116,8 @@ impl Queue {
             }
         }
         self.totals.delivered += count;
-        self.totals.acked += count;
+        self.count_end(EndReason::Moved, count);
+        self.count_relabelled_acks(count);
     }
 
     /// Lets a binding bring messages from now on.

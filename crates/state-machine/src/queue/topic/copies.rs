@@ -43,6 +43,8 @@ pub(super) struct Copies {
     originals: BTreeMap<Sequence, CopyRow>,
     /// The same as pairs of original and copy.
     by_original: BTreeSet<(Sequence, Sequence)>,
+    /// How many of them are scheduled messages that have yet to enter the topic.
+    pub(super) scheduled_count: u64,
     pub(super) hash_sum: u64,
     /// Copies that came or went since the last checkpoint, but not both.
     dirty: BTreeSet<Sequence>,
@@ -98,6 +100,10 @@ fn copy_hash(copy: Sequence, row: CopyRow) -> u64 {
 }
 
 impl Copies {
+    pub(super) fn count(&self) -> u64 {
+        self.originals.len() as u64
+    }
+
     fn insert(&mut self, copy: Sequence, row: CopyRow) {
         self.originals.insert(copy, row);
         self.by_original.insert((row.original, copy));
@@ -117,6 +123,7 @@ impl Copies {
     pub(super) fn record(&mut self, routes: &mut Routes) {
         for &sequence in routes.scheduled.iter().take_while(|at| **at < routes.sequences.end) {
             self.insert(sequence, CopyRow { original: NO_ORIGINAL, recipient: 0 });
+            self.scheduled_count += 1;
             self.dirty.insert(sequence);
         }
         for CopyOrigin { original, subscription, .. } in std::mem::take(&mut routes.copies).origins {

@@ -4,6 +4,7 @@
 //! order, so a subscription pulls its backlog up to the last mark, also without consumers.
 
 use super::matches::Matches;
+use crate::books::EndReason;
 use crate::ids::Sequence;
 use crate::queue::Queue;
 use crate::queue::store::messages::PendingTransfer;
@@ -41,7 +42,7 @@ impl Queue {
             let transfer = PendingTransfer { target, reason: LeaveReason::FilterFailed, left_ms: now.ms };
             self.move_to_outbox(sequence, transfer, now.level);
         } else {
-            self.remove_without_round(sequence);
+            self.remove_without_round(sequence, EndReason::FilterFailed);
         }
     }
 

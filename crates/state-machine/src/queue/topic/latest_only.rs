@@ -7,6 +7,7 @@
 //! one in its chain.
 
 use super::subscription::Subscription;
+use crate::books::EndReason;
 use crate::digest;
 use crate::ids::Sequence;
 use crate::queue::Queue;
@@ -93,7 +94,7 @@ impl Queue {
         while next != 0 && next < newest {
             let Some(slot) = self.messages.get(next) else { return };
             if slot.state != SlotState::Leased {
-                self.remove_without_round(next);
+                self.remove_without_round(next, EndReason::Superseded);
             }
             next = slot.next;
         }

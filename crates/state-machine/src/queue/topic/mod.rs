@@ -15,6 +15,7 @@ pub mod attributes;
 mod backlog;
 mod backlog_ttl;
 pub mod binding;
+mod books;
 pub mod compact;
 pub mod copies;
 mod failed_filters;
@@ -362,6 +363,7 @@ impl Queue {
         routes.scheduled.iter().for_each(|sequence| topic.hold(*sequence));
         let sequences = routes.sequences.clone();
         topic.routes = routes;
+        self.note_unrouted();
         if self.settings().keep_scheduled {
             self.keep_scheduled(sequences.clone());
         }
@@ -419,6 +421,7 @@ impl Queue {
     }
 
     fn discard(&mut self, sequence: Sequence) {
+        self.count_leaving_records(sequence);
         if self.is_void(sequence) {
             self.count_hidden(sequence, -1);
             let transaction = self.messages.span_of(sequence).transaction;

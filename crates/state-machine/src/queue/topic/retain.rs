@@ -32,7 +32,7 @@ impl RetainedTail {
 }
 
 impl Queue {
-    fn retains(&self) -> bool {
+    pub(super) fn retains(&self) -> bool {
         self.settings().retain_ms > 0 || self.settings().retain_bytes > 0 || self.has_kept_tombstones()
     }
 

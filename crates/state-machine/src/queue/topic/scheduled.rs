@@ -8,6 +8,7 @@
 
 use std::ops::Range;
 
+use crate::books::EndReason;
 use crate::ids::{QueueUid, Sequence};
 use crate::limits::SEND_MESSAGES_MAX;
 use crate::queue::store::messages::PendingTransfer;
@@ -31,8 +32,30 @@ impl Queue {
         }
     }
 
+    /// After a load: counts the messages that have yet to enter a topic.
+    pub(in crate::queue) fn count_scheduled(&mut self) {
+        if self.topic().is_none() {
+            return;
+        }
+        let count = self.messages.delayed().sequences().filter(|at| self.is_scheduled_original(*at)).count();
+        if let Some(topic) = self.topic_mut() {
+            topic.copies.scheduled_count = count as u64;
+        }
+    }
+
+    /// Lets nobody get a delayed message of a topic. One that has entered it is counted when it is trimmed.
+    pub(crate) fn drop_scheduled(&mut self, sequence: Sequence, reason: EndReason) {
+        self.count_end(reason, u64::from(self.is_scheduled_original(sequence)));
+        self.end_schedule(sequence, ScheduleMark::Cancelled);
+    }
+
     /// A held message is due or has entered, or it or its copy is cancelled.
-    pub(crate) fn end_schedule(&mut self, sequence: Sequence, mark: ScheduleMark) {
+    pub(in crate::queue) fn end_schedule(&mut self, sequence: Sequence, mark: ScheduleMark) {
+        if self.is_scheduled_original(sequence)
+            && let Some(topic) = self.topic_mut()
+        {
+            topic.copies.scheduled_count -= 1;
+        }
         let is_held = self.messages.schedule_mark(sequence).is_held();
         self.messages.set_schedule_mark(sequence, mark);
         if is_held {
@@ -71,7 +94,7 @@ impl Queue {
         self.remove_arrived(target, through);
         let count = before - self.messages.outbox().len();
         self.totals.delivered += count;
-        self.totals.acked += count;
+        self.count_relabelled_acks(count);
         self.release_settled(topic);
         self.stage_later(topic);
     }

@@ -6,6 +6,7 @@
 
 use super::copies::NO_PAST_COPIES;
 use super::subscription::{ReplayRange, Subscription};
+use crate::books::EndReason;
 use crate::command::{Mark, Replay, Seek, TopicPosition, TopicPositionKind};
 use crate::ids::{Sequence, TimestampMs};
 use crate::limits::{MARKS_MAX, NAME_BYTES_MAX, REPLAY_MESSAGES_MAX};
@@ -74,12 +75,22 @@ impl Queue {
         if is_past && topic.topic().is_some_and(|topic| topic.copies_for(self.uid())) {
             return (invalid(NO_PAST_COPIES.into()), None);
         }
-        let (_, deferred) = self.purge_all(context);
+        let rewound = self.unsettled_from(topic, sequence);
+        let (_, deferred) = self.purge_all(context, EndReason::Skipped, rewound);
         if let Some(topic) = context.topic.as_deref_mut() {
             self.start_at(topic, sequence);
         }
         self.assign(context);
         (Reply::Position { sequence }, Some(deferred))
+    }
+
+    /// How many messages a subscription has from this one on.
+    fn unsettled_from(&self, topic: &Self, from: Sequence) -> u64 {
+        let waiting = match self.cursor() {
+            Some(_) => self.waiting().0.min(topic.messages.next_sequence().saturating_sub(from)),
+            None => self.waiting_from(topic, from).count() as u64,
+        };
+        waiting + self.messages.iter_from(from).count() as u64
     }
 
     /// Starts a new subscription at a position, or at the first message behind it that is kept.
@@ -109,6 +120,7 @@ impl Queue {
         let Some(subscription) = self.subscription_mut() else { return };
         if subscription.matches.is_none() {
             (subscription.waiting, subscription.waiting_bytes) = (count, bytes);
+            self.count_accepted(count.cast_signed());
             if let Some(topic) = topic.topic_mut() {
                 topic.move_cursor(uid, before, sequence);
             }
@@ -135,7 +147,11 @@ impl Queue {
             return invalid("the subscription does not wait for that".into());
         };
         let next = if narrows {
-            subscription.narrow(topic, replay).unwrap_or(end)
+            let before = subscription.waiting;
+            let next = subscription.narrow(topic, replay).unwrap_or(end);
+            let dropped = before - subscription.waiting;
+            self.count_end(EndReason::Filtered, dropped);
+            next
         } else {
             self.add_replayed(topic, replay);
             replay.end

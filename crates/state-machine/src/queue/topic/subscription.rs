@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use super::backlog_ttl::BacklogTtl;
 use super::chunk_masks;
 use super::matches::Matches;
+use crate::books::EndReason;
 use crate::catalog::is_standalone_name;
 use crate::command::{PutQueue, Source};
 use crate::digest;
@@ -181,6 +182,7 @@ impl Queue {
             .and_then(|subscription| subscription.matches.as_ref())
             .is_some_and(|matches| matches.contains(sequence));
         if !has && topic.messages.get(sequence).is_some() && topic.is_readable(sequence) {
+            self.count_accepted(i64::from(sequence < topic.released_end()));
             self.accept_match(topic, sequence, true);
         }
     }
@@ -190,11 +192,14 @@ impl Queue {
         let key = self.conflation_key(group);
         let Some(subscription) = self.subscription_mut() else { return };
         if sequence >= topic.released_end() {
-            subscription.add_match(topic, sequence, holds);
-        } else if key.is_none_or(|key| subscription.supersede(topic, key, sequence)) {
+            return subscription.add_match(topic, sequence, holds);
+        }
+        let is_second_of_key = key.is_some_and(|key| subscription.waiting_by_key.contains_key(&key));
+        if key.is_none_or(|key| subscription.supersede(topic, key, sequence)) {
             subscription.add_match(topic, sequence, holds);
             self.conflate_with(topic, group, sequence);
         }
+        self.count_end(EndReason::Superseded, is_second_of_key.into());
     }
 
     /// The next message that waits.
@@ -262,7 +267,7 @@ impl Queue {
         let is_running = until.is_none_or(|until| until.state().ttl_runs());
         let expires_ms = expires_ms.and_then(|stored_ms| self.expiry_of(stored_ms));
         if topic.messages.is_cancelled(sequence) {
-            self.remove_without_round(sequence);
+            self.remove_without_round(sequence, EndReason::Cancelled);
         } else if has_failed {
             self.dead_letter_failed(sequence, now);
         } else if is_running && expires_ms.is_some_and(|expires_ms| expires_ms <= context.now_ms) {

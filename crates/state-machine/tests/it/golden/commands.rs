@@ -434,7 +434,7 @@ fn delay_samples() -> Vec<CommandKind> {
     vec![
         CommandKind::PutQueue(PutQueue { uid: 3, version: 5, settings, ..PutQueue::default() }),
         CommandKind::Send(Send { uid: 3, messages: vec![delayed], ..Send::default() }),
-        CommandKind::DeleteMessages(DeleteMessages { uid: 3, sequences: vec![70, 72] }),
+        CommandKind::DeleteMessages(DeleteMessages { uid: 3, sequences: vec![70, 72], end_reason: 0 }),
     ]
 }
 

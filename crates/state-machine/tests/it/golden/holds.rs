@@ -61,7 +61,7 @@ fn golden_commands_of_holds_and_credit() {
         name: "ann".into(),
     };
     let credit = SetCredit { uid, consumer, incarnation: 6, credit: CREDIT, drain: true };
-    let cancel = DeleteMessages { uid, sequences: vec![7, 8] };
+    let cancel = DeleteMessages { uid, sequences: vec![7, 8], end_reason: 0 };
     let held_states = vec![HeldState { uid, consumer, state: bytes("paid") }];
     check("hold", &Command::from(CommandKind::Hold(hold)));
     check("set-credit", &Command::from(CommandKind::SetCredit(credit)));

@@ -16,7 +16,8 @@ use crate::logs::{batch, put_topic};
 use crate::support::{Driver, Rows};
 
 /// The files of this module, without those of commands.
-pub const NAMES: [&str; 13] = [
+pub const NAMES: [&str; 14] = [
+    "checkpoint-shard-log-books",
     "row-topic-postponed",
     "batch-of-transaction",
     "checkpoint-shard-log-transactions",
@@ -46,7 +47,7 @@ pub fn log_samples() -> Vec<CommandKind> {
     };
     vec![
         CommandKind::Append(Append { uid: 3, batches: vec![batch] }),
-        CommandKind::TrimTopic(TrimTopic { uid: 3, before: 70 }),
+        CommandKind::TrimTopic(TrimTopic { uid: 3, before: 70, ..TrimTopic::default() }),
     ]
 }
 
@@ -88,7 +89,7 @@ fn golden_checkpoint_of_a_topic_with_offsets_loads() {
             batches: vec![AppendBatch { producer, ..batch(&[2, 3]) }, with_request],
         }),
         CommandKind::Send(Send { uid: 1, ..batch(&[1]).send }),
-        CommandKind::TrimTopic(TrimTopic { uid: 1, before: 3 }),
+        CommandKind::TrimTopic(TrimTopic { uid: 1, before: 3, ..TrimTopic::default() }),
     ]);
     rows.checkpoint(&mut driver.machine, true);
     checkpoint::check("checkpoint-shard-offsets", &[], MachineKind::Shard(2), (driver, rows));
@@ -130,5 +131,10 @@ fn golden_checkpoint_with_committed_aborted_and_open_transactions_loads() {
     ]);
     let mut rows = Rows::default();
     rows.checkpoint(&mut driver.machine, true);
-    checkpoint::check("checkpoint-shard-log-transactions", &[], MachineKind::Shard(2), (driver, rows));
+    checkpoint::check(
+        "checkpoint-shard-log-books",
+        &["checkpoint-shard-log-transactions"],
+        MachineKind::Shard(2),
+        (driver, rows),
+    );
 }

@@ -61,6 +61,6 @@ fn golden_options_decode_to_the_same_and_encode_to_the_same() {
     check("option-receive-remember", &Receive { remember_ms: 300_000, ..Receive::default() });
     let (late, reject_details) = (Some(LateAck { sequence: 70, attempt: 2 }), Some(bytes("why")));
     check("option-settle", &SettleItem { late, reject_details, ..SettleItem::default() });
-    let takes = vec![DeleteMessages { uid: 3, sequences: vec![70, 72] }];
+    let takes = vec![DeleteMessages { uid: 3, sequences: vec![70, 72], end_reason: 0 }];
     check("option-transaction-takes", &Transaction { takes, ..Transaction::default() });
 }

@@ -120,7 +120,7 @@ fn a_transaction_cancels_all_or_nothing() {
         world.send_all(vec![message("", 10), message("", 0)]);
         let uid = world.target;
         let cancel = |sequences| Transaction {
-            cancels: vec![DeleteMessages { uid, sequences }],
+            cancels: vec![DeleteMessages { uid, sequences, end_reason: 0 }],
             ..Default::default()
         };
         assert!(is_invalid(world.transact(cancel(vec![1, 2]))));

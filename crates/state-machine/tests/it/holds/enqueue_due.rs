@@ -118,7 +118,9 @@ fn a_due_message_that_was_moved_or_deleted_meanwhile_does_not_enter() {
     world
         .apply(CommandKind::MoveMessages(MoveMessages { uid: UID, target: 99, sequences: vec![1] }))
         .unwrap();
-    world.apply(CommandKind::DeleteMessages(DeleteMessages { uid: UID, sequences: vec![2] })).unwrap();
+    world
+        .apply(CommandKind::DeleteMessages(DeleteMessages { uid: UID, sequences: vec![2], end_reason: 0 }))
+        .unwrap();
     world.apply(late).unwrap();
     assert!(world.receive(ANN).is_empty());
     world.rows.checkpoint(&mut world.replica, true);

@@ -140,7 +140,7 @@ fn rare_command(who: u64, sequences: Vec<Sequence>, random: &mut Rng) -> Command
             process_gone: false,
         }),
         4..6 => CommandKind::Redrive(Redrive { uid: UID, sequences }),
-        _ => CommandKind::DeleteMessages(DeleteMessages { uid: UID, sequences }),
+        _ => CommandKind::DeleteMessages(DeleteMessages { uid: UID, sequences, end_reason: 0 }),
     }
 }
 

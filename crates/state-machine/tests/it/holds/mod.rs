@@ -220,7 +220,7 @@ impl World {
     }
 
     fn cancel(&mut self, sequences: &[Sequence]) -> Result<Vec<Sequence>, Rejection> {
-        let cancel = DeleteMessages { uid: self.target, sequences: sequences.to_vec() };
+        let cancel = DeleteMessages { uid: self.target, sequences: sequences.to_vec(), end_reason: 0 };
         let reply = self.apply(CommandKind::CancelScheduled(cancel))?;
         let Reply::Deleted { removed, .. } = reply else { panic!("{reply:?}") };
         Ok(removed)

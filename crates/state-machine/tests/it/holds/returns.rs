@@ -132,7 +132,7 @@ fn a_holder_gets_the_first_message_that_is_not_leased_whatever_gaps_its_leases_h
                 6 if ready.len() > 2 && world.target == UID => {
                     let sequence = *ready.iter().nth(random.below(3) as usize).unwrap();
                     ready.remove(&sequence);
-                    let delete = DeleteMessages { uid: UID, sequences: vec![sequence] };
+                    let delete = DeleteMessages { uid: UID, sequences: vec![sequence], end_reason: 0 };
                     world.apply(CommandKind::DeleteMessages(delete)).unwrap();
                 }
                 _ => {
@@ -158,6 +158,8 @@ fn deleting_a_message_that_was_deferred_leaves_each_other_one_of_its_tenant_its_
     world.send(&[""]);
     world.pass(10);
     world.send(&[""]);
-    world.apply(CommandKind::DeleteMessages(DeleteMessages { uid: UID, sequences: vec![1] })).unwrap();
+    world
+        .apply(CommandKind::DeleteMessages(DeleteMessages { uid: UID, sequences: vec![1], end_reason: 0 }))
+        .unwrap();
     assert_eq!(sequences(&world.receive(ANN)), [2, 3]);
 }

@@ -68,7 +68,11 @@ fn keys_and_tombstones_stay_exactly_as_long_as_the_settings_say() {
                 10 => history.toggle_subscription(),
                 11 => {
                     let before = history.random.below(all.len() as u64 + 1);
-                    history.apply(CommandKind::TrimTopic(TrimTopic { uid: TOPIC, before }));
+                    history.apply(CommandKind::TrimTopic(TrimTopic {
+                        uid: TOPIC,
+                        before,
+                        ..TrimTopic::default()
+                    }));
                     trimmed_before = trimmed_before.max(before);
                 }
                 _ => history.replicas.steady.now_ms += 1_000 * history.random.below(4),

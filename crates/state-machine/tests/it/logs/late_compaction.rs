@@ -14,7 +14,7 @@ fn with_messages(seed: u64) -> History {
     let mut history = History { replicas: Replicas::new(KIND, START_MS), ..History::new(seed) };
     history.apply(put_topic(1, QueueSettings { retain_ms: 5_000, ..QueueSettings::default() }));
     history.apply(send(vec![message("a", 1), message("", 1), message("a", 1), message("a", 1)]));
-    history.apply(CommandKind::TrimTopic(TrimTopic { uid: TOPIC, before: 1 }));
+    history.apply(CommandKind::TrimTopic(TrimTopic { uid: TOPIC, before: 1, ..TrimTopic::default() }));
     history
 }
 
@@ -36,9 +36,9 @@ fn earlier_messages_stay_and_tombstones_stay_as_long_as_they_do() {
         history.apply(send(vec![message("a", 0), message("b", 0), message("c", 1), message("c", 1)]));
         assert_eq!(offsets_later(&mut history), [1, 2, 3, 4, 5, 7]);
         history.migrate();
-        history.apply(CommandKind::TrimTopic(TrimTopic { uid: TOPIC, before: 3 }));
+        history.apply(CommandKind::TrimTopic(TrimTopic { uid: TOPIC, before: 3, ..TrimTopic::default() }));
         assert_eq!(offsets_later(&mut history), [3, 4, 5, 7]);
-        history.apply(CommandKind::TrimTopic(TrimTopic { uid: TOPIC, before: 4 }));
+        history.apply(CommandKind::TrimTopic(TrimTopic { uid: TOPIC, before: 4, ..TrimTopic::default() }));
         assert_eq!(offsets_later(&mut history), [7]);
     }
 }
@@ -103,6 +103,6 @@ fn an_empty_body_that_keeps_its_key_outlasts_the_tombstones_of_its_batch() {
     mixed.send.messages = vec![message("a", 0), message("b", 0), message("c", 1)];
     mixed.contents[1].keeps_key = true;
     history.apply(CommandKind::Append(Append { uid: TOPIC, batches: vec![mixed] }));
-    history.apply(CommandKind::TrimTopic(TrimTopic { uid: TOPIC, before: 4 }));
+    history.apply(CommandKind::TrimTopic(TrimTopic { uid: TOPIC, before: 4, ..TrimTopic::default() }));
     assert_eq!(offsets_later(&mut history), [5, 6]);
 }

@@ -68,7 +68,11 @@ pub fn batch(counts: &[u32]) -> AppendBatch {
 pub fn any(random: &mut Rng, mut send: Send) -> CommandKind {
     let uid = send.uid;
     if random.chance(25) {
-        return CommandKind::TrimTopic(TrimTopic { uid, before: wild::number(random) });
+        return CommandKind::TrimTopic(TrimTopic {
+            uid,
+            before: wild::number(random),
+            ..TrimTopic::default()
+        });
     }
     if random.chance(80) {
         send.producer = None;
@@ -205,7 +209,7 @@ impl History {
     fn trim(&mut self) {
         let before = self.random.below(self.model.bounds().end_offset * 11 / 10 + 2);
         match (
-            self.apply(CommandKind::TrimTopic(TrimTopic { uid: self.topic, before })),
+            self.apply(CommandKind::TrimTopic(TrimTopic { uid: self.topic, before, ..TrimTopic::default() })),
             self.model.trim(before),
         ) {
             (Reply::Trimmed(bounds), true) => assert_eq!(bounds, self.model.bounds()),

@@ -42,7 +42,7 @@ pub(super) fn by(id: u64, first: u32, counts: &[u32]) -> AppendBatch {
 }
 
 fn trim(before: u64) -> CommandKind {
-    CommandKind::TrimTopic(TrimTopic { uid: TOPIC, before })
+    CommandKind::TrimTopic(TrimTopic { uid: TOPIC, before, ..TrimTopic::default() })
 }
 
 #[test]

@@ -66,7 +66,9 @@ fn a_queue_that_is_empty_again_costs_at_most_2500_bytes() {
         driver.now_ms = driver.now_ms.max(due_ms);
         driver.one(CommandKind::Tick(Tick {}));
     }
-    let delete = |uid| CommandKind::DeleteMessages(DeleteMessages { uid, sequences: (1..=10).collect() });
+    let delete = |uid| {
+        CommandKind::DeleteMessages(DeleteMessages { uid, sequences: (1..=10).collect(), end_reason: 0 })
+    };
     driver.apply((1..=QUEUES).map(delete).collect());
     assert_eq!(driver.machine.resident_bytes(), 0);
     each_costs_at_most(driver, USED_QUEUE_BYTES_MAX);

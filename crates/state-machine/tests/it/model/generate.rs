@@ -162,7 +162,7 @@ impl Profile {
             (14..24, queue) => {
                 let end = queue.map_or(1, |queue| queue.next_sequence) + 1;
                 let sequences = (0..1 + rng.below(4)).map(|_| end.saturating_sub(rng.below(8))).collect();
-                delete_or_take(rng, DeleteMessages { uid, sequences })
+                delete_or_take(rng, DeleteMessages { uid, sequences, end_reason: 0 })
             }
             (24..34, queue) => {
                 let version = queue.map_or(1, |queue| queue.version);

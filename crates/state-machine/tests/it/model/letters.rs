@@ -1,5 +1,6 @@
 //! Messages that go from one queue to another, by the contract: at any time they are in one of the two.
 
+use phalanx_state_machine::books::EndReason;
 use phalanx_state_machine::command::{ParkUndeliverable, Transfer, TransferMessage};
 use phalanx_state_machine::machine::{Machine, TransferRoute};
 use phalanx_state_machine::reply::{LeaveReason, Rejection, Reply};
@@ -157,7 +158,9 @@ impl Queue {
             MessageState::Leaving { to, number } => to == target && (1..=through).contains(&number),
             _ => false,
         };
+        let before = self.messages.len();
         self.messages.retain(|message| !is_there(&message.state));
+        (self.messages.len()..before).for_each(|_| self.note_end(EndReason::DeadLettered));
     }
 
     /// Messages that cannot go to their target are parked.

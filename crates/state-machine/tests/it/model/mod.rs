@@ -5,6 +5,7 @@
 //! groups, priorities, delays, back-off and times to live at once. A failure prints the seed, the broken
 //! promise, and the shortest history that still shows it.
 
+mod books;
 mod coverage;
 mod ends;
 mod generate;

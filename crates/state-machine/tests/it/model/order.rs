@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use phalanx_state_machine::books::EndReason;
 use phalanx_state_machine::feature_level::EVICTION_BY_ARRIVAL_LEVEL;
 use phalanx_state_machine::ids::{Id128, Token};
 use phalanx_state_machine::reply::LeaveReason;
@@ -126,7 +127,7 @@ impl Queue {
         if self.dead_letters_oldest() {
             self.move_to_outbox(place, LeaveReason::Overflow);
         } else {
-            self.remove_message(place);
+            self.remove_message(place, EndReason::OverLimit);
             self.totals.dropped += 1;
         }
     }

@@ -6,6 +6,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use phalanx_state_machine::books::EndReason;
 use phalanx_state_machine::command::{Backoff, PutQueue, QueueSettings};
 use phalanx_state_machine::ids::{Id128, Sequence, Token};
 use phalanx_state_machine::reply::{Delivery, LeaveReason, Payload, Reply, ReturnReason, SettleResult};
@@ -239,6 +240,7 @@ pub struct Queue {
     pub next_sequence: Sequence,
     pub next_token: Token,
     pub totals: Totals,
+    pub ends: Vec<Option<EndReason>>,
     /// With `priority_burst`: the messages that have left since the oldest one had its turn.
     pub priority_turn: u64,
     /// The last message that came from each source queue, by its number there.
@@ -307,6 +309,7 @@ impl Queue {
             next_sequence: 1,
             next_token: put.first_token.max(1),
             totals: Totals::default(),
+            ends: Vec::new(),
             priority_turn: 0,
             inboxes: BTreeMap::new(),
             last_outbox_number: 0,

@@ -1,6 +1,7 @@
 //! `fair_by` by the contract: tenants whose messages wait take turns.
 
 use bytes::Bytes;
+use phalanx_state_machine::books::EndReason;
 use phalanx_state_machine::feature_level::TENANT_ORDER_LEVEL;
 
 use super::queue::{FairShare, MessageState, Queue};
@@ -80,7 +81,8 @@ impl Queue {
     }
 
     /// Removes a message that nobody has.
-    pub fn remove_message(&mut self, index: usize) {
+    pub fn remove_message(&mut self, index: usize, reason: EndReason) {
+        self.note_end(reason);
         let message = self.messages.remove(index);
         self.close_round_gap(message.share, message.priority, message.attempts > 0);
     }

@@ -1,5 +1,6 @@
 //! `Send` by the contract.
 
+use phalanx_state_machine::books::EndReason;
 use phalanx_state_machine::command::{DeleteMessages, DeliveryOptions, NewMessage, Send, Transaction};
 use phalanx_state_machine::feature_level::{ID_MEMORY_LEVEL, TAKE_LEVEL};
 use phalanx_state_machine::ids::Id128;
@@ -101,7 +102,7 @@ impl Queue {
             if self.messages[place].lease().is_some() {
                 leased.push(*sequence);
             } else if !matches!(self.messages[place].state, MessageState::Leaving { .. }) {
-                self.remove_message(place);
+                self.remove_message(place, EndReason::Deleted);
                 removed.push(*sequence);
             }
         }
@@ -125,7 +126,7 @@ impl Queue {
         }
         for sequence in sequences() {
             if let Some(place) = self.messages.iter().position(|message| message.sequence == *sequence) {
-                self.remove_message(place);
+                self.remove_message(place, EndReason::Moved);
             }
         }
         same_reply(reply, &Reply::Transacted { sent: Vec::new(), repeated: false })

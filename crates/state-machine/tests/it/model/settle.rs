@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use phalanx_state_machine::books::EndReason;
 use phalanx_state_machine::command::{Growth, LateAck, Redrive, Settle, SettleAction, SettleItem};
 use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::ids::{Id128, Token};
@@ -197,7 +198,7 @@ impl Queue {
             {
                 return SettleResult::LeaseOver;
             }
-            self.remove_message(index);
+            self.remove_message(index, EndReason::Acked);
             self.totals.acked += 1;
         }
         SettleResult::Acked
@@ -254,10 +255,11 @@ impl Queue {
             SettleAction::Ack | SettleAction::Reject => {
                 self.messages[place].record_attempt(now_ms, ReturnReason::Nacked);
                 self.messages[place].clear_suspicion();
-                if action == SettleAction::Ack || !self.move_to_outbox(place, LeaveReason::Rejected) {
-                    self.messages.remove(place);
-                }
                 let ack = action == SettleAction::Ack;
+                if ack || !self.move_to_outbox(place, LeaveReason::Rejected) {
+                    self.messages.remove(place);
+                    self.note_end(if ack { EndReason::Acked } else { EndReason::Rejected });
+                }
                 self.totals.acked += u64::from(ack);
                 let result = if ack { SettleResult::Acked } else { SettleResult::Rejected };
                 self.consumer_mut(caller).settle_results.push((token, result));

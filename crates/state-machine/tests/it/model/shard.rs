@@ -178,6 +178,7 @@ impl Shard {
         for (uid, queue) in &mut self.queues {
             queue.learn_numbers(machine).map_err(|why| format!("queue {uid}: {why}"))?;
             let info = machine.queue_info(*uid).ok_or("no info")?;
+            queue.compare_books(machine)?;
             same_info(queue, info).map_err(|why| format!("queue {uid}: {why}"))?;
             let (settings, version) = machine.queue_settings(*uid).ok_or("no settings")?;
             ensure!(

@@ -1,5 +1,6 @@
 //! Receives and consumers' streams by the contract.
 
+use phalanx_state_machine::books::EndReason;
 use phalanx_state_machine::command::{Attach, Detach, Purge, Receive, SetWindow};
 use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::ids::{Id128, Token};
@@ -243,7 +244,7 @@ impl Queue {
                 |one: &Message| !one.is_unavailable() && (purge.before == 0 || one.sequence < purge.before);
             let mut count = 0;
             while let Some(index) = self.messages.iter().position(goes) {
-                self.remove_message(index);
+                self.remove_message(index, EndReason::Purged);
                 count += 1;
             }
             ensure!(*reply == Reply::Purged { count }, "{count} messages waited, answered {reply:?}");
@@ -254,6 +255,7 @@ impl Queue {
         let mut ended = Vec::new();
         self.reached.clear();
         for message in std::mem::take(&mut self.messages) {
+            self.note_end(EndReason::Purged);
             if let MessageState::Leased(lease) = message.state {
                 ended.push((lease.holder, lease.token));
                 self.consumer_mut(lease.holder)

@@ -3,6 +3,7 @@
 
 use std::collections::VecDeque;
 
+use phalanx_state_machine::books::EndReason;
 use phalanx_state_machine::ids::{Id128, Token};
 use phalanx_state_machine::reply::{Effect, LeaveReason, ReturnReason, SettleResult};
 
@@ -71,7 +72,7 @@ impl Queue {
             }
             self.totals.expired += 1;
             if !self.move_to_outbox(place, LeaveReason::Expired) {
-                self.remove_message(place);
+                self.remove_message(place, EndReason::Expired);
             }
         }
         self.evict_overflow();

@@ -37,7 +37,7 @@ impl Scenario {
     }
 
     fn delete(&mut self, now_ms: u64, sequences: &[Sequence]) -> (Vec<Sequence>, Vec<Sequence>) {
-        let delete = DeleteMessages { uid: UID, sequences: sequences.to_vec() };
+        let delete = DeleteMessages { uid: UID, sequences: sequences.to_vec(), end_reason: 0 };
         match self.at(now_ms).apply(CommandKind::DeleteMessages(delete)) {
             Reply::Deleted { removed, leased } => (removed, leased),
             other => panic!("a deletion was answered {other:?}"),

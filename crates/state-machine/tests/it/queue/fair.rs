@@ -76,7 +76,7 @@ fn one_who_always_sends_again_gets_no_more_than_the_others() {
 fn who_loses_messages_loses_no_turns() {
     let mut queue = fair();
     send(&mut queue, &["a", "a", "a", "g:a", "a"]);
-    let deleted = DeleteMessages { uid: UID, sequences: vec![1, 2, 3] };
+    let deleted = DeleteMessages { uid: UID, sequences: vec![1, 2, 3], end_reason: 0 };
     queue.at(0).apply(CommandKind::DeleteMessages(deleted));
     send(&mut queue, &["b", "b", "b"]);
     queue.restart();
@@ -89,7 +89,11 @@ fn the_turn_of_a_lost_message_goes_to_one_that_nobody_has_had() {
     // All of b wait for their group.
     send(&mut queue, &["g:a", "g:b", "a", "g:b"]);
     let tokens = expect(queue.at(1).receive("ann", 1), &[1]);
-    queue.at(1).apply(CommandKind::DeleteMessages(DeleteMessages { uid: UID, sequences: vec![2] }));
+    queue.at(1).apply(CommandKind::DeleteMessages(DeleteMessages {
+        uid: UID,
+        sequences: vec![2],
+        end_reason: 0,
+    }));
     queue.at(1).ack("ann", &tokens);
     expect(queue.at(2).receive("ann", 9), &[4, 3]);
 }
@@ -103,7 +107,11 @@ fn a_message_that_moves_up_passes_none_of_its_tenant() {
         send(&mut queue, &["g:a", "g:b", "g:b", "b", "a"]);
         let tokens = expect(queue.at(1).receive("ann", 1), &[1]);
         expect(queue.at(1).receive("bob", 1), &[5]);
-        queue.at(1).apply(CommandKind::DeleteMessages(DeleteMessages { uid: UID, sequences: vec![2] }));
+        queue.at(1).apply(CommandKind::DeleteMessages(DeleteMessages {
+            uid: UID,
+            sequences: vec![2],
+            end_reason: 0,
+        }));
         queue.at(1).ack("ann", &tokens);
         queue.restart();
         expect(queue.at(2).receive("ann", 9), &order);

@@ -113,7 +113,11 @@ fn pages_of_a_long_group_go_on_when_the_message_between_them_is_gone() {
     let mut queue = Scenario::new();
     let middle = PEEK_STEPS_MAX as u64 + 100;
     send_many(&mut queue, (0..2 * middle).map(|_| grouped("a:m")));
-    queue.at(0).apply(CommandKind::DeleteMessages(DeleteMessages { uid: UID, sequences: vec![middle] }));
+    queue.at(0).apply(CommandKind::DeleteMessages(DeleteMessages {
+        uid: UID,
+        sequences: vec![middle],
+        end_reason: 0,
+    }));
     let query = PeekQuery { from: middle, group: Some(b"a"), ..ALL };
     let (later, _) = all_pages(&queue, query, PeekScope::default());
     assert!(later.into_iter().eq(middle + 1..=2 * middle));

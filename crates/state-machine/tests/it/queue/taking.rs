@@ -10,7 +10,7 @@ use super::scenario::{Scenario, UID, grouped, id};
 
 /// Takes messages, and sends one to the same queue.
 fn replace(queue: &mut Scenario, sequences: &[u64], new: &str) -> Reply {
-    let takes = vec![DeleteMessages { uid: UID, sequences: sequences.to_vec() }];
+    let takes = vec![DeleteMessages { uid: UID, sequences: sequences.to_vec(), end_reason: 0 }];
     let sends = vec![Send { uid: UID, messages: vec![grouped(new)], ..Send::default() }];
     let transaction =
         Transaction { uid: UID, request: Some(id(new)), takes, sends, ..Transaction::default() };

@@ -170,7 +170,11 @@ fn copies_are_scheduled_and_cancelled_with_their_original() {
     let later = DeliveryOptions { delay_ms: Some(500), ..DeliveryOptions::default() };
     shard.publish([1, 2].map(|n| NewMessage { options: Some(Box::new(later)), ..numbered(n) }).into());
     shard.reload();
-    shard.apply(CommandKind::CancelScheduled(DeleteMessages { uid: TOPIC, sequences: vec![1] }));
+    shard.apply(CommandKind::CancelScheduled(DeleteMessages {
+        uid: TOPIC,
+        sequences: vec![1],
+        end_reason: 0,
+    }));
     assert_eq!(shard.take(2), None);
     shard.driver.now_ms += 500;
     assert_eq!(shard.drain(2), [2, 200]);

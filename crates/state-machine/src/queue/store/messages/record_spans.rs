@@ -4,6 +4,7 @@
 //! right whatever is removed around it. Topics that only take ordinary sends have no spans.
 
 use super::Messages;
+use crate::command::Marker;
 use crate::digest;
 use crate::ids::{Offset, Sequence, TimestampMs};
 use crate::invariants::ensure;
@@ -20,6 +21,9 @@ const MARKER_BITS: u32 = 2;
 pub(super) struct RecordSpans {
     by_sequence: PackedMap<RecordSpan, ChunkTimes>,
     pub(super) hash_sum: u64,
+    /// The records that all these messages have beyond one each.
+    extra_sum: u64,
+    marker_count: u64,
 }
 
 shared_default!(RecordSpans);
@@ -92,6 +96,8 @@ impl RecordSpans {
 
     pub(super) fn push(&mut self, sequence: Sequence, span: RecordSpan) {
         self.hash_sum = self.hash_sum.wrapping_add(span.hash(sequence));
+        self.extra_sum += u64::from(span.extra);
+        self.marker_count += u64::from(span.marker() != Marker::None);
         let times = self.by_sequence.push(sequence, span);
         if let Some(time_ms) = span.time_ms {
             times.timed |= bit_of(sequence);
@@ -102,6 +108,8 @@ impl RecordSpans {
     pub(super) fn remove(&mut self, sequence: Sequence) {
         if let Some(removed) = self.by_sequence.remove(sequence, |_| ()) {
             self.hash_sum = self.hash_sum.wrapping_sub(removed.value.hash(sequence));
+            self.extra_sum -= u64::from(removed.value.extra);
+            self.marker_count -= u64::from(removed.value.marker() != Marker::None);
         }
     }
 
@@ -117,6 +125,11 @@ impl RecordSpans {
 }
 
 impl Messages {
+    /// The records of all live messages. The marker of a transaction is none.
+    pub(in crate::queue) fn record_count(&self) -> u64 {
+        (self.len() + self.spans.extra_sum).saturating_sub(self.spans.marker_count)
+    }
+
     /// The records of a live message.
     pub(in crate::queue) fn span_of(&self, sequence: Sequence) -> RecordSpan {
         self.spans.get(sequence).unwrap_or_default()

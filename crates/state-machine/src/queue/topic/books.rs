@@ -1,0 +1,182 @@
+//! The books of a topic. They count records, and neither the markers of transactions nor the copies that
+//! subscriptions have made.
+
+use std::ops::Range;
+
+use crate::books::{EndReason, EndRow, QueueBooks};
+use crate::command::Marker;
+use crate::ids::{Offset, Sequence};
+use crate::queue::Queue;
+use crate::queue::store::messages::NO_GROUP;
+use crate::wall_clock::ApplyTime;
+
+/// The most runs of offsets that a topic remembers. Beyond that, the gap between the oldest two is forgotten.
+const AGED_OUT_RUNS_MAX: usize = 64;
+
+impl Queue {
+    /// The records of all live messages of a topic.
+    pub(in crate::queue) fn stored_records(&self) -> u64 {
+        let Some(topic) = self.topic() else { return 0 };
+        (self.messages.record_count() + topic.copies.scheduled_count).saturating_sub(topic.copies.count())
+    }
+
+    /// The records that a topic stores only on behalf of its subscriptions.
+    pub(in crate::queue) fn records_of_subscriptions(&self) -> u64 {
+        let Some(topic) = self.topic().filter(|_| !self.keeps_log()) else { return 0 };
+        self.stored_records().saturating_sub(topic.copies.scheduled_count)
+    }
+
+    /// Whether a message of a topic has yet to enter it. Until then it is hidden among the copies.
+    pub(super) fn is_scheduled_original(&self, sequence: Sequence) -> bool {
+        self.messages.schedule_mark(sequence).enters_later()
+            && self.is_copy(sequence)
+            && self.recipient_of(sequence).is_none()
+    }
+
+    /// Notes the records of the last publish that nobody will read. They are counted when records leave,
+    /// which is nearly always in the same entry, so no message needs a mark.
+    pub(super) fn note_unrouted(&mut self) {
+        let Some(routes) = self.topic().map(|topic| &topic.routes) else { return };
+        if !routes.unfiltered.is_empty() || self.keeps_log() {
+            return;
+        }
+        let is_unrouted = |sequence: &Sequence| {
+            routes.matches.binary_search_by_key(sequence, |(matched, _)| *matched).is_err()
+                && self.copies_of(*sequence).is_empty()
+        };
+        let unrouted = routes.sequences.clone().filter(is_unrouted);
+        let count: u64 = unrouted.map(|sequence| self.records_in(sequence)).sum();
+        if count > 0 {
+            self.books.counts.row.unrouted_here += count;
+        }
+    }
+
+    /// Counts the records of a message that is about to leave its topic.
+    pub(super) fn count_leaving_records(&mut self, sequence: Sequence) {
+        let mut count = self.records_in(sequence);
+        let reason = self.reason_to_leave(sequence);
+        let unrouted_here = self.books.counts.row.unrouted_here;
+        if unrouted_here > 0 {
+            let unrouted = if reason.is_unread() { 0 } else { count.min(unrouted_here) };
+            // An unrouted record may have been cancelled or aborted instead.
+            let staying = self.stored_records().saturating_sub(count);
+            self.books.counts.row.unrouted_here = staying.min(unrouted_here - unrouted);
+            self.count_end(EndReason::NoRoute, unrouted);
+            count -= unrouted;
+        }
+        self.count_end(reason, count);
+        if reason == EndReason::AgedOut && count > 0 {
+            let start = self.messages.span_of(sequence).offset(sequence);
+            add_run(&mut self.books.counts.row.aged_out_runs, start, start + count);
+        }
+    }
+
+    /// Counts those of these records that have left the log as unread, each offset at most once.
+    pub(crate) fn report_unread(&mut self, offsets: Range<Offset>, now: ApplyTime) {
+        let first = self.messages.iter().next().map(|(sequence, _)| sequence);
+        let stored_from = first.map_or(Offset::MAX, |first| self.messages.span_of(first).offset(first));
+        let trimmed_end = stored_from + self.trimmed_of_first();
+        let from = offsets.start.max(self.books.counts.row.reported_end);
+        let end = offsets.end.min(self.log_bounds().first_offset).min(trimmed_end);
+        if from < end {
+            // This takes in an earlier report of the same entry.
+            self.finish_books(now);
+            let aged_out = self.books(now.wall_ms()).count(EndReason::AgedOut);
+            let overlap = |run: &[Offset; 2]| run[1].min(end).saturating_sub(run[0].max(from));
+            let (runs, _) = self.books.counts.row.aged_out_runs.as_chunks::<2>();
+            let unread =
+                runs.iter().map(overlap).fold(overlap(&[stored_from, trimmed_end]), u64::saturating_add);
+            self.count_end(EndReason::Retention, unread.min(aged_out));
+            self.books.counts.row.reported_end = end;
+        }
+    }
+
+    /// Adds the trimmed part of the first batch to what has aged out, and takes out what was reported unread.
+    pub(in crate::queue) fn split_aged_out(&self, books: &mut QueueBooks) {
+        let trimmed = self.trimmed_of_first().min(books.here);
+        let aged_out = books.count(EndReason::AgedOut) + trimmed;
+        let unread = books.count(EndReason::Retention).min(aged_out);
+        books.here -= trimmed;
+        EndRow::of(&mut books.ends, EndReason::AgedOut).count = aged_out - unread;
+        EndRow::of(&mut books.ends, EndReason::Retention).count = unread;
+    }
+
+    /// A trim can end within a batch, which stays stored as a whole.
+    fn trimmed_of_first(&self) -> u64 {
+        let first = self.messages.iter().next().map(|(sequence, _)| sequence);
+        let Some(first) = first.filter(|first| *first == self.log_row().retain_from && !self.is_void(*first))
+        else {
+            return 0;
+        };
+        let trimmed = self.log_row().start_offset.saturating_sub(self.messages.span_of(first).offset(first));
+        trimmed.min(self.records_in(first))
+    }
+
+    /// Whether its messages can be read without a subscription that matched them.
+    fn keeps_log(&self) -> bool {
+        self.retains() || self.is_compact()
+    }
+
+    fn records_in(&self, sequence: Sequence) -> u64 {
+        if self.is_copy(sequence) {
+            return 0;
+        }
+        if self.record_log().is_none() {
+            return 1;
+        }
+        let span = self.messages.span_of(sequence);
+        u64::from(span.extra) + u64::from(span.marker() == Marker::None)
+    }
+
+    fn reason_to_leave(&self, sequence: Sequence) -> EndReason {
+        if self.is_void(sequence) {
+            return EndReason::Aborted;
+        }
+        if self.messages.is_cancelled(sequence) {
+            return EndReason::Cancelled;
+        }
+        if !self.keeps_log() {
+            return EndReason::Routed;
+        }
+        let is_replaced = self.is_compact()
+            && sequence >= self.log_row().keys_from
+            && self.messages.get(sequence).is_some_and(|slot| slot.group != NO_GROUP && !slot.is_tombstone());
+        if is_replaced { EndReason::Superseded } else { EndReason::AgedOut }
+    }
+}
+
+/// Adds offsets to runs. Subscriptions can hold messages back, so they do not always leave in order.
+fn add_run(bounds: &mut Vec<Offset>, start: Offset, end: Offset) {
+    let next = bounds.partition_point(|bound| *bound <= start);
+    if !next.is_multiple_of(2) {
+        // They lie in a forgotten gap.
+        return;
+    }
+    match (next > 0 && bounds[next - 1] == start, bounds.get(next) == Some(&end)) {
+        (true, true) => _ = bounds.drain(next - 1..=next),
+        (true, false) => bounds[next - 1] = end,
+        (false, true) => bounds[next] = start,
+        (false, false) => _ = bounds.splice(next..next, [start, end]),
+    }
+    if bounds.len() > 2 * AGED_OUT_RUNS_MAX {
+        bounds.drain(1..3);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn runs_join_in_any_order_and_stay_bounded() {
+        let mut bounds = Vec::new();
+        for start in [4, 5, 1, 0, 3, 2, 8] {
+            add_run(&mut bounds, start, start + 1);
+        }
+        assert_eq!(bounds, [0, 6, 8, 9]);
+        for start in (10..1_000).step_by(2) {
+            add_run(&mut bounds, start, start + 1);
+        }
+        assert_eq!((bounds.len(), bounds[0]), (2 * AGED_OUT_RUNS_MAX, 0));
+    }
+}
