@@ -39,6 +39,15 @@ def pages(client: phalanx.Client) -> None:
     assert admin.list_namespaces() == ["default"]
 
 
+def books(client: phalanx.Client) -> None:
+    client.admin.purge_queue("orders.eu")
+    client.send("orders.eu", "e")
+    orders = client.admin.books("orders.eu")
+    assert (orders.accepted, orders.here, orders.discarded, orders.count("purged")) == (5, 1, 4, 4), orders
+    page = client.admin.list_books(discarded_within=3600)
+    assert ([one.name for one in page.books], page.totals.unread) == (["orders.eu"], 4), page
+
+
 async def other_namespace(addresses: List[str]) -> None:
     async with aio.Client(addresses, namespace="shop") as client:
         await client.admin.create_queue("bills")
@@ -51,6 +60,7 @@ def main() -> None:
     with Cluster(sys.argv[1]) as cluster:
         with phalanx.Client(cluster.addresses) as client:
             pages(client)
+            books(client)
         asyncio.run(other_namespace(cluster.addresses))
     print("pages, histories and namespaces: ok")
 

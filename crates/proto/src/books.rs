@@ -18,17 +18,20 @@ impl Books {
         self.accepted += other.accepted;
         self.here += other.here;
         self.since_ms = self.since_ms.max(other.since_ms);
-        for end in &other.ends {
-            match self.ends.binary_search_by_key(&end.reason, |own| own.reason) {
-                Ok(position) => {
-                    let own = &mut self.ends[position];
-                    own.count += end.count;
-                    own.last_ms = own.last_ms.max(end.last_ms);
-                    own.recent += end.recent;
-                    own.per_second += end.per_second;
-                }
-                Err(position) => self.ends.insert(position, *end),
+        other.ends.iter().for_each(|end| self.add_end(end));
+    }
+
+    /// Adds the count of one reason.
+    pub fn add_end(&mut self, end: &EndCount) {
+        match self.ends.binary_search_by_key(&end.reason, |own| own.reason) {
+            Ok(position) => {
+                let own = &mut self.ends[position];
+                own.count += end.count;
+                own.last_ms = own.last_ms.max(end.last_ms);
+                own.recent += end.recent;
+                own.per_second += end.per_second;
             }
+            Err(position) => self.ends.insert(position, *end),
         }
     }
 }

@@ -65,6 +65,7 @@ from phalanx.blocking import (
     TopicLog,
     Transaction,
 )
+from phalanx.books_types import Books, BooksPage, EndCount
 from phalanx.call_types import ReceivedMessage, SettleItem, SettleOutcome
 from phalanx.errors import (
     AlreadyExists,
@@ -166,6 +167,8 @@ __all__ = [
     "BatchRefused",
     "Binding",
     "BindingInfo",
+    "Books",
+    "BooksPage",
     "Client",
     "Closed",
     "ClusterStatus",
@@ -180,6 +183,7 @@ __all__ = [
     "Delivery",
     "Denied",
     "Duplicate",
+    "EndCount",
     "Error",
     "Exclusive",
     "GroupHeld",

@@ -249,6 +249,10 @@ pub const LIST_QUEUE_STATS: Rule =
 /// `Stats.GetQueueStats`.
 pub const GET_QUEUE_STATS: Rule =
     Rule::new("/phalanx.v1.Stats/GetQueueStats", Action::Observe, TargetKind::Queue);
+/// `Stats.GetBooks`.
+pub const GET_BOOKS: Rule = Rule::new("/phalanx.v1.Stats/GetBooks", Action::Observe, TargetKind::Queue);
+/// `Stats.ListBooks`: the queues are checked one by one.
+pub const LIST_BOOKS: Rule = Rule::new("/phalanx.v1.Stats/ListBooks", Action::Observe, TargetKind::Namespace);
 /// `Stats.QueueHistory`.
 pub const QUEUE_HISTORY: Rule =
     Rule::new("/phalanx.v1.Stats/QueueHistory", Action::Observe, TargetKind::Queue);
@@ -401,6 +405,8 @@ pub const RULES: &[Rule] = &[
     LIST_BINDINGS,
     LIST_QUEUE_STATS,
     GET_QUEUE_STATS,
+    GET_BOOKS,
+    LIST_BOOKS,
     QUEUE_HISTORY,
     CLUSTER_HISTORY,
     LIST_NAMESPACES,

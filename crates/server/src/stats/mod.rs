@@ -4,6 +4,7 @@
 //! leader has the same history as the old one. Nothing here is stored, and nothing is done on the path of a
 //! message. Invariant: a machine is locked for at most `QUEUES_PER_LOCK` queues at a time.
 
+pub(crate) mod books;
 mod dead_letter_targets;
 pub mod history_sum;
 pub(crate) mod load_meter;

@@ -140,14 +140,15 @@ impl NodeStats {
     }
 
     /// A queue that moves is listed by its old shard until the new one has confirmed that it serves it.
+    pub(super) fn lists_closed(&self, shard: RaftGroupId, uid: QueueUid) -> bool {
+        self.catalog.group.read(|machine| {
+            let entry = machine.catalog_state().and_then(|catalog| catalog.queue(uid));
+            entry.is_some_and(|entry| entry.group == shard || entry.state() == QueueState::Creating)
+        })
+    }
+
     fn is_listed_here(&self, queue: &CopiedQueue) -> bool {
-        !queue.is_closed
-            || self.catalog.group.read(|machine| {
-                let entry = machine.catalog_state().and_then(|catalog| catalog.queue(queue.row.uid));
-                entry.is_some_and(|entry| {
-                    entry.group == queue.row.shard || entry.state() == QueueState::Creating
-                })
-            })
+        !queue.is_closed || self.lists_closed(queue.row.shard, queue.row.uid)
     }
 
     /// Adds what follows from the queue's history.

@@ -111,6 +111,18 @@ async fn every_metric_is_described_and_every_description_is_of_one() {
     eventually("a standby follows", async || standby::lag_metric(&cluster).await).await;
     following.abort();
     create(&cluster, 1, "orders", v1::QueueSettings::default()).await;
+    let mut client = MessagesClient::new(cluster.channel(1));
+    client.send(send_request("orders", &["a"])).await.unwrap();
+    let receive = receive_request("orders", 7, 1, Duration::ZERO);
+    let held = tokens(&client.receive(receive).await.unwrap().into_inner().deliveries);
+    client.settle(settle_request("orders", 7, settle_item(v1::SettleAction::Reject, &held))).await.unwrap();
+    assert_sums(
+        &sums(&cluster, 3).await,
+        &[
+            (r#"phalanx_discarded_recently{reason="rejected"}"#, 1.0),
+            (r#"phalanx_queue_unread_total{namespace="default",queue="orders",reason="rejected"}"#, 1.0),
+        ],
+    );
     let pages = [page(&cluster, 1).await, page(&cluster, 2).await, page(&cluster, 3).await].concat();
     let heads = pages.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
     let told: BTreeSet<&str> = heads.collect();

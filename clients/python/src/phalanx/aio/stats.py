@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from typing import List
+from typing import List, Optional, Sequence
 
 from phalanx import limits
 from phalanx._core import rpc
 from phalanx._core.call import Core, Idempotency
 from phalanx._core.router import QueueKey
+from phalanx.books_types import Books, BooksPage
 from phalanx.stats_types import History, QueueFilter, QueueOrder, QueueStats, QueueStatsPage
 from phalanx.v1 import stats_pb2 as pb
 
@@ -85,3 +86,26 @@ class StatsAdmin:
             token = page.next_page_token
             if not token:
                 return namespaces
+
+    async def books(self, name: str) -> Books:
+        """Where the messages of a queue, topic or subscription went. Linearizable. Needs feature level 10."""
+        request = pb.GetBooksRequest(namespace=self._namespace, name=name)
+        key = QueueKey(self._namespace, name)
+        return Books.from_wire(await self._core.call(rpc.GET_BOOKS, request, Idempotency.READ_ONLY, key))
+
+    async def list_books(
+        self, names: Sequence[str] = (), *, discarded_within: Optional[float] = None, limit: int = 100
+    ) -> BooksPage:
+        """The books of the namespace, with those of internal queues and of what was deleted within the last day.
+
+        :param names: only these names, also in the totals. At most 1,000.
+        :param discarded_within: only books with a message that was discarded within so many seconds.
+        :param limit: the most books to return, up to 1,000.
+        """
+        request = pb.ListBooksRequest(
+            namespace=self._namespace,
+            names=[names] if isinstance(names, str) else names,
+            discarded_within_ms=0 if discarded_within is None else max(1, round(discarded_within * 1000)),
+            limit=limit,
+        )
+        return BooksPage.from_wire(await self._core.call(rpc.LIST_BOOKS, request, Idempotency.READ_ONLY))

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from typing import List
+from typing import List, Optional, Sequence
 
 from phalanx import aio
 from phalanx.blocking import loop
+from phalanx.books_types import Books, BooksPage
 from phalanx.stats_types import History, QueueFilter, QueueOrder, QueueStats, QueueStatsPage
 
 
@@ -47,3 +48,13 @@ class StatsAdmin:
     def list_namespaces(self) -> List[str]:
         """The namespaces with a queue or topic that the caller may observe, by name."""
         return loop.run(self._aio.list_namespaces())
+
+    def books(self, name: str) -> Books:
+        """Where the messages of a queue, topic or subscription went. Linearizable. Needs feature level 10."""
+        return loop.run(self._aio.books(name))
+
+    def list_books(
+        self, names: Sequence[str] = (), *, discarded_within: Optional[float] = None, limit: int = 100
+    ) -> BooksPage:
+        """The books of the namespace, with those of internal queues and of what was deleted within the last day."""
+        return loop.run(self._aio.list_books(names, discarded_within=discarded_within, limit=limit))

@@ -8,6 +8,7 @@
 mod descriptors;
 pub mod queue_totals;
 pub mod text;
+mod unread;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -27,6 +28,7 @@ use crate::routing::node_state::NodeState;
 use crate::routing::standbys;
 use queue_totals::{QueueFigures, QueueTotals};
 use text::{LabelSets, MetricsPage};
+use unread::UnreadTotals;
 
 /// Sources of the metrics.
 pub struct Metrics {
@@ -72,6 +74,7 @@ impl Metrics {
             let by_queue_max = state.config.metrics.queues_max as usize;
             let queue_totals = QueueTotals::collect(&state, by_queue_max).await;
             queues(&mut page, &queue_totals);
+            UnreadTotals::collect(&state, by_queue_max).await.write(&mut page);
             if let Some(gateway_metrics) = state.gateway_metrics.get() {
                 return page.into_text() + &gateway_metrics();
             }

@@ -105,7 +105,13 @@ impl Logs for AdminApi {
         let call =
             self.admit(request, &authorize::TRIM_TOPIC, |asked| topic(&asked.namespace, &asked.topic))?;
         check_offsets_level(call.state, "TrimTopic")?;
-        let trim = |uid| Ok(CommandKind::TrimTopic(TrimTopic { uid, before: call.request.before_offset }));
+        let v1::TrimTopicRequest {
+            before_offset: before,
+            unread_from_offset: unread_from,
+            unread_end_offset: unread_end,
+            ..
+        } = call.request;
+        let trim = |uid| Ok(CommandKind::TrimTopic(TrimTopic { uid, before, unread_from, unread_end }));
         call.change_queue(&call.request.topic, ExpectedQueue::Kind(QueueKind::Topic), trim, |reply| {
             match reply {
                 Reply::Trimmed(bounds) => Ok(bounds_to_proto(bounds)),

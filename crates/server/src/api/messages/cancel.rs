@@ -22,7 +22,9 @@ pub(super) async fn cancel_scheduled(
     let sequences = &call.request.sequences;
     at_most("sequences", "count", sequences.len(), CANCEL_MESSAGES_MAX)?;
     check_supported(call.state, HOLDS_LEVEL, "cancelling")?;
-    let cancel = |uid| Ok(CommandKind::CancelScheduled(DeleteMessages { uid, sequences: sequences.clone() }));
+    let cancel = |uid| {
+        Ok(CommandKind::CancelScheduled(DeleteMessages { uid, sequences: sequences.clone(), end_reason: 0 }))
+    };
     call.change_queue(
         &call.request.queue,
         ExpectedQueue::Uid(call.request.uid),

@@ -103,5 +103,5 @@ pub(super) async fn prepare_take(
         pull_waiting(&LocalQueue { replica, uid: entry.uid, settings: entry.settings.clone() }, deadline)
             .await?;
     }
-    Ok(DeleteMessages { uid: entry.uid, sequences: take.taken.clone() })
+    Ok(DeleteMessages { uid: entry.uid, sequences: take.taken.clone(), end_reason: 0 })
 }

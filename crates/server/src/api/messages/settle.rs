@@ -197,6 +197,10 @@ fn item_from_proto(item: &v1::SettleItem) -> Result<SettleItem, Status> {
     if item.failed && action != SettleAction::Defer {
         return Err(status::invalid("items.failed", "is only for a defer"));
     }
+    let is_plain_ack = action == SettleAction::Ack && item.late.is_none() && item.ack_order == 0;
+    if item.end_reason != 0 && (!is_plain_ack || v1::EndReason::try_from(item.end_reason).is_err()) {
+        return Err(status::invalid("items.end_reason", "must be known, and is only for a plain ack"));
+    }
     let keeps_message =
         [SettleAction::Nack, SettleAction::Release, SettleAction::Defer, SettleAction::Reject];
     if item.headers.is_some() && (item.late.is_some() || !keeps_message.into_iter().any(is_single)) {
@@ -212,6 +216,7 @@ fn item_from_proto(item: &v1::SettleItem) -> Result<SettleItem, Status> {
         group_state: None,
         failed: item.failed,
         ack_order: item.ack_order,
+        end_reason: item.end_reason,
         late: item.late.map(|late| LateAck { sequence: late.sequence, attempt: late.attempt }),
         reject_details: item.details.as_deref().map(encode_details).transpose()?,
         header_changes: item.headers.as_deref().map(header_changes::from_proto).transpose()?,

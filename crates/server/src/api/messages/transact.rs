@@ -354,7 +354,7 @@ async fn build_transaction(
     let mut cancels = Vec::new();
     for cancel in &request.cancels {
         let uid = find_on_shard(state, local, namespace, &cancel.queue).await?.uid;
-        cancels.push(DeleteMessages { uid, sequences: cancel.sequences.clone() });
+        cancels.push(DeleteMessages { uid, sequences: cancel.sequences.clone(), end_reason: 0 });
     }
     let mut sends = Vec::with_capacity(request.sends.len());
     let mut staged = Vec::new();

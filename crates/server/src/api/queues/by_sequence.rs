@@ -8,6 +8,7 @@ use phalanx_state_machine::reply::Reply;
 use tonic::{Response, Status};
 
 use crate::api::admin_call::{AdminCall, ExpectedQueue, all_changed};
+use crate::status;
 
 pub(super) async fn delete(
     call: &AdminCall<'_, v1::DeleteMessagesRequest>,
@@ -66,7 +67,13 @@ async fn delete_in_one(
     call: &AdminCall<'_, v1::DeleteMessagesRequest>,
 ) -> Result<Response<v1::DeleteMessagesResponse>, Status> {
     let sequences = &call.request.sequences;
-    let delete = |uid| Ok(CommandKind::DeleteMessages(DeleteMessages { uid, sequences: sequences.clone() }));
+    let end_reason = call.request.end_reason;
+    if v1::EndReason::try_from(end_reason).is_err() {
+        return Err(status::invalid("end_reason", "is not a reason that this version knows"));
+    }
+    let delete = |uid| {
+        Ok(CommandKind::DeleteMessages(DeleteMessages { uid, sequences: sequences.clone(), end_reason }))
+    };
     call.change_queue(&call.request.name, ExpectedQueue::Uid(call.request.uid), delete, |reply| match reply {
         Reply::Deleted { removed, leased } => Ok(v1::DeleteMessagesResponse { removed, leased }),
         other => Err(other),

@@ -73,7 +73,7 @@ impl AdminCall<'_, v1::SiftRequest> {
             _ if sequences.is_empty() => {}
             v1::SiftAction::Count | v1::SiftAction::CheckMove => {}
             v1::SiftAction::Delete => {
-                let delete = CommandKind::DeleteMessages(DeleteMessages { uid, sequences });
+                let delete = CommandKind::DeleteMessages(DeleteMessages { uid, sequences, end_reason: 0 });
                 self.run_command(replica, delete, &mut answer).await?;
             }
             v1::SiftAction::EndLease => {

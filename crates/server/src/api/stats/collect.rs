@@ -34,9 +34,9 @@ const ANSWER_WAIT_PER_QUEUE: Duration = Duration::from_micros(4);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The answers of the leaders.
-struct CollectedStats {
-    answers: Vec<CollectStatsResponse>,
-    missing_shards: BTreeSet<RaftGroupId>,
+pub(super) struct CollectedStats {
+    pub(super) answers: Vec<CollectStatsResponse>,
+    pub(super) missing_shards: BTreeSet<RaftGroupId>,
 }
 
 /// Answers `ListQueueStats`.
@@ -92,6 +92,7 @@ async fn add_trends<Q>(call: &AdminCall<'_, Q>, rows: &mut [v1::QueueStats]) -> 
     let (namespace, limit) = (call.namespace.clone(), rows.len() as u32);
     let request = CollectStatsRequest {
         shards: Vec::new(),
+        books: None,
         query: Some(v1::ListQueueStatsRequest { namespace, limit, ..Default::default() }),
         part: StatsPart::RowsWithTrends.into(),
         uids: rows.iter().map(|row| row.uid).collect::<BTreeSet<_>>().into_iter().collect(),
@@ -108,7 +109,7 @@ async fn add_trends<Q>(call: &AdminCall<'_, Q>, rows: &mut [v1::QueueStats]) -> 
     Ok(())
 }
 
-fn all_shards(state: &NodeState) -> Result<BTreeSet<RaftGroupId>, Status> {
+pub(super) fn all_shards(state: &NodeState) -> Result<BTreeSet<RaftGroupId>, Status> {
     let shards = state.catalog().group.read(|machine| {
         let catalog = machine.catalog_state().filter(|catalog| catalog.cluster().is_some())?;
         Some(catalog.open_shards().into_iter().collect())
@@ -120,7 +121,7 @@ fn all_shards(state: &NodeState) -> Result<BTreeSet<RaftGroupId>, Status> {
 ///
 /// # Errors
 /// `UNSUPPORTED` if a shard is missing that an older node may lead; the refusal of a leader.
-async fn collect<Q>(
+pub(super) async fn collect<Q>(
     call: &AdminCall<'_, Q>,
     shards: BTreeSet<RaftGroupId>,
     request: &CollectStatsRequest,

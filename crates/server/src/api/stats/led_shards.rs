@@ -16,6 +16,9 @@ pub(super) async fn answer<Q>(
     call: &AdminCall<'_, Q>,
     request: &CollectStatsRequest,
 ) -> Result<CollectStatsResponse, Status> {
+    if let Some(books) = &request.books {
+        return Ok(super::books::of_led_shards(call, &request.shards, books).await);
+    }
     let state = call.state;
     let query = request.query.clone().unwrap_or_default();
     let is_shown = |name: &str| !query.hides(name) && call.is_visible(name);

@@ -3,6 +3,7 @@
 //! The node that is asked collects from the leaders of all shards. Each of them leaves out the queues that
 //! the caller may not see before it counts, adds or orders anything.
 
+mod books;
 mod collect;
 mod led_shards;
 mod namespaces;
@@ -127,6 +128,21 @@ impl Stats for StatsApi {
         let rule = &authorize::CLUSTER_HISTORY;
         let call = self.admin.admit(request, rule, |asked| RequestTarget::Namespace(&asked.namespace))?;
         collect::history(&call).await.map(Response::new)
+    }
+
+    async fn get_books(&self, request: Request<v1::GetBooksRequest>) -> Result<Response<v1::Books>, Status> {
+        let rule = &authorize::GET_BOOKS;
+        let call = self.admin.admit(request, rule, |asked| queue(&asked.namespace, &asked.name))?;
+        books::get(&call).await
+    }
+
+    async fn list_books(
+        &self,
+        request: Request<v1::ListBooksRequest>,
+    ) -> Result<Response<v1::ListBooksResponse>, Status> {
+        let rule = &authorize::LIST_BOOKS;
+        let call = self.admin.admit(request, rule, |asked| RequestTarget::Namespace(&asked.namespace))?;
+        books::list(&call).await.map(Response::new)
     }
 
     async fn list_namespaces(

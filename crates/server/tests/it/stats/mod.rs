@@ -1,5 +1,6 @@
 //! `phalanx.v1.Stats` through the Rust client, against real nodes.
 
+mod books;
 mod conditions;
 mod failures;
 mod history;

@@ -2,7 +2,7 @@
 
 use futures::{StreamExt as _, stream};
 use phalanx_client::{
-    Access, AccessAction, AccessNames, AccessRule, Client, Error, QueueSettings, QueueStatsQuery,
+    Access, AccessAction, AccessNames, AccessRule, BooksQuery, Client, Error, QueueSettings, QueueStatsQuery,
 };
 use phalanx_proto::raft::v1::CollectStatsRequest;
 use phalanx_proto::raft::v1::shard_stats_client::ShardStatsClient;
@@ -10,6 +10,7 @@ use phalanx_proto::v1;
 use phalanx_proto::v1::stats_client::StatsClient;
 use tonic::Code;
 
+use super::books::whole_books;
 use super::{client_of, create_with_messages, names, next_round, sampling, waiting_in_namespace, whole_page};
 use crate::access::{PASSWORD, user, with_access_rules};
 use crate::support::{TestCluster, eventually};
@@ -56,6 +57,8 @@ async fn rows_totals_history_and_namespaces_have_only_what_the_caller_may_observ
         assert_eq!((page.matching, page.totals.queues, page.totals.waiting), (3, 3, 7));
         assert_eq!(waiting_in_namespace(&ann.admin()).await, [7, 7]);
         assert!(matches!(ann.admin().queue_stats_of("pay").await, Err(Error::Denied { .. })));
+        assert_eq!(whole_books(&ann.admin(), &BooksQuery::default()).await.totals.accepted, 7);
+        assert!(matches!(ann.admin().books("pay").await, Err(Error::Denied { .. })));
         assert!(matches!(ann.admin().queue_history("pay").await, Err(Error::Denied { .. })));
 
         let elsewhere = ann.in_namespace("hidden").admin();

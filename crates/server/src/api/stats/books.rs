@@ -1,0 +1,215 @@
+//! `Stats.GetBooks` and `Stats.ListBooks`.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::future::try_join_all;
+use phalanx_proto::raft::v1::{CollectStatsRequest, CollectStatsResponse};
+use phalanx_proto::v1;
+use phalanx_state_machine::books::QueueBooks;
+use phalanx_state_machine::feature_level::BOOKS_LEVEL;
+use phalanx_state_machine::ids::{QueueUid, RaftGroupId, TimestampMs};
+use phalanx_state_machine::machine::BooksScope;
+use phalanx_state_machine::parts::Part;
+use tonic::{Response, Status};
+
+use super::collect;
+use crate::api::admin_call::{AdminCall, ExpectedQueue};
+use crate::api::page::page_size;
+use crate::api::queues::peek::queue_gone;
+use crate::replica::{CATALOG, Replica};
+use crate::routing::catalog_reader::check_supported;
+use crate::stats::books::{time_of_day_ms, to_proto};
+use crate::status;
+
+/// The most names in one request.
+const NAMES_MAX: usize = 1_000;
+
+/// Collects the best rows for a request, and never holds more than two pages of them.
+struct BooksRanking<'a> {
+    request: &'a v1::ListBooksRequest,
+    wall_ms: TimestampMs,
+    rows: Vec<v1::Books>,
+    matching: u64,
+    totals: v1::Books,
+}
+
+pub(super) async fn get(call: &AdminCall<'_, v1::GetBooksRequest>) -> Result<Response<v1::Books>, Status> {
+    check_supported(call.state, BOOKS_LEVEL, "GetBooks")?;
+    let whole = match get_one(call).await {
+        Err(refusal) => call.partitioned(refusal, &call.request.name, 0).await?,
+        answer => return answer,
+    };
+    let calls = call.for_parts(&whole, |request, part, _| request.name = part.to_string());
+    let reads: Vec<_> = calls.iter().map(get_one).collect();
+    let parts = try_join_all(reads).await?.into_iter().map(Response::into_inner).collect();
+    sums_of_parts(parts).pop().map(Response::new).ok_or_else(queue_gone)
+}
+
+pub(super) async fn list(
+    call: &AdminCall<'_, v1::ListBooksRequest>,
+) -> Result<v1::ListBooksResponse, Status> {
+    check_supported(call.state, BOOKS_LEVEL, "ListBooks")?;
+    if call.request.names.len() > NAMES_MAX {
+        return Err(status::invalid("names", format!("at most {NAMES_MAX} are allowed")));
+    }
+    let request = CollectStatsRequest {
+        query: Some(v1::ListQueueStatsRequest { namespace: call.namespace.clone(), ..Default::default() }),
+        books: Some(call.request.clone()),
+        ..Default::default()
+    };
+    let collected = collect::collect(call, collect::all_shards(call.state)?, &request).await?;
+    let mut ranking = BooksRanking::new(call, &call.request);
+    let mut parts = Vec::new();
+    for answer in collected.answers {
+        let page = answer.books.unwrap_or_default();
+        ranking.rows.extend(page.books);
+        ranking.matching += page.matching;
+        ranking.totals.add_books(&page.totals.unwrap_or_default());
+        parts.extend(answer.books_of_parts);
+    }
+    sums_of_parts(parts).into_iter().for_each(|sum| ranking.offer(sum));
+    let missing_shards = collected.missing_shards.into_iter().collect();
+    Ok(v1::ListBooksResponse { missing_shards, ..ranking.into_page() })
+}
+
+/// What this node contributes to a list: the books that the caller may see, in the shards that it leads.
+pub(super) async fn of_led_shards<Q>(
+    call: &AdminCall<'_, Q>,
+    shards: &[RaftGroupId],
+    request: &v1::ListBooksRequest,
+) -> CollectStatsResponse {
+    let names: BTreeSet<&str> = request.names.iter().map(String::as_str).collect();
+    let uids = uids_of(call, &names);
+    let mut ranking = BooksRanking::new(call, request);
+    let mut answer = CollectStatsResponse::default();
+    for replica in call.state.replicas() {
+        if replica.id() == CATALOG || !shards.contains(&replica.id()) || !replica.is_leader() {
+            continue;
+        }
+        answer.shards.push(replica.id());
+        let mut take = |books: QueueBooks| {
+            if books.accepted == 0 || !is_named(&books, &names) || !call.is_visible(&books.name) {
+                return;
+            }
+            let is_part = books.is_part && !names.contains(books.name.as_str());
+            let books = to_proto(books, ranking.wall_ms);
+            ranking.totals.add_books(&books);
+            if is_part { answer.books_of_parts.push(books) } else { ranking.offer(books) }
+        };
+        for uid in &uids {
+            if let Some(books) = call.state.stats.listed_books(&replica, *uid) {
+                take(books);
+            }
+        }
+        let namespace = call.namespace.as_str();
+        let scope = if names.is_empty() {
+            BooksScope::Namespace(namespace)
+        } else {
+            BooksScope::DeletedIn(namespace)
+        };
+        call.state.stats.walk_books(&replica, scope, take).await;
+    }
+    answer.books = Some(ranking.into_page());
+    answer
+}
+
+async fn get_one(call: &AdminCall<'_, v1::GetBooksRequest>) -> Result<Response<v1::Books>, Status> {
+    call.read_queue(&call.request.name, ExpectedQueue::Any, async |replica, entry| read(&replica, entry.uid))
+        .await
+}
+
+fn read(replica: &Replica, uid: QueueUid) -> Result<v1::Books, Status> {
+    let wall_ms = time_of_day_ms(replica);
+    let books = replica.group.read(|machine| machine.books(uid, wall_ms));
+    books.map(|books| to_proto(books, wall_ms)).ok_or_else(queue_gone)
+}
+
+/// The queues that have these names in this node's copy of the catalog, and their parts.
+fn uids_of<Q>(call: &AdminCall<'_, Q>, names: &BTreeSet<&str>) -> BTreeSet<QueueUid> {
+    let mut uids = BTreeSet::new();
+    for name in names {
+        call.state.catalog().group.read(|machine| {
+            if let Some(entry) = machine.catalog_state().and_then(|all| all.lookup(&call.namespace, name)) {
+                uids.insert(entry.uid);
+                uids.extend(entry.parts().map(|(_, uid)| uid));
+            }
+        });
+    }
+    uids
+}
+
+fn is_named(books: &QueueBooks, names: &BTreeSet<&str>) -> bool {
+    names.is_empty()
+        || names.contains(books.name.as_str())
+        || (books.is_part && Part::parse(&books.name).is_some_and(|part| names.contains(part.whole)))
+}
+
+/// The books of the partitioned queues that these parts belong to.
+fn sums_of_parts(mut parts: Vec<v1::Books>) -> Vec<v1::Books> {
+    keep_each_once(&mut parts);
+    let mut sums: BTreeMap<QueueUid, v1::Books> = BTreeMap::new();
+    for books in &parts {
+        let Some(part) = Part::parse(&books.name) else { continue };
+        let uid = books.uid.saturating_sub(part.number.into());
+        let empty = || v1::Books { name: part.whole.to_owned(), uid, ..Default::default() };
+        let sum = sums.entry(uid).or_insert_with(empty);
+        sum.add_books(books);
+        sum.deleted_ms = sum.deleted_ms.max(books.deleted_ms);
+    }
+    sums.into_values().collect()
+}
+
+/// Both shards of a queue that has just moved may have it.
+fn keep_each_once(rows: &mut Vec<v1::Books>) {
+    rows.sort_by_key(|books| books.uid);
+    rows.dedup_by_key(|books| books.uid);
+}
+
+impl<'a> BooksRanking<'a> {
+    fn new<Q>(call: &AdminCall<'_, Q>, request: &'a v1::ListBooksRequest) -> Self {
+        let (now_ms, wall) = call.state.catalog().clock.now();
+        Self {
+            request,
+            wall_ms: wall.wall_ms(now_ms),
+            rows: Vec::new(),
+            matching: 0,
+            totals: v1::Books::default(),
+        }
+    }
+
+    fn offer(&mut self, books: v1::Books) {
+        let within_ms = self.request.discarded_within_ms;
+        if within_ms == 0 || books.discards().any(|end| self.wall_ms.saturating_sub(end.last_ms) <= within_ms)
+        {
+            self.matching += 1;
+            self.rows.push(books);
+        }
+        if self.rows.len() >= 2 * page_size(self.request.limit) {
+            self.keep_best();
+        }
+    }
+
+    fn keep_best(&mut self) {
+        keep_each_once(&mut self.rows);
+        self.rows.sort_by(|one, other| {
+            let by_name = || one.name.cmp(&other.name).then(other.uid.cmp(&one.uid));
+            rank(one).cmp(&rank(other)).then_with(by_name)
+        });
+        self.rows.truncate(page_size(self.request.limit));
+    }
+
+    fn into_page(mut self) -> v1::ListBooksResponse {
+        self.keep_best();
+        v1::ListBooksResponse {
+            books: self.rows,
+            matching: self.matching,
+            totals: Some(self.totals),
+            missing_shards: Vec::new(),
+        }
+    }
+}
+
+fn rank(books: &v1::Books) -> Reverse<(u64, u64)> {
+    Reverse((books.discards().map(|end| end.recent).sum(), books.discards().map(|end| end.count).sum()))
+}
