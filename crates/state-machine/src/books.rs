@@ -128,6 +128,9 @@ pub struct BooksRow {
     /// aborted or superseded records, lie between the runs.
     #[prost(uint64, repeated, tag = "7")]
     pub aged_out_runs: Vec<u64>,
+    /// Records from this offset up to `reported_end` were still stored when they were reported.
+    #[prost(uint64, tag = "8")]
+    pub awaited_from: u64,
 }
 
 /// The messages that have ended for one reason. Those that were settled have only a count. Stored.

@@ -63,6 +63,7 @@ impl BooksState {
             row.since_ms,
             row.unrouted_here,
             row.reported_end,
+            row.awaited_from,
         ];
         let head = digest::words_if_used(850, &head) ^ digest::words_if_used(854, &row.aged_out_runs);
         row.ends.iter().fold(head, |hash, end| {

@@ -218,6 +218,14 @@ fn a_log_counts_records_and_each_missed_one_once() {
 }
 
 #[test]
+fn a_missed_record_that_is_still_stored_is_counted_when_it_leaves() {
+    let mut shard = BookedShard::at(10, vec![put_log(), subscribe(false), send(TOPIC, 5), trim(4, 1)]);
+    shard.expect(TOPIC, 5, 5, &[]);
+    shard.apply(vec![delete(SUBSCRIPTION)]);
+    shard.expect(TOPIC, 5, 1, &[(AgedOut, 1), (Retention, 3)]);
+}
+
+#[test]
 fn nobody_misses_a_marker_or_an_aborted_record() {
     let mut shard = BookedShard::at(10, vec![put_log()]);
     for (producer, end) in [(7, Marker::Commit), (8, Marker::Abort), (9, Marker::Commit)] {

@@ -182,6 +182,7 @@ impl Index {
             | EventKind::Healed
             | EventKind::ValueLost { .. }
             | EventKind::WrongPageIndex { .. }
+            | EventKind::UnbalancedBooks { .. }
             | EventKind::MoveFailed { .. }
             | EventKind::Stopped { .. } => {}
         }

@@ -254,11 +254,7 @@ impl Queue {
                 if item.group_state.is_none() && item.ack_order() == AckOrder::Any {
                     self.messages.leases().grow_run(run, following);
                 }
-                let reason = item.end_reason().or(EndReason::Acked);
-                self.end_and_remove_run(run, SettleResult::Acked, reason);
-                if reason != EndReason::Acked {
-                    self.count_relabelled_acks(run.tokens.len().into());
-                }
+                self.ack_run(run, item.end_reason().or(EndReason::Acked));
                 SettleResult::Acked
             }
             SettleAction::Reject => {
@@ -309,6 +305,14 @@ impl Queue {
                 SettleResult::Extended(deadline_ms)
             }
             SettleAction::Unspecified => SettleResult::LeaseOver,
+        }
+    }
+
+    #[inline]
+    fn ack_run(&mut self, run: &LeaseRun, reason: EndReason) {
+        self.end_and_remove_run(run, SettleResult::Acked, reason);
+        if reason != EndReason::Acked {
+            self.count_relabelled_acks(run.tokens.len().into());
         }
     }
 

@@ -68,27 +68,38 @@ impl Queue {
         if reason == EndReason::AgedOut && count > 0 {
             let start = self.messages.span_of(sequence).offset(sequence);
             add_run(&mut self.books.counts.row.aged_out_runs, start, start + count);
+            self.count_end(EndReason::Retention, overlap([start, start + count], self.awaited_offsets()));
         }
     }
 
-    /// Counts those of these records that have left the log as unread, each offset at most once.
+    /// Counts those of these records that lie before the start of the log as unread, each at most once. Some
+    /// may still be stored, for a subscription or during a large trim, and are counted when they leave.
     pub(crate) fn report_unread(&mut self, offsets: Range<Offset>, now: ApplyTime) {
+        let awaited = self.awaited_offsets();
+        let from = offsets.start.max(self.books.counts.row.reported_end);
+        let end = offsets.end.min(self.log_bounds().first_offset);
+        if from >= end {
+            return;
+        }
         let first = self.messages.iter().next().map(|(sequence, _)| sequence);
         let stored_from = first.map_or(Offset::MAX, |first| self.messages.span_of(first).offset(first));
         let trimmed_end = stored_from + self.trimmed_of_first();
-        let from = offsets.start.max(self.books.counts.row.reported_end);
-        let end = offsets.end.min(self.log_bounds().first_offset).min(trimmed_end);
-        if from < end {
-            // This takes in an earlier report of the same entry.
-            self.finish_books(now);
-            let aged_out = self.books(now.wall_ms()).count(EndReason::AgedOut);
-            let overlap = |run: &[Offset; 2]| run[1].min(end).saturating_sub(run[0].max(from));
-            let (runs, _) = self.books.counts.row.aged_out_runs.as_chunks::<2>();
-            let unread =
-                runs.iter().map(overlap).fold(overlap(&[stored_from, trimmed_end]), u64::saturating_add);
-            self.count_end(EndReason::Retention, unread.min(aged_out));
-            self.books.counts.row.reported_end = end;
-        }
+        let trimmed = [stored_from, trimmed_end];
+        let (runs, _) = self.books.counts.row.aged_out_runs.as_chunks::<2>();
+        let overlaps = runs.iter().chain([&trimmed]).map(|run| overlap(*run, [from, end]));
+        let unread = overlaps.fold(overlap(trimmed, awaited), u64::saturating_add);
+        // This takes in an earlier report of the same entry.
+        self.finish_books(now);
+        let aged_out = self.books(now.wall_ms()).count(EndReason::AgedOut);
+        self.count_end(EndReason::Retention, unread.min(aged_out));
+        let still_awaits = overlap(awaited, [trimmed_end, Offset::MAX]) > 0;
+        let row = &mut self.books.counts.row;
+        row.awaited_from = trimmed_end.max(if still_awaits { row.awaited_from } else { from }).min(end);
+        row.reported_end = end;
+    }
+
+    fn awaited_offsets(&self) -> [Offset; 2] {
+        [self.books.counts.row.awaited_from, self.books.counts.row.reported_end]
     }
 
     /// Adds the trimmed part of the first batch to what has aged out, and takes out what was reported unread.
@@ -143,6 +154,11 @@ impl Queue {
             && self.messages.get(sequence).is_some_and(|slot| slot.group != NO_GROUP && !slot.is_tombstone());
         if is_replaced { EndReason::Superseded } else { EndReason::AgedOut }
     }
+}
+
+/// How many offsets two runs share.
+fn overlap([start, end]: [Offset; 2], [other_start, other_end]: [Offset; 2]) -> u64 {
+    end.min(other_end).saturating_sub(start.max(other_start))
 }
 
 /// Adds offsets to runs. Subscriptions can hold messages back, so they do not always leave in order.

@@ -24,6 +24,7 @@ fn golden_books() {
         unrouted_here: 9,
         reported_end: 10,
         aged_out_runs: vec![11, 12],
+        awaited_from: 13,
     };
     check("row-queue-books", &QueueRow { books: Some(books), ..QueueRow::default() });
     let deleted = QueueBooks {
