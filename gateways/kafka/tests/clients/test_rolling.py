@@ -60,7 +60,7 @@ def raise_level(nodes):
     nodes.ask("cluster", "upgrade")
     wait_until("compaction can be added", lambda: error_of(compact) is None)
     assert produce_old() == [1]
-    set_again(nodes, "timed", "message.timestamp.before.max.ms")
+    set_again(nodes, "timed", "message.timestamp.difference.max.ms")
     wait_until("old records are refused", lambda: error_of(produce_old) == KafkaError.INVALID_TIMESTAMP)
     assert nodes.values("t") == ["v"] * 2 * len(NODES)
 
