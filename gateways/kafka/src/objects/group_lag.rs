@@ -68,7 +68,9 @@ impl<'a> GroupLag<'a> {
     }
 
     pub(super) fn trouble(&self, now: Instant) -> Option<Trouble> {
-        let missed: u64 = self.partitions.iter().map(PartitionLag::missed_count).sum();
+        // A group that has read all stands before the last marker. Only the books tell that from a record.
+        let gaps = self.partitions.iter().map(PartitionLag::missed_count).filter(|count| *count > 1);
+        let missed: u64 = gaps.sum();
         let gap = format!("has missed {}, which retention or a deletion removed", counted(missed, "offset"));
         match (self.lag_trouble(now), missed) {
             (found, 0) => found.map(|(harm, text)| Trouble::new(harm, text)),

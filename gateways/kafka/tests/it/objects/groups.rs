@@ -75,6 +75,14 @@ async fn a_partition_that_cannot_be_read_makes_figures_unknown_and_refuses_a_res
 }
 
 #[tokio::test(start_paused = true)]
+async fn removed_records_are_reported_as_missed_and_are_no_lag() {
+    let (fixture, _client, operator) = lagging().await;
+    fixture.native.log("t~0").trim(10).await.unwrap();
+    let text = trouble(&operator).await.unwrap().text;
+    assert!(text.starts_with("has missed 6 offsets") && !text.contains("6 records"), "{text}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_reset_goes_where_it_is_told_within_the_partition() {
     let (fixture, mut client, operator) = lagging().await;
     fixture.native.log("t~0").trim(2).await.unwrap();
