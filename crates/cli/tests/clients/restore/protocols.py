@@ -21,6 +21,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from google import pubsub_v1
 from google.auth import crypt, jwt
 from phalanx_harness import PASSWORD, TIMEOUT_S, Login, TlsCluster, free_ports
+from phalanx_harness.secured import ADMINISTRATOR
 
 GATEWAYS = ["amqp", "kafka", "sqs", "pubsub", "servicebus", "ibmmq"]
 #: Messages of one send or receive. SQS allows no more.
@@ -32,8 +33,10 @@ RETRY_MS = 100
 
 
 class GatewayCluster(TlsCluster):
-    def __init__(self, binary, **options):
+    def __init__(self, binary, keys=(), **options):
+        """`keys` has further lines of configuration, by the name of their gateway."""
         super().__init__(binary, **options)
+        self._keys = dict(keys)
         # No node listens yet, so the ports that the harness has chosen still look free.
         taken = {*self.client_ports.values(), *self.peer_ports.values(), *self.admin_ports.values()}
         listeners = [(gateway, node) for gateway in GATEWAYS for node in self.nodes]
@@ -45,9 +48,15 @@ class GatewayCluster(TlsCluster):
         node = self.nodes[GATEWAYS.index(gateway) % len(self.nodes)]
         return f"localhost:{self._ports[gateway, node]}"
 
+    def native_client(self, login=ADMINISTRATOR):
+        tls = grpc.ssl_channel_credentials(self.authority.read_bytes())
+        return phalanx.Client(self.addresses, credentials=tls, user=login)
+
     def _config(self, node):
-        sections = [f"[gateway.{name}]\nlisten = '127.0.0.1:{self._ports[name, node]}'\n" for name in GATEWAYS]
-        return super()._config(node) + "".join(sections)
+        text = super()._config(node)
+        for name in GATEWAYS:
+            text += f"[gateway.{name}]\nlisten = '127.0.0.1:{self._ports[name, node]}'\n{self._keys.get(name, '')}\n"
+        return text
 
 
 class Client(ExitStack):
@@ -172,8 +181,9 @@ class Sqs(Client):
         endpoint = f"https://{self.nodes.address('sqs')}"
         session = boto3.Session(*self.credentials, region_name="us-east-1")
         config = botocore.config.Config(retries={"total_max_attempts": 1}, defaults_mode="legacy", proxies={})
-        self.sqs = session.client("sqs", endpoint_url=endpoint, verify=str(self.nodes.authority), config=config)
-        self.callback(self.sqs.close)
+        options = {"endpoint_url": endpoint, "verify": str(self.nodes.authority), "config": config}
+        self.sqs = self.enter_context(closing(session.client("sqs", **options)))
+        self.sns = self.enter_context(closing(session.client("sns", **options)))
         self.url = f"{endpoint}/000000000000/{self.name}"
 
     def create(self):
@@ -281,9 +291,9 @@ class IbmMq(PasswordClient):
     def create(self):
         self.nodes.ask("queue", "create", self.name, login=self.credentials)
 
-    def send(self, bodies):
+    def send(self, bodies, descriptor=()):
         for body in bodies:
-            self._request("POST", "message", body)
+            self._request("POST", "message", body, descriptor)
 
     def receive(self):
         body = self._request("DELETE", f"message?wait={1000 * POLL_S}")
@@ -292,9 +302,10 @@ class IbmMq(PasswordClient):
     def settle(self, receipts):
         """The receive has removed the message."""
 
-    def _request(self, method, path, body=None):
+    def _request(self, method, path, body=None, descriptor=()):
         login = base64.b64encode(":".join(self.credentials).encode()).decode()
         headers = {"Authorization": f"Basic {login}", "ibm-mq-rest-csrf-token": "x", "Content-Type": "text/plain"}
+        headers.update(descriptor)
         self.connection.request(method, f"/ibmmq/rest/v3/messaging/qmgr/QM1/queue/{self.name}/{path}", body, headers)
         response = self.connection.getresponse()
         text = response.read().decode()
@@ -324,8 +335,7 @@ class NativeLoop(PasswordClient):
     wait = f"{name}.wait"
 
     def connect(self):
-        tls = grpc.ssl_channel_credentials(self.nodes.authority.read_bytes())
-        self.client = self.enter_context(phalanx.Client(self.nodes.addresses, credentials=tls, user=self.credentials))
+        self.client = self.enter_context(self.nodes.native_client(self.credentials))
         self.consumer = phalanx.random_id()
 
     def create(self):
