@@ -6,6 +6,8 @@ use crate::v1::{Books, EndCount};
 pub const FIRST_UNREAD_REASON: i32 = 32;
 /// Messages with a reason from this value on were discarded.
 pub const FIRST_DISCARD_REASON: i32 = 64;
+/// The most other namespaces that a list of books names.
+pub const OTHER_NAMESPACES_MAX: usize = 1_000;
 
 impl Books {
     /// The counts of the messages that were discarded.
@@ -18,6 +20,7 @@ impl Books {
         self.accepted += other.accepted;
         self.here += other.here;
         self.since_ms = self.since_ms.max(other.since_ms);
+        self.is_upper_bound |= other.is_upper_bound;
         other.ends.iter().for_each(|end| self.add_end(end));
     }
 

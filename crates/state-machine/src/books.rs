@@ -3,13 +3,31 @@
 //! All times here are times of day, so a move or a restore does not shift them.
 
 use crate::ids::{QueueUid, TimestampMs};
+use crate::limits::OUTBOX_PREFIX;
 
 /// Recent ends are those of the present period of this length and of the one before it, ms.
 pub const RECENT_PERIOD_MS: u64 = 300_000;
 /// How long the books of a deleted queue can be read, ms.
 pub const DELETED_BOOKS_KEPT_MS: u64 = 86_400_000;
-/// The most deleted queues whose books a shard keeps.
+/// The most deleted queues whose books a shard keeps by name, and the most sums of the others.
 pub const DELETED_BOOKS_MAX: usize = 4_096;
+/// The name of a sum of deleted queues.
+pub const DELETED_SUM_NAME: &str = "~deleted.others";
+
+/// Gateways keep their own state, or second references to messages, in the queues whose names begin with
+/// these. What is discarded there is no loss of a user, and counts as superseded. Stored sums depend on
+/// this list, so a change needs a feature level.
+const HOUSEKEEPING_PREFIXES: [&str; 7] = [
+    "/snapshot:",
+    "~gateway.amqp.keep-alive.",
+    "~gateway.amqp10.client-ids",
+    "~gateway.amqp10.owner.",
+    "~gateway.kafka.brokers",
+    "~gateway.kafka.coordinator",
+    "~gateway.kafka.stage.",
+];
+/// The same holds for these topics, but the messages of their subscriptions stand for records.
+const HOUSEKEEPING_TOPIC_PREFIX: &str = "~gateway.kafka.share.";
 
 /// Why a message has ended. The values are those of `phalanx.v1.EndReason`. Stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
@@ -100,6 +118,9 @@ pub struct QueueBooks {
     /// When it was deleted; 0 = it exists.
     #[prost(uint64, tag = "10")]
     pub deleted_ms: TimestampMs,
+    /// What a group has missed may be counted too high, and `AgedOut` too low by as much.
+    #[prost(bool, tag = "11")]
+    pub is_upper_bound: bool,
 }
 
 /// What the row of a queue needs for the books in addition to `sent_total` and `acked_total`. Stored.
@@ -125,12 +146,21 @@ pub struct BooksRow {
     #[prost(uint64, tag = "6")]
     pub reported_end: u64,
     /// The start and the end of each run of offsets that has aged out of a topic, rising. Markers, and
-    /// aborted or superseded records, lie between the runs.
+    /// aborted or superseded records, lie between the runs. What lies before `reported_end` is left out.
     #[prost(uint64, repeated, tag = "7")]
     pub aged_out_runs: Vec<u64>,
     /// Records from this offset up to `reported_end` were still stored when they were reported.
     #[prost(uint64, tag = "8")]
     pub awaited_from: u64,
+    /// How many offsets within the first run are gaps whose places were forgotten.
+    #[prost(uint64, tag = "9")]
+    pub forgotten_offsets: u64,
+    /// See [`QueueBooks::is_upper_bound`].
+    #[prost(bool, tag = "10")]
+    pub is_upper_bound: bool,
+    /// The records from this offset on end unread if the topic is deleted.
+    #[prost(uint64, optional, tag = "11")]
+    pub lagging_from: Option<u64>,
 }
 
 /// The messages that have ended for one reason. Those that were settled have only a count. Stored.
@@ -185,6 +215,35 @@ impl QueueBooks {
         let accounted = self.ends.iter().map(|end| end.count).fold(self.here, u64::wrapping_add);
         self.accepted.wrapping_sub(accounted).cast_signed()
     }
+
+    /// Counts as withdrawn what an internal queue has discarded although no user has lost a message.
+    pub fn relabel_housekeeping(&mut self) {
+        let is_housekeeping = HOUSEKEEPING_PREFIXES.iter().any(|prefix| self.name.starts_with(prefix))
+            || (self.is_topic && self.name.starts_with(HOUSEKEEPING_TOPIC_PREFIX));
+        if !is_housekeeping && !self.name.starts_with(OUTBOX_PREFIX) {
+            return;
+        }
+        for end in std::mem::take(&mut self.ends) {
+            let reason = match end.reason() {
+                reason if is_housekeeping && reason.is_discard() => EndReason::Superseded,
+                // It was staged in an outbox for a transaction that never committed.
+                EndReason::Expired => EndReason::Aborted,
+                reason => reason,
+            };
+            EndRow::of(&mut self.ends, reason).add_row(&end);
+        }
+    }
+
+    /// Adds the books of another deleted queue.
+    pub(crate) fn add_deleted(&mut self, other: &Self) {
+        self.accepted = self.accepted.saturating_add(other.accepted);
+        self.since_ms = self.since_ms.max(other.since_ms);
+        self.deleted_ms = self.deleted_ms.max(other.deleted_ms);
+        self.is_upper_bound |= other.is_upper_bound;
+        for end in &other.ends {
+            EndRow::of(&mut self.ends, end.reason()).add_row(end);
+        }
+    }
 }
 
 impl EndRow {
@@ -214,6 +273,16 @@ impl EndRow {
         self.last_ms = wall_ms;
         self.in_last_period = present.saturating_add(count);
         self.in_period_before = before;
+    }
+
+    fn add_row(&mut self, other: &Self) {
+        let last_ms = self.last_ms.max(other.last_ms);
+        let (present, before) = self.periods_at(last_ms);
+        let (other_present, other_before) = other.periods_at(last_ms);
+        self.count = self.count.saturating_add(other.count);
+        self.last_ms = last_ms;
+        self.in_last_period = present.saturating_add(other_present);
+        self.in_period_before = before.saturating_add(other_before);
     }
 
     fn periods_at(&self, wall_ms: TimestampMs) -> (u64, u64) {

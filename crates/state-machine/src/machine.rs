@@ -25,6 +25,7 @@ mod cancel;
 mod checkpoint;
 mod commands;
 mod damaged_page;
+mod deleted_books;
 mod enqueue_due;
 mod graces;
 mod interface;
@@ -87,7 +88,9 @@ pub struct Machine {
     topics: BTreeMap<QueueUid, Box<Queue>>,
     /// Queues that were dropped here: a late command must not create one again.
     tombstones: BTreeSet<QueueUid>,
-    deleted_books: books::DeletedBooks,
+    deleted_books: deleted_books::DeletedBooks,
+    /// The queues that an overview or a scrape reads the books of, so that it need not walk the others.
+    notable_books: BTreeSet<QueueUid>,
     /// Queues that moved to or from another shard, or are about to.
     migrations: BTreeMap<QueueUid, queue_migration::MigrationState>,
     /// Queues by the machine time at which something is due in them.
@@ -173,7 +176,8 @@ impl Machine {
             queues: BTreeMap::new(),
             topics: BTreeMap::new(),
             tombstones: BTreeSet::new(),
-            deleted_books: books::DeletedBooks::default(),
+            deleted_books: deleted_books::DeletedBooks::default(),
+            notable_books: BTreeSet::new(),
             migrations: BTreeMap::new(),
             due: BTreeSet::new(),
             wall_due: BTreeSet::new(),

@@ -7,11 +7,12 @@
 
 mod levels;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use prost::Message;
 
+use crate::books::{DELETED_BOOKS_KEPT_MS, QueueBooks};
 use crate::catalog::{QueueEntry, QueueState};
 use crate::command::{
     Access, PutPolicy, QueueKind, QueueSettings, RestoredRow, Source, TopicPosition, TopicPositionKind,
@@ -80,6 +81,8 @@ pub struct Translator {
     topics: BTreeMap<QueueUid, Sequence>,
     /// The same, by binding.
     bindings: BTreeMap<QueueUid, Sequence>,
+    /// The deleted queues whose books have come. A backup can have several passes over one shard.
+    deleted: BTreeSet<QueueUid>,
     /// The queue whose rows are coming: the uid in their keys, and its own.
     current_uids: (QueueUid, QueueUid),
     /// Whether that queue is a topic.
@@ -125,6 +128,7 @@ impl Translator {
             wall_offset_ms: 0,
             topics: BTreeMap::new(),
             bindings: BTreeMap::new(),
+            deleted: BTreeSet::new(),
             level: LEVEL,
             current_uids: (0, 0),
             is_in_topic: false,
@@ -208,6 +212,24 @@ impl Translator {
         let (start, _) = rows::queue_row_range(self.new_uid(self.current_uids.1)?);
         let key = [&start[..], &key[start.len()..]].concat().into();
         Ok(Some(RestoredRow { key, value }))
+    }
+
+    /// Translates the books of a deleted queue; `None` for a row of another kind, or if they are outdated or
+    /// the cluster keeps none.
+    ///
+    /// # Errors
+    /// If this version cannot read the row.
+    pub fn deleted_books(&mut self, key: &[u8], value: &Bytes) -> Result<Option<RestoredRow>, LoadError> {
+        if key.first() != Some(&rows::DELETED_BOOKS) || self.level < BOOKS_LEVEL {
+            return Ok(None);
+        }
+        let mut books: QueueBooks = decode(value, "books of a deleted queue")?;
+        let is_outdated = self.now_ms.saturating_sub(books.deleted_ms) > DELETED_BOOKS_KEPT_MS;
+        if is_outdated || !self.deleted.insert(books.uid) {
+            return Ok(None);
+        }
+        books.uid = self.new_uid(books.uid)?;
+        Ok(Some(RestoredRow { key: rows::deleted_books_key(books.uid), value: books.encode_to_vec().into() }))
     }
 
     /// Leaves out what some node of a cluster at this feature level may not know.

@@ -62,6 +62,8 @@ class Books:
     since: Optional[datetime]
     #: When it was deleted.
     deleted_at: Optional[datetime]
+    #: What a consumer group has missed may be counted too high, and what has aged out too low by as much.
+    is_upper_bound: bool
 
     def count(self, reason: str) -> int:
         """How many messages have ended for this reason.
@@ -89,6 +91,7 @@ class Books:
             ends={_REASON_NAMES.get(end.reason, str(end.reason)): EndCount.from_wire(end) for end in books.ends},
             since=time_of(books.since_ms) if books.since_ms else None,
             deleted_at=time_of(books.deleted_ms) if books.deleted_ms else None,
+            is_upper_bound=books.is_upper_bound,
         )
 
 
@@ -100,7 +103,7 @@ class BooksPage:
     books: List[Books]
     #: How many books match, whatever the limit.
     matching: int
-    #: The sum of all books, or of the named ones. A message counts in each object that has accepted it.
+    #: The sum of all books that match. A message counts in each object that has accepted it.
     totals: Books
     #: Shards whose leader did not answer in time. Their queues are in no row and in no total.
     missing_shards: List[int]

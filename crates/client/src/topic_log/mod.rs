@@ -288,6 +288,8 @@ impl TopicLog {
     /// below the end of what was counted before are left out, so report the slowest group first. Below
     /// feature level 10 nothing is counted.
     ///
+    /// Before deleting a topic, pass `u64::MAX` as `end`: its records from `from` on then end unread with it.
+    ///
     /// # Errors
     /// As [`Self::trim`].
     pub async fn report_unread(&self, from: u64, end: u64) -> Result<LogBounds, Error> {

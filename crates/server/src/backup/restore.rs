@@ -171,6 +171,10 @@ impl<'a> RestoreProgress<'a> {
                     if let Some(row) = self.translator.row(&key, &value).map_err(unreadable)? {
                         let displaced = rows::row_uid_of(&row.key).and_then(|uid| self.displaced.get(&uid));
                         self.add_row(displaced.copied().unwrap_or(usual), row).await?;
+                    } else if let Some(row) =
+                        self.translator.deleted_books(&key, &value).map_err(unreadable)?
+                    {
+                        self.add_row(usual, row).await?;
                     }
                 }
             }

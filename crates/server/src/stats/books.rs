@@ -3,25 +3,10 @@
 use phalanx_proto::v1;
 use phalanx_state_machine::books::{QueueBooks, RECENT_PERIOD_MS};
 use phalanx_state_machine::ids::{QueueUid, TimestampMs};
-use phalanx_state_machine::limits::OUTBOX_PREFIX;
 use phalanx_state_machine::machine::BooksScope;
 
 use super::{NodeStats, QUEUES_PER_LOCK};
 use crate::replica::Replica;
-
-/// Gateways keep their own state, or second references to messages, in the queues whose names begin with
-/// these. What is discarded there is no loss of a user, and counts as superseded.
-const HOUSEKEEPING_PREFIXES: [&str; 7] = [
-    "/snapshot:",
-    "~gateway.amqp.keep-alive.",
-    "~gateway.amqp10.client-ids",
-    "~gateway.amqp10.owner.",
-    "~gateway.kafka.brokers",
-    "~gateway.kafka.coordinator",
-    "~gateway.kafka.stage.",
-];
-/// The same holds for these topics, but the messages of their subscriptions stand for records.
-const HOUSEKEEPING_TOPIC_PREFIX: &str = "~gateway.kafka.share.";
 
 impl NodeStats {
     /// Gives `take` the books of a shard that are in the scope.
@@ -65,10 +50,8 @@ pub(crate) fn time_of_day_ms(replica: &Replica) -> TimestampMs {
 }
 
 /// The books with their rates at this time of day.
-pub(crate) fn to_proto(books: QueueBooks, wall_ms: TimestampMs) -> v1::Books {
-    let is_housekeeping = HOUSEKEEPING_PREFIXES.iter().any(|prefix| books.name.starts_with(prefix))
-        || (books.is_topic && books.name.starts_with(HOUSEKEEPING_TOPIC_PREFIX));
-    let is_outbox = books.name.starts_with(OUTBOX_PREFIX);
+pub(crate) fn to_proto(mut books: QueueBooks, wall_ms: TimestampMs) -> v1::Books {
+    books.relabel_housekeeping();
     let recent_seconds = (RECENT_PERIOD_MS + wall_ms % RECENT_PERIOD_MS) as f64 / 1e3;
     let mut shown = v1::Books {
         name: books.name,
@@ -79,16 +62,10 @@ pub(crate) fn to_proto(books: QueueBooks, wall_ms: TimestampMs) -> v1::Books {
         ends: Vec::new(),
         since_ms: books.since_ms,
         deleted_ms: books.deleted_ms,
+        is_upper_bound: books.is_upper_bound,
     };
     for end in books.ends {
-        let reason = if is_housekeeping && end.reason().is_discard() {
-            v1::EndReason::Superseded as i32
-        } else if is_outbox && end.reason == v1::EndReason::Expired as i32 {
-            // It was staged for a transaction that never committed.
-            v1::EndReason::Aborted as i32
-        } else {
-            end.reason
-        };
+        let reason = end.reason;
         let recent = end.recent(wall_ms);
         let per_second = recent as f64 / recent_seconds;
         shown.add_end(&v1::EndCount { reason, count: end.count, last_ms: end.last_ms, recent, per_second });

@@ -138,7 +138,7 @@ pub struct TrimTopic {
     /// A consumer group has not read the records from here up to `unread_end`.
     #[prost(uint64, tag = "3")]
     pub unread_from: Offset,
-    /// 0 = nothing is reported as unread.
+    /// 0 = nothing is reported as unread. The largest offset also covers what a deletion of the topic ends.
     #[prost(uint64, tag = "4")]
     pub unread_end: Offset,
 }

@@ -88,6 +88,9 @@ impl Machine {
         if queue.is_dirty() {
             self.dirty.insert(uid);
         }
+        if queue.has_notable_books() {
+            self.notable_books.insert(uid);
+        }
         let task_sets = [
             (&mut self.replaying, queue.replaying().is_some() && !queue.has_expired()),
             (&mut self.expired, queue.has_expired()),

@@ -29,6 +29,9 @@ impl Machine {
             {
                 return Err(format!("queue {uid} was not counted after a change"));
             }
+            if queue.has_notable_books() && !self.notable_books.contains(uid) {
+                return Err(format!("the books of queue {uid} are missing from their index"));
+            }
             sum = sum.wrapping_add(queue.counts().digest);
             resident += queue.resident_bytes();
             id_memory += queue.id_memory_bytes();

@@ -86,6 +86,7 @@ impl Machine {
         if let Some(queue) = self.take_queue(uid) {
             self.replace_counts(uid, queue.counts(), Counts::default());
             self.dirty.remove(&uid);
+            self.notable_books.remove(&uid);
             self.replaying.remove(&uid);
             self.expired.remove(&uid);
             self.unplanned.remove(&uid);

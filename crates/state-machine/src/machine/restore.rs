@@ -18,7 +18,7 @@ use bytes::Bytes;
 use super::loader::Loader;
 use super::queue_migration::MigrationState;
 use super::{LoadError, Machine, RowChange, invalid, mark_touched};
-use crate::command::{CommandKind, Restore, RestoreNext};
+use crate::command::{CommandKind, Restore, RestoreNext, RestoredRow};
 use crate::digest;
 use crate::effects::Effects;
 use crate::ids::QueueUid;
@@ -139,7 +139,7 @@ impl RestoreState {
         matches!(self.phase, Phase::Complete(_)) && self.copy_state != CopyState::Following
     }
 
-    fn is_in_range(&self, uid: QueueUid) -> bool {
+    pub(super) fn is_in_range(&self, uid: QueueUid) -> bool {
         uid > self.uids_above && uid <= self.uids_through
     }
 
@@ -211,6 +211,7 @@ impl Machine {
             RestoreNext::Step => Ok(()),
             RestoreNext::Complete => self.finish_restore(&restore.dropped),
             RestoreNext::GiveUp => {
+                self.discard_restored_books();
                 self.discard_restored();
                 Ok(())
             }
@@ -259,10 +260,11 @@ impl Machine {
 
     /// Takes the rows of a step into the staging machine and into the next checkpoint.
     fn load_step(&mut self, restore: &Restore) -> Result<(), LoadError> {
+        let is_books = |row: &&RestoredRow| row.key.first() == Some(&rows::DELETED_BOOKS);
         let Some(restoring) = &mut self.restoring else { return Ok(()) };
         (restoring.step, restoring.is_dirty) = (restore.step, true);
         let shift_ms = if restore.by_wall_clock { self.wall.offset_ms().saturating_neg() } else { 0 };
-        for row in &restore.rows {
+        for row in restore.rows.iter().filter(|row| !is_books(row)) {
             if !rows::row_uid_of(&row.key).is_some_and(|uid| restoring.is_in_range(uid)) {
                 return Err(LoadError("a row of no queue of the backup".into()));
             }
@@ -276,7 +278,11 @@ impl Machine {
                 .rows
                 .push(RowChange { key: row.key.clone(), value: Some(row.value.clone()) });
         }
-        Ok(())
+        restore
+            .rows
+            .iter()
+            .filter(is_books)
+            .try_for_each(|row| self.restore_deleted_books(row, restore.uids_above))
     }
 
     /// Checks that the rows describe complete queues, and removes those that are left out.
@@ -396,6 +402,7 @@ impl Machine {
         self.routes_opened_total += other.pending_routes.len() as u64;
         self.pending_routes.append(&mut other.pending_routes);
         self.dirty.append(&mut other.dirty);
+        self.notable_books.append(&mut other.notable_books);
         self.unconfirmed.append(&mut other.unconfirmed);
         self.dirty_rows += other.dirty_rows;
         self.dirty_bytes += other.dirty_bytes;
@@ -410,6 +417,8 @@ impl Machine {
     pub(super) fn discard_restored(&mut self) {
         let Some(restoring) = &mut self.restoring else { return };
         let (after, through) = (restoring.uids_above, restoring.uids_through);
+        // A restore without queues is never opened, although it has succeeded.
+        let has_succeeded = restoring.is_complete() && restoring.complete_queues().next().is_none();
         let loader = match std::mem::replace(&mut restoring.phase, Phase::GivenUp) {
             Phase::Loading(loader) | Phase::Complete(loader) => loader,
             other => {
@@ -432,6 +441,9 @@ impl Machine {
             self.pending_changes.garbage.push(rows::queue_row_range(uid));
         }
         self.deferred_frees.extend(deferred);
+        if !has_succeeded {
+            self.discard_restored_books();
+        }
     }
 
     /// Whether restored rows are missing in the durable checkpoint. Their payloads are nowhere else: a reader

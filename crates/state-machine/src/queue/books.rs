@@ -64,6 +64,9 @@ impl BooksState {
             row.unrouted_here,
             row.reported_end,
             row.awaited_from,
+            row.forgotten_offsets,
+            u64::from(row.is_upper_bound),
+            row.lagging_from.map_or(0, |offset| offset.saturating_add(1)),
         ];
         let head = digest::words_if_used(850, &head) ^ digest::words_if_used(854, &row.aged_out_runs);
         row.ends.iter().fold(head, |hash, end| {
@@ -140,8 +143,11 @@ impl Queue {
         }
     }
 
-    pub(crate) fn has_unread_ends(&self) -> bool {
-        self.books.counts.row.ends.last().is_some_and(|end| end.reason().is_unread())
+    /// Whether a search for unread ends needs its books. A sum of parts needs those of all parts.
+    #[inline]
+    pub(crate) fn has_notable_books(&self) -> bool {
+        let last = self.books.counts.if_allocated().and_then(|counts| counts.row.ends.last());
+        last.is_some_and(|end| end.reason().is_unread()) || self.settings().parts != 0
     }
 
     /// The books between two entries. If they are not open yet, they are shown as they would open now.
@@ -160,6 +166,7 @@ impl Queue {
             ends: row.ends.clone(),
             since_ms: row.since_ms,
             deleted_ms: 0,
+            is_upper_bound: row.is_upper_bound,
         };
         EndRow::of(&mut books.ends, EndReason::Acked).count = self.totals.acked - row.relabelled_acks;
         if is_topic {
@@ -177,9 +184,15 @@ impl Queue {
     pub(crate) fn close_books(&mut self, now: ApplyTime) -> QueueBooks {
         self.finish_books(now);
         let here = self.books(now.wall_ms()).here;
-        let routed = self.records_of_subscriptions().min(here);
-        self.count_end(EndReason::Routed, routed);
-        self.count_end(EndReason::QueueDeleted, here - routed);
+        let (reason, settled) = if self.topic().is_some() {
+            self.settled_by_deletion(here)
+        } else {
+            // Such a message has ended for its consumer, which may delete its reply queue at once.
+            let leases = self.consumers.iter().flat_map(|(number, _)| self.leases_of(number));
+            (EndReason::Acked, leases.filter(|(_, lease)| lease.is_auto_ack()).count() as u64)
+        };
+        self.count_end(reason, settled);
+        self.count_end(EndReason::QueueDeleted, here.saturating_sub(settled));
         self.finish_books(now);
         QueueBooks { here: 0, deleted_ms: now.wall_ms().max(1), ..self.books(now.wall_ms()) }
     }

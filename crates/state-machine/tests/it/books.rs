@@ -6,7 +6,7 @@ use phalanx_state_machine::books::EndReason::{
     Rewound, Routed, Skipped, Superseded,
 };
 use phalanx_state_machine::books::{
-    DELETED_BOOKS_KEPT_MS, DELETED_BOOKS_MAX, EndReason, QueueBooks, RECENT_PERIOD_MS,
+    DELETED_BOOKS_KEPT_MS, DELETED_BOOKS_MAX, DELETED_SUM_NAME, EndReason, QueueBooks, RECENT_PERIOD_MS,
 };
 use phalanx_state_machine::command::{
     Append, AppendBatch, CommandKind, DeleteMessages, DeliveryOptions, DropQueue, Marker, NewMessage, Purge,
@@ -254,10 +254,11 @@ fn the_books_of_a_deleted_queue_last_a_day_and_harmless_ones_do_not_displace_the
         let ack = DeleteMessages { uid, sequences: vec![1], end_reason: Acked.into() };
         [put_queue(uid), send(uid, 1), CommandKind::DeleteMessages(ack), delete(uid)]
     };
-    shard.apply((10_u64..).take(DELETED_BOOKS_MAX).flat_map(short_lived).collect());
+    shard.apply((10_u64..).take(DELETED_BOOKS_MAX + 2).flat_map(short_lived).collect());
     shard.expect(QUEUE, 3, 0, &[(Purged, 2), (QueueDeleted, 1)]);
     let (page, next) = shard.driver.machine.books_page(BooksScope::DeletedIn(""), 0, 2, shard.driver.now_ms);
-    assert_eq!((page[0].uid, page[1].uid, next), (QUEUE, 11, Some(12)));
+    assert_eq!((page[0].uid, page[1].name.as_str(), next), (QUEUE, DELETED_SUM_NAME, Some(13)));
+    shard.expect(10, 3, 0, &[(Acked, 3)]);
     shard.driver.now_ms += DELETED_BOOKS_KEPT_MS + 1;
     assert_eq!(shard.books(QUEUE), None);
 }
@@ -290,4 +291,58 @@ fn messages_that_a_salvage_does_not_find_count_as_damaged() {
     shard.rows.rows.extend(shard.driver.machine.count_damage());
     assert_eq!(shard.rows.load(KIND).unwrap().digest(), shard.driver.machine.digest());
     shard.expect(QUEUE, 2, 0, &[(Damaged, 2)]);
+}
+
+#[test]
+fn deleting_a_log_discards_only_what_a_reported_reader_had_not_read() {
+    let shard = BookedShard::at(10, vec![put_log(), send(TOPIC, 5), delete(TOPIC)]);
+    shard.expect(TOPIC, 5, 0, &[(AgedOut, 5)]);
+    let mut shard = BookedShard::at(10, vec![put_log(), append(vec![batch(&[4, 5])])]);
+    shard.apply(vec![append(vec![within(7, 1, 0), marker(7, 1, Marker::Commit)]), trim(0, 6)]);
+    shard.apply(vec![delete(TOPIC)]);
+    shard.expect(TOPIC, 10, 0, &[(AgedOut, 6), (QueueDeleted, 4)]);
+}
+
+#[test]
+fn an_auto_acknowledged_reply_is_not_discarded_with_its_queue() {
+    let receive = CommandKind::Receive(Receive {
+        uid: QUEUE,
+        consumer: id(1),
+        request: id(2),
+        messages_max: 1,
+        auto_ack: true,
+        ..Receive::default()
+    });
+    let shard = BookedShard::at(10, vec![put_queue(QUEUE), send(QUEUE, 2), receive, delete(QUEUE)]);
+    shard.expect(QUEUE, 2, 0, &[(Acked, 1), (QueueDeleted, 1)]);
+}
+
+#[test]
+fn a_search_for_unread_ends_looks_at_no_other_queue() {
+    let shard = BookedShard::at(10, (1..9).map(put_queue).chain([send(QUEUE, 1), purge()]).collect());
+    let (page, next) = shard.driver.machine.books_page(BooksScope::WithUnread, 0, 1, shard.driver.now_ms);
+    assert_eq!((page[0].uid, next), (QUEUE, None));
+}
+
+#[test]
+fn a_restore_brings_the_books_of_deleted_queues_once_unless_it_is_given_up() {
+    let mut source = BookedShard::at(10, vec![put_queue(QUEUE), send(QUEUE, 2), delete(QUEUE)]);
+    let mut translator = Translator::new(UIDS_ABOVE);
+    let translated =
+        source.rows.rows.iter().map(|(key, value)| translator.deleted_books(key, value).unwrap());
+    let restore = Restore {
+        uids_above: UIDS_ABOVE,
+        uids_through: UIDS_ABOVE + QUEUE,
+        step: 1,
+        rows: translated.flatten().collect(),
+        next: RestoreNext::Complete.into(),
+        ..Restore::default()
+    };
+    source.apply(vec![CommandKind::Restore(restore.clone())]);
+    assert_eq!(source.books(UIDS_ABOVE + QUEUE), None);
+    let mut restored = BookedShard::at(10, vec![CommandKind::Restore(restore.clone())]);
+    restored.expect(UIDS_ABOVE + QUEUE, 2, 0, &[(QueueDeleted, 2)]);
+    let give_up = Restore { step: 2, rows: Vec::new(), next: RestoreNext::GiveUp.into(), ..restore };
+    restored.apply(vec![CommandKind::Restore(give_up)]);
+    assert_eq!(restored.books(UIDS_ABOVE + QUEUE), None);
 }

@@ -259,31 +259,35 @@ class GetBooksRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
 
 class ListBooksRequest(_message.Message):
-    __slots__ = ("namespace", "names", "discarded_within_ms", "limit")
+    __slots__ = ("namespace", "names", "discarded_within_ms", "limit", "with_other_namespaces")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAMES_FIELD_NUMBER: _ClassVar[int]
     DISCARDED_WITHIN_MS_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
+    WITH_OTHER_NAMESPACES_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     names: _containers.RepeatedScalarFieldContainer[str]
     discarded_within_ms: int
     limit: int
-    def __init__(self, namespace: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., discarded_within_ms: _Optional[int] = ..., limit: _Optional[int] = ...) -> None: ...
+    with_other_namespaces: bool
+    def __init__(self, namespace: _Optional[str] = ..., names: _Optional[_Iterable[str]] = ..., discarded_within_ms: _Optional[int] = ..., limit: _Optional[int] = ..., with_other_namespaces: bool = ...) -> None: ...
 
 class ListBooksResponse(_message.Message):
-    __slots__ = ("books", "matching", "totals", "missing_shards")
+    __slots__ = ("books", "matching", "totals", "missing_shards", "other_namespaces")
     BOOKS_FIELD_NUMBER: _ClassVar[int]
     MATCHING_FIELD_NUMBER: _ClassVar[int]
     TOTALS_FIELD_NUMBER: _ClassVar[int]
     MISSING_SHARDS_FIELD_NUMBER: _ClassVar[int]
+    OTHER_NAMESPACES_FIELD_NUMBER: _ClassVar[int]
     books: _containers.RepeatedCompositeFieldContainer[Books]
     matching: int
     totals: Books
     missing_shards: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, books: _Optional[_Iterable[_Union[Books, _Mapping]]] = ..., matching: _Optional[int] = ..., totals: _Optional[_Union[Books, _Mapping]] = ..., missing_shards: _Optional[_Iterable[int]] = ...) -> None: ...
+    other_namespaces: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, books: _Optional[_Iterable[_Union[Books, _Mapping]]] = ..., matching: _Optional[int] = ..., totals: _Optional[_Union[Books, _Mapping]] = ..., missing_shards: _Optional[_Iterable[int]] = ..., other_namespaces: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Books(_message.Message):
-    __slots__ = ("name", "uid", "is_topic", "accepted", "here", "ends", "since_ms", "deleted_ms")
+    __slots__ = ("name", "uid", "is_topic", "accepted", "here", "ends", "since_ms", "deleted_ms", "is_upper_bound")
     NAME_FIELD_NUMBER: _ClassVar[int]
     UID_FIELD_NUMBER: _ClassVar[int]
     IS_TOPIC_FIELD_NUMBER: _ClassVar[int]
@@ -292,6 +296,7 @@ class Books(_message.Message):
     ENDS_FIELD_NUMBER: _ClassVar[int]
     SINCE_MS_FIELD_NUMBER: _ClassVar[int]
     DELETED_MS_FIELD_NUMBER: _ClassVar[int]
+    IS_UPPER_BOUND_FIELD_NUMBER: _ClassVar[int]
     name: str
     uid: int
     is_topic: bool
@@ -300,7 +305,8 @@ class Books(_message.Message):
     ends: _containers.RepeatedCompositeFieldContainer[EndCount]
     since_ms: int
     deleted_ms: int
-    def __init__(self, name: _Optional[str] = ..., uid: _Optional[int] = ..., is_topic: bool = ..., accepted: _Optional[int] = ..., here: _Optional[int] = ..., ends: _Optional[_Iterable[_Union[EndCount, _Mapping]]] = ..., since_ms: _Optional[int] = ..., deleted_ms: _Optional[int] = ...) -> None: ...
+    is_upper_bound: bool
+    def __init__(self, name: _Optional[str] = ..., uid: _Optional[int] = ..., is_topic: bool = ..., accepted: _Optional[int] = ..., here: _Optional[int] = ..., ends: _Optional[_Iterable[_Union[EndCount, _Mapping]]] = ..., since_ms: _Optional[int] = ..., deleted_ms: _Optional[int] = ..., is_upper_bound: bool = ...) -> None: ...
 
 class EndCount(_message.Message):
     __slots__ = ("reason", "count", "last_ms", "recent", "per_second")

@@ -40,6 +40,9 @@ pub struct Books {
     pub since: Option<SystemTime>,
     /// When it was deleted.
     pub deleted_at: Option<SystemTime>,
+    /// What a consumer group has missed may be counted too high, and what has aged out too low by as much,
+    /// because offsets had to stand for records.
+    pub is_upper_bound: bool,
 }
 
 /// The messages that ended for one reason. Those that were settled have only a count.
@@ -68,6 +71,8 @@ pub struct BooksQuery {
     pub discarded_within: Option<Duration>,
     /// The most books to return, up to 1,000. 0 stands for 100.
     pub limit: u32,
+    /// Asks for [`BooksPage::other_namespaces`]. It needs `discarded_within`.
+    pub with_other_namespaces: bool,
 }
 
 /// The result of [`Admin::list_books`].
@@ -78,11 +83,13 @@ pub struct BooksPage {
     pub books: Vec<Books>,
     /// How many books match the query, whatever its limit.
     pub matching: u64,
-    /// The sum of all books, whatever `discarded_within` and the limit. A message counts in each queue, topic
+    /// The sum of all books that match the query, whatever its limit. A message counts in each queue, topic
     /// and subscription that has accepted it.
     pub totals: Books,
     /// Shards whose leader did not answer in time. Their queues are in no row and in no total.
     pub missing_shards: Vec<u64>,
+    /// The first 1,000 other namespaces with a discard of that time, also if their last queue was deleted.
+    pub other_namespaces: Vec<String>,
 }
 
 impl Books {
@@ -108,6 +115,7 @@ impl Books {
             ends: books.ends.iter().filter_map(EndCount::from_wire).collect(),
             since: time_if_set(books.since_ms),
             deleted_at: time_if_set(books.deleted_ms),
+            is_upper_bound: books.is_upper_bound,
             name: books.name,
         }
     }
@@ -154,6 +162,7 @@ impl Admin {
             names: query.names.clone(),
             discarded_within_ms: query.discarded_within.map_or(0, |within| to_millis(within).max(1)),
             limit: query.limit,
+            with_other_namespaces: query.with_other_namespaces,
         };
         let page = self.client.shared.call(self.to_any_node(Idempotency::ReadOnly), |target, _| {
             let request = request.clone();
@@ -165,6 +174,7 @@ impl Admin {
             matching: page.matching,
             totals: Books::from_wire(page.totals.unwrap_or_default()),
             missing_shards: page.missing_shards,
+            other_namespaces: page.other_namespaces,
         })
     }
 }

@@ -19,7 +19,7 @@ pub(super) struct UnreadTotals {
 }
 
 impl UnreadTotals {
-    /// Reads all books, and keeps at most `by_queue_max` of them.
+    /// Reads the books with unread ends, and keeps at most `by_queue_max` of them.
     pub(super) async fn collect(state: &NodeState, by_queue_max: usize) -> Self {
         let mut totals = Self::default();
         for replica in state.replicas() {
@@ -55,6 +55,9 @@ impl UnreadTotals {
     }
 
     fn add(&mut self, books: QueueBooks, wall_ms: u64, by_queue_max: usize) {
+        if !books.ends.iter().any(|end| end.reason().is_unread()) {
+            return;
+        }
         let key = (books.namespace.clone(), books.name.clone());
         let books = to_proto(books, wall_ms);
         self.total.add_books(&books);

@@ -4,9 +4,10 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::try_join_all;
+use phalanx_proto::books::OTHER_NAMESPACES_MAX;
 use phalanx_proto::raft::v1::{CollectStatsRequest, CollectStatsResponse};
 use phalanx_proto::v1;
-use phalanx_state_machine::books::QueueBooks;
+use phalanx_state_machine::books::{DELETED_SUM_NAME, QueueBooks};
 use phalanx_state_machine::feature_level::BOOKS_LEVEL;
 use phalanx_state_machine::ids::{QueueUid, RaftGroupId, TimestampMs};
 use phalanx_state_machine::machine::BooksScope;
@@ -14,6 +15,7 @@ use phalanx_state_machine::parts::Part;
 use tonic::{Response, Status};
 
 use super::collect;
+use super::namespaces::may_observe;
 use crate::api::admin_call::{AdminCall, ExpectedQueue};
 use crate::api::page::page_size;
 use crate::api::queues::peek::queue_gone;
@@ -32,6 +34,7 @@ struct BooksRanking<'a> {
     rows: Vec<v1::Books>,
     matching: u64,
     totals: v1::Books,
+    other_namespaces: BTreeSet<String>,
 }
 
 pub(super) async fn get(call: &AdminCall<'_, v1::GetBooksRequest>) -> Result<Response<v1::Books>, Status> {
@@ -53,6 +56,9 @@ pub(super) async fn list(
     if call.request.names.len() > NAMES_MAX {
         return Err(status::invalid("names", format!("at most {NAMES_MAX} are allowed")));
     }
+    if call.request.with_other_namespaces && call.request.discarded_within_ms == 0 {
+        return Err(status::invalid("with_other_namespaces", "needs discarded_within_ms"));
+    }
     let request = CollectStatsRequest {
         query: Some(v1::ListQueueStatsRequest { namespace: call.namespace.clone(), ..Default::default() }),
         books: Some(call.request.clone()),
@@ -65,6 +71,7 @@ pub(super) async fn list(
         let page = answer.books.unwrap_or_default();
         ranking.rows.extend(page.books);
         ranking.matching += page.matching;
+        ranking.other_namespaces.extend(page.other_namespaces);
         ranking.totals.add_books(&page.totals.unwrap_or_default());
         parts.extend(answer.books_of_parts);
     }
@@ -92,9 +99,9 @@ pub(super) async fn of_led_shards<Q>(
             if books.accepted == 0 || !is_named(&books, &names) || !call.is_visible(&books.name) {
                 return;
             }
-            let is_part = books.is_part && !names.contains(books.name.as_str());
+            let is_sum = books.deleted_ms != 0 && books.name == DELETED_SUM_NAME;
+            let is_part = is_sum || (books.is_part && !names.contains(books.name.as_str()));
             let books = to_proto(books, ranking.wall_ms);
-            ranking.totals.add_books(&books);
             if is_part { answer.books_of_parts.push(books) } else { ranking.offer(books) }
         };
         for uid in &uids {
@@ -103,12 +110,16 @@ pub(super) async fn of_led_shards<Q>(
             }
         }
         let namespace = call.namespace.as_str();
-        let scope = if names.is_empty() {
-            BooksScope::Namespace(namespace)
-        } else {
-            BooksScope::DeletedIn(namespace)
+        let scope = match (names.is_empty(), request.discarded_within_ms) {
+            (true, 0) => BooksScope::Namespace(namespace),
+            (true, _) => BooksScope::WithUnreadIn(namespace),
+            (false, _) => BooksScope::DeletedIn(namespace),
         };
         call.state.stats.walk_books(&replica, scope, take).await;
+        if request.with_other_namespaces {
+            let note = |books: QueueBooks| ranking.note_namespace(call, books);
+            call.state.stats.walk_books(&replica, BooksScope::WithUnread, note).await;
+        }
     }
     answer.books = Some(ranking.into_page());
     answer
@@ -145,14 +156,16 @@ fn is_named(books: &QueueBooks, names: &BTreeSet<&str>) -> bool {
         || (books.is_part && Part::parse(&books.name).is_some_and(|part| names.contains(part.whole)))
 }
 
-/// The books of the partitioned queues that these parts belong to.
+/// The books of the partitioned queues that these parts belong to, and one row for all sums of deleted ones.
 fn sums_of_parts(mut parts: Vec<v1::Books>) -> Vec<v1::Books> {
     keep_each_once(&mut parts);
     let mut sums: BTreeMap<QueueUid, v1::Books> = BTreeMap::new();
     for books in &parts {
-        let Some(part) = Part::parse(&books.name) else { continue };
-        let uid = books.uid.saturating_sub(part.number.into());
-        let empty = || v1::Books { name: part.whole.to_owned(), uid, ..Default::default() };
+        let (name, uid) = match Part::parse(&books.name) {
+            Some(part) => (part.whole, books.uid.saturating_sub(part.number.into())),
+            None => (DELETED_SUM_NAME, 0),
+        };
+        let empty = || v1::Books { name: name.to_owned(), uid, ..Default::default() };
         let sum = sums.entry(uid).or_insert_with(empty);
         sum.add_books(books);
         sum.deleted_ms = sum.deleted_ms.max(books.deleted_ms);
@@ -175,13 +188,35 @@ impl<'a> BooksRanking<'a> {
             rows: Vec::new(),
             matching: 0,
             totals: v1::Books::default(),
+            other_namespaces: BTreeSet::new(),
+        }
+    }
+
+    fn is_wanted(&self, books: &v1::Books) -> bool {
+        let within_ms = self.request.discarded_within_ms;
+        within_ms == 0 || books.discards().any(|end| self.wall_ms.saturating_sub(end.last_ms) <= within_ms)
+    }
+
+    fn note_namespace<Q>(&mut self, call: &AdminCall<'_, Q>, mut books: QueueBooks) {
+        let namespace = std::mem::take(&mut books.namespace);
+        if namespace == call.namespace || self.other_namespaces.contains(&namespace) {
+            return;
+        }
+        let books = to_proto(books, self.wall_ms);
+        if self.is_wanted(&books)
+            && may_observe(call.state, &call.caller, &namespace)
+            && call.state.is_visible_to(&call.caller, &namespace, &books.name)
+        {
+            self.other_namespaces.insert(namespace);
+        }
+        if self.other_namespaces.len() > OTHER_NAMESPACES_MAX {
+            self.other_namespaces.pop_last();
         }
     }
 
     fn offer(&mut self, books: v1::Books) {
-        let within_ms = self.request.discarded_within_ms;
-        if within_ms == 0 || books.discards().any(|end| self.wall_ms.saturating_sub(end.last_ms) <= within_ms)
-        {
+        if self.is_wanted(&books) {
+            self.totals.add_books(&books);
             self.matching += 1;
             self.rows.push(books);
         }
@@ -206,6 +241,7 @@ impl<'a> BooksRanking<'a> {
             matching: self.matching,
             totals: Some(self.totals),
             missing_shards: Vec::new(),
+            other_namespaces: self.other_namespaces.into_iter().take(OTHER_NAMESPACES_MAX).collect(),
         }
     }
 }

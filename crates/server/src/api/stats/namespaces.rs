@@ -53,7 +53,7 @@ pub(super) async fn list(
     .await
 }
 
-fn may_observe(state: &NodeState, caller: &Caller, namespace: &str) -> bool {
+pub(super) fn may_observe(state: &NodeState, caller: &Caller, namespace: &str) -> bool {
     state.authorizer.authorize(&caller.principal, Action::Observe, &Target::Namespace(namespace)).is_ok()
 }
 

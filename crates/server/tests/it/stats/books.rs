@@ -47,6 +47,12 @@ async fn the_counts_outlive_a_move_a_failover_and_the_deletion_of_their_queue() 
         async || whole_books(&admin, &by_name).await.books.pop().filter(|one| one.deleted_at.is_some());
     let books = eventually("the shard drops the queue", deleted).await;
     assert_eq!((books.here, books.discarded, books.count(EndReason::QueueDeleted)), (0, 4, 2));
+
+    let elsewhere = client_of(&cluster, leader % 3 + 1).await.in_namespace("elsewhere").admin();
+    let mut lately = BooksQuery::default();
+    lately.discarded_within = Some(Duration::from_secs(86_400));
+    lately.with_other_namespaces = true;
+    assert_eq!(whole_books(&elsewhere, &lately).await.other_namespaces, ["default"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -73,7 +79,7 @@ async fn a_list_has_topics_and_sums_of_parts_and_begins_with_the_most_discards()
     query.discarded_within = Some(Duration::from_secs(86_400));
     query.limit = 1;
     let page = whole_books(&admin, &query).await;
-    assert_eq!((page.books.len(), page.matching, page.totals.accepted), (1, 2, 11));
+    assert_eq!((page.books.len(), page.matching, page.totals.accepted), (1, 2, 10));
     query.names.push("jobs".into());
     assert_eq!(whole_books(&admin, &query).await.totals.accepted, 8);
 }

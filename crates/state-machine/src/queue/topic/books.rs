@@ -3,15 +3,17 @@
 
 use std::ops::Range;
 
-use crate::books::{EndReason, EndRow, QueueBooks};
+use crate::books::{BooksRow, EndReason, EndRow, QueueBooks};
 use crate::command::Marker;
 use crate::ids::{Offset, Sequence};
 use crate::queue::Queue;
 use crate::queue::store::messages::NO_GROUP;
 use crate::wall_clock::ApplyTime;
 
-/// The most runs of offsets that a topic remembers. Beyond that, the gap between the oldest two is forgotten.
+/// The most runs of offsets that a topic remembers. Beyond that, the oldest gap keeps only its size.
 const AGED_OUT_RUNS_MAX: usize = 64;
+/// The most messages that the deletion of a topic looks at. Of older ones it counts the offsets.
+const LAGGING_MESSAGES_MAX: usize = 16_384;
 
 impl Queue {
     /// The records of all live messages of a topic.
@@ -20,10 +22,35 @@ impl Queue {
         (self.messages.record_count() + topic.copies.scheduled_count).saturating_sub(topic.copies.count())
     }
 
-    /// The records that a topic stores only on behalf of its subscriptions.
-    pub(in crate::queue) fn records_of_subscriptions(&self) -> u64 {
-        let Some(topic) = self.topic().filter(|_| !self.keeps_log()) else { return 0 };
-        self.stored_records().saturating_sub(topic.copies.scheduled_count)
+    /// How many of the records that are `here` nobody misses when their topic is deleted, and how they end.
+    /// Subscriptions count their own backlogs, and readers of offsets must have been reported.
+    pub(in crate::queue) fn settled_by_deletion(&mut self, here: u64) -> (EndReason, u64) {
+        let entered = here.saturating_sub(self.topic().map_or(0, |topic| topic.copies.scheduled_count));
+        if !self.keeps_log() {
+            return (EndReason::Routed, entered);
+        }
+        let Some(from) = self.books.counts.row.lagging_from else { return (EndReason::AgedOut, entered) };
+        let bounds = self.log_bounds();
+        let from = from.max(bounds.first_offset);
+        let mut unread = 0;
+        let mut unseen = 0;
+        let newest = self.messages.iter_down_from(self.messages.next_sequence());
+        for (position, (sequence, _)) in newest.take(LAGGING_MESSAGES_MAX).enumerate() {
+            let start = self.messages.span_of(sequence).offset(sequence);
+            if !self.is_void(sequence) {
+                unread += overlap([start, start + self.records_in(sequence)], [from, Offset::MAX]);
+            }
+            if start < from {
+                break;
+            }
+            if position + 1 == LAGGING_MESSAGES_MAX {
+                unseen = start - from;
+            }
+        }
+        let has_gaps =
+            self.log_row().transactional_end != 0 || bounds.first_offset + here != bounds.end_offset;
+        self.books.counts.row.is_upper_bound |= unseen > 0 && has_gaps;
+        (EndReason::AgedOut, entered.saturating_sub(unread + unseen))
     }
 
     /// Whether a message of a topic has yet to enter it. Until then it is hidden among the copies.
@@ -67,7 +94,7 @@ impl Queue {
         self.count_end(reason, count);
         if reason == EndReason::AgedOut && count > 0 {
             let start = self.messages.span_of(sequence).offset(sequence);
-            add_run(&mut self.books.counts.row.aged_out_runs, start, start + count);
+            add_run(&mut self.books.counts.row, start, start + count);
             self.count_end(EndReason::Retention, overlap([start, start + count], self.awaited_offsets()));
         }
     }
@@ -75,6 +102,9 @@ impl Queue {
     /// Counts those of these records that lie before the start of the log as unread, each at most once. Some
     /// may still be stored, for a subscription or during a large trim, and are counted when they leave.
     pub(crate) fn report_unread(&mut self, offsets: Range<Offset>, now: ApplyTime) {
+        if offsets.end == Offset::MAX {
+            self.books.counts.row.lagging_from = Some(offsets.start);
+        }
         let awaited = self.awaited_offsets();
         let from = offsets.start.max(self.books.counts.row.reported_end);
         let end = offsets.end.min(self.log_bounds().first_offset);
@@ -85,9 +115,8 @@ impl Queue {
         let stored_from = first.map_or(Offset::MAX, |first| self.messages.span_of(first).offset(first));
         let trimmed_end = stored_from + self.trimmed_of_first();
         let trimmed = [stored_from, trimmed_end];
-        let (runs, _) = self.books.counts.row.aged_out_runs.as_chunks::<2>();
-        let overlaps = runs.iter().chain([&trimmed]).map(|run| overlap(*run, [from, end]));
-        let unread = overlaps.fold(overlap(trimmed, awaited), u64::saturating_add);
+        let gone = take_runs(&mut self.books.counts.row, from, end);
+        let unread = gone.saturating_add(overlap(trimmed, [from, end]) + overlap(trimmed, awaited));
         // This takes in an earlier report of the same entry.
         self.finish_books(now);
         let aged_out = self.books(now.wall_ms()).count(EndReason::AgedOut);
@@ -162,37 +191,80 @@ fn overlap([start, end]: [Offset; 2], [other_start, other_end]: [Offset; 2]) -> 
 }
 
 /// Adds offsets to runs. Subscriptions can hold messages back, so they do not always leave in order.
-fn add_run(bounds: &mut Vec<Offset>, start: Offset, end: Offset) {
+fn add_run(row: &mut BooksRow, start: Offset, end: Offset) {
+    let start = start.max(row.reported_end);
+    if start >= end {
+        return;
+    }
+    let BooksRow { aged_out_runs: bounds, forgotten_offsets: forgotten, .. } = row;
     let next = bounds.partition_point(|bound| *bound <= start);
     if !next.is_multiple_of(2) {
         // They lie in a forgotten gap.
+        *forgotten = forgotten.saturating_sub(end - start);
         return;
     }
     match (next > 0 && bounds[next - 1] == start, bounds.get(next) == Some(&end)) {
         (true, true) => _ = bounds.drain(next - 1..=next),
         (true, false) => bounds[next - 1] = end,
         (false, true) => bounds[next] = start,
-        (false, false) => _ = bounds.splice(next..next, [start, end]),
+        (false, false) => {
+            _ = bounds.splice(next..next, [start, end]);
+            // The run with the forgotten gaps must stay the first one.
+            let displaces_first = next == 0 && *forgotten > 0 && bounds.len() > 2;
+            if displaces_first || bounds.len() > 2 * AGED_OUT_RUNS_MAX {
+                *forgotten = forgotten.saturating_add(bounds[2].saturating_sub(bounds[1]));
+                bounds.drain(1..3);
+            }
+        }
     }
-    if bounds.len() > 2 * AGED_OUT_RUNS_MAX {
-        bounds.drain(1..3);
+}
+
+/// Forgets the runs before `end`, and returns how many records they had from `from` on.
+fn take_runs(row: &mut BooksRow, from: Offset, end: Offset) -> u64 {
+    let bounds = std::mem::take(&mut row.aged_out_runs);
+    let (runs, _) = bounds.as_chunks::<2>();
+    let mut count: u64 = 0;
+    for &[run_start, run_end] in runs {
+        let mut records = overlap([run_start, run_end], [from, end]);
+        if run_start < end && row.forgotten_offsets > 0 {
+            // Of a part of this run, only the most that it can have is known.
+            let length = run_end.saturating_sub(run_start);
+            row.is_upper_bound |= (1..length).contains(&records);
+            records = records.min(length.saturating_sub(std::mem::take(&mut row.forgotten_offsets)));
+        }
+        count = count.saturating_add(records);
+        if run_end > end {
+            row.aged_out_runs.extend([run_start.max(end), run_end]);
+        }
     }
+    count
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn with_records(offsets: impl IntoIterator<Item = Offset>) -> BooksRow {
+        let mut row = BooksRow::default();
+        offsets.into_iter().for_each(|start| add_run(&mut row, start, start + 1));
+        row
+    }
+
     #[test]
-    fn runs_join_in_any_order_and_stay_bounded() {
-        let mut bounds = Vec::new();
-        for start in [4, 5, 1, 0, 3, 2, 8] {
-            add_run(&mut bounds, start, start + 1);
-        }
-        assert_eq!(bounds, [0, 6, 8, 9]);
-        for start in (10..1_000).step_by(2) {
-            add_run(&mut bounds, start, start + 1);
-        }
-        assert_eq!((bounds.len(), bounds[0]), (2 * AGED_OUT_RUNS_MAX, 0));
+    fn runs_join_in_any_order() {
+        let mut row = with_records([4, 5, 1, 0, 3, 2, 8]);
+        assert_eq!(row.aged_out_runs, [0, 6, 8, 9]);
+        assert_eq!(take_runs(&mut row, 1, 4), 3);
+        assert_eq!(row.aged_out_runs, [4, 6, 8, 9]);
+    }
+
+    #[test]
+    fn a_count_over_forgotten_gaps_is_exact_or_says_that_it_is_not() {
+        let count_from = |from| {
+            let mut row = with_records((10..1_000).step_by(2).chain([11, 3]));
+            assert_eq!(row.aged_out_runs.len(), 2 * AGED_OUT_RUNS_MAX);
+            (take_runs(&mut row, from, 1_000), row.is_upper_bound)
+        };
+        assert_eq!([0, 900, 100].map(count_from), [(497, false), (50, false), (497, true)]);
     }
 }

@@ -25,6 +25,9 @@ fn golden_books() {
         reported_end: 10,
         aged_out_runs: vec![11, 12],
         awaited_from: 13,
+        forgotten_offsets: 14,
+        is_upper_bound: true,
+        lagging_from: Some(15),
     };
     check("row-queue-books", &QueueRow { books: Some(books), ..QueueRow::default() });
     let deleted = QueueBooks {
@@ -38,6 +41,7 @@ fn golden_books() {
         ends: vec![end],
         since_ms: 9,
         deleted_ms: 10,
+        is_upper_bound: true,
     };
     check("row-deleted-books", &deleted);
 }

@@ -1,0 +1,178 @@
+//! Keeps the last books of deleted queues: by name, or else in a sum for their namespace and day.
+//!
+//! Outdated ones stay until their room is needed, so they wake no shard.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use prost::Message as _;
+
+use super::{LoadError, Machine, RowChange, queue_mut};
+use crate::books::{DELETED_BOOKS_KEPT_MS, DELETED_BOOKS_MAX, DELETED_SUM_NAME, QueueBooks};
+use crate::command::RestoredRow;
+use crate::feature_level::BOOKS_LEVEL;
+use crate::ids::{QueueUid, TimestampMs};
+use crate::invariants::ensure;
+use crate::{digest, rows};
+
+#[derive(Debug, Default)]
+pub(super) struct DeletedBooks {
+    /// A sum has the uid of its first queue.
+    pub(super) by_uid: BTreeMap<QueueUid, Box<QueueBooks>>,
+    /// The named ones. Those without discards come first, so that reply queues do not displace the others.
+    by_worth: BTreeSet<(bool, TimestampMs, QueueUid)>,
+    /// The sums by day and namespace.
+    sums: BTreeSet<(u64, String, QueueUid)>,
+    pub(super) hash_sum: u64,
+}
+
+impl DeletedBooks {
+    pub(super) fn load_row(&mut self, key: &Bytes, value: &Bytes) -> Result<(), LoadError> {
+        self.insert(decode(key, value)?);
+        ensure(self.by_worth.len().max(self.sums.len()) <= DELETED_BOOKS_MAX, "too many deleted books")?;
+        Ok(())
+    }
+
+    fn insert(&mut self, books: QueueBooks) {
+        self.remove(books.uid);
+        self.hash_sum = self.hash_sum.wrapping_add(hash(&books));
+        if books.name == DELETED_SUM_NAME {
+            self.sums.insert(sum_key(&books, books.uid));
+        } else {
+            self.by_worth.insert(worth(&books));
+        }
+        self.by_uid.insert(books.uid, Box::new(books));
+    }
+
+    fn remove(&mut self, uid: QueueUid) -> Option<QueueBooks> {
+        let books = *self.by_uid.remove(&uid)?;
+        self.hash_sum = self.hash_sum.wrapping_sub(hash(&books));
+        self.by_worth.remove(&worth(&books));
+        self.sums.remove(&sum_key(&books, uid));
+        Some(books)
+    }
+
+    /// The books that must give up their name because there are too many.
+    fn surplus(&self, wall_ms: TimestampMs) -> Option<QueueUid> {
+        if self.by_worth.len() <= DELETED_BOOKS_MAX {
+            return None;
+        }
+        let with_discards = self.by_worth.range((true, 0, 0)..).next();
+        let outdated = with_discards.filter(|(_, deleted_ms, _)| is_outdated(*deleted_ms, wall_ms));
+        outdated.or(self.by_worth.first()).map(|(_, _, uid)| *uid)
+    }
+
+    /// Whether it has these books under another uid, as the cluster that made a backup does.
+    fn has_original(&self, books: &QueueBooks, uids_above: QueueUid) -> bool {
+        if books.name == DELETED_SUM_NAME {
+            return self.sums.contains(&sum_key(books, books.uid.saturating_sub(uids_above)));
+        }
+        let (has_discards, at_ms, _) = worth(books);
+        let same_time = self.by_worth.range((has_discards, at_ms, 0)..=(has_discards, at_ms, QueueUid::MAX));
+        let mut known = same_time.filter_map(|(_, _, uid)| self.by_uid.get(uid));
+        known.any(|known| known.name == books.name && known.namespace == books.namespace)
+    }
+}
+
+impl Machine {
+    /// Keeps the books of a queue that is about to be dropped, unless they are empty.
+    pub(super) fn keep_last_books(&mut self, uid: QueueUid) {
+        let now = self.apply_time();
+        let queue = queue_mut(&mut self.queues, &mut self.topics, uid).filter(|_| now.level >= BOOKS_LEVEL);
+        if let Some(books) = queue.map(|queue| queue.close_books(now)).filter(|books| books.accepted > 0) {
+            self.keep_deleted(books);
+        }
+    }
+
+    /// Takes a row of a backup at once, because nothing opens a restore that brings no queue to this shard.
+    pub(super) fn restore_deleted_books(
+        &mut self,
+        row: &RestoredRow,
+        uids_above: QueueUid,
+    ) -> Result<(), LoadError> {
+        let books = decode(&row.key, &row.value)?;
+        if self.is_of_last_restore(books.uid) && !self.deleted_books.has_original(&books, uids_above) {
+            self.keep_deleted(books);
+        }
+        Ok(())
+    }
+
+    /// Takes back the books of a restore that has failed, so that its repetition counts nothing twice.
+    pub(super) fn discard_restored_books(&mut self) {
+        let all = self.deleted_books.by_uid.keys().copied();
+        let restored: Vec<QueueUid> = all.filter(|uid| self.is_of_last_restore(*uid)).collect();
+        for uid in restored {
+            self.remove_deleted(uid);
+        }
+    }
+
+    fn is_of_last_restore(&self, uid: QueueUid) -> bool {
+        self.restoring.as_ref().is_some_and(|restoring| restoring.is_in_range(uid))
+    }
+
+    fn keep_deleted(&mut self, mut books: QueueBooks) {
+        let wall_ms = self.apply_time().wall_ms();
+        books.relabel_housekeeping();
+        self.put_deleted(books);
+        if let Some(uid) = self.deleted_books.surplus(wall_ms)
+            && let Some(surplus) = self.remove_deleted(uid)
+            && !is_outdated(surplus.deleted_ms, wall_ms)
+        {
+            self.add_to_sum(&surplus);
+        }
+        if self.deleted_books.sums.len() > DELETED_BOOKS_MAX
+            && let Some((_, _, oldest)) = self.deleted_books.sums.pop_first()
+        {
+            self.remove_deleted(oldest);
+        }
+    }
+
+    fn add_to_sum(&mut self, books: &QueueBooks) {
+        // A restore has its own sums, so that it can be taken back.
+        let is_restored = self.is_of_last_restore(books.uid);
+        let sums = self.deleted_books.sums.range(sum_key(books, 0)..=sum_key(books, QueueUid::MAX));
+        let known = sums.map(|(_, _, uid)| *uid).find(|uid| self.is_of_last_restore(*uid) == is_restored);
+        let mut sum = known.and_then(|uid| self.deleted_books.remove(uid)).unwrap_or_else(|| QueueBooks {
+            uid: books.uid,
+            namespace: books.namespace.clone(),
+            name: DELETED_SUM_NAME.to_owned(),
+            ..QueueBooks::default()
+        });
+        sum.add_deleted(books);
+        self.put_deleted(sum);
+    }
+
+    fn put_deleted(&mut self, books: QueueBooks) {
+        let value = Some(Bytes::from(books.encode_to_vec()));
+        self.pending_changes.rows.push(RowChange { key: rows::deleted_books_key(books.uid), value });
+        self.deleted_books.insert(books);
+    }
+
+    fn remove_deleted(&mut self, uid: QueueUid) -> Option<QueueBooks> {
+        self.pending_changes.rows.push(RowChange { key: rows::deleted_books_key(uid), value: None });
+        self.deleted_books.remove(uid)
+    }
+}
+
+pub(super) fn is_outdated(deleted_ms: TimestampMs, wall_ms: TimestampMs) -> bool {
+    wall_ms.saturating_sub(deleted_ms) > DELETED_BOOKS_KEPT_MS
+}
+
+fn decode(key: &Bytes, value: &Bytes) -> Result<QueueBooks, LoadError> {
+    let books = QueueBooks::decode(value.clone())
+        .map_err(|cause| LoadError(format!("books of a deleted queue: {cause}")))?;
+    ensure(*key == rows::deleted_books_key(books.uid), "books under the key of another queue")?;
+    Ok(books)
+}
+
+fn hash(books: &QueueBooks) -> u64 {
+    digest::words(853, &[digest::bytes(&books.encode_to_vec())])
+}
+
+fn worth(books: &QueueBooks) -> (bool, TimestampMs, QueueUid) {
+    (books.ends.iter().any(|end| end.reason().is_discard()), books.deleted_ms, books.uid)
+}
+
+fn sum_key(books: &QueueBooks, uid: QueueUid) -> (u64, String, QueueUid) {
+    (books.deleted_ms / DELETED_BOOKS_KEPT_MS, books.namespace.clone(), uid)
+}
