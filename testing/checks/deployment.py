@@ -57,7 +57,12 @@ def check_options(phalanx: str, render: Callable[..., str], work: Path) -> None:
     for options, is_cluster_scoped in [
         ([], True),
         (["--is-upgrade"], False),
+        ([production], True),
+        ([f"--values={DEPLOY}/helm/values-dev.yaml"], True),
+        # As the three files of values of version 0.1.0.
         (["--set=drained=false"], False),
+        (["--set=replicaCount=1,config.limits.payload_memory_bytes=268435456"], False),
+        ([production, "--set=access.secret=,metrics.serviceMonitor.enabled=true"], False),
         (["--is-upgrade", "--set=clusterScoped=true"], True),
     ]:
         assert bool(of_kind(render(*options), "ClusterRole", "ValidatingAdmissionPolicy")) == is_cluster_scoped, options

@@ -154,15 +154,25 @@ client = "{{ printf $host $id }}:7420"
 
 {{- /*
 "true" or empty. Version 0.1.0 needed no rights outside its namespace, so its pipelines may have none. Only its
-ConfigMap lacks `phalanx/nodes`, and only its values have `drained`.
+ConfigMap lacks `phalanx/nodes`. Where no installation can be seen, the values decide.
 */ -}}
 {{- define "phalanx.isClusterScoped" -}}
 {{- $choice := toString .Values.clusterScoped -}}
 {{- if eq $choice "auto" -}}
   {{- $installed := lookup "v1" "ConfigMap" .Release.Namespace (include "phalanx.fullname" .) -}}
   {{- $marks := dig "metadata" "annotations" dict $installed -}}
-  {{- $isNew := and .Release.IsInstall (not $installed) (not (hasKey .Values "drained")) -}}
+  {{- $isNew := and .Release.IsInstall (not $installed) (not (include "phalanx.hasOldValues" .)) -}}
   {{- $choice = get $marks "phalanx/cluster-scoped" | default (toString (or $isNew (hasKey $marks "phalanx/nodes"))) -}}
 {{- end -}}
 {{- if eq $choice "true" }}true{{ end -}}
+{{- end -}}
+
+{{- /* "true" if the values derive from a file of version 0.1.0: its defaults, or those for dev or production. */ -}}
+{{- define "phalanx.hasOldValues" -}}
+{{- $memory := dig "limits" "payload_memory_bytes" 0 (default dict .Values.config) -}}
+{{- $isDev := and (eq (int .Values.replicaCount) 1) $memory -}}
+{{- $hasLabel := hasKey (default dict .Values.networkPolicy.clientLabels) "phalanx-client" -}}
+{{- $hasAuto := eq (toString .Values.metrics.serviceMonitor.enabled) "auto" -}}
+{{- $isProduction := and $hasLabel (eq .Values.podAntiAffinityPreset "hard") (not .Values.access.secret) (not $hasAuto) -}}
+{{- if or (hasKey .Values "drained") $isDev $isProduction }}true{{ end -}}
 {{- end -}}
