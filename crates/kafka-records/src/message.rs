@@ -9,7 +9,7 @@ use std::mem::{replace, take};
 
 use bytes::Bytes;
 use phalanx_client::headers::kafka::EXTRAS;
-use phalanx_client::headers::{add_unescaped, is_of_dead_letter, is_private, stored_name, user_headers};
+use phalanx_client::headers::{add_unescaped, is_of_dead_letter, is_private, sqs, stored_name, user_headers};
 use phalanx_client::limits::{self, GROUP_BYTES_MAX as KEY_BYTES_MAX, HEADER_NAME_BYTES_MAX};
 use phalanx_client::{AppendMessage, FetchPage, FetchedMessage, LogMarker, Message, unix_ms};
 use ring::digest::{SHA256, digest};
@@ -30,6 +30,10 @@ const HAS_HEADERS: u8 = 16;
 const IS_APPEND_TIME: u8 = 32;
 
 const PLACEHOLDER: &[u8] = b"\0";
+
+/// Private headers that only describe a message. Bridges from SNS and SQS use these names for their own.
+const BRIDGED_HEADERS: [&str; 6] =
+    [sqs::TOPIC_MESSAGE_ID, sqs::SUBJECT, sqs::TOPIC, sqs::DEDUPLICATION_ID, sqs::TENANT, sqs::TRACE];
 
 // Limits of a message, less room for `~kafka`.
 const HEADERS_MAX: usize = limits::HEADERS_MAX - 1;
@@ -176,7 +180,23 @@ fn to_record(mut message: Message, time_ms: Option<u64>, published_ms: u64, is_c
     // The API stores any value in this header. What is malformed in it has no effect.
     extras.and_then(|extras| apply_extras(&extras, &mut record));
     add_sent_headers(&message, &mut record);
+    add_bridged_headers(&message, is_compacted, &mut record);
     record
+}
+
+/// An append without a time looks like a send, so the headers must show whose they are. SNS names its topic
+/// in each message, and neither SNS nor SQS sends to a compacted topic.
+fn add_bridged_headers(message: &Message, is_compacted: bool, record: &mut Record) {
+    let is_of_sns = message.headers.contains_key(sqs::TOPIC);
+    for name in BRIDGED_HEADERS {
+        if let Some(value) = message.headers.get(name)
+            && (is_compacted || (name.starts_with("sns-") && !is_of_sns))
+            && record.headers.iter().all(|(known, _)| known[..] != *name.as_bytes())
+        {
+            let index = record.headers.iter().take_while(|(known, _)| known[..] < *name.as_bytes()).count();
+            record.headers.insert(index, (Bytes::from(name), Some(value.clone())));
+        }
+    }
 }
 
 /// Adds the headers of a message that another protocol sent, or that a record got on its way through queues.
@@ -317,6 +337,25 @@ mod tests {
         let record = to_record(message, Some(5), 9, false);
         let names: Vec<Bytes> = record.headers.into_iter().map(|(name, _)| name).collect();
         assert_eq!(names, ["sqs-attribute-sns-a", "sqs-sender"]);
+    }
+
+    #[test]
+    fn the_headers_of_a_bridge_come_back_also_without_a_time_but_those_of_sns_stay_hidden() {
+        let bridged = ["origin", "sns-message-id", "zone"];
+        let with_topic = ["origin", "sns-message-id", "sns-topic", "sqs-trace"];
+        for (stored, is_compacted, shown_count) in [
+            (&bridged[..], false, 3),
+            (&bridged[..], true, 3),
+            (&with_topic[..], true, 4),
+            (&with_topic[..], false, 1),
+        ] {
+            let message = stored.iter().fold(Message::new("v"), |all, name| all.header(*name, "1"));
+            for (time_ms, count) in [(None, shown_count), (Some(5), stored.len())] {
+                let record = to_record(message.clone(), time_ms, 9, is_compacted);
+                let names: Vec<Bytes> = record.headers.into_iter().map(|(name, _)| name).collect();
+                assert_eq!(names, &stored[..count]);
+            }
+        }
     }
 
     #[test]
