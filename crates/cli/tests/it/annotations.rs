@@ -55,3 +55,18 @@ async fn annotations_are_set_shown_and_kept_in_files() {
     assert!(shell.run("binding info events orders").ok().contains("annotation why: audit"));
     cluster.stop().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn json_has_the_limits_of_a_rabbitmq_queue_under_the_names_of_both_releases() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut cluster, shell) = start(dir.path(), 1).await;
+    let limits = "--length-max 1000000000 --bytes-max 65536GiB --ready-max 2 --ready-bytes-max 1KiB";
+    for (name, length, bytes) in [("amqp", 2_u64, 1_024_u64), ("other", 1_000_000_000, 64 << 40)] {
+        shell.run(&format!("queue create {name} {limits} --annotation {name}=x")).ok();
+        let info = shell.json(&format!("queue info {name}"));
+        for (key, value) in [("length_max", length), ("bytes_max", bytes), ("ready_max", 2)] {
+            assert_eq!(info["settings"][key], value, "{key} of {name}");
+        }
+    }
+    cluster.stop().await.unwrap();
+}

@@ -19,7 +19,7 @@ pub mod stats;
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, IsTerminal as _};
 
-use phalanx_client::{Client, Error, Extended, PriorityInfo, PurgeOptions, Queue, QueueInfo};
+use phalanx_client::{Client, Error, Extended, PriorityInfo, PurgeOptions, Queue, QueueInfo, QueueSettings};
 use phalanx_gateway::objects::{Section, Stored};
 use serde::Serialize;
 
@@ -32,6 +32,11 @@ use crate::terminal::messages::print;
 use crate::terminal::output::{self, Failure, Outcome, duration, messages, millis, pairs, show, thousands};
 use consumers::ConsumerJson;
 use policy::{AppliedJson, applied};
+
+// What the gateway for RabbitMQ stores in its queues.
+const RABBITMQ_ANNOTATION: &str = "amqp";
+const UNLIMITED_LENGTH: u64 = 1_000_000_000;
+const UNLIMITED_BYTES: u64 = 64 << 40;
 
 /// A queue, as `--output json` shows it.
 #[derive(Serialize)]
@@ -287,13 +292,28 @@ fn queue_json(queue: &Extended<Queue>) -> QueueJson {
         state: queue.state.clone(),
         version: queue.version,
         created_ms: print::unix_ms(queue.created),
-        settings: SettingsJson::of(&queue.settings()),
+        settings: SettingsJson::of(&reported_settings(queue)),
         policies: queue.policies().iter().map(AppliedJson::of).collect(),
         annotations: DeclaredAnnotations(queue.annotations.clone()),
         updated_ms: print::unix_ms(queue.updated),
         owner: queue.owner.clone(),
         object: OwnerJson::of(&Stored::Queue(queue.name.clone()), &queue.annotations),
     }
+}
+
+/// Scripts for version 0.1 read RabbitMQ's limits from `length_max` and `bytes_max`. From feature level 9 on,
+/// the gateway sets these two to their highest values, and limits the ready messages.
+fn reported_settings(queue: &Extended<Queue>) -> Extended<QueueSettings> {
+    let mut settings = queue.settings();
+    if queue.annotations.contains_key(RABBITMQ_ANNOTATION) {
+        if settings.length_max == Some(UNLIMITED_LENGTH) {
+            settings.base.length_max = queue.extra.ready_max.or(settings.length_max);
+        }
+        if settings.bytes_max == Some(UNLIMITED_BYTES) {
+            settings.base.bytes_max = queue.extra.ready_bytes_max.or(settings.bytes_max);
+        }
+    }
+    settings
 }
 
 fn info_json(info: &Extended<QueueInfo>) -> InfoJson {
