@@ -28,6 +28,8 @@ pub struct UpgradeNote {
     pub text: String,
     /// Nothing changes: a stored setting stays without effect until its owner sets it again.
     pub is_dormant: bool,
+    /// Older nodes would delete or refuse messages, so the level must not be raised.
+    pub is_blocking: bool,
 }
 
 impl LevelStep {
@@ -42,13 +44,19 @@ impl UpgradeNote {
     /// The object behaves differently afterwards.
     #[must_use]
     pub fn change(object: &str, text: &str) -> Self {
-        Self { object: object.to_owned(), text: text.to_owned(), is_dormant: false }
+        Self { object: object.to_owned(), text: text.to_owned(), is_dormant: false, is_blocking: false }
+    }
+
+    /// A change that an upgrade must not make.
+    #[must_use]
+    pub fn blocking(object: &str, text: &str) -> Self {
+        Self { is_blocking: true, ..Self::change(object, text) }
     }
 
     /// `until` says what gives the setting its effect, such as "it is set again".
     #[must_use]
     pub fn dormant(object: &str, setting: &str, until: &str) -> Self {
         let text = format!("{setting} stays without effect until {until}");
-        Self { object: object.to_owned(), text, is_dormant: true }
+        Self { object: object.to_owned(), text, is_dormant: true, is_blocking: false }
     }
 }

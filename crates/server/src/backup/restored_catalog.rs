@@ -8,7 +8,7 @@ use phalanx_proto::v1;
 use phalanx_state_machine::catalog::records::RecordRow;
 use phalanx_state_machine::catalog::{Catalog, QueueEntry};
 use phalanx_state_machine::command::{Access, CommandKind, NameRestored, PutPolicy, QueueKind};
-use phalanx_state_machine::feature_level::RECORDS_LEVEL;
+use phalanx_state_machine::feature_level::{KEY_RETENTION_LEVEL, RECORDS_LEVEL};
 use phalanx_state_machine::ids::{QueueUid, RaftGroupId};
 use phalanx_state_machine::limits::{
     GATEWAY_PREFIX, RECORD_BYTES_PER_NAMESPACE_MAX, RECORDS_PER_NAMESPACE_MAX,
@@ -40,6 +40,8 @@ pub(super) struct RestoredCatalog<'a> {
     records: Vec<RecordRow>,
     /// The newest version of a record in the backup; 0: it has none.
     record_version: u64,
+    /// The backup was made at feature level 9.
+    is_of_level_9: bool,
 }
 
 impl<'a> RestoredCatalog<'a> {
@@ -52,6 +54,7 @@ impl<'a> RestoredCatalog<'a> {
             access: Vec::new(),
             records: Vec::new(),
             record_version: 0,
+            is_of_level_9: false,
         }
     }
 
@@ -70,6 +73,7 @@ impl<'a> RestoredCatalog<'a> {
         if !self.without_access {
             self.access.extend(translator.access(key, value).map_err(unreadable)?);
         }
+        self.is_of_level_9 |= Catalog::is_header_of_level_9(key, value);
         if let Some((version, record)) = RecordRow::from_checkpoint(key, value).map_err(unreadable)? {
             self.record_version = self.record_version.max(version);
             self.records.extend((!record.is_deleted).then_some(record));
@@ -129,6 +133,13 @@ impl<'a> RestoredCatalog<'a> {
             (is_with_gateway, is_with_gateway && entry.source.is_some(), is_journal(entry))
         });
         self.access.sort_by_key(|access| !access.is_role());
+        if self.is_of_level_9 && feature_level(self.state) > KEY_RETENTION_LEVEL {
+            for record in &mut self.records {
+                if let Some(changed) = record.after_level_9() {
+                    *record = changed;
+                }
+            }
+        }
         let all_records = self.with_lineage(lineage);
         let (mut access, mut records) = (&self.access[..], &all_records[..]);
         let (mut policies, mut entries) = (&self.policies[..], &self.entries[..]);

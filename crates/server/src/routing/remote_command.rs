@@ -128,6 +128,11 @@ pub async fn run_local(replica: &Replica, mut command: Command) -> Result<Sequen
             transfer.messages.truncate(free_slots);
         }
     }
+    // The node that was asked may be an older one, which does not check this.
+    if let Some(CommandKind::RaiseLevel(raise)) = &command.kind {
+        let checked = replica.group.read(|machine| Some(machine.catalog_state()?.check_upgrade(raise.level)));
+        checked.transpose().map_err(|rejection| status::from_rejection(&rejection))?;
+    }
     let is_restore = match &command.kind {
         Some(CommandKind::Restore(_)) => true,
         // Clients wait for the step with the proof.

@@ -8,7 +8,7 @@
 
 use super::{Catalog, Migration, PreviousShard, QueueEntry, QueueState, invalid};
 use crate::command::{MoveQueue, MoveStep, QueueKind, RaiseLevel, StepMove};
-use crate::feature_level::{LEVEL, LIVE_MOVES_LEVEL, MIGRATION_LEVEL};
+use crate::feature_level::{KEY_RETENTION_LEVEL, LEVEL, LIVE_MOVES_LEVEL, MIGRATION_LEVEL};
 use crate::ids::{QueueUid, TimestampMs};
 use crate::limits::OUTBOX_PREFIX;
 use crate::reply::{Rejection, Reply};
@@ -45,6 +45,9 @@ impl Catalog {
             return Err(Rejection::Unsupported);
         }
         if command.level > self.level() {
+            if self.level() == KEY_RETENTION_LEVEL {
+                self.keep_timestamp_limits();
+            }
             self.replace_header(&super::rows::HeaderRow { level: command.level, ..self.header() });
             self.exempt_gateway_queues();
             self.upgrade_gateway_objects(0);

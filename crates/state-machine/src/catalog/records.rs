@@ -8,6 +8,7 @@
 //! again. Invariant: no version is given twice, and the newest one always follows from the rows and the
 //! header.
 
+mod kafka_topics;
 mod store;
 
 use std::ops::Bound;

@@ -41,4 +41,5 @@ mod support;
 mod targets;
 mod topics;
 mod transactions;
+mod upgrades;
 mod wild;

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use phalanx_client::{Client, Error, Queue};
+use phalanx_client::{Client, Error, Extended, ExtraQueueSettings, Queue};
 use phalanx_gateway::upgrade::{DORMANT_SETTINGS_LEVEL, LevelStep, UpgradeNote};
 
 use super::DeclaredQueue;
@@ -32,9 +32,15 @@ pub(super) fn needs_mark(values: &Arguments) -> bool {
     })
 }
 
-/// The release after 0.1 enforced consumer timeouts and left no mark either, so the queue's age decides.
-pub(super) fn predates_consumer_timeouts(queue: &Queue) -> bool {
-    queue.settings.lease == Some(LEASE_OF_0_1)
+/// The release f1fe735b enforced consumer timeouts. It left no mark either, but it gave each queue the
+/// delivery settings of level 9. Later versions store this result when they add those.
+pub(super) fn has_dormant_timeout(
+    queue: &Queue,
+    extra: &ExtraQueueSettings,
+    declared: &DeclaredQueue,
+) -> bool {
+    let is_of_0_1 = declared.set_at_level.is_none() && queue.settings.lease == Some(LEASE_OF_0_1);
+    declared.dormant_timeout || (is_of_0_1 && !extra.shared_receives && extra.priority_burst.is_none())
 }
 
 pub(crate) async fn preview_upgrade(client: Client, step: LevelStep) -> Result<Vec<UpgradeNote>, Error> {
@@ -48,7 +54,7 @@ pub(crate) async fn preview_upgrade(client: Client, step: LevelStep) -> Result<V
             policies.insert(policy);
         }
     }
-    for queue in client.admin().list_queues().await? {
+    for queue in client.admin().extended().list_queues().await? {
         let Some(declared) = DeclaredQueue::of(&queue) else { continue };
         for setting in dormant_settings(&queue, &declared, &policies) {
             let until = "a policy sets it again, or the queue is created anew";
@@ -58,7 +64,7 @@ pub(crate) async fn preview_upgrade(client: Client, step: LevelStep) -> Result<V
     Ok(notes)
 }
 
-fn dormant_settings(queue: &Queue, declared: &DeclaredQueue, policies: &PolicySet) -> Vec<String> {
+fn dormant_settings(queue: &Extended<Queue>, declared: &DeclaredQueue, policies: &PolicySet) -> Vec<String> {
     let marked = |level| policies.definition_since(&queue.name, declared.is_quorum, level);
     let mut settings = Vec::new();
     for key in LENGTH_LIMITS {
@@ -66,9 +72,10 @@ fn dormant_settings(queue: &Queue, declared: &DeclaredQueue, policies: &PolicySe
             settings.push(format!("{key}=0, which counts as 1,"));
         }
     }
-    for (key, applies) in
-        [(RETRY_TYPE, declared.is_quorum), (CONSUMER_TIMEOUT, predates_consumer_timeouts(queue))]
-    {
+    for (key, applies) in [
+        (RETRY_TYPE, declared.is_quorum),
+        (CONSUMER_TIMEOUT, has_dormant_timeout(queue, &queue.extra, declared)),
+    ] {
         if let Some(value) = declared.values(key).next()
             && applies
             && declared.set_at_level.is_none()

@@ -1,11 +1,11 @@
 //! Limits that a topic only stored below feature level 9. They would delete or refuse records, so they stay
 //! without effect until they are set again (ADR 0087).
 
-use phalanx_client::{Client, Error};
+use phalanx_client::{Client, Error, Record};
 use phalanx_gateway::upgrade::{DORMANT_SETTINGS_LEVEL, LevelStep, UpgradeNote};
 
 use super::configs::TopicConfigs;
-use super::{KIND, decode_row};
+use super::{KIND, TopicRow, Topics, decode_row};
 use crate::feature_level::KEY_RETENTION_LEVEL;
 
 const POLICY: &str = "cleanup.policy";
@@ -19,9 +19,44 @@ const TIMESTAMP_LIMITS: [&str; 3] = [
     "message.timestamp.difference.max.ms",
 ];
 
+impl Topics {
+    pub(super) async fn decode(&self, record: &Record) -> Result<TopicRow, Error> {
+        let row = decode_row(record)?;
+        let is_at_level_9 = row.has_unmarked_limits()
+            && self.level.is_at_least(KEY_RETENTION_LEVEL).await
+            && !self.level.is_at_least(DORMANT_SETTINGS_LEVEL).await;
+        Ok(row.with_dormant(is_at_level_9))
+    }
+}
+
+impl TopicRow {
+    /// Whether it has limits of timestamps that f1fe735b enforces at level 9 without rewriting the row.
+    fn has_unmarked_limits(&self) -> bool {
+        self.level == 0
+            && !self.configs.changes_logs_at_level_9()
+            && TIMESTAMP_LIMITS.iter().any(|name| self.configs.limit(name) < i64::MAX.unsigned_abs())
+    }
+
+    /// Only a cluster that has run f1fe735b is at level 9. When it leaves that level, the catalog stores what
+    /// is assumed here.
+    fn with_dormant(mut self, is_at_level_9: bool) -> Self {
+        if is_at_level_9 && self.has_unmarked_limits() {
+            self.level = KEY_RETENTION_LEVEL;
+        } else if self.level == 0 {
+            self.configs.mark_dormant();
+        }
+        self
+    }
+}
+
 impl TopicConfigs {
+    /// Whether the partitions get other settings at that level.
+    pub(super) fn changes_logs_at_level_9(&self) -> bool {
+        self.is_compacted() || self.given("retention.bytes").is_some()
+    }
+
     /// For a row that was written below level 9.
-    pub(super) fn mark_dormant(&mut self) {
+    fn mark_dormant(&mut self) {
         let mut names = TIMESTAMP_LIMITS.to_vec();
         if self.is_compacted() {
             let kept_ms = self.limit("delete.retention.ms");
@@ -76,17 +111,17 @@ impl TopicConfigs {
 pub(crate) async fn preview_upgrade(client: Client, step: LevelStep) -> Result<Vec<UpgradeNote>, Error> {
     let mut notes = Vec::new();
     for record in client.records().list(KIND, "").await? {
-        let row = decode_row(&record)?;
+        let row = decode_row(&record)?.with_dormant(step.from == KEY_RETENTION_LEVEL);
+        if row.deleting {
+            continue;
+        }
         let object = format!("topic {}", record.key);
         for setting in row.configs.dormant_settings() {
             if step.to >= DORMANT_SETTINGS_LEVEL {
                 notes.push(UpgradeNote::dormant(&object, &setting, "it is set again"));
             } else if step.reaches(KEY_RETENTION_LEVEL) {
-                let text = format!(
-                    "older nodes will DELETE OR REFUSE RECORDS by {setting}, which had no effect: first give \
-                     all nodes this version"
-                );
-                notes.push(UpgradeNote::change(&object, &text));
+                let text = format!("older nodes would delete or refuse records by {setting}");
+                notes.push(UpgradeNote::blocking(&object, &text));
             }
         }
         let has_size = !row.configs.is_compacted() && row.configs.limit("retention.bytes") != u64::MAX;

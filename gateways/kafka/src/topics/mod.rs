@@ -202,7 +202,7 @@ impl Topics {
             }
         }
         for record in self.own.records().list(KIND, "").await? {
-            if let Some(row) = decode_row(&record).ok().filter(|row| !row.deleting && row.ready > 0) {
+            if let Some(row) = self.decode(&record).await.ok().filter(|row| !row.deleting && row.ready > 0) {
                 topics.insert(record.key.clone(), KafkaTopic::from_row(&record.key, row));
             }
         }
@@ -231,8 +231,8 @@ impl Topics {
 
     /// The row and its version.
     async fn read_row(&self, name: &str) -> Result<Option<(TopicRow, u64)>, Error> {
-        let record = self.own.records().get(KIND, name).await?;
-        record.map(|record| Ok((decode_row(&record)?, record.version))).transpose()
+        let Some(record) = self.own.records().get(KIND, name).await? else { return Ok(None) };
+        Ok(Some((self.decode(&record).await?, record.version)))
     }
 }
 
@@ -267,14 +267,10 @@ fn is_zero(number: &u32) -> bool {
     *number == 0
 }
 
+/// The row as it is stored. [`Topics::decode`] also finds its dormant limits.
 fn decode_row(record: &Record) -> Result<TopicRow, Error> {
-    let mut row: TopicRow = serde_json::from_slice(&record.value).map_err(|error| Error::Invalid {
-        message: format!("the record of topic {}: {error}", record.key),
-    })?;
-    if row.level == 0 {
-        row.configs.mark_dormant();
-    }
-    Ok(row)
+    serde_json::from_slice(&record.value)
+        .map_err(|error| Error::Invalid { message: format!("the record of topic {}: {error}", record.key) })
 }
 
 #[cfg(test)]

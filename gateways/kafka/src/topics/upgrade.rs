@@ -7,7 +7,7 @@ use phalanx_gateway::LogLimit;
 use phalanx_gateway::catalog_objects::{Overlay, SettingValues};
 
 use super::configs::TopicConfigs;
-use super::{KIND, TopicRow, Topics, decode_row, partition_name};
+use super::{KIND, TopicRow, Topics, partition_name};
 use crate::brokers::Brokers;
 use crate::config::Settings;
 use crate::error::Refusal;
@@ -29,9 +29,10 @@ impl Topics {
             let follows_defaults = self.level.is_at_least(KAFKA_4_TOPICS_LEVEL).await;
             let Ok(records) = self.own.records().list(KIND, "").await else { continue };
             for record in records {
-                let Some(mut row) = decode_row(&record).ok().filter(|row| !row.deleting) else { continue };
-                let is_affected =
-                    row.configs.is_compacted() || row.configs.given("retention.bytes").is_some();
+                let Some(mut row) = self.decode(&record).await.ok().filter(|row| !row.deleting) else {
+                    continue;
+                };
+                let is_affected = row.configs.changes_logs_at_level_9();
                 // A release raises a row to level 9 without the names of the defaults that it has lost.
                 let may_lack_names =
                     row.level == 0 || follows_defaults && row.configs.retention_check_ms.is_none();

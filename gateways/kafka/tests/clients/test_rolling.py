@@ -45,6 +45,20 @@ def set_again(nodes, topic, name):
     only(admin.incremental_alter_configs([ConfigResource("topic", topic, incremental_configs=[entry])]))
 
 
+def replace_binary(nodes, binary, chosen=NODES):
+    nodes.binary = binary
+    for node in chosen:
+        nodes.kill(node)
+        nodes.restart(node)
+    nodes.ask("cluster", "status", "--wait")
+
+
+def assert_refused(nodes, command_line, node):
+    nodes.binary = command_line
+    ran = nodes.run("--servers", nodes.addresses[node - 1], "cluster", "upgrade")
+    assert ran.returncode != 0 and "older nodes would delete" in ran.stderr, ran
+
+
 def raise_level(nodes):
     admin = AdminClient(nodes.config)
 
@@ -100,11 +114,12 @@ def test_an_upgrade_keeps_keys_headers_and_filters_and_has_a_preview(phalanx):
         nodes.create("bridge")
         nodes.ask("subscription", "create", "bridge~0", "mine", "--filter", "\"sns-origin\" = 'shop'")
         produce(nodes.config, "keys", [{"key": key, "value": key, "headers": headers} for key in "abc"])
-        nodes.binary = phalanx
-        for node in NODES:
-            nodes.kill(node)
-            nodes.restart(node)
-        nodes.ask("cluster", "status", "--wait")
+        level_9 = os.environ["LEVEL_9_PHALANX"]
+        replace_binary(nodes, level_9)
+        assert_refused(nodes, phalanx, NODES[0])
+        replace_binary(nodes, phalanx, NODES[:1])
+        assert_refused(nodes, level_9, NODES[0])
+        replace_binary(nodes, phalanx, NODES[1:])
         produce(nodes.config, "bridge", [{"value": "v", "headers": headers}])
         assert nodes.ask("queue", "info", "bridge~0/mine")["ready"] > 0
 
@@ -117,3 +132,21 @@ def test_an_upgrade_keeps_keys_headers_and_filters_and_has_a_preview(phalanx):
         assert [record.headers() for record in consume(nodes.config, "keys", 3)] == [headers] * 3
         set_again(nodes, "keys", "cleanup.policy")
         assert nodes.ask("topic", "info", "keys~0")["settings"]["key_ttl_ms"]
+
+
+@pytest.mark.upgrade
+def test_a_limit_for_timestamps_that_level_9_has_enforced_stays_in_force(phalanx):
+    nodes = Brokers(os.environ["OLD_PHALANX"])
+    nodes.external_ports = {}
+
+    def is_refused():
+        return error_of(lambda: produce(nodes.config, "timed", [OLD_RECORD])) == KafkaError.INVALID_TIMESTAMP
+
+    with nodes:
+        nodes.create("timed", **{"message.timestamp.difference.max.ms": "1000"})
+        for binary in [os.environ["LEVEL_9_PHALANX"], phalanx]:
+            replace_binary(nodes, binary)
+            assert is_refused() == (binary == phalanx)
+            nodes.ask("cluster", "upgrade")
+            wait_until("old records are refused", is_refused)
+        assert nodes.ask("cluster", "upgrade", "--dry-run")["objects"] == []

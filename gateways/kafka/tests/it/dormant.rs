@@ -65,7 +65,10 @@ async fn a_limit_of_timestamps_is_in_the_preview_and_refuses_nothing_until_it_is
         let preview = KafkaGateway::preview_upgrade(fixture.native.clone(), LevelStep { from: 8, to });
         let note = preview.await.unwrap().remove(0);
         assert_eq!((note.object.as_str(), note.is_dormant), ("topic t", is_dormant));
+        assert_ne!(note.is_blocking, is_dormant);
     }
+    let enforced = KafkaGateway::preview_upgrade(fixture.native.clone(), LevelStep { from: 9, to: 10 });
+    assert!(enforced.await.unwrap().is_empty());
     let old = batch_with(&Record { time_ms: 5, ..Record::default() });
     assert_eq!(client.produce(old.clone()).await, Ok(0));
     assert_eq!(client.set("message.timestamp.before.max.ms", "1").await, ErrorCode::None);

@@ -19,3 +19,4 @@ mod stored;
 mod support;
 mod tokens;
 mod transactions;
+mod upgrade;

@@ -3,6 +3,9 @@
 use std::time::Duration;
 
 use phalanx_client::{Annotations, Conditions, QueueSettings};
+use phalanx_gateway::Gateway as _;
+use phalanx_gateway::upgrade::LevelStep;
+use phalanx_gateway_sqs::SqsGateway;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -154,12 +157,22 @@ async fn a_policy_of_version_0_1_takes_all_that_it_took_until_it_is_set_again() 
     let mut old = admin.list_bindings("t.topic").await.unwrap().remove(0);
     old.annotations.remove("sns.compares-types");
     admin.update_binding_with("t.topic", "q", old.conditions, Some(old.annotations), None).await.unwrap();
+    assert_eq!(preview(&fixture, 8).await, [false, true]);
+    assert_eq!(preview(&fixture, 10).await, [true]);
     fixture.publish(&topic, "array", &colour("String.Array", "[1, 2]")).await;
     fixture.publish(&topic, "before", &colour("String", "1")).await;
     let arn = fixture.subscribe(&topic, "q", &[RAW]).await;
     fixture.change(&arn, ("FilterPolicy", policy)).await.unwrap();
     fixture.publish(&topic, "after", &colour("String", "1")).await;
     assert_eq!(bodies(&forwarded(&fixture, "q").await), ["array", "before"]);
+    assert!(preview(&fixture, 10).await.is_empty());
+}
+
+/// Whether each note on an upgrade to level 10 is about a dormant setting.
+async fn preview(fixture: &Fixture, from: u32) -> Vec<bool> {
+    let notes =
+        SqsGateway::preview_upgrade(fixture.client.clone(), LevelStep { from, to: 10 }).await.unwrap();
+    notes.iter().map(|note| note.is_dormant).collect()
 }
 
 /// Takes the next message of a queue, which must have this body.

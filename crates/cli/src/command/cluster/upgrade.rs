@@ -56,6 +56,7 @@ struct UpgradedObjectJson {
     object: String,
     text: String,
     dormant: bool,
+    blocking: bool,
 }
 
 pub(super) async fn run(dry_run: bool, yes: bool, common: &CommonArgs) -> Outcome {
@@ -66,6 +67,15 @@ pub(super) async fn run(dry_run: bool, yes: bool, common: &CommonArgs) -> Outcom
         preview => preview?,
     };
     let mut lines = json.lines();
+    // Nodes of this version refuse it, too, but all of them may be older.
+    if json.objects.iter().any(|object| object.blocking) {
+        json.feature_level = json.previous_level.unwrap_or_default();
+        show(common.output, &json, || lines.join("\n"))?;
+        return Err(Failure::new(
+            "nothing was changed, because older nodes would delete or refuse records: first give all nodes \
+             this version",
+        ));
+    }
     if dry_run {
         lines.push(format!("nothing was changed: the cluster would be at {}", json.level_text()));
         show(common.output, &json, || lines.join("\n"))?;
@@ -126,6 +136,7 @@ impl UpgradeJson {
                         object: one.object,
                         text: one.text,
                         dormant: one.is_dormant,
+                        blocking: one.is_blocking,
                     })),
                     // A cluster without records has no objects that need them.
                     Err(error) if error.needs_feature_level() => {}

@@ -203,6 +203,9 @@ pub(in crate::api) async fn upgrade(state: &NodeState) -> Result<v1::UpgradeResp
     let level = levels.iter().map(|(_, level)| *level).min().unwrap_or(1).min(LEVEL);
     let older_nodes = levels.iter().filter(|(_, level)| *level < newest).map(|(node, _)| *node).collect();
     if level > crate::api::cluster::members::feature_level(state) {
+        // The leader may be an older node, which does not check this.
+        let checked = read_catalog(state, |catalog| catalog.check_upgrade(level));
+        checked.transpose().map_err(|rejection| status::from_rejection(&rejection))?;
         let command = Command::from(CommandKind::RaiseLevel(RaiseLevel { level }));
         run_on_leader(state, CATALOG, command, DECIDE_DEADLINE).await?;
         // The other nodes learn the level from the next heartbeat, and the caller may go to any of them.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use phalanx_client::{Client, Error, Extended, Queue};
 
 use crate::topology::dead_letters::DeadLetterRoutes;
-use crate::topology::dormant::ZERO_LIMITS_LEVEL;
+use crate::topology::dormant::{ZERO_LIMITS_LEVEL, has_dormant_timeout};
 use crate::topology::errors::Result;
 use crate::topology::for_each;
 use crate::topology::queues::{DeclaredQueue, LengthLimits, grow_share, within_quota};
@@ -50,6 +50,9 @@ impl PolicyApplier {
             self.records.read().policies.definition_since(&queue.name, declared.is_quorum, ZERO_LIMITS_LEVEL);
         let mut settings = queue.settings();
         let lacked_settings = has_ready_max && declared.add_delivery_settings(&mut settings);
+        if lacked_settings {
+            declared.dormant_timeout = has_dormant_timeout(&queue, &queue.extra, &declared);
+        }
         if definition != declared.policy {
             declared.policy = definition;
             self.length_limits.clear(&mut settings);

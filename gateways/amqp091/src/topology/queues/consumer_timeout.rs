@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use phalanx_client::Queue;
+use phalanx_client::{Extended, QueueInfo};
 use serde_json::Value;
 
 use super::{DeclaredQueue, Queues};
-use crate::topology::dormant::{CONSUMER_TIMEOUT, LOWEST_MARK, predates_consumer_timeouts};
+use crate::topology::dormant::{CONSUMER_TIMEOUT, LOWEST_MARK, has_dormant_timeout};
 
 /// What a declaration contributes. Policies are looked up each time, so they reach open consumers.
 #[derive(Clone, Copy, Debug)]
@@ -18,10 +18,11 @@ pub(crate) struct DeclaredTimeout {
 }
 
 impl DeclaredTimeout {
-    pub(super) fn of(queue: &Queue, declared: &DeclaredQueue) -> Self {
+    pub(super) fn of(info: &Extended<QueueInfo>) -> Option<Self> {
+        let declared = DeclaredQueue::of(&info.queue)?;
         let argument_ms = declared.arguments.get("x-consumer-timeout").and_then(Value::as_u64);
-        let is_dormant = declared.set_at_level.is_none() && predates_consumer_timeouts(queue);
-        Self { argument_ms, is_quorum: declared.is_quorum, is_dormant }
+        let is_dormant = has_dormant_timeout(&info.queue, &info.extra, &declared);
+        Some(Self { argument_ms, is_quorum: declared.is_quorum, is_dormant })
     }
 }
 

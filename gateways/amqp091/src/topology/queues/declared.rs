@@ -63,6 +63,9 @@ pub(crate) struct DeclaredQueue {
     /// The feature level at which it was written, if it has a key that earlier releases only stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) set_at_level: Option<u32>,
+    /// It is from version 0.1, and has not got the settings of feature level 9 from the release f1fe735b.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) dormant_timeout: bool,
 }
 
 impl DeclaredQueue {

@@ -157,7 +157,7 @@ impl ExclusiveOwners {
     }
 
     /// The name may belong to somebody else's queue by now.
-    async fn find_exclusive(&self, name: &str, session: &str) -> Result<Option<Arc<QueueInfo>>> {
+    async fn find_exclusive(&self, name: &str, session: &str) -> Result<Option<Arc<Extended<QueueInfo>>>> {
         let Lookup::Found(info) = self.queues.look_up_and_tidy(name).await? else { return Ok(None) };
         Ok((session_of(&info.queue).as_deref() == Some(session)).then_some(info))
     }

@@ -13,7 +13,7 @@ mod store;
 
 use std::sync::Arc;
 
-use phalanx_client::{AccessAction, ConsumerInfo, Queue, QueueInfo};
+use phalanx_client::{AccessAction, ConsumerInfo, Extended, Queue, QueueInfo};
 use phalanx_gateway::RESERVED_PREFIX;
 use tokio::time::Instant;
 
@@ -46,6 +46,7 @@ pub(crate) struct QueueStatus {
     pub(crate) consumers: u32,
     pub(crate) is_quorum: bool,
     pub(crate) auto_delete: bool,
+    /// Only [`Self::for_consumers`] sets it.
     pub(crate) timeout: Option<DeclaredTimeout>,
     pub(crate) retry: Option<DelayedRetry>,
     /// It was not created through another protocol.
@@ -70,6 +71,10 @@ impl QueueStatus {
         }
     }
 
+    fn for_consumers(info: &Extended<QueueInfo>) -> Self {
+        Self { timeout: DeclaredTimeout::of(info), ..Self::of(info) }
+    }
+
     /// Only in a quorum queue does a higher priority take over from the single active consumer.
     pub(crate) fn ranks_consumers(&self) -> bool {
         self.is_quorum || !self.is_single_active
@@ -84,7 +89,7 @@ impl QueueStatus {
             in_flight_count: 0,
             consumers: 0,
             is_quorum: declared.as_ref().is_some_and(|declared| declared.is_quorum),
-            timeout: declared.as_ref().map(|declared| DeclaredTimeout::of(queue, declared)),
+            timeout: None,
             retry: declared.as_ref().and_then(DelayedRetry::of),
             is_declared: declared.is_some(),
             is_single_active: declared.is_some() && queue.settings.single_active,
@@ -111,7 +116,7 @@ impl<'a> Queues<'a> {
 
     /// Checks that a queue exists and is not exclusive to another connection.
     pub(crate) async fn check(self, name: &str) -> Result<QueueStatus> {
-        Ok(QueueStatus::of(&*self.usable(name).await?))
+        Ok(QueueStatus::for_consumers(&*self.usable(name).await?))
     }
 
     /// For a caller whose right to use the queue has been checked.
@@ -202,11 +207,11 @@ impl<'a> Queues<'a> {
         Ok(queue.priority(wanted, self.session.level()).await)
     }
 
-    pub(super) async fn usable(self, name: &str) -> Result<Arc<QueueInfo>> {
+    pub(super) async fn usable(self, name: &str) -> Result<Arc<Extended<QueueInfo>>> {
         self.find_usable(name).await?.ok_or_else(|| self.not_found(name))
     }
 
-    pub(super) async fn find_usable(self, name: &str) -> Result<Option<Arc<QueueInfo>>> {
+    pub(super) async fn find_usable(self, name: &str) -> Result<Option<Arc<Extended<QueueInfo>>>> {
         let object = self.session.host.queue(name);
         self.session.authorize(AccessAction::Observe, object, LOOK_UP)?;
         let Lookup::Found(info) = self.session.host.queues.look_up(name).await? else { return Ok(None) };

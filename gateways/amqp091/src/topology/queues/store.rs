@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use phalanx_client::{Client, Queue, QueueInfo};
+use phalanx_client::{Client, Extended, Queue, QueueInfo};
 use phalanx_gateway::{FeatureLevel, LookupCache, Retention};
 use tokio::time::Instant;
 
@@ -19,12 +19,14 @@ const QUEUES_MAX: usize = 16_384;
 const ALL_PRIORITIES_LEVEL: u32 = 10;
 const OLDER_PRIORITY_MAX: u8 = 31;
 
+type SharedQueueInfo = Arc<Extended<QueueInfo>>;
+
 pub(in crate::topology) struct QueueStore {
     client: Client,
     records: Arc<RecordStore>,
     /// An info lists all consumers of its queue, so none is kept. When thousands of clients declare a queue
     /// and attach, a read for each would take quadratic time.
-    infos: LookupCache<String, Result<Option<Arc<QueueInfo>>>>,
+    infos: LookupCache<String, Result<Option<SharedQueueInfo>>>,
     cache: LookupCache<String, Result<Option<Arc<CachedQueue>>>>,
 }
 
@@ -41,7 +43,7 @@ pub(in crate::topology) struct CachedQueue {
 
 /// What has a queue's name.
 pub(super) enum Lookup {
-    Found(Arc<QueueInfo>),
+    Found(Arc<Extended<QueueInfo>>),
     /// A queue that has expired, and whose name will soon be free.
     Expired,
     Missing,
@@ -82,7 +84,7 @@ impl QueueStore {
             let read_at = Instant::now();
             let info = if is_client_queue(name) { self.info(name).await? } else { None };
             let Some(info) = info else { return Ok(None) };
-            let status = QueueStatus::of(&info);
+            let status = QueueStatus::for_consumers(&info);
             let may_expire = info.queue.settings.expires.is_some() && status.consumers == 0;
             Ok(Some(Arc::new(CachedQueue {
                 status,
@@ -147,9 +149,9 @@ impl QueueStore {
     }
 
     /// The queue as it is now. Does not count as a use of it.
-    pub(in crate::topology) async fn info(&self, name: &str) -> Result<Option<Arc<QueueInfo>>> {
+    pub(in crate::topology) async fn info(&self, name: &str) -> Result<Option<Arc<Extended<QueueInfo>>>> {
         let read = || async {
-            match self.client.admin().queue_info(name).await {
+            match self.client.admin().extended().queue_info(name).await {
                 Ok(info) => Ok(Some(Arc::new(info))),
                 Err(error) if error.is_queue_missing() => Ok(None),
                 Err(error) => Err(error.into()),

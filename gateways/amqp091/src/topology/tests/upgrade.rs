@@ -1,6 +1,6 @@
 //! Arguments that an earlier release only stored.
 
-use phalanx_client::{Annotations, QueueSettings};
+use phalanx_client::{Annotations, Extended, QueueSettings};
 use phalanx_gateway::upgrade::LevelStep;
 
 use super::*;
@@ -9,8 +9,8 @@ use super::*;
 async fn effects(fixture: &Fixture) -> [bool; 3] {
     let admin = fixture.client.admin();
     let settings = admin.extended().queue_info("q").await.unwrap().queue().settings();
-    let status = QueueStatus::of(&admin.queue_info("q").await.unwrap());
     let queues = fixture.one.queues();
+    let status = queues.check("q").await.unwrap();
     [
         settings.extra.ready_max_zero,
         queues.consumer_timeout("q", status.timeout, None).is_some(),
@@ -55,8 +55,26 @@ async fn stored_arguments_stay_dormant_until_a_policy_sets_them_again() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_timeout_that_a_release_has_enforced_stays_in_force() {
+    let fixture = Fixture::start().await;
+    let old = r#"{"durable":true,"is_quorum":true,"arguments":{"x-consumer-timeout":5}}"#;
+    let declared: DeclaredQueue = serde_json::from_str(old).unwrap();
+    let lease = Some(Duration::from_secs(12 * 3_600));
+    let mut settings = Extended::from(QueueSettings { lease, ..declared.settings("q") });
+    declared.add_delivery_settings(&mut settings);
+    let annotations = declared.annotate(Annotations::new());
+    fixture.client.admin().extended().create_queue("q", "", settings, annotations).await.unwrap();
+    assert_eq!(effects(&fixture).await, [false, true, false]);
+    sleep(SWEPT).await;
+    assert_eq!(effects(&fixture).await, [false, true, false]);
+    assert!(preview_upgrade(fixture.client.clone(), LevelStep { from: 9, to: 10 }).await.unwrap().is_empty());
+}
+
 #[test]
 fn the_mark_of_a_queue_stays_readable() {
-    let declared: DeclaredQueue = serde_json::from_str(r#"{"set_at_level":10}"#).unwrap();
+    let declared: DeclaredQueue =
+        serde_json::from_str(r#"{"set_at_level":10,"dormant_timeout":true}"#).unwrap();
     assert_eq!(declared.set_at_level, Some(10));
+    assert!(declared.dormant_timeout);
 }
