@@ -119,6 +119,21 @@ impl Client {
         self.with_credentials(credentials.unwrap_or_else(Credentials::Invalid))
     }
 
+    /// The same client, with or without the guards that a tool for operators should have. With them, nodes
+    /// refuse to delete, purge, trim or send to what gateways keep for themselves, and to delete a part of
+    /// one of their objects, such as a partition. Such a call fails with
+    /// [`Error::Invalid`](crate::Error::Invalid). They are off by default, and older nodes have none.
+    #[must_use]
+    pub fn with_guards(&self, is_guarded: bool) -> Self {
+        let shared = Shared::clone(&self.shared);
+        let router = shared.router.with_guards(is_guarded);
+        Self {
+            shared: Arc::new(Shared { router, ..shared }),
+            namespace: self.namespace.clone(),
+            requester: SharedRequester::default(),
+        }
+    }
+
     fn with_credentials(&self, credentials: Credentials) -> Self {
         let shared = Shared::clone(&self.shared);
         let router = shared.router.with_credentials(credentials);

@@ -44,6 +44,7 @@ pub(crate) struct Target {
 pub(crate) struct Router {
     cluster: Arc<KnownCluster>,
     credentials: Credentials,
+    is_guarded: bool,
 }
 
 /// What all callers know together.
@@ -88,7 +89,7 @@ impl Router {
     ) -> Result<Self, Error> {
         let state = State { nodes: Vec::new(), preferred: 0, leaders: HashMap::new() };
         let cluster = Arc::new(KnownCluster { settings, channels, state: Mutex::new(state) });
-        let router = Self { cluster, credentials };
+        let router = Self { cluster, credentials, is_guarded: false };
         for address in addresses {
             let Some(target) = router.cluster.target_for(address)? else {
                 return Err(Error::Invalid {
@@ -109,7 +110,17 @@ impl Router {
 
     /// The same router for another caller.
     pub(crate) fn with_credentials(&self, credentials: Credentials) -> Self {
-        Self { cluster: self.cluster.clone(), credentials }
+        Self { cluster: self.cluster.clone(), credentials, is_guarded: self.is_guarded }
+    }
+
+    /// The same router, whose calls do or do not ask for the guards of the nodes.
+    pub(crate) fn with_guards(&self, is_guarded: bool) -> Self {
+        Self { is_guarded, ..self.clone() }
+    }
+
+    /// The node, with what the calls of this caller carry.
+    fn for_caller(&self, target: Target) -> Target {
+        self.credentials.apply(Target { channel: target.channel.guarded(self.is_guarded), ..target })
     }
 
     /// Whether the caller's credentials may be sent to the node.
@@ -120,7 +131,7 @@ impl Router {
     /// A node that is not avoided, if there is one.
     pub(crate) fn any_node(&self) -> Target {
         let state = self.cluster.state.lock();
-        self.credentials.apply(state.nodes[self.best_node_index(&state, Instant::now())].target.clone())
+        self.for_caller(state.nodes[self.best_node_index(&state, Instant::now())].target.clone())
     }
 
     /// Index of the best node when any node will do.
@@ -139,7 +150,7 @@ impl Router {
     /// The node at exactly this address.
     pub(crate) fn target_at(&self, address: &str) -> Result<Target, Error> {
         let full = || Error::Invalid { message: format!("more than {} addresses", limits::ADDRESSES_MAX) };
-        self.cluster.target_for(address)?.map(|target| self.credentials.apply(target)).ok_or_else(full)
+        self.cluster.target_for(address)?.map(|target| self.for_caller(target)).ok_or_else(full)
     }
 
     /// The best node for this queue: its leader, if that can be found and reached.
@@ -162,8 +173,7 @@ impl Router {
             return None;
         }
         let node = state.nodes.iter().find(|node| node.target.address == leader.address)?;
-        (is_usable(node, now) && self.may_call(&node.target))
-            .then(|| self.credentials.apply(node.target.clone()))
+        (is_usable(node, now) && self.may_call(&node.target)).then(|| self.for_caller(node.target.clone()))
     }
 
     /// Remembers the nodes of a topology. Returns its leader's.
@@ -204,7 +214,7 @@ impl Router {
         state.leaders.insert(queue.clone(), Leader { address, learned_at: now, term, last_probed_at });
         let is_avoided =
             state.nodes.iter().any(|node| node.target.address == leader.address && node.is_avoided(now));
-        (!is_avoided && self.may_call(&leader)).then(|| self.credentials.apply(leader))
+        (!is_avoided && self.may_call(&leader)).then(|| self.for_caller(leader))
     }
 
     /// Whether the node is the known leader of the queue.
@@ -244,7 +254,7 @@ impl Router {
         for _ in 0..others {
             let index = self.best_node_index(&state, now);
             if state.nodes[index].target.address != silent.address {
-                return Some(self.credentials.apply(state.nodes[index].target.clone()));
+                return Some(self.for_caller(state.nodes[index].target.clone()));
             }
             state.rotate();
         }

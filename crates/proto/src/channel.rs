@@ -32,6 +32,7 @@ type TonicFuture = Map<
 pub struct Channel {
     transport: Transport,
     authorization: Option<Authorization>,
+    is_guarded: bool,
 }
 
 /// Called before each call; returns its `authorization` header.
@@ -51,13 +52,23 @@ impl Channel {
         S: Service<Request, Response = Response, Error = CallError> + Clone + Send + Sync + 'static,
         S::Future: Send + 'static,
     {
-        Self { transport: Transport::Other(BoxCloneSyncService::new(service)), authorization: None }
+        Self {
+            transport: Transport::Other(BoxCloneSyncService::new(service)),
+            authorization: None,
+            is_guarded: false,
+        }
     }
 
     /// The same channel, with an `authorization` header on every call.
     #[must_use]
     pub fn authorized(self, authorization: Authorization) -> Self {
         Self { authorization: Some(authorization), ..self }
+    }
+
+    /// The same channel, with or without [`GUARDED_HEADER`](crate::GUARDED_HEADER) on every call.
+    #[must_use]
+    pub fn guarded(self, is_guarded: bool) -> Self {
+        Self { is_guarded, ..self }
     }
 }
 
@@ -78,7 +89,7 @@ pub fn tcp(endpoint: &transport::Endpoint) -> Channel {
 
 impl From<transport::Channel> for Channel {
     fn from(channel: transport::Channel) -> Self {
-        Self { transport: Transport::Tonic(channel), authorization: None }
+        Self { transport: Transport::Tonic(channel), authorization: None, is_guarded: false }
     }
 }
 
@@ -103,6 +114,9 @@ impl Service<Request> for Channel {
     fn call(&mut self, mut request: Request) -> Self::Future {
         if let Some(header) = self.authorization.as_ref().and_then(|authorization| authorization()) {
             request.headers_mut().insert(AUTHORIZATION, header);
+        }
+        if self.is_guarded {
+            request.headers_mut().insert(crate::GUARDED_HEADER, HeaderValue::from_static("1"));
         }
         match &mut self.transport {
             Transport::Tonic(channel) => {

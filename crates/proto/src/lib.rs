@@ -68,6 +68,10 @@ pub const STANDBY_RECORD_KIND: &str = "~gateway.standby";
 pub const REPLACED_CLUSTER_HEADER: http::HeaderName =
     http::HeaderName::from_static("phalanx-replaced-cluster");
 
+/// In a request, with any value: the caller is no gateway, and nobody has forced the call. The node then
+/// refuses it if it would damage what gateways keep.
+pub const GUARDED_HEADER: &str = "phalanx-guarded";
+
 /// The annotation of a subscription whose consumer sends its messages on. Each line has the namespace of a
 /// target, a tab, and its name. A backup that is no cut then loses none of these messages.
 pub const FEEDS_ANNOTATION: &str = "phalanx.feeds";

@@ -86,6 +86,14 @@ pub const LIVE_MOVES_LEVEL: u32 = 9;
 /// Standby nodes can follow the cluster, and late settles count only within an epoch of tokens.
 pub const STANDBY_LEVEL: u32 = 9;
 
+/// Whether a redrive without sequences leaves the deferred messages of a queue with this dead-letter target.
+/// Native programs fetch what they have deferred in that way. Those of Service Bus would not find it again.
+#[must_use]
+pub fn redrive_leaves_deferred(queue: &str, dead_letter: &str, level: u32) -> bool {
+    level >= FAILED_PARKS_LEVEL
+        && [queue, dead_letter].iter().any(|name| name.ends_with(crate::limits::OWN_DEAD_LETTER_SUFFIX))
+}
+
 /// Whether the deferred messages of a queue wait for a consumer that will ask for them. Gateways also defer
 /// what has failed: below [`FAILED_PARKS_LEVEL`], and in their own queues.
 #[must_use]

@@ -359,7 +359,7 @@ pub enum ParkReason {
     Unspecified = 0,
     /// It has had all its attempts.
     MaxDeliveries = 1,
-    /// A consumer deferred it.
+    /// A consumer deferred it. It is stored only below feature level 10, where gateways also defer failures.
     Deferred = 2,
     /// It was to go to another queue, which was deleted.
     TargetDeleted = 3,
@@ -369,6 +369,8 @@ pub enum ParkReason {
     Damaged = 5,
     /// A consumer could not process it, and has kept it for an operator.
     Failed = 6,
+    /// It was deferred from feature level 10 on, and so has not failed. Peeks show it as `Deferred`.
+    Awaited = 7,
 }
 
 /// Why a command was not carried out.

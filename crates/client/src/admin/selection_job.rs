@@ -16,6 +16,8 @@ use crate::router::QueueKey;
 
 const SUBSCRIPTION_MOVES_LEVEL: u32 = 9;
 const FAILED_PARKS_LEVEL: u32 = 10;
+/// Ends the name of the dead-letter queue that an entity of Service Bus has.
+const OWN_DEAD_LETTER_SUFFIX: &str = "/$deadletterqueue";
 /// Messages that one call may scan.
 const PAGE_MESSAGES_MAX: u32 = 1_000;
 /// With a rate limit, a page has no more messages than the rate allows in this time.
@@ -82,7 +84,7 @@ pub enum SelectionAction {
     /// Each goes back to the queue that it came from as a dead letter.
     MoveBack,
     /// Parked messages become available again, as if they had never been delivered.
-    /// From feature level 10 on, deferred ones stay unless [`Selection::sequences`] names them.
+    /// From level 10 on, deferred ones of Service Bus stay unless [`Selection::sequences`] names them.
     Redrive,
     /// The leases of messages in flight end, as if their time had run out. A hold that has one is released.
     EndLease,
@@ -181,6 +183,7 @@ impl Admin {
             parked: which.parked,
             selection: which.to_wire(),
             max_messages: PAGE_MESSAGES_MAX,
+            end_token: 0,
         };
         let (admin, key) = (self.clone(), self.client.key(queue));
         let parts = info.parts().iter().rev().cloned().collect();
@@ -263,7 +266,10 @@ impl Admin {
     /// # Errors
     /// [`Error::QueueNotFound`].
     pub async fn redrive_leaves_deferred(&self, name: &str) -> Result<bool, Error> {
-        Ok(!name.starts_with("~gateway.") && self.lookup(name).await?.feature_level >= FAILED_PARKS_LEVEL)
+        let target = self.queue_info(name).await?.queue.settings.dead_letter.unwrap_or_default();
+        let is_of_service_bus =
+            [name, target.as_str()].iter().any(|one| one.ends_with(OWN_DEAD_LETTER_SUFFIX));
+        Ok(is_of_service_bus && self.lookup(name).await?.feature_level >= FAILED_PARKS_LEVEL)
     }
 
     /// The old name of [`run_on_selection`](Self::run_on_selection).
@@ -332,6 +338,7 @@ impl SelectionJob {
         self.so_far.done += response.done;
         self.so_far.leased += response.leased;
         self.so_far.homeless += response.homeless;
+        self.request.end_token = response.end_token;
         self.is_finished = response.next_sequence == 0 && !self.begin_next_part();
         self.request.from_sequence = response.next_sequence;
         Ok(Some(self.so_far))
@@ -343,6 +350,7 @@ impl SelectionJob {
         self.key = self.admin.client.key(&part.name);
         self.request.name = part.name;
         self.request.uid = part.uid;
+        self.request.end_token = 0;
         self.request.end_sequence = part.next_sequence;
         true
     }

@@ -76,7 +76,7 @@ impl Router {
         let others = state.nodes.iter().filter(|node| is_new(&node.target) && self.may_call(&node.target));
         let node =
             others.min_by_key(|node| node.is_avoided(now)).filter(|_| asked.len() < NODES_ASKED_MAX)?;
-        Some(self.credentials.apply(node.target.clone()))
+        Some(self.for_caller(node.target.clone()))
     }
 
     /// The leader, if it would be used and has not answered lately.
@@ -85,7 +85,7 @@ impl Router {
         let (state, now) = (self.cluster.state.lock(), Instant::now());
         let node = state.nodes.iter().find(|node| node.target.address == leader.address)?;
         let has_answered = node.answered_at.is_some_and(|at| now.duration_since(at) < ANSWER_AGE_MAX);
-        (!has_answered && !node.is_avoided(now)).then(|| self.credentials.apply(leader))
+        (!has_answered && !node.is_avoided(now)).then(|| self.for_caller(leader))
     }
 
     /// Asks one node, and records whether it answered.

@@ -46,6 +46,8 @@ pub struct Caller {
     pub address: Option<SocketAddr>,
     /// A peer has forwarded the call: it must not be forwarded again.
     pub is_forwarded: bool,
+    /// The client has asked for the [guards](super::guards). Only the node that it called knows that.
+    pub is_guarded: bool,
     /// Time the caller gives the call (`grpc-timeout`), at most [`UNARY_DEADLINE_DEFAULT`] for unary calls.
     pub timeout: Option<Duration>,
     /// What the audit log needs to record the call.
@@ -72,7 +74,16 @@ impl Caller {
             let principal = extensions.get().cloned().unwrap_or(Principal::Anonymous);
             let audit = extensions.get().cloned().unwrap_or_default();
             let revoked = extensions.get().map(|Revocation(token)| token.clone());
-            return Ok(Self { principal, revoked, address: None, is_forwarded: false, timeout, audit });
+            let is_guarded = metadata.contains_key(phalanx_proto::GUARDED_HEADER);
+            return Ok(Self {
+                principal,
+                revoked,
+                address: None,
+                is_forwarded: false,
+                is_guarded,
+                timeout,
+                audit,
+            });
         }
         // A call that came on a shared stream has no metadata of its own.
         if let Some(caller) = extensions.get::<Self>() {

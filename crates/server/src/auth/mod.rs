@@ -5,3 +5,4 @@ pub mod audit;
 pub mod authorize;
 pub mod caller;
 pub mod denial;
+pub mod guards;

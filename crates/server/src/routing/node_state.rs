@@ -15,7 +15,7 @@ use tonic::Status;
 use crate::auth::access::AccessControl;
 use crate::auth::authorize::{self, Action, Authorizer, Rule, Target};
 use crate::auth::caller::Caller;
-use crate::auth::denial;
+use crate::auth::{denial, guards};
 use crate::config::NodeConfig;
 use crate::health::NodeHealth;
 use crate::identity::Identity;
@@ -163,7 +163,7 @@ impl NodeState {
     /// stops.
     ///
     /// # Errors
-    /// `UNAUTHENTICATED`, `PERMISSION_DENIED`, `UNAVAILABLE`.
+    /// `UNAUTHENTICATED`, `PERMISSION_DENIED`, `UNAVAILABLE`; `INVALID_ARGUMENT` from a guard.
     pub fn admit(&self, caller: &Caller, rule: &Rule, target: &Target<'_>) -> Result<(), Status> {
         // A client may send the headers of a call long before its first message.
         denial::check_password_holds(caller)?;
@@ -172,6 +172,9 @@ impl NodeState {
         if let Err(denied) = allowed {
             self.access.check_rules_are_current()?;
             return Err(denial::to_status(&caller.principal, &denied, target));
+        }
+        if caller.is_guarded {
+            guards::check_call(rule, target)?;
         }
         if self.stop.is_cancelled() {
             return Err(status::unavailable("the node is stopping"));

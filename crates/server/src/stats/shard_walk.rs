@@ -8,7 +8,7 @@ use phalanx_proto::queue_stats::{QueueSymptoms, fullness};
 use phalanx_proto::v1;
 use phalanx_state_machine::catalog::QueueState;
 use phalanx_state_machine::command::QueueKind;
-use phalanx_state_machine::feature_level::is_deferral_normal;
+use phalanx_state_machine::feature_level::{is_deferral_normal, redrive_leaves_deferred};
 use phalanx_state_machine::ids::{QueueUid, RaftGroupId, TimestampMs};
 use phalanx_state_machine::machine::QueueActivity;
 
@@ -189,7 +189,7 @@ impl CopiedQueue {
             delayed: numbers.delayed_count,
             in_flight: numbers.leased_count,
             parked: numbers.parked_count,
-            deferred: if is_deferral_normal(numbers.name, context.level) { queue.deferred_count } else { 0 },
+            deferred: harmless_deferrals(queue, context.level),
             bytes: numbers.bytes,
             groups: queue.group_count,
             oldest_age_ms: age_ms(numbers.oldest_enqueued_ms),
@@ -212,6 +212,17 @@ impl CopiedQueue {
             ..QueueSymptoms::default()
         };
         Self { namespace: numbers.namespace.to_owned(), row, symptoms, reading, is_closed: queue.is_closed }
+    }
+}
+
+/// The parked messages that are known to be no failures. Service Bus has never deferred a failure.
+fn harmless_deferrals(queue: &QueueActivity<'_>, level: u32) -> u64 {
+    if redrive_leaves_deferred(queue.numbers.name, queue.dead_letter, level) {
+        queue.deferred_count
+    } else if is_deferral_normal(queue.numbers.name, level) {
+        queue.deferred_count - queue.old_deferral_count
+    } else {
+        0
     }
 }
 

@@ -15,6 +15,8 @@ pub struct QueueActivity<'a> {
     pub is_closed: bool,
     /// The parked messages that are deferred.
     pub deferred_count: u64,
+    /// Of these: those from below feature level 10, when gateways also deferred what had failed.
+    pub old_deferral_count: u64,
     /// It has a message that any consumer could get.
     pub has_offered: bool,
     /// Enqueue time of an old message that waits for a consumer, if there is one; else of the oldest message.

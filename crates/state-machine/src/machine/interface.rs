@@ -380,6 +380,8 @@ pub struct PeekedMessage {
     pub state: MessageState,
     /// Why it is parked, if it is. `Deferred` also under a lease that keeps it deferred.
     pub park_reason: ParkReason,
+    /// It is in flight, and the end of its lease removes it.
+    pub is_auto_ack: bool,
     /// When it expires, machine time, ms; `None` while it is leased. A time of day while the message waits
     /// for one.
     pub expires_ms: Option<TimestampMs>,

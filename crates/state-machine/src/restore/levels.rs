@@ -25,7 +25,7 @@ const FEATURES: &[(u32, &str, UsesFeature)] = &[
     (MESSAGE_LIMITS_LEVEL, "high priorities, large states and header changes", needs_message_limits_level),
     (NAMED_TARGETS_LEVEL, "dead letters for want of a target", needs_named_targets_level),
     (FILTER_OPTIONS_LEVEL, "dead letters of failed filters", needs_filter_options_level),
-    (FAILED_PARKS_LEVEL, "messages that are parked as failed", needs_failed_parks_level),
+    (FAILED_PARKS_LEVEL, "messages that are deferred, or parked as failed", needs_failed_parks_level),
     (HOLDS_LEVEL, "held groups, changed headers and deferred deliveries", needs_holds_level),
 ];
 
@@ -102,7 +102,10 @@ fn needs_failed_parks_level(table: Table, value: &Bytes) -> Result<bool, LoadErr
         return Ok(false);
     }
     let row: PageStateRow = decode(value, "state row")?;
-    Ok(row.messages.iter().any(|message| message.park_reason() == ParkReason::Failed))
+    Ok(row
+        .messages
+        .iter()
+        .any(|message| matches!(message.park_reason(), ParkReason::Failed | ParkReason::Awaited)))
 }
 
 fn needs_named_targets_level(table: Table, value: &Bytes) -> Result<bool, LoadError> {

@@ -417,7 +417,7 @@ class Selection(_message.Message):
     def __init__(self, sequences: _Optional[_Iterable[int]] = ..., filter: _Optional[str] = ..., body_prefix: _Optional[bytes] = ..., sent_from_ms: _Optional[int] = ..., sent_until_ms: _Optional[int] = ..., body_contains: _Optional[bytes] = ..., state: _Optional[_Union[PeekedState, str]] = ...) -> None: ...
 
 class SiftRequest(_message.Message):
-    __slots__ = ("namespace", "name", "uid", "action", "target", "from_sequence", "end_sequence", "group", "parked", "selection", "max_messages")
+    __slots__ = ("namespace", "name", "uid", "action", "target", "from_sequence", "end_sequence", "group", "parked", "selection", "max_messages", "end_token")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     UID_FIELD_NUMBER: _ClassVar[int]
@@ -429,6 +429,7 @@ class SiftRequest(_message.Message):
     PARKED_FIELD_NUMBER: _ClassVar[int]
     SELECTION_FIELD_NUMBER: _ClassVar[int]
     MAX_MESSAGES_FIELD_NUMBER: _ClassVar[int]
+    END_TOKEN_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     uid: int
@@ -440,23 +441,26 @@ class SiftRequest(_message.Message):
     parked: bool
     selection: Selection
     max_messages: int
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., uid: _Optional[int] = ..., action: _Optional[_Union[SiftAction, str]] = ..., target: _Optional[str] = ..., from_sequence: _Optional[int] = ..., end_sequence: _Optional[int] = ..., group: _Optional[bytes] = ..., parked: bool = ..., selection: _Optional[_Union[Selection, _Mapping]] = ..., max_messages: _Optional[int] = ...) -> None: ...
+    end_token: int
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., uid: _Optional[int] = ..., action: _Optional[_Union[SiftAction, str]] = ..., target: _Optional[str] = ..., from_sequence: _Optional[int] = ..., end_sequence: _Optional[int] = ..., group: _Optional[bytes] = ..., parked: bool = ..., selection: _Optional[_Union[Selection, _Mapping]] = ..., max_messages: _Optional[int] = ..., end_token: _Optional[int] = ...) -> None: ...
 
 class SiftResponse(_message.Message):
-    __slots__ = ("looked_at", "chosen", "done", "leased", "homeless", "next_sequence")
+    __slots__ = ("looked_at", "chosen", "done", "leased", "homeless", "next_sequence", "end_token")
     LOOKED_AT_FIELD_NUMBER: _ClassVar[int]
     CHOSEN_FIELD_NUMBER: _ClassVar[int]
     DONE_FIELD_NUMBER: _ClassVar[int]
     LEASED_FIELD_NUMBER: _ClassVar[int]
     HOMELESS_FIELD_NUMBER: _ClassVar[int]
     NEXT_SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    END_TOKEN_FIELD_NUMBER: _ClassVar[int]
     looked_at: int
     chosen: int
     done: int
     leased: int
     homeless: int
     next_sequence: int
-    def __init__(self, looked_at: _Optional[int] = ..., chosen: _Optional[int] = ..., done: _Optional[int] = ..., leased: _Optional[int] = ..., homeless: _Optional[int] = ..., next_sequence: _Optional[int] = ...) -> None: ...
+    end_token: int
+    def __init__(self, looked_at: _Optional[int] = ..., chosen: _Optional[int] = ..., done: _Optional[int] = ..., leased: _Optional[int] = ..., homeless: _Optional[int] = ..., next_sequence: _Optional[int] = ..., end_token: _Optional[int] = ...) -> None: ...
 
 class Schedule(_message.Message):
     __slots__ = ("name", "cron", "time_zone", "message", "paused", "next_ms", "last_ms", "fired_total", "skipped_total")

@@ -20,6 +20,7 @@ use tonic::{Response, Status};
 use super::{AdminCall, known_levels, new_topic};
 use crate::api::names;
 use crate::api::retry::time_left;
+use crate::auth::guards;
 use crate::convert;
 use crate::net::forward::CallKind;
 use crate::replica::Replica;
@@ -77,6 +78,13 @@ impl<Q: UnaryMessage> AdminCall<'_, Q> {
         name: &str,
         uid: QueueUid,
     ) -> Result<Response<A>, Status> {
+        if self.caller.is_guarded {
+            let lookup =
+                catalog_reader::find_entry(self.state, &self.namespace, name, time_left(self.deadline));
+            if let Some(entry) = Box::pin(lookup).await? {
+                guards::check_deletion(&entry)?;
+            }
+        }
         let (namespace, name) = (self.namespace.clone(), name.to_owned());
         let delete = DeleteQueue { namespace, name, kind: kind.into(), uid };
         self.change_catalog(CommandKind::DeleteQueue(delete), |_| A::default()).await

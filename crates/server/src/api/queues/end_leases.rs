@@ -32,11 +32,25 @@ struct LeasedMessage {
     consumer: Id128,
     token: Token,
     sequence: Sequence,
+    is_auto_ack: bool,
     /// Empty unless the payloads were read.
     group: bytes::Bytes,
 }
 
-/// Counts the leases that have ended in `answer.done`, and those that were renewed in `answer.leased`.
+/// The first token whose lease the job leaves alone; 0 for other actions. What an earlier page has freed may
+/// be with a healthy consumer by now.
+pub(super) fn end_token(replica: &Replica, uid: QueueUid, request: &v1::SiftRequest) -> Token {
+    match (request.action(), request.end_token) {
+        (v1::SiftAction::EndLease, 0) => {
+            replica.group.read(|machine| machine.queue_info(uid)).map_or(0, |info| info.next_token)
+        }
+        (v1::SiftAction::EndLease, given) => given,
+        _ => 0,
+    }
+}
+
+/// Ends leases below `answer.end_token`. Counts those that have ended in `answer.done`, and those that go on
+/// in `answer.leased`.
 pub(super) async fn run(
     replica: &Replica,
     entry: &QueueEntry,
@@ -45,16 +59,26 @@ pub(super) async fn run(
     answer: &mut v1::SiftResponse,
 ) -> Result<(), Status> {
     let uid = entry.uid;
-    let chosen = leased(replica, uid, &[], sequences, entry.settings.batch_by_group).await?;
+    let end_token = answer.end_token;
+    let mut chosen = leased(replica, uid, &[], sequences, entry.settings.batch_by_group).await?;
+    chosen.retain(|one| one.token < end_token);
     let mut by_consumer: BTreeMap<Id128, BTreeSet<Token>> = BTreeMap::new();
     let mut groups = BTreeSet::new();
     for one in &chosen {
+        // The end of this lease would remove the message instead of freeing it.
+        if one.is_auto_ack {
+            continue;
+        }
         let tokens = by_consumer.entry(one.consumer).or_default();
         tokens.insert(one.token);
         // The rest of its batch returns with it, but would stay hidden until its old deadline.
         if !one.group.is_empty() && groups.insert((one.consumer, one.group.clone())) {
             for later in leased(replica, uid, &one.group, &[], false).await? {
-                if later.consumer == one.consumer && later.sequence > one.sequence {
+                if later.consumer == one.consumer
+                    && later.sequence > one.sequence
+                    && later.token < end_token
+                    && !later.is_auto_ack
+                {
                     tokens.insert(later.token);
                 }
             }
@@ -125,7 +149,7 @@ async fn leased(
     while let Some(from) = next {
         let page = matcher.page(replica, uid, from, PEEK_MESSAGES_MAX as usize, with_groups).await?;
         let now_ms = replica.group.read(|machine| machine.now_ms());
-        for (message, PeekedMessage { sequence, state, .. }) in page.messages {
+        for (message, PeekedMessage { sequence, state, is_auto_ack, .. }) in page.messages {
             if let MessageState::Leased { token, holder: Some(holder), deadline_ms, .. } = state
                 && deadline_ms > now_ms
             {
@@ -133,6 +157,7 @@ async fn leased(
                     consumer: holder.consumer,
                     token,
                     sequence,
+                    is_auto_ack,
                     group: message.group,
                 });
             }

@@ -28,7 +28,7 @@ use tonic::{Request, Response, Status};
 use super::admin_call::{AdminApi, ExpectedQueue, RequestTarget, queue};
 use super::page::{cut_page, page_size};
 use super::retry::time_left;
-use crate::auth::authorize;
+use crate::auth::{authorize, guards};
 use crate::net::forward::CallKind;
 use crate::routing::catalog_reader;
 use crate::{convert, status};
@@ -117,6 +117,9 @@ impl Queues for AdminApi {
 
     async fn sift(&self, request: Request<v1::SiftRequest>) -> Result<Response<v1::SiftResponse>, Status> {
         let call = self.admit(request, &authorize::SIFT, |asked| queue(&asked.namespace, &asked.name))?;
+        if call.caller.is_guarded {
+            guards::check_not_internal(&call.request.target)?;
+        }
         if call.request.selection.as_ref().is_some_and(selection::needs_take_level) {
             catalog_reader::check_take_level(call.state, "a selection by state or by a part of the body")?;
         }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use phalanx_proto::{parts, v1};
 use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::command::{CommandKind, DeleteMessages, MoveMessages, QueueKind, Redrive};
-use phalanx_state_machine::feature_level::{SUBSCRIPTION_MOVES_LEVEL, is_deferral_normal};
+use phalanx_state_machine::feature_level::{SUBSCRIPTION_MOVES_LEVEL, redrive_leaves_deferred};
 use phalanx_state_machine::ids::{QueueUid, Sequence};
 use phalanx_state_machine::machine::PeekedMessage;
 use phalanx_state_machine::reply::{ParkReason, Reply};
@@ -56,6 +56,7 @@ impl AdminCall<'_, v1::SiftRequest> {
             count => count.min(PEEK_MESSAGES_MAX),
         } as usize;
         let from = self.request.from_sequence;
+        let end_token = end_leases::end_token(replica, entry.uid, &self.request);
         let mut matched = matcher.page(replica, entry.uid, from, count_max, to_origin).await?;
         let end = Some(self.request.end_sequence).filter(|end| *end != 0).unwrap_or(Sequence::MAX);
         matched.messages.retain(|(_, seen)| seen.sequence < end && !self.spares(replica, entry, seen));
@@ -63,6 +64,7 @@ impl AdminCall<'_, v1::SiftRequest> {
             looked_at: matched.scanned.len() as u64,
             chosen: matched.messages.len() as u64,
             next_sequence: matched.next.filter(|next| *next < end).unwrap_or(0),
+            end_token,
             ..v1::SiftResponse::default()
         };
         let sequences = |messages: &[(v1::Message, PeekedMessage)]| -> Vec<Sequence> {
@@ -106,12 +108,16 @@ impl AdminCall<'_, v1::SiftRequest> {
         Ok(answer)
     }
 
-    /// A program will ask for a deferred message by its sequence, and would not find it after a redrive.
+    /// Whether a redrive leaves this message to the program that will ask for it by its sequence.
     fn spares(&self, replica: &Replica, entry: &QueueEntry, seen: &PeekedMessage) -> bool {
         self.request.action() == v1::SiftAction::Redrive
             && seen.park_reason == ParkReason::Deferred
             && self.request.selection.as_ref().is_none_or(|which| which.sequences.is_empty())
-            && is_deferral_normal(&entry.name, replica.group.read(|machine| machine.level()))
+            && redrive_leaves_deferred(
+                &entry.name,
+                &entry.settings.dead_letter,
+                replica.group.read(|machine| machine.level()),
+            )
     }
 
     /// A move takes other messages of a subscription only if it sends them back, or names their state or

@@ -284,7 +284,7 @@ impl Queue {
                 SettleResult::Nacked
             }
             SettleAction::Defer => {
-                self.end_and_defer(token, context.now_ms);
+                self.end_and_defer(token, context.now_ms, context.level);
                 if context.level < ENDS_LEVEL {
                     self.messages.replace_expiry(sequence, None);
                 }

@@ -1,7 +1,7 @@
 //! Leases that end: whether their messages go, wait, or come again.
 
 use crate::books::EndReason;
-use crate::feature_level::{GROUP_MODES_LEVEL, LAST_HOLDER_LEVEL, SUSPECTS_LEVEL};
+use crate::feature_level::{FAILED_PARKS_LEVEL, GROUP_MODES_LEVEL, LAST_HOLDER_LEVEL, SUSPECTS_LEVEL};
 use crate::ids::{TimestampMs, Token};
 use crate::limits::YIELD_MAX_MS;
 use crate::queue::store::consumers::ConsumerPhase;
@@ -68,8 +68,8 @@ impl Queue {
     }
 
     /// Ends a lease and parks its message until a consumer asks for it. The group goes on.
-    pub(in crate::queue) fn end_and_defer(&mut self, token: Token, now_ms: TimestampMs) {
-        self.end_and_park(token, LeaseEnd { reason: ReturnReason::Nacked, now_ms }, ParkReason::Deferred);
+    pub(in crate::queue) fn end_and_defer(&mut self, token: Token, now_ms: TimestampMs, level: u32) {
+        self.end_and_park(token, LeaseEnd { reason: ReturnReason::Nacked, now_ms }, deferral_at(level));
     }
 
     /// Ends a lease and parks its message until an operator decides about it. The group goes on.
@@ -155,7 +155,7 @@ impl Queue {
             return 1;
         }
         if keeps_deferred {
-            self.messages.park_leased(&mut self.consumers, token, end, ParkReason::Deferred);
+            self.messages.park_leased(&mut self.consumers, token, end, deferral_at(context.level));
             return 1;
         }
         let backs_off = reason == ReturnReason::Expired && self.settings().backoff_on_expiry;
@@ -245,4 +245,8 @@ impl Queue {
             });
         }
     }
+}
+
+fn deferral_at(level: u32) -> ParkReason {
+    if level >= FAILED_PARKS_LEVEL { ParkReason::Awaited } else { ParkReason::Deferred }
 }

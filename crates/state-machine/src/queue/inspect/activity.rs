@@ -22,6 +22,7 @@ impl Queue {
             kind: self.kind(),
             is_closed,
             deferred_count: self.messages.parked().len() - self.messages.parked().failures().len() as u64,
+            old_deferral_count: self.messages.parked().old_deferral_count(),
             has_offered,
             waiting_since_ms,
             consumer_count: self.consumers.active_count(),

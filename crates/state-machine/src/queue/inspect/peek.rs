@@ -77,9 +77,14 @@ impl Queue {
         }
     }
 
+    fn lease_of_slot(&self, slot: &Slot) -> Option<&Lease> {
+        self.messages.leases().get(slot.state_value).filter(|_| slot.state == SlotState::Leased)
+    }
+
     fn shown_park_reason(&self, slot: &Slot) -> ParkReason {
-        let lease = self.messages.leases().get(slot.state_value).filter(|_| slot.state == SlotState::Leased);
-        if lease.is_some_and(Lease::keeps_deferred) { ParkReason::Deferred } else { slot.park_reason() }
+        let is_deferred = slot.park_reason() == ParkReason::Awaited
+            || self.lease_of_slot(slot).is_some_and(Lease::keeps_deferred);
+        if is_deferred { ParkReason::Deferred } else { slot.park_reason() }
     }
 
     pub(super) fn holder(&self, number: u64) -> Option<Holder> {
@@ -129,6 +134,7 @@ impl Pager<'_> {
             return_reason: slot.losses.reason(),
             state: self.queue.message_state(slot),
             park_reason: self.queue.shown_park_reason(slot),
+            is_auto_ack: self.queue.lease_of_slot(slot).is_some_and(Lease::is_auto_ack),
             header_changes: self.queue.messages.header_changes(sequence),
             expires_ms: match self.topic.filter(|_| sequence >= self.queue.messages.next_sequence()) {
                 Some(topic) => self.queue.expiry_in_backlog(topic, sequence),

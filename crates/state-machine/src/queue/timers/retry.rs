@@ -9,9 +9,9 @@
 
 use crate::command::{Backoff, Growth, Redrive};
 use crate::digest;
-use crate::feature_level::{FAILED_PARKS_LEVEL, SUSPECTS_LEVEL};
+use crate::feature_level::{SUSPECTS_LEVEL, redrive_leaves_deferred};
 use crate::ids::{QueueUid, Sequence, TimestampMs, Token};
-use crate::limits::{DELIVERIES_DEFAULT, LEASE_MAX_MS, OWN_DEAD_LETTER_SUFFIX, REDRIVE_MESSAGES_MAX};
+use crate::limits::{DELIVERIES_DEFAULT, LEASE_MAX_MS, REDRIVE_MESSAGES_MAX};
 use crate::queue::store::messages::Slot;
 use crate::queue::{ApplyContext, Queue};
 use crate::reply::{LeaveReason, Rejection, Reply, ReturnReason};
@@ -99,11 +99,8 @@ impl Queue {
             let text = format!("{} sequences, at most {REDRIVE_MESSAGES_MAX}", redrive.sequences.len());
             return Reply::Rejected(Rejection::Invalid(text));
         }
-        // Native programs fetch what they have deferred in this way. Those of Service Bus never do.
-        let leaves_deferred = context.level >= FAILED_PARKS_LEVEL
-            && [self.full_name().1, self.settings().dead_letter.as_str()]
-                .iter()
-                .any(|name| name.ends_with(OWN_DEAD_LETTER_SUFFIX));
+        let leaves_deferred =
+            redrive_leaves_deferred(self.full_name().1, &self.settings().dead_letter, context.level);
         let chosen: Vec<Sequence> = if redrive.sequences.is_empty() && leaves_deferred {
             self.messages.parked().failures().iter().copied().take(REDRIVE_MESSAGES_MAX).collect()
         } else if redrive.sequences.is_empty() {

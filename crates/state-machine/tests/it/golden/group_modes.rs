@@ -6,7 +6,8 @@ use phalanx_state_machine::rows::{ConsumerRow, MessageStateRow, YieldRow};
 
 use super::check;
 
-pub const NAMES: [&str; 7] = [
+pub const NAMES: [&str; 8] = [
+    "awaited-state",
     "failed-settle",
     "failed-state",
     "modes-attach",
@@ -36,6 +37,8 @@ fn golden_modes_decode_to_the_same_and_encode_to_the_same() {
 #[test]
 fn golden_failed_parks_decode_to_the_same_and_encode_to_the_same() {
     check("failed-settle", &SettleItem { failed: true, ..SettleItem::default() });
+    let park_reason = ParkReason::Awaited.into();
+    check("awaited-state", &MessageStateRow { parked: true, park_reason, ..MessageStateRow::default() });
     let park_reason = ParkReason::Failed.into();
     check("failed-state", &MessageStateRow { parked: true, park_reason, ..MessageStateRow::default() });
 }

@@ -166,3 +166,16 @@ fn a_failed_message_differs_from_a_deferred_one_from_its_feature_level_on() {
         assert_eq!(deferred_count, u64::from(why == ParkReason::Deferred));
     }
 }
+
+#[test]
+fn a_stored_deferral_tells_whether_it_may_be_a_failure_of_an_older_level() {
+    for (level, old_count) in [(FAILED_PARKS_LEVEL - 1, 1), (FAILED_PARKS_LEVEL, 0)] {
+        let mut queue = Scenario::at_level(level, QueueSettings::default());
+        queue.at(0).send(&["m1"]);
+        let tokens = queue.at(1).receive("ann", 1).expect(&["m1"]);
+        queue.at(2).settle("ann", SettleAction::Defer, &tokens);
+        queue.restart();
+        let activity = queue.machine.queue_activity(UID).next().unwrap();
+        assert_eq!((activity.deferred_count, activity.old_deferral_count), (1, old_count));
+    }
+}

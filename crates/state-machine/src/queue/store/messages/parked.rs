@@ -15,6 +15,8 @@ pub(in crate::queue) struct Parked {
     all: BTreeSet<Sequence>,
     /// Those that are not deferred, and so wait for an operator.
     failures: BTreeSet<Sequence>,
+    /// Those that were deferred below feature level 10. They may be failures, too.
+    old_deferrals: BTreeSet<Sequence>,
     /// Those whose target was deleted.
     stranded: BTreeSet<Sequence>,
     /// Payload bytes of all.
@@ -38,13 +40,20 @@ impl Parked {
         &self.failures
     }
 
+    /// How many were deferred below feature level 10.
+    pub(in crate::queue) fn old_deferral_count(&self) -> u64 {
+        self.old_deferrals.len() as u64
+    }
+
     /// The oldest message whose target was deleted.
     pub(in crate::queue) fn first_stranded(&self) -> Option<Sequence> {
         self.stranded.first().copied()
     }
 
     pub(super) fn insert(&mut self, sequence: Sequence, payload_bytes: u32, why: ParkReason) {
-        if why != ParkReason::Deferred {
+        if why == ParkReason::Deferred {
+            self.old_deferrals.insert(sequence);
+        } else if why != ParkReason::Awaited {
             self.failures.insert(sequence);
         }
         if why == ParkReason::TargetDeleted {
@@ -61,6 +70,7 @@ impl Parked {
         if was_there {
             self.stranded.remove(&sequence);
             self.failures.remove(&sequence);
+            self.old_deferrals.remove(&sequence);
             self.bytes -= u64::from(payload_bytes);
         }
         was_there
@@ -80,6 +90,7 @@ impl Parked {
     pub(super) fn pop(&mut self) -> bool {
         self.stranded.pop_first();
         self.failures.pop_first();
+        self.old_deferrals.pop_first();
         self.all.pop_first().is_some()
     }
 }
@@ -106,7 +117,7 @@ impl Messages {
         };
         let slot = self.table.change(sequence, change).expect("a message that is parked is live");
         self.parked.insert(sequence, slot.payload_bytes, why);
-        if why == ParkReason::Deferred {
+        if matches!(why, ParkReason::Deferred | ParkReason::Awaited) {
             // The receive that asks for it decides whether its expiry still counts.
             self.table.expiries.pause(sequence);
         } else {
