@@ -37,9 +37,6 @@ pub struct SendArgs {
     /// For topics: refuse a message that matches no subscription.
     #[arg(long)]
     pub mandatory: bool,
-    /// Send even to a queue or topic that a gateway keeps for itself.
-    #[arg(long)]
-    pub force: bool,
     /// Header, as NAME=VALUE; may be repeated.
     #[arg(long, short = 'H', value_name = "NAME=VALUE", value_parser = header)]
     pub header: Vec<(String, String)>,

@@ -96,11 +96,11 @@ pub enum QueueCommand {
         yes: bool,
     },
     /// Deliver parked messages again, with a fresh delivery count: all, by sequence, or by selection.
-    /// Deferred messages stay, unless their sequences are given.
+    /// Deferred messages of Service Bus stay, unless their sequences are given.
     Redrive {
         #[command(flatten)]
         sift: SelectionJobArgs,
-        /// Also deferred messages. A program that asks for one by its sequence will not find it.
+        /// Also deferred messages of Service Bus. Their programs will not find them by sequence.
         #[arg(long)]
         include_deferred: bool,
     },

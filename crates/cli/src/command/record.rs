@@ -29,7 +29,7 @@ pub async fn run(command: RecordCommand, common: &CommonArgs) -> Outcome {
         RecordCommand::Put(args) => put(args, common).await,
         RecordCommand::Delete { kind, key, if_version, force } => {
             check_not_internal("the kind", &kind, force)?;
-            connect(common).await?.records().delete(&kind, &key, if_version).await?;
+            connect(common).await?.with_guards(!force).records().delete(&kind, &key, if_version).await?;
             show(common.output, &json!({ "kind": kind, "deleted": key }), || {
                 format!("record {key} of kind {kind} is deleted")
             })

@@ -8,15 +8,18 @@ use phalanx_gateway::objects::Section;
 use crate::args::{CommonArgs, SendArgs};
 use crate::command::{connect, object, with_create_hint};
 use crate::files;
-use crate::gateway_data::check_not_internal;
+use crate::gateway_data::is_internal;
 use crate::resources::kind_path;
 use crate::terminal::messages::message_input::BODY_BYTES_MAX;
 use crate::terminal::messages::stream_send::StreamSend;
-use crate::terminal::output::{Failure, Outcome, messages, show, thousands};
+use crate::terminal::output::{Failure, Outcome, messages, note, show, thousands};
 
 /// Runs `phalanx send`.
 pub async fn run(args: SendArgs, common: &CommonArgs) -> Outcome {
-    check_not_internal("the target", &args.queue, args.force)?;
+    // Earlier releases took such a send, so it is not refused.
+    if is_internal(&args.queue) {
+        note("phalanx: the target belongs to a gateway, which may not understand your message");
+    }
     if args.lines || args.json {
         return stream(&args, common).await;
     }

@@ -75,7 +75,6 @@ async fn what_belongs_to_gateways_is_deleted_only_by_force() {
     shell.run(&format!("topic create {STAGE} --retain 1d")).ok();
     shell.run("record put ~gateway.kafka.topic t {}").ok();
     let commands = [
-        (format!("send {TRANSIT} x"), "belongs to a gateway"),
         (format!("queue purge {TRANSIT} --yes"), "belongs to a gateway"),
         (format!("queue delete {TRANSIT} --yes"), "belongs to a gateway"),
         (format!("topic trim {STAGE} --before 0 --yes"), "belongs to a gateway"),
@@ -102,12 +101,12 @@ async fn an_internal_queue_is_in_every_total_and_is_listed_while_it_is_in_troubl
     let dir = tempfile::tempdir().expect("a directory");
     let (mut cluster, shell) = start(dir.path(), 1).await;
     shell.run(&format!("queue create {TRANSIT} --length-max 2 --lease 1h")).ok();
-    shell.run(&format!("send {TRANSIT} first --force")).ok();
+    shell.run(&format!("send {TRANSIT} first")).ok();
     shell.run(&format!("receive {TRANSIT} --no-ack")).ok();
     let stats = shell.json("queue stats");
     assert_eq!((&stats["queues"], &stats["totals"]["in_flight"]), (&json!([]), &json!(1)));
 
-    shell.run(&format!("send {TRANSIT} second --force")).ok();
+    shell.run(&format!("send {TRANSIT} second")).ok();
     for line in ["queue list", "queue stats", "top --once --interval 200ms", "find dead"] {
         assert!(shell.run(&format!("{line} -o json")).ok().contains(TRANSIT), "{line}");
     }

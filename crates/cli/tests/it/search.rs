@@ -70,7 +70,7 @@ async fn one_search_covers_all_namespaces_and_says_what_its_limit_left_out() {
         "queue create ~gateway.transit",
         "topic create news --retain 1d",
         "send short order-4711 --delay 1h -N shop",
-        "send ~gateway.transit x --force --header order=4711",
+        "send ~gateway.transit x --header order=4711",
         "send news x --group 4711",
     ] {
         shell.run(line).ok();

@@ -300,8 +300,8 @@ impl<'a> JobPlan<'a> {
                     }
                     JobKind::Delete => " for good.",
                 }
-                @if self.kind == JobKind::Redrive && !self.sequences.is_empty() {
-                    " If you have selected a deferred one, its program will not find it by its sequence."
+                @if self.kind == JobKind::Redrive {
+                    " If a deferred one is among them, its program will not find it by its sequence."
                 }
                 @if info.leased > 0 && self.kind != JobKind::EndLease {
                     " The queue has " (thousands(info.leased))

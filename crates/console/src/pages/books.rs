@@ -3,7 +3,7 @@
 use futures::future::BoxFuture;
 use http::StatusCode;
 use maud::{Markup, html};
-use phalanx_client::Books;
+use phalanx_client::{Books, ResourceKind};
 use phalanx_operator::books::{
     DiscardSurvey, ObjectBooks, discard_reasons, is_alarming, last_discard, shown_name,
 };
@@ -46,9 +46,18 @@ pub async fn read(request: &PageRequest) -> PageResult<ObjectBooks> {
     part(Box::pin(ObjectBooks::of_name(&request.admin, request.name()))).await
 }
 
-/// `page`, or the books of what it is about if that was deleted within the last day.
+/// `page`, or the books of what it is about if that is a binding or was deleted within the last day.
 pub async fn or_deleted(request: &PageRequest, page: BoxFuture<'_, PageResult>) -> PageResult {
-    let missing = match page.await {
+    let page = page.await;
+    // A row of the books does not tell a binding from a subscription, and a binding has no other page.
+    if page.is_err()
+        && request.page == "queue"
+        && request.name().contains('/')
+        && matches!(part(request.admin.kind_of(request.name())).await, Ok(ResourceKind::Binding))
+    {
+        return Ok(page_of_one(request, read(request).await?).into());
+    }
+    let missing = match page {
         Err(error) if error.status() == StatusCode::NOT_FOUND => error,
         other => return other,
     };

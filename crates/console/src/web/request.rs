@@ -42,6 +42,8 @@ impl PageRequest {
             "" => viewer.client.clone(),
             namespace => viewer.client.in_namespace(namespace),
         };
+        // Nothing can be forced here, so the nodes refuse what a page forgets to.
+        let client = client.with_guards(true);
         let (console, admin, page) = (Arc::clone(console), client.admin(), page.to_owned());
         Self { console, viewer, client, admin, page, params, is_post, now: SystemTime::now() }
     }

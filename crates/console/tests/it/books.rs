@@ -1,7 +1,7 @@
 //! Where messages went, and the search for one in all queues.
 
 use http::StatusCode;
-use phalanx_client::{Message, QueueSettings};
+use phalanx_client::{Conditions, Message, QueueSettings, TopicSettings};
 
 use crate::visitor::{Visitor, until};
 
@@ -38,4 +38,15 @@ async fn the_search_field_finds_a_message_and_leads_to_it() {
     visitor.get(&link).await.assert_says(StatusCode::OK, "order 4711");
     visitor.get("find?q=order").await.assert_says(StatusCode::OK, "Search in messages");
     visitor.get("find?q=order&messages=1").await.assert_says(StatusCode::OK, "1 found");
+}
+
+#[tokio::test]
+async fn the_link_of_a_binding_leads_to_its_books() {
+    let visitor = Visitor::start().await;
+    let admin = visitor.client.admin();
+    admin.create_queue("archive", QueueSettings::default()).await.unwrap();
+    admin.create_topic("news", TopicSettings::default()).await.unwrap();
+    admin.create_binding("news", "all", "archive", Conditions::default(), None).await.unwrap();
+    visitor.client.send("news", ["x"]).await.unwrap();
+    visitor.get("queue?name=news%2Fall").await.assert_says(StatusCode::OK, "1 accepted");
 }

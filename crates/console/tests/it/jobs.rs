@@ -90,18 +90,18 @@ async fn a_job_does_not_start_if_more_messages_are_in_its_state_than_were_counte
 }
 
 #[tokio::test]
-async fn a_redrive_takes_failed_messages_and_leaves_deferred_ones() {
+async fn a_redrive_of_a_native_queue_takes_deferred_messages_too_and_says_so() {
     let visitor = Visitor::start().await;
     visitor.queue("orders", Default::default(), numbered(2)).await;
     let receiver = visitor.client.receiver("orders");
     let mut held = receiver.receive(2, Duration::ZERO).await.unwrap();
     held.remove(0).defer().await.unwrap();
     held.remove(0).park().await.unwrap();
-    let form = visitor.get("start-job?name=orders&do=redrive").await;
-    assert!(form.text().contains("Redrive 1 message"));
-    visitor.submit(&form, &[]).await;
     let admin = visitor.client.admin();
-    until(async || admin.queue_info("orders").await.unwrap().ready > 0).await;
     let stats = admin.queue_stats_of("orders").await.unwrap();
-    assert_eq!((stats.waiting, stats.parked, stats.deferred), (1, 1, 1));
+    assert_eq!((stats.parked, stats.deferred), (2, 1));
+    let form = visitor.get("start-job?name=orders&do=redrive").await;
+    assert!(form.text().contains("Redrive 2 messages") && form.text().contains("also takes deferred"));
+    visitor.submit(&form, &[]).await;
+    until(async || admin.queue_info("orders").await.unwrap().ready == 2).await;
 }

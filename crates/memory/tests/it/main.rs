@@ -3,6 +3,8 @@
 mod blocking;
 mod manual;
 #[cfg(test)]
+mod operators;
+#[cfg(test)]
 mod parts;
 mod retried_commits;
 

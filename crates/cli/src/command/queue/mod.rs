@@ -156,7 +156,12 @@ pub async fn run(command: QueueCommand, common: &CommonArgs) -> Outcome {
             let mut options = PurgeOptions::default();
             options.keep_in_flight = keep_in_flight;
             options.forget_deduplication_ids = forget_deduplication_ids;
-            let removed = admin.purge_queue_with(&name, options).await.map_err(unknown_purge)?;
+            let removed = client
+                .with_guards(!force)
+                .admin()
+                .purge_queue_with(&name, options)
+                .await
+                .map_err(unknown_purge)?;
             show(common.output, &serde_json::json!({ "purged": name, "removed": removed }), || {
                 format!("{} removed from queue {name}", messages(removed))
             })
@@ -165,7 +170,7 @@ pub async fn run(command: QueueCommand, common: &CommonArgs) -> Outcome {
 }
 
 async fn delete(client: &Client, name: &str, yes: bool, force: bool, output: OutputFormat) -> Outcome {
-    let admin = client.admin();
+    let admin = client.with_guards(!force).admin();
     check_not_internal("queue", name, force)?;
     check_not_part(&admin, &Stored::Queue(name.to_owned()), force, yes).await?;
     confirm(yes, &format!("Delete queue {name} with all its messages?"))?;

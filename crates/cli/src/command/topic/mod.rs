@@ -99,7 +99,7 @@ pub async fn topic(command: TopicCommand, common: &CommonArgs) -> Outcome {
         TopicCommand::Offsets { name, since } => offsets::offsets(&client, &name, since, common.output).await,
         TopicCommand::Trim { name, before, yes, force } => {
             check_not_internal("topic", &name, force)?;
-            offsets::trim(&client, &name, before, yes, common.output).await
+            offsets::trim(&client.with_guards(!force), &name, before, yes, common.output).await
         }
         TopicCommand::Latest { name, group, headers } => {
             offsets::latest(&client, &name, group, headers, common.output).await
@@ -112,7 +112,7 @@ pub async fn topic(command: TopicCommand, common: &CommonArgs) -> Outcome {
                 return Err(Failure::new(why));
             }
             check_not_part(&admin, &Stored::Topic(name.clone()), force, yes).await?;
-            delete(&client, &name, yes).await?;
+            delete(&client, &name, yes, force).await?;
             show(common.output, &serde_json::json!({ "deleted": name }), || {
                 format!("topic {name} is deleted")
             })
@@ -141,9 +141,11 @@ async fn describe(client: &Client, name: &str, output: OutputFormat) -> Outcome 
     }
 }
 
-async fn delete(client: &Client, name: &str, yes: bool) -> Outcome {
+async fn delete(client: &Client, name: &str, yes: bool, force: bool) -> Outcome {
     confirm(yes, &format!("Delete topic {name} with all its subscriptions and their messages?"))?;
-    let Err(error) = client.admin().delete_topic(name).await else { return Ok(()) };
+    // `--yes` with the name of a partition is no accident.
+    let is_forced = force || (yes && name.contains(phalanx_gateway::PART_MARK));
+    let Err(error) = client.with_guards(!is_forced).admin().delete_topic(name).await else { return Ok(()) };
     let detail = object::instead_of_native(client, &[Section::Topics], name, &error).await?.ok_or(error)?;
     object::delete(client, &detail.object.id, yes).await
 }

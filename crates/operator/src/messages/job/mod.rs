@@ -40,6 +40,8 @@ pub struct Job {
     unparked_refusal: Option<&'static str>,
     /// The number of deferred messages in the queue, if the job leaves them.
     spared_count: Option<u64>,
+    /// The same number, if a redrive may take them without their sequences.
+    unspared_count: u64,
     at_nodes: Option<SelectionJob>,
     /// Where the next page begins; `None`: all were read.
     next_sequence: Option<u64>,
@@ -111,6 +113,7 @@ impl InspectedQueue {
             options,
             unparked_refusal,
             spared_count: None,
+            unspared_count: 0,
             at_nodes: None,
             next_sequence: Some(0),
             steps: VecDeque::new(),
@@ -191,6 +194,13 @@ impl Job {
                  {count}. To take them, name their sequences or use `queue redrive --include-deferred`"
             )];
         }
+        if self.unspared_count > 0 {
+            return vec![format!(
+                "a redrive also takes deferred messages, which programs then do not find by sequence: the \
+                 queue had {}",
+                self.unspared_count
+            )];
+        }
         let moved_to = |target| match self.action {
             SelectionAction::MoveBack => self.progress.targets.get(target).copied(),
             _ => Some(self.progress.done),
@@ -207,15 +217,16 @@ impl Job {
         let nothing = Selection { sequences: vec![0], ..self.which.clone() };
         self.start_at_nodes(nothing, SelectionAction::Count).await?.finish().await?;
         let (admin, name) = (&self.queue.admin, &self.queue.location.name);
-        let nodes_spare = self.action == SelectionAction::Redrive
-            && self.which.sequences.is_empty()
-            && admin.redrive_leaves_deferred(name).await?;
+        let redrives_unnamed = self.action == SelectionAction::Redrive && self.which.sequences.is_empty();
+        let nodes_spare = redrives_unnamed && admin.redrive_leaves_deferred(name).await?;
         if nodes_spare && self.options.includes_deferred {
             // Nodes take them only by their sequences.
             return Ok(());
         }
-        if nodes_spare {
-            self.spared_count = Some(admin.queue_stats_of(name).await.map_or(0, |stats| stats.deferred));
+        if redrives_unnamed {
+            let deferred_count = admin.queue_stats_of(name).await.map_or(0, |stats| stats.deferred);
+            self.spared_count = nodes_spare.then_some(deferred_count);
+            self.unspared_count = if nodes_spare { 0 } else { deferred_count };
         }
         let has_decisions = self.options.is_dry_run
             || self.action == SelectionAction::MoveBack
