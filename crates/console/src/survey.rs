@@ -7,7 +7,7 @@ use futures::{StreamExt as _, stream};
 use phalanx_client::{Error, QueueStatsPage};
 use phalanx_gateway::Protocol;
 use phalanx_gateway::objects::{Kind, PAGE_OBJECTS_MAX, Query, Section};
-use phalanx_operator::books::{DiscardSurvey, discards_of_last_day};
+use phalanx_operator::books::{DiscardSurvey, discards_and_namespaces, discards_of_last_day};
 use phalanx_operator::harm::{Survey, queues_in_trouble};
 
 use crate::html::object_table::gap_texts;
@@ -115,11 +115,16 @@ async fn read_queues(
     listed.map(drop)
 }
 
-/// Fills `discards` in the same way. The namespace of the page is read even if its last queue was deleted.
+/// Fills `discards` in the same way. Only namespaces with discards are read, also those without queues.
 async fn read_discards(request: &PageRequest, discards: &mut DiscardSurvey) -> Result<(), Error> {
-    let own = discards_of_last_day(&request.admin).await;
+    let own = discards_and_namespaces(&request.admin).await;
+    let named = own.as_ref().ok().map(|page| page.other_namespaces.clone());
     discards.add(request.namespace(), own);
-    let mut names = request.admin.list_namespaces().await?;
+    let mut names = match named {
+        Some(names) => names,
+        // The viewer may have no rights in the namespace of the page.
+        None => request.admin.list_namespaces().await?,
+    };
     names.retain(|name| name != request.namespace());
     let reads = stream::iter(names).map(|name| async move {
         let admin = request.client.in_namespace(&name).admin();

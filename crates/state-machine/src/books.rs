@@ -43,7 +43,7 @@ pub enum EndReason {
     Moved = 3,
     /// A topic gave it to its subscriptions, whose books say what became of it.
     Routed = 4,
-    /// A topic retained it until its retention ended, or until the log was trimmed.
+    /// A topic retained it until its retention ended, or until the log was trimmed or deleted.
     AgedOut = 5,
     /// A seek took it back in order to offer it again, when it is accepted once more.
     Rewound = 6,

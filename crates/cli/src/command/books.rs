@@ -6,7 +6,7 @@ use phalanx_client::{Books, BooksQuery, Client, EndCount, Error, unix_ms};
 use phalanx_gateway::objects::Section;
 use phalanx_host::PROTOCOLS;
 use phalanx_operator::books::{
-    ObjectBooks, discard_reasons, explanation, label, last_discard, scope, stored_names,
+    ObjectBooks, UPPER_BOUND_NOTE, discard_reasons, explanation, label, last_discard, scope, stored_names,
 };
 use serde_json::{Map, Value, json};
 
@@ -105,6 +105,7 @@ fn equation(books: &Books) -> String {
     let [accepted, settled, here, unread] =
         [books.accepted, books.settled, books.here, books.unread].map(thousands);
     let sum = format!("{accepted} accepted = {settled} settled + {here} still here + {unread} ended unread");
+    let sum = if books.is_upper_bound { format!("{sum}\n{UPPER_BOUND_NOTE}") } else { sum };
     match books.since {
         Some(since) => format!("{sum}\nWhat ended without an ack until {} is in no count.", ago(since)),
         None => sum,
@@ -159,6 +160,7 @@ fn books_json(name: &str, books: &Books) -> Value {
         "unread": books.unread,
         "discarded": books.discarded,
         "ends": ends,
+        "is_upper_bound": books.is_upper_bound,
         "since_ms": books.since.map(unix_ms),
         "deleted_ms": books.deleted_at.map(unix_ms),
     })

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use phalanx_client::{Books, EndCount};
-use phalanx_operator::books::{ObjectBooks, explanation, label};
+use phalanx_operator::books::{ObjectBooks, UPPER_BOUND_NOTE, explanation, label};
 
 use super::text::{minute, rate, thousands};
 use super::widgets::{Tone, banner, card, empty, state};
@@ -70,9 +70,10 @@ fn picture(title: &str, books: &Books, scope: Option<&str>) -> Markup {
                 ul { @for row in &rows { (list_item(row, books.accepted)) } }
             }
         }
-        @if scope.is_some() || books.since.is_some() {
+        @if scope.is_some() || books.since.is_some() || books.is_upper_bound {
             footer { p.quiet {
                 (scope.unwrap_or_default())
+                @if books.is_upper_bound { " " (UPPER_BOUND_NOTE) }
                 @if let Some(since) = books.since {
                     " What ended without an acknowledgement before " (minute(since)) " is in no count."
                 }

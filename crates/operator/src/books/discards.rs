@@ -30,6 +30,7 @@ impl DiscardSurvey {
         match page {
             Ok(page) => {
                 self.is_partial |= !page.missing_shards.is_empty();
+                self.is_partial |= page.other_namespaces.len() >= ROWS_MAX as usize;
                 self.omitted += page.matching.saturating_sub(page.books.len() as u64);
                 self.rows.extend(page.books.into_iter().map(|books| (namespace.to_owned(), books)));
                 self.rows
@@ -71,9 +72,22 @@ impl DiscardSurvey {
 /// # Errors
 /// As [`Admin::list_books`].
 pub async fn discards_of_last_day(admin: &Admin) -> Result<BooksPage, Error> {
+    list_discards(admin, false).await
+}
+
+/// As [`discards_of_last_day`], with the other namespaces that have such a discard.
+///
+/// # Errors
+/// As [`Admin::list_books`].
+pub async fn discards_and_namespaces(admin: &Admin) -> Result<BooksPage, Error> {
+    list_discards(admin, true).await
+}
+
+async fn list_discards(admin: &Admin, with_other_namespaces: bool) -> Result<BooksPage, Error> {
     let mut query = BooksQuery::default();
     query.discarded_within = Some(DAY);
     query.limit = ROWS_MAX;
+    query.with_other_namespaces = with_other_namespaces;
     admin.list_books(&query).await
 }
 

@@ -8,8 +8,8 @@ use phalanx_gateway::PART_MARK;
 use phalanx_gateway::publish::UNROUTED_TOPIC;
 use phalanx_objects::{Object, Section, Stored};
 
-pub use discards::{DiscardSurvey, discards_of_last_day, is_alarming, last_discard};
-pub use words::{discard_reasons, explanation, label, shown_name};
+pub use discards::{DiscardSurvey, discards_and_namespaces, discards_of_last_day, is_alarming, last_discard};
+pub use words::{UPPER_BOUND_NOTE, discard_reasons, explanation, label, shown_name};
 
 /// Most rows of one call.
 const ROWS_MAX: u32 = 1_000;
@@ -110,6 +110,7 @@ fn add(sum: &mut Books, books: &Books) {
     sum.unread += books.unread;
     sum.discarded += books.discarded;
     sum.since = sum.since.max(books.since);
+    sum.is_upper_bound |= books.is_upper_bound;
     sum.deleted_at = sum.deleted_at.max(books.deleted_at);
     for end in &books.ends {
         match sum.ends.binary_search_by_key(&end.reason, |known| known.reason) {

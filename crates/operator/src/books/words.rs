@@ -6,6 +6,9 @@ use phalanx_client::{Books, EndCount, EndReason};
 use phalanx_formats::format::{listed, thousands};
 use phalanx_gateway::publish::UNROUTED_TOPIC;
 
+/// What people are told of books with [`Books::is_upper_bound`].
+pub const UPPER_BOUND_NOTE: &str = "Consumer groups have missed at most this many; some may have been read.";
+
 /// What follows a number of messages, as in `900 over a limit`.
 #[must_use]
 pub fn label(reason: EndReason) -> &'static str {
@@ -38,7 +41,7 @@ fn words(reason: EndReason) -> (&'static str, &'static str) {
         EndReason::DeadLettered => ("dead-lettered", "the dead-letter target took them"),
         EndReason::Moved => ("moved", "to another queue or topic"),
         EndReason::Routed => ("routed", "the subscriptions count what became of them"),
-        EndReason::AgedOut => ("aged out", "their retention ended, or the log was trimmed"),
+        EndReason::AgedOut => ("aged out", "their retention ended, or the log was trimmed or deleted"),
         EndReason::Rewound => ("rewound", "a seek offered them again"),
         EndReason::Cancelled => ("cancelled", "by their sender, before they were due"),
         EndReason::Superseded => ("superseded", "newer messages replaced them"),

@@ -61,6 +61,7 @@ pub(super) async fn enlist(
         adds: version >= 12,
         aborts_in: None,
         gaps: Vec::new(),
+        topic_to_delete: None,
     };
     let level = &session.gateway.level;
     // Another broker may just have told the client of the upgrade. A batch that was staged without its

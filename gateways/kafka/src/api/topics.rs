@@ -110,6 +110,7 @@ pub(crate) async fn delete(
                 _ => return Err(Refusal::new(ErrorCode::InvalidRequest, "give a name or an id")),
             };
             session.topic_for(&DELETE_TOPIC, name, 0, Some("kafka/DeleteTopics")).await?;
+            session.gateway.note_deletion(name).await;
             id = session.gateway.topics.delete(name, (id != 0).then_some(id)).await?;
             Ok(())
         };

@@ -41,16 +41,24 @@ impl GatewayState {
     /// Has the coordinator book what groups have missed in these partitions, wherever it runs.
     pub(crate) async fn note_gaps(&self, partitions: Vec<NamedPartition>) {
         if !partitions.is_empty() {
-            let _ = timeout(BOOKING_WAIT_MAX, self.tell_coordinator(partitions).boxed()).await;
+            let _ = timeout(BOOKING_WAIT_MAX, self.tell_coordinator(partitions, None).boxed()).await;
         }
     }
 
-    async fn tell_coordinator(&self, partitions: Vec<NamedPartition>) {
+    /// Lets the records that groups have not read end unread with this topic, which is about to be deleted.
+    pub(crate) async fn note_deletion(&self, topic: &str) {
+        let telling = self.tell_coordinator(Vec::new(), Some(topic.to_owned()));
+        if timeout(BOOKING_WAIT_MAX, telling.boxed()).await.is_err() {
+            tracing::warn!(topic, "the books may lack the unread records of a deleted topic");
+        }
+    }
+
+    async fn tell_coordinator(&self, partitions: Vec<NamedPartition>, topic_to_delete: Option<String>) {
         // Without a journal there are no groups, and the question would create one.
         if !self.level.is_at_least(BOOKS_LEVEL).await || self.has_journal().await == Some(false) {
             return;
         }
-        let mut question = PeerQuestion::default();
+        let mut question = PeerQuestion { topic_to_delete, ..PeerQuestion::default() };
         for (name, index) in partitions {
             question.gaps.push(TransactionTopicRow { name, is_native: false, partitions: vec![index] });
         }
@@ -130,11 +138,7 @@ impl Coordinator {
         if self.reported.lock().as_ref().is_some_and(|reported| reported.get(&id) == Some(&first_offset)) {
             return Ok(());
         }
-        let mut slowest = self.lowest_commit(&topic, index).unwrap_or(u64::MAX);
-        for group in self.share_groups_of(topic.uuid) {
-            let next_offset = ShareProgress::next_offset(&gateway.own, &group, id).await?;
-            slowest = slowest.min(next_offset.unwrap_or(u64::MAX));
-        }
+        let slowest = self.slowest_offset(gateway, &topic, index).await?;
         if slowest < first_offset {
             // The groups may have gone on with another coordinator.
             self.confirm().await?;
@@ -144,6 +148,47 @@ impl Coordinator {
             }
         }
         Ok(())
+    }
+
+    /// Tells each partition of a topic where its slowest group is.
+    pub(super) async fn report_lags(&self, gateway: &GatewayState, name: &str) {
+        let Ok(topic) = gateway.topics.get(name).await else { return };
+        let mut reports = Vec::new();
+        for index in 0..topic.partitions {
+            reports.push(self.report_lag(gateway, &topic, index));
+        }
+        in_order(reports).await;
+    }
+
+    async fn report_lag(
+        &self,
+        gateway: &GatewayState,
+        topic: &KafkaTopic,
+        index: i32,
+    ) -> Result<(), Refusal> {
+        let slowest = self.slowest_offset(gateway, topic, index).await?;
+        if slowest != u64::MAX {
+            self.confirm().await?;
+            let log = gateway.own.log(topic.log_name(index));
+            log.report_unread(slowest, u64::MAX).await?;
+        }
+        Ok(())
+    }
+
+    /// The next offset of the slowest group, or `u64::MAX` if the partition has no group.
+    async fn slowest_offset(
+        &self,
+        gateway: &GatewayState,
+        topic: &KafkaTopic,
+        index: i32,
+    ) -> Result<u64, Refusal> {
+        let id = (topic.uuid, index);
+        let mut slowest = self.lowest_commit(topic, index).unwrap_or(u64::MAX);
+        for group in self.share_groups_of(topic.uuid) {
+            let next_offset = ShareProgress::next_offset(&gateway.own, &group, id).await?;
+            slowest = slowest.min(next_offset.unwrap_or(u64::MAX));
+        }
+        Ok(slowest)
     }
 
     /// An offset in an unfinished transaction counts, because its records were read.

@@ -86,6 +86,7 @@ pub(super) async fn delete(
         return Err(ObjectError::Conflict(format!("topic {} was created anew since the preview", id.name)));
     }
     if !is_preview {
+        session.gateway.note_deletion(&id.name).await;
         session.gateway.topics.delete(&id.name, Some(topic.uuid)).await?;
         return Ok(Outcome::new(format!("Topic {} is deleted.", id.name)));
     }

@@ -50,6 +50,14 @@ async fn records_that_groups_have_missed_count_once_whoever_coordinates() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn deleting_a_topic_discards_only_what_its_slowest_group_has_not_read() {
+    let (fixture, mut client) = start().await;
+    client.call(DeleteTopicsRequest { names: vec!["t".into()], ..Default::default() }).await;
+    sleep(SAMPLE_WAIT).await;
+    assert_eq!(total(&fixture, EndReason::QueueDeleted).await, 8);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_gap_is_booked_before_a_consumer_can_jump_over_it() {
     let (fixture, mut client) = start().await;
     remove_before(&fixture, 10).await;

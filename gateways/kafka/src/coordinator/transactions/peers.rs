@@ -47,6 +47,9 @@ pub(crate) struct PeerQuestion {
     /// In place of all that, the records are booked that groups have missed in these partitions.
     #[prost(message, repeated, tag = "7")]
     pub(crate) gaps: Vec<TransactionTopicRow>,
+    /// In place of all that, the partitions of this topic learn what its groups have not read.
+    #[prost(string, optional, tag = "8")]
+    pub(crate) topic_to_delete: Option<String>,
 }
 
 #[derive(prost::Message)]
@@ -116,6 +119,10 @@ impl Coordinator {
     }
 
     async fn answer(&self, gateway: &GatewayState, question: &PeerQuestion) -> Result<u64, ErrorCode> {
+        if let Some(name) = &question.topic_to_delete {
+            Box::pin(self.report_lags(gateway, name)).await;
+            return Ok(0);
+        }
         if !question.gaps.is_empty() {
             let mut partitions = Vec::new();
             for topic in &question.gaps {
