@@ -196,3 +196,41 @@ impl Rehearsal {
 fn text(rejection: &Rejection) -> String {
     status::from_rejection(rejection).message().to_owned()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn queue(name: &str, parts: u32) -> v1::CreateQueueRequest {
+        let settings = v1::QueueSettings { parts, bytes_max: 100, body_bytes_max: 10, ..Default::default() };
+        v1::CreateQueueRequest { name: name.into(), settings: Some(settings), ..Default::default() }
+    }
+
+    #[test]
+    fn a_quota_refuses_only_what_exceeds_it() {
+        for (queues, bytes) in [(2, 0), (0, 200)] {
+            let mut rehearsal = Rehearsal::new("shop", 0);
+            rehearsal.limit(queues, bytes);
+            let refused = ["a", "b", "b", "c"].map(|name| rehearsal.queue(queue(name, 0)).is_some());
+            assert_eq!(refused, [false, false, false, true]);
+        }
+    }
+
+    #[test]
+    fn a_setting_needs_its_feature_level() {
+        assert!(Rehearsal::new("shop", 8).queue(queue("a", 2)).unwrap().contains("feature level 9"));
+        assert_eq!(Rehearsal::new("shop", 9).queue(queue("a", 2)), None);
+    }
+
+    #[test]
+    fn a_schedule_must_fit_its_queue() {
+        let mut rehearsal = Rehearsal::new("shop", 0);
+        assert_eq!([queue("a", 0), queue("wide", 2)].map(|one| rehearsal.queue(one)), [None, None]);
+        assert!(rehearsal.schedule("wide", "0", 1).unwrap().contains("partitioned"));
+        assert!(rehearsal.schedule("a", "0", 11).unwrap().contains("body_bytes_max"));
+        for number in (0..SCHEDULES_MAX).chain([0]) {
+            assert_eq!(rehearsal.schedule("a", &number.to_string(), 10), None);
+        }
+        assert!(rehearsal.schedule("a", "more", 1).unwrap().contains("may have"));
+    }
+}

@@ -7,9 +7,7 @@ use phalanx_proto::any_message::UnaryMessage;
 use phalanx_proto::v1;
 use phalanx_state_machine::catalog::records::RecordSelection;
 use phalanx_state_machine::catalog::{Catalog, QueueEntry, QueueState};
-use phalanx_state_machine::command::{
-    Annotations, Command, CommandKind, DeleteQueue, QueueKind, UpdateQueue,
-};
+use phalanx_state_machine::command::{Command, CommandKind, DeleteQueue, QueueKind, UpdateQueue};
 use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::ids::QueueUid;
 use phalanx_state_machine::limits::OWN_DEAD_LETTER_SUFFIX;
@@ -99,7 +97,6 @@ async fn update_known(
     annotations: Option<&v1::Annotations>,
     known: Option<v1::KnownSettings>,
 ) -> Result<QueueEntry, Status> {
-    let entries: Option<Annotations> = annotations.map(|all| all.entries.clone().into_iter().collect());
     wait_founded(replica, deadline).await?;
     while Instant::now() < deadline {
         catalog_reader::linearize(replica, time_left(deadline)).await?;
@@ -107,7 +104,7 @@ async fn update_known(
             let catalog = machine.catalog_state()?;
             let row = catalog.lookup(&update.namespace, &update.name)?;
             Some(UpdateQueue {
-                settings: catalog.complete_update(row, update, entries.as_ref(), known_levels(known)),
+                settings: row.complete_update(&update.settings, known_levels(known)),
                 if_version: if update.if_version == 0 { row.version } else { update.if_version },
                 uid: if update.uid == 0 { row.uid } else { update.uid },
                 ..update.clone()

@@ -6,6 +6,7 @@
 mod at_leader;
 mod audit_detail;
 mod change;
+mod echo_marks;
 mod known_settings;
 mod new_topic;
 mod parts;
@@ -23,6 +24,7 @@ use crate::auth::caller::{Caller, Listener};
 use crate::convert;
 use crate::routing::catalog_reader;
 use crate::routing::node_state::NodeState;
+use known_settings::SettingsSender;
 
 pub(super) use at_leader::ExpectedQueue;
 pub(super) use audit_detail::topic_of;
@@ -85,6 +87,7 @@ pub(super) struct AdminCall<'a, Q> {
     pub(super) deadline: Instant,
     /// The rule by which the caller was admitted. It is private, so that no other module can make a call.
     rule: &'static Rule,
+    sender: SettingsSender,
 }
 
 impl AdminApi {
@@ -106,10 +109,12 @@ impl AdminApi {
         target_of: fn(&Q) -> RequestTarget<'_>,
     ) -> Result<AdminCall<'_, Q>, Status> {
         let caller = Caller::from_request(self.listener, &request)?;
-        let request = request.into_inner();
+        let sender = SettingsSender::of(self.listener, request.metadata());
+        let mut request = request.into_inner();
+        sender.fill_in(&self.state, &mut request);
         let namespace = self.admit_any(&caller, &request, rule, target_of(&request))?;
         let deadline = Instant::now() + caller.unary_deadline();
-        Ok(AdminCall { state: &self.state, caller, request, namespace, deadline, rule })
+        Ok(AdminCall { state: &self.state, caller, request, namespace, deadline, rule, sender })
     }
 
     /// The part of [`Self::admit`] that is compiled once for all RPCs. Returns the namespace.

@@ -51,9 +51,8 @@ impl Topics for AdminApi {
 
     async fn update_topic(
         &self,
-        mut request: Request<v1::UpdateTopicRequest>,
+        request: Request<v1::UpdateTopicRequest>,
     ) -> Result<Response<v1::Topic>, Status> {
-        request.get_mut().known = Some(self.known_settings(request.get_ref().known, request.metadata()));
         let call =
             self.admit(request, &authorize::UPDATE_TOPIC, |asked| topic(&asked.namespace, &asked.name))?;
         let update = UpdateQueue {
@@ -145,9 +144,8 @@ impl Topics for AdminApi {
 
     async fn update_subscription(
         &self,
-        mut request: Request<v1::UpdateSubscriptionRequest>,
+        request: Request<v1::UpdateSubscriptionRequest>,
     ) -> Result<Response<v1::Subscription>, Status> {
-        request.get_mut().known = Some(self.known_settings(request.get_ref().known, request.metadata()));
         let call = self.admit(request, &authorize::UPDATE_SUBSCRIPTION, |asked| {
             subscription(&asked.namespace, &asked.topic, &asked.name)
         })?;
