@@ -243,3 +243,40 @@ async fn a_client_certificate_names_the_caller_of_an_amqp_connection() {
     });
     cluster.stop().await.expect("it stops");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn searches_books_test_messages_and_ends_of_leases_keep_to_the_access_rules() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut gateway = Gateway::start(dir.path(), "").await;
+    gateway.run(AS_ROOT, "access password user:ann", ANN).ok();
+    gateway.expect(
+        AS_ROOT,
+        r#"201 PUT queues/%2F/pay
+        201 PUT queues/%2F/hidden
+        201 PUT exchanges/%2F/ann
+        201 POST bindings/%2F/e/ann/q/pay {"routing_key":"pay"}"#,
+    );
+    let root = |line: &str| gateway.run(AS_ROOT, line, "").ok();
+    let ann = |line: &str| gateway.run(AS_ANN, line, "");
+    root("access allow user:ann observe pay");
+    root("access allow user:ann send ann");
+    root("send pay salary-4711");
+    root("send hidden salary-4711");
+
+    let (status, found) = ann("find --message 4711").status_and_output();
+    assert!(status == 3 && !found.contains("salary") && !found.contains("hidden"), "{found}");
+    let books = ann("books").ok();
+    assert!(books.contains("pay") && !books.contains("hidden"), "{books}");
+    ann("books hidden").fails(1, &["may not"]);
+    ann("queue end-lease pay --all").fails(1, &["may not"]);
+    ann("queue replace pay 1 other").fails(1, &["may not"]);
+    let send = "object run amqp.exchange ann send body=test routing_key=pay --yes";
+    assert_eq!(ann(send).status, 1, "the right on the exchange is none on the queue");
+
+    root("access allow user:ann send,browse,manage pay");
+    ann(send).ok();
+    assert_eq!(root("queue peek pay").matches("test").count(), 1);
+    assert!(ann("find --message 4711").ok().contains("salary"));
+    ann("queue end-lease pay --all").ok();
+    gateway.cluster.stop().await.expect("it stops");
+}
