@@ -6,6 +6,7 @@
 mod current;
 mod file_form;
 mod object;
+mod overlays;
 mod plan;
 mod policy;
 mod queue;
@@ -23,6 +24,7 @@ use serde::Serialize;
 
 pub use current::Observed;
 pub use object::{DeclaredObject, DeclaredObjects, kind_path};
+pub use overlays::overlay_settings;
 pub use plan::{Difference, Plan, ResourceChange, plan};
 pub use policy::DeclaredPolicy;
 pub use queue::{DEAD_LETTER, DeclaredQueue, DeclaredSource, DeclaredStandalone};
@@ -53,6 +55,9 @@ pub struct ResourceFile {
     /// It knows the settings up to this feature level. Later ones stay as they are.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub known_level: Option<u32>,
+    /// `known_level` follows from its keys. It may know more, and have lost the only line that showed it.
+    #[serde(skip)]
+    pub is_level_inferred: bool,
     /// It has the key `covers` or `namespaces`, as every export does.
     #[serde(skip)]
     pub is_export: bool,

@@ -1,10 +1,13 @@
 //! Keeps the settings that a file cannot have meant to reset, because it is older than they are (ADR 0052).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use phalanx_client::QueueSettings;
 use phalanx_formats::settings::{SETTINGS, Setting, SettingValues};
+use phalanx_proto::v1;
 use serde_json::Value;
 
+use super::overlays::overlay_level;
 use super::queue::DEAD_LETTER;
 use super::{ResourceFile, ResourceKind};
 
@@ -52,6 +55,28 @@ fn level_of(kind: ResourceKind, setting: &Setting) -> u32 {
     if kind == ResourceKind::Topic && setting.key == "expires" { SECTIONS_LEVEL } else { setting.level }
 }
 
+/// Whether a setting makes messages end sooner beside `others`. Nodes have the same rule for updates.
+fn discards(setting: &Setting, others: &SettingValues) -> bool {
+    match setting.key {
+        "count_all_deliveries"
+        | "dead_letter_on"
+        | "key_ttl"
+        | "compacted_bytes"
+        | "message_ttl"
+        | "expires" => true,
+        "ttl_retroactive" => others.get("ttl").is_some(),
+        "ready_max" | "ready_bytes_max" => {
+            others.to::<QueueSettings>().to_wire().overflow() != v1::Overflow::Reject
+        }
+        _ => false,
+    }
+}
+
+/// Files declare the queues of SQS as native ones, and they may have no annotation.
+fn is_of_sqs(name: &str, settings: &SettingValues) -> bool {
+    name.ends_with(".fifo") || settings.to::<QueueSettings>().to_wire().fair_by == "sqs-tenant"
+}
+
 impl ResourceFile {
     /// Has an export say its level, so that it still knows a setting whose line somebody removes. Released
     /// command lines refuse the key, so only an export gets it that they cannot read anyway.
@@ -59,13 +84,21 @@ impl ResourceFile {
         let all = self.settings_mut();
         let level = all.values().flat_map(|settings| settings.iter()).map(|(setting, _)| setting.level).max();
         drop(all);
+        let objects = self.objects.values().flat_map(BTreeMap::values).flatten();
+        let level = level.max(objects.filter_map(|object| overlay_level(&object.spec)).max());
         self.known_level = level.filter(|level| *level > SECTIONS_LEVEL);
     }
 
     /// Takes from `current` what this file cannot say. `exported` is what an export has of `current`. Returns
     /// the keys of the settings that stay because the file does not know them, with their levels.
-    pub fn keep_unknown(&mut self, mut current: Self, mut exported: Self) -> BTreeMap<&'static str, u32> {
+    pub fn keep_unknown(
+        &mut self,
+        mut current: Self,
+        mut exported: Self,
+        of_gateways: &BTreeSet<String>,
+    ) -> BTreeMap<&'static str, u32> {
         let known_level = self.known_level.unwrap_or(1);
+        let is_level_inferred = self.is_level_inferred;
         let is_export = self.is_export;
         let current = current.settings_mut();
         let exported = exported.settings_mut();
@@ -74,9 +107,11 @@ impl ResourceFile {
             let Some(stored) = current.get(&id) else { continue };
             let lacks_target =
                 is_export && exported.get(&id).is_some_and(|all| all.get(DEAD_LETTER).is_none());
+            let may_know_more =
+                is_level_inferred && !of_gateways.contains(&id.1) && !is_of_sqs(&id.1, stored);
             for (setting, value) in stored.iter() {
                 let level = level_of(id.0, setting);
-                let is_unknown = level > known_level;
+                let is_unknown = level > known_level && !(may_know_more && discards(setting, wanted));
                 let is_left_out = lacks_target && setting.key == DEAD_LETTER;
                 if (is_unknown || is_left_out) && wanted.get(setting.key).is_none() {
                     wanted.set(setting.key, Some(value.clone()));

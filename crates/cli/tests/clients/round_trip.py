@@ -132,6 +132,8 @@ def check_missing_references(cluster, file):
         "pubsub: {subscription: [{name: early, topic: lost}]}",
         "pubsub: {topic: [{name: early, schemaSettings: {schema: lost, encoding: JSON}}]}",
         "servicebus: {subscription: [{name: lost/Subscriptions/early}]}",
+        "amqp: {queue: [{name: early, phalanx: {dead_letter: lost}}]}",
+        "servicebus: {queue: [{name: early, phalanx: {lease: 13h}}]}",
         "sqs: {subscription: [{name: lost/unmade}]}",
     ]:
         file.write_text(f"queue: [{{name: unmade}}]\n{section}")

@@ -154,4 +154,7 @@ fn see_and_apply_only_what_is_allowed(ann: impl Fn(&str) -> CommandResult, dir: 
     let file = dir.join("new.toml");
     std::fs::write(&file, "[[queue]]\nname = 'orders.us'").expect("a file");
     ann(&format!("apply --dry-run -f {}", file.display())).fails(1, &["user:ann may not manage"]);
+    fs::write(&file, "queue = [{ name = 'orders.eu', forward_to = 'bills' }]").expect("a file");
+    let refused = ann(&format!("apply -f {}", file.display()));
+    assert!(refused.err().contains("user:ann may not send to"), "{}", refused.err());
 }

@@ -145,7 +145,9 @@ async fn a_file_resets_only_the_settings_that_it_knows() {
     shell.run("queue create q --count-all-deliveries --ready-max 2 --delay-retroactive").ok();
     let all = ["count_all_deliveries", "ready_max", "delay_retroactive"];
     for (file, count) in [
-        ("queue = [{ name = 'q' }]", 0),
+        ("known_level = 1\nqueue = [{ name = 'q' }]", 0),
+        ("queue = [{ name = 'q' }]", 1),
+        ("queue = [{ name = 'q', overflow = 'drop-oldest' }]", 2),
         ("queue = [{ name = 'q', count_all_deliveries = false }]", 1),
         ("queue = [{ name = 'q', forward_to = '' }]", 2),
         ("covers = ['policy']\nqueue = [{ name = 'q' }]", 2),
@@ -157,5 +159,18 @@ async fn a_file_resets_only_the_settings_that_it_knows() {
     }
     shell.run_with_input("apply -f -", "queue = [{ name = 'q', lease = '45s' }]").ok();
     assert_eq!(shell.json("queue info q")["settings"]["ready_max"], 2);
+    cluster.stop().await.expect("it stops");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_file_may_change_a_source_and_create_the_target_that_it_waits_for() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut cluster, shell) = start(dir.path(), 1).await;
+    shell.run("topic create t").ok();
+    shell.run("subscription create t s --forward-to next").ok();
+    let file =
+        "queue: [{name: next}]\ntopic: [{name: t, subscription: [{name: s, forward_to: next, ttl: 1h}]}]";
+    shell.run_with_input("apply -f -", file).ok();
+    assert!(shell.run_with_input("apply -f -", file).ok().starts_with("0 to change"));
     cluster.stop().await.expect("it stops");
 }

@@ -83,6 +83,7 @@ pub fn read(path: &Path, common: &CommonArgs) -> Result<ResourceFile, Failure> {
         // No earlier release could read it.
         level = level.max(SECTIONS_LEVEL);
     }
+    file.is_level_inferred = file.known_level.is_none();
     file.known_level = file.known_level.max(Some(level));
     for part in &mut file.namespaces {
         part.known_level = part.known_level.max(file.known_level);

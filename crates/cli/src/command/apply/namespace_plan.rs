@@ -60,7 +60,7 @@ impl NamespacePlan {
             of_objects.extend(stored.map(|stored| stored.name().to_owned()));
             defined.push((protocol, definitions));
         }
-        let file = &completed(file, &current, &mut observed, &of_objects);
+        let file = &completed(file, &current, &mut observed, &of_objects, &defined);
         for (protocol, _) in &defined {
             of_objects.extend(adoptable_names(protocol, file));
         }
@@ -85,7 +85,40 @@ impl NamespacePlan {
             others.retain(|other| other.stored.iter().all(|stored| !named.contains(stored.name())));
             plan.add_unnamed(protocol, file, others, prune);
         }
+        plan.waive_outdated_versions();
         Ok(plan)
+    }
+
+    /// The catalog gives a queue a new version when its target appears or its policy changes. Where this plan
+    /// causes that, the queue's update would take it for a concurrent change, and stop the run half way.
+    fn waive_outdated_versions(&mut self) {
+        let moves_target = |step: &&ResourceChange| match step {
+            ResourceChange::Create(_) => true,
+            ResourceChange::Update { differences, .. } => {
+                differences.iter().any(|one| one.setting == "refuses_forwarded")
+            }
+            ResourceChange::Delete(_) => false,
+        };
+        let steps = &self.native.steps;
+        let targets: BTreeSet<String> =
+            steps.iter().filter(moves_target).map(|step| step.resource().name()).collect();
+        let may_move =
+            |name: &str| targets.contains(name) || (!self.objects.is_empty() && !self.known.contains(name));
+        let sources = self
+            .existing
+            .iter()
+            .filter(|one| one.forward_target().into_iter().chain(one.dead_letter()).any(may_move));
+        let mut outdated: BTreeSet<String> = sources.map(Resource::name).collect();
+        if steps.iter().any(|step| matches!(step.resource(), Resource::Policy(_))) {
+            outdated.extend(self.stages().late.iter().map(|step| step.resource().name()));
+        }
+        for step in &mut self.native.steps {
+            if let ResourceChange::Update { wanted, if_version, .. } = step
+                && outdated.contains(&wanted.name())
+            {
+                *if_version = None;
+            }
+        }
     }
 
     pub(super) fn deletion_count(&self) -> usize {
@@ -211,6 +244,7 @@ fn completed(
     current: &ResourceFile,
     observed: &mut Observed,
     defined: &BTreeSet<String>,
+    objects: &[(&Protocol, Vec<Definition>)],
 ) -> ResourceFile {
     let mut exported = ResourceFile { covers: file.covers.clone(), ..current.clone() };
     export::trim(&mut exported, observed.clone(), defined, &[]);
@@ -219,7 +253,10 @@ fn completed(
         observed.unexported.remove(&(one.kind(), one.name()));
     }
     let mut file = file.clone();
-    let kept = file.keep_unknown(current.clone(), exported);
+    let mut kept = file.keep_unknown(current.clone(), exported, &observed.of_gateways);
+    for (protocol, definitions) in objects {
+        kept.extend(file.keep_unknown_overlays(protocol.name, definitions));
+    }
     if let Some(level) = kept.values().max() {
         let keys = listed(kept.keys().copied());
         note(&format!("kept, since the file may be older: {keys} (`{KNOWN_LEVEL} = {level}` resets them)"));

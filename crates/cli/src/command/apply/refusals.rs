@@ -3,14 +3,15 @@
 use std::collections::BTreeSet;
 
 use phalanx_client::{AccessAction, AccessQuestion, QueueSettings, SubscriptionSettings, TopicSettings};
-use phalanx_gateway::objects::{Inputs, ObjectError, Objects};
+use phalanx_gateway::objects::{Change, Inputs, ObjectError, Objects};
 use phalanx_proto::v1;
 use phalanx_server::api::precheck::{self, Refusal};
 
 use super::namespace_plan::NamespacePlan;
+use super::object_steps::ObjectStep;
 use super::{references, rehearsal};
 use crate::object_kinds::title;
-use crate::resources::{Resource, ResourceChange};
+use crate::resources::{DEAD_LETTER, Resource, ResourceChange, overlay_settings};
 use crate::terminal::output::Outcome;
 
 /// Questions of one check of access.
@@ -36,6 +37,10 @@ pub(super) async fn foresee(plans: &mut [NamespacePlan]) -> Outcome {
                 .or_else(|| bad_settings(resource, plan.client.namespace()))
                 .or_else(|| bad_reference(step, &may_exist));
             plan.refusals.extend(refusal.map(|why| refused(resource, &why)));
+        }
+        for step in plan.objects.iter().filter(|step| !step.is_deletion()) {
+            plan.refusals
+                .extend(bad_overlay(step, &may_exist).map(|why| format!("{}: {why}", title(&step.id))));
         }
         foresee_denials(plan).await?;
         if plan.refusals.is_empty() && !plan.native.steps.is_empty() {
@@ -94,6 +99,29 @@ fn bad_settings(resource: &Resource, namespace: &str) -> Refusal {
             ..v1::Schedule::default()
         }),
     }
+}
+
+/// A gateway writes native settings after their object, so its dry run does not try them.
+fn bad_overlay(step: &ObjectStep, may_exist: &dyn Fn(&str) -> bool) -> Refusal {
+    // A target that was deleted may stay.
+    let is_target_new = match &step.change {
+        Change::Updated(keys) => keys.iter().any(|key| key.ends_with(DEAD_LETTER)),
+        _ => true,
+    };
+    overlay_settings(&step.definition.spec).iter().find_map(|settings| {
+        let mut queue = settings.to::<QueueSettings>().to_wire();
+        if is_target_new && !queue.dead_letter.is_empty() && !may_exist(&queue.dead_letter) {
+            return Some(missing(&queue.dead_letter));
+        }
+        // Only the gateway knows the values that it gives these.
+        queue.body_bytes_max = queue.body_bytes_max.max(1);
+        let topic = v1::TopicSettings {
+            compact: true,
+            body_bytes_max: 1,
+            ..settings.to::<TopicSettings>().to_wire()
+        };
+        precheck::queue(queue).or_else(|| precheck::topic(topic))
+    })
 }
 
 fn bad_reference(step: &ResourceChange, may_exist: &dyn Fn(&str) -> bool) -> Refusal {

@@ -18,10 +18,13 @@ pub(super) async fn refusals(plan: &NamespacePlan) -> Result<Vec<String>, Error>
     for similar_steps in plan.native.steps.chunk_by(ResourceChange::can_run_with) {
         let mut steps: Vec<&ResourceChange> = similar_steps.iter().collect();
         steps.sort_by_key(|step| step.resource().neighbour().is_some());
-        // They may refer to each other, so only the second round counts.
-        for step in &steps {
-            try_step(&mut rehearsal, step);
-        }
+        // They may refer to each other, so those that do are tried again when all exist.
+        steps.retain(|step| {
+            let resource = step.resource();
+            try_step(&mut rehearsal, step).is_some()
+                || !resource.references().is_empty()
+                || resource.forward_target().is_some()
+        });
         for step in steps {
             refusals.extend(try_step(&mut rehearsal, step).map(|why| refused(step.resource(), &why)));
         }
@@ -44,12 +47,15 @@ async fn copy_of_namespace(plan: &NamespacePlan) -> Result<Rehearsal, Error> {
     };
     let [sees_level, sees_policies, sees_quotas] =
         [0, 1, 2].map(|index: usize| decisions.get(index).is_some_and(|one| one.is_allowed));
-    let level = if sees_level { admin.status().await?.feature_level } else { 0 };
-    let policies = if sees_policies { DeclaredPolicy::read_all(&admin).await? } else { Vec::new() };
-    let access = if sees_quotas { admin.access_list().await? } else { Vec::new() };
+    // The steps need none of these reads, so a node that refuses one only makes the check smaller.
+    let level = if sees_level { admin.status().await.map_or(0, |status| status.feature_level) } else { 0 };
+    let policies = if sees_policies { DeclaredPolicy::read_all(&admin).await.ok() } else { None };
+    // A policy may give new queues the `bytes_max` with which they fit the quota.
+    let knows_usage = sees_quotas && policies.is_some();
+    let access = if knows_usage { admin.access_list().await.unwrap_or_default() } else { Vec::new() };
 
     let mut rehearsal = Rehearsal::new(namespace, level);
-    for policy in policies {
+    for policy in policies.unwrap_or_default() {
         put(&mut rehearsal, &Resource::Policy(policy));
     }
     for resource in &plan.existing {
