@@ -45,7 +45,10 @@ async fn route(router: &Router, link: &mut Link) -> Result<(), Error> {
         return requests::serve(router, &Node::Cbs, link).await;
     }
     let text = text.ok_or_else(|| Error::not_allowed("A link needs the address of an entity."))?;
-    let address = Address::parse(text).ok_or_else(|| Error::not_found(text))?;
+    let via_destination = management_destination(link.attach());
+    let text = via_destination.unwrap_or(text);
+    let mut address = Address::parse(text).ok_or_else(|| Error::not_found(text))?;
+    address.is_management |= via_destination.is_some();
     if address.is_management {
         router.grants.authorize(Some(&Need::new(&address, None)))?;
         return requests::serve(router, &Node::Management(address), link).await;
@@ -70,6 +73,17 @@ pub(super) fn address_of(attach: &Attach) -> Option<&str> {
         }
         Role::Receiver => attach.source_address(),
     }
+}
+
+/// To schedule via another entity, a sender attaches both links to the `$management` of that one. Its
+/// requests are for the destination's `$management`, and must not be stored as messages.
+fn management_destination(attach: &Attach) -> Option<&str> {
+    let destination = attach.properties.get(TRANSFER_DESTINATION)?.as_str()?;
+    let node = match attach.role {
+        Role::Sender => attach.target_address(),
+        Role::Receiver => attach.source_address(),
+    };
+    Address::parse(node?)?.is_management.then_some(destination)
 }
 
 /// Ends the link when its token does. The handler still finishes: it may have locks to release.

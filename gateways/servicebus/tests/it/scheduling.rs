@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use phalanx_amqp10_wire::{DeliveryState, Map, Message, Properties, Value};
+use phalanx_amqp10_wire::{Body, DeliveryState, Map, Message, Properties, Value};
 use phalanx_client::unix_ms;
 use tokio::time::sleep;
 
@@ -10,7 +10,7 @@ use crate::administration::{assert_has, call, update, xml};
 use crate::management::{numbers, peek, text_of};
 use crate::rules::{SUBSCRIPTION, add, remove, without_rules};
 use crate::sessions::{WITH_SESSIONS, session_receiver};
-use crate::support::{Fixture, RawClient, entry, message, sender};
+use crate::support::{Fixture, RawClient, entry, message, receiver, sender};
 
 const DELAY: Duration = Duration::from_secs(60);
 
@@ -129,4 +129,30 @@ async fn a_scheduled_message_gets_the_time_to_live_that_its_topic_has_when_it_is
     assert_eq!(peek(&mut when_due(&fixture).await, SUBSCRIPTION).await, ["x"]);
     sleep(2 * DELAY).await;
     assert_has(&fixture, SUBSCRIPTION, "MessageCount=0").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_that_is_scheduled_via_another_entity_reaches_its_destination() {
+    let fixture = Fixture::start().await;
+    fixture.create("Queue", "via", "").await;
+    fixture.create("Queue", "out", "").await;
+    let mut client = fixture.connect().await;
+    let mut links = Vec::new();
+    for mut attach in [sender("via/$management"), receiver("via/$management")] {
+        attach.properties.push(Value::symbol("com.microsoft:transfer-destination-address"), "out");
+        links.push(client.attach(attach).await.unwrap());
+    }
+    let item = Value::Map(Map::new().with("message", Value::Binary(scheduled("x").to_bytes())));
+    let request = Message {
+        application_properties: Map::new().with("operation", "com.microsoft:schedule-message"),
+        body: Body::Value(Value::Map(Map::new().with("messages", Value::List(vec![item])))),
+        ..Message::default()
+    };
+    assert_eq!(client.send(links[0], &request).await, DeliveryState::Accepted);
+    client.flow(links[1], 1, false).await;
+    let response = client.receive(links[1]).await.message;
+    assert_eq!(response.application_properties.get("statusCode"), Some(&Value::Int(200)));
+    let mut client = when_due(&fixture).await;
+    assert_eq!(peek(&mut client, "out").await, ["x"]);
+    assert!(peek(&mut client, "via").await.is_empty());
 }
