@@ -24,12 +24,15 @@ use responses::ResponseLinks;
 const OPEN_REQUESTS_MAX: usize = 64;
 /// The `product` in the open frame of the SDK for Go.
 const GO_PRODUCT: &str = "MSGolangClient";
+/// The `product` of azure-servicebus, the predecessor of the current SDK for Java.
+const LEGACY_JAVA_PRODUCT: &str = "MSJavaClient";
 
 /// What the links of an open connection share.
 struct Router {
     state: Arc<State>,
     grants: Grants,
     is_go_sdk: bool,
+    is_legacy_java_sdk: bool,
     response_links: ResponseLinks,
     request_slots: Semaphore,
     /// For the links that need no token.
@@ -47,10 +50,12 @@ async fn run(state: Arc<State>, client: &mut OpenClient) -> Option<AmqpError> {
     let scope = Scope::new(&state, namespace, Caller::default());
     let origin = LoginOrigin { protocol: PROTOCOL, address: client.peer.address };
     let grants = Grants::new(scope.clone(), client.login.clone(), origin);
+    let product = client.open.properties.get("product").and_then(Value::as_str);
     let router = Arc::new(Router {
         state,
         grants,
-        is_go_sdk: client.open.properties.get("product").and_then(Value::as_str) == Some(GO_PRODUCT),
+        is_go_sdk: product == Some(GO_PRODUCT),
+        is_legacy_java_sdk: product == Some(LEGACY_JAVA_PRODUCT),
         response_links: ResponseLinks::default(),
         request_slots: Semaphore::new(OPEN_REQUESTS_MAX),
         cbs_slots: Semaphore::new(links::ANONYMOUS_LINK_COUNT_MAX),

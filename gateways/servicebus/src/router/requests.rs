@@ -148,10 +148,17 @@ async fn manage(router: &Router, address: &Address, request: Request) -> Result<
     };
     let scope = router.grants.authorize(Some(&Need::new(address, Some(right))))?;
     let entity = Address { is_management: false, ..address.clone() };
-    Ok(match Box::pin(management::handle(&scope, &entity, request)).await? {
+    let body = Box::pin(management::handle(&scope, &entity, request)).await?;
+    // That SDK fails to cast an empty list of rules, and needs 204, which .NET takes as a failure.
+    let is_unreadable = router.is_legacy_java_sdk && body.as_ref().is_some_and(is_empty_rule_page);
+    Ok(match body.filter(|_| !is_unreadable) {
         Some(body) => Response::success(StatusCode::OK, body),
         None => Response::success(StatusCode::NO_CONTENT, Value::Null),
     })
+}
+
+fn is_empty_rule_page(body: &Value) -> bool {
+    matches!(body.as_map().and_then(|map| map.get("rules")).and_then(Value::as_list), Some([]))
 }
 
 impl Request {

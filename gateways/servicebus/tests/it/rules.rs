@@ -1,7 +1,7 @@
 //! Rules and their actions, through `$management`.
 
 use futures::future::join_all;
-use phalanx_amqp10_wire::{DeliveryState, Map, Message, Value};
+use phalanx_amqp10_wire::{DeliveryState, Map, Message, Open, Value};
 use phalanx_gateway::{OpenDirectory, Peer};
 use phalanx_gateway_servicebus::{ServiceBusGateway, Settings};
 use phalanx_gateway_testkit::GatewayHandle;
@@ -186,4 +186,16 @@ async fn an_action_that_fails_makes_a_dead_letter_in_place_of_its_copy() {
     }
     assert_eq!(bodies(&fixture, DEAD_LETTERS).await, ["zero"]);
     assert_eq!(bodies(&fixture, "orders/billing").await, ["fits", "null"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_legacy_sdk_for_java_gets_204_for_an_empty_list_of_rules() {
+    let (fixture, mut other) = without_rules("").await;
+    let properties = Map::new().with(Value::symbol("product"), "MSJavaClient");
+    let open = Open { properties, ..Open::default() };
+    let mut java = RawClient::new(fixture.gateway.socket(Peer::default())).open_with(open).await;
+    assert_eq!(java.manage(SUBSCRIPTION, "enumerate-rules", Map::new()).await.status, 204);
+    assert_eq!(other.manage(SUBSCRIPTION, "enumerate-rules", Map::new()).await.status, 200);
+    assert_eq!(add(&mut java, "some", "count > 1", None).await, 200);
+    assert_eq!(names(&mut java, 0, 10).await, ["some"]);
 }
