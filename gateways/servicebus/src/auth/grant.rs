@@ -35,6 +35,11 @@ impl Need {
         Self { path: address.to_string().to_lowercase(), owner: Some(address.entity.name.clone()), right }
     }
 
+    /// The same right on the same entity, for a token that names this path below it.
+    pub(crate) fn at_path(self, path: &str) -> Self {
+        Self { path: path.to_lowercase(), ..self }
+    }
+
     pub(super) fn of_audience(audience: &str) -> Self {
         let owner = Address::parse(audience).map(|address| address.entity.name);
         Self { path: path_of(audience).to_lowercase(), owner, right: None }

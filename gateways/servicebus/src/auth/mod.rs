@@ -18,6 +18,7 @@ use crate::{Error, Scope, State};
 pub(crate) use grant::Need;
 pub(crate) use grants::Grants;
 pub(crate) use sas::SasToken;
+pub(crate) use verify::claimed_path;
 
 /// What the audit log calls this gateway.
 pub(crate) const PROTOCOL: &str = "servicebus";

@@ -51,6 +51,13 @@ pub(super) async fn verify(
     })
 }
 
+/// The path that a signature names, in lower case. Nothing is verified.
+pub(crate) fn claimed_path(token: &str) -> Option<String> {
+    let token = strip_scheme(token, "Bearer").unwrap_or(token);
+    let token = SasToken::parse(strip_scheme(token, sas::SCHEME)?)?;
+    Some(path_of(&token.resource).to_lowercase())
+}
+
 /// The rule of the queue or topic `owner` that has signed the token.
 pub(super) async fn signing_rule(
     scope: &Scope,

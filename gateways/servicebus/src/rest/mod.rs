@@ -9,15 +9,16 @@ mod route;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use http::header::AUTHORIZATION;
 use http::{Request, Response, StatusCode};
 use phalanx_client::Message;
 use phalanx_gateway::MemoryPool;
 use phalanx_gateway::http::ResponseBody;
 use phalanx_gateway::publish::SendRequest;
 
-use crate::address::Address;
+use crate::address::{Address, EntityPath};
 use crate::auth::{self, Need};
-use crate::entity::{Entity, Right};
+use crate::entity::{self, Entity, Right};
 use crate::locks::{self, Action, LockToken, Settlement};
 use crate::send::Destination;
 use crate::{Condition, Error, Scope, State, admin, errors};
@@ -89,10 +90,7 @@ pub(crate) async fn serve(state: &Arc<State>, call: Call) -> Response<ResponseBo
 
 async fn dispatch(state: &Arc<State>, call: &Call) -> Outcome {
     let Route { address, operation, .. } = &call.route;
-    let right = if *operation == Operation::Send { Right::Send } else { Right::Listen };
-    // Not at the request's path: a token for `A/messages` is one for the entity of that name.
-    let need = Need::new(address, Some(right));
-    let scope = auth::authorize_request(state, &call.request, "authorization", &need).await?;
+    let scope = Box::pin(authorize(state, call)).await?;
     match *operation {
         Operation::Send => Box::pin(send(&scope, call)).await,
         Operation::Receive { locks } => Box::pin(receive::serve(&scope, call, locks)).await,
@@ -107,6 +105,30 @@ async fn dispatch(state: &Arc<State>, call: &Call) -> Outcome {
             Ok(empty_response(StatusCode::OK))
         }
     }
+}
+
+/// Many programs sign the URL that they call. Such a token holds for that URL alone, and not if an entity has
+/// that name, because it may have been issued for the entity.
+async fn authorize(state: &Arc<State>, call: &Call) -> Result<Scope, Error> {
+    let Route { address, operation, path } = &call.route;
+    let is_send = *operation == Operation::Send;
+    let mut need = Need::new(address, Some(if is_send { Right::Send } else { Right::Listen }));
+    let is_for_url = state.callers.directory().is_proof_required()
+        && auth::claimed_path(route::header(&call.request, AUTHORIZATION)) == Some(path.to_lowercase());
+    if is_for_url {
+        need = need.at_path(path);
+    }
+    let scope = auth::authorize_request(state, &call.request, "authorization", &need).await?;
+    // For the other operations, `Route::of` has looked for the entity.
+    if is_for_url
+        && is_send
+        && let Some(namesake) = EntityPath::parse(path)
+        && entity::find(&scope, &namesake).await?.is_some()
+    {
+        let why = format!("InvalidAudience: the token is for the entity '{path}'. Sign for '{address}'.");
+        return Err(Error::unauthorized(why));
+    }
+    Ok(scope)
 }
 
 async fn send(scope: &Scope, call: &Call) -> Outcome {

@@ -20,7 +20,7 @@ pub(crate) struct Route {
     pub(super) address: Address,
     pub(super) operation: Operation,
     /// The whole path, decoded.
-    path: String,
+    pub(super) path: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,7 +79,7 @@ fn is_administration(request: &Request<Bytes>) -> bool {
     is_sdk || (has_xml && request.method() == Method::PUT)
 }
 
-fn header(request: &Request<Bytes>, name: HeaderName) -> &str {
+pub(super) fn header(request: &Request<Bytes>, name: HeaderName) -> &str {
     request.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 

@@ -307,7 +307,7 @@ async fn go_learns_of_a_missing_entity_from_a_valid_token_and_others_from_their_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_token_for_a_path_below_an_entity_does_not_cover_its_messages() {
+async fn a_token_for_a_url_covers_only_that_url_unless_an_entity_has_its_name() {
     let (fixture, _client, _) = start().await;
     put_queue(&fixture, "jobs/messages", "host: localhost", "").await;
     for (path, target, status) in [
@@ -317,10 +317,15 @@ async fn a_token_for_a_path_below_an_entity_does_not_cover_its_messages() {
         ("jobs/messages", "DELETE /jobs/messages/head", 401),
         ("jobs/messages", "DELETE /jobs/messages/1/7da9cfd5-40d5-4bb1-8d64-ec5a52e1c547", 401),
         ("jobs/messages", "POST /jobs/messages/messages", 201),
-        // Its holder gains nothing by deleting the entity.
+        // Its holder cannot receive by deleting the entity.
         ("jobs/messages", "DELETE /jobs/messages", 200),
         ("jobs/messages", "DELETE /jobs/messages/head", 401),
         ("jobs", "DELETE /jobs/messages/head", 200),
+        ("Jobs2/messages?timeout=60", "POST /jobs2/Messages?timeout=60", 201),
+        ("jobs2/messages", "POST /jobs/messages", 401),
+        ("jobs2/messages", "DELETE /jobs2", 401),
+        ("jobs2/messages/head", "POST /jobs2/messages", 401),
+        ("jobs2/messages/head", "DELETE /jobs2/messages/head", 200),
     ] {
         let header = format!("authorization: {}", token(&format!("https://localhost/{path}")));
         let response = fixture.gateway.http(target, &["host: localhost", header.as_str()], "m").await;
