@@ -19,11 +19,18 @@ pub struct Settings {
     pub hosts: String,
     /// The tier of Service Bus whose limits apply.
     pub tier: Tier,
+    /// Whether the administration API needs `manage` also to read, as in Azure. Otherwise any right will do.
+    pub reads_need_manage: bool,
 }
 
 impl Default for Settings {
     fn default() -> Self {
-        Self { namespace: "default".to_owned(), hosts: String::new(), tier: Tier::default() }
+        Self {
+            namespace: "default".to_owned(),
+            hosts: String::new(),
+            tier: Tier::default(),
+            reads_need_manage: false,
+        }
     }
 }
 

@@ -121,8 +121,12 @@ pub(super) fn empty_response() -> Response<ResponseBody> {
 }
 
 pub(crate) fn error(status: StatusCode, why: &str) -> Response<ResponseBody> {
+    error_with_detail(status, &format!("SubCode={}00. {why}", status.as_u16()))
+}
+
+pub(super) fn error_with_detail(status: StatusCode, detail: &str) -> Response<ResponseBody> {
     let code = status.as_u16();
-    let detail = Element::leaf("Detail", format!("SubCode={code}00. {why}"));
+    let detail = Element::leaf("Detail", detail);
     let error = Element::new("Error").with_children([Element::leaf("Code", code), detail]);
     response(status, "application/xml;charset=utf-8", &error)
 }

@@ -2,6 +2,7 @@
 
 mod atom;
 pub(crate) mod authorization_rules;
+mod claims;
 mod description;
 mod dotnet;
 mod entities;
@@ -51,6 +52,10 @@ async fn dispatch(state: &Arc<State>, request: Request<Bytes>) -> Outcome {
     let scope = auth::authorize_http(state, &request, AUTHORIZATION.as_str(), &path).await?;
     let route = Route::parse(&path)?;
     let call = &Call { scope, request, path };
+    if state.settings.reads_need_manage && !Box::pin(claims::admit(call, &route)).await? {
+        let detail = claims::refusal(call.request.method(), &route);
+        return Ok(atom::error_with_detail(StatusCode::UNAUTHORIZED, &detail));
+    }
     match (call.request.method(), &route) {
         (&Method::GET, Route::Namespace) => Ok(entities::get_namespace(call)),
         (&Method::GET, Route::Entities(collection)) => Box::pin(entities::list(call, collection)).await,

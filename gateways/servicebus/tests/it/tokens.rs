@@ -332,3 +332,33 @@ async fn a_token_for_a_url_covers_only_that_url_unless_an_entity_has_its_name() 
         assert_eq!(response.status, status, "{path}: {target}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_setting_keeps_the_administration_api_for_those_who_may_manage() {
+    for reads_need_manage in [false, true] {
+        let mut settings = Settings::default();
+        settings.reads_need_manage = reads_need_manage;
+        let fixture = Fixture::start_with(settings, OneManager(Arc::default())).await;
+        let [ann, bob] = ["user:ann", "user:bob"]
+            .map(|user| format!("authorization: {}", signed(user, "secret", "localhost", 100)));
+        for (target, kind) in [("PUT /t", "Topic"), ("PUT /t/subscriptions/s", "Subscription")] {
+            assert_eq!(fixture.gateway.http(target, &[ann.as_str()], &entry(kind, "")).await.status, 201);
+        }
+        assert_eq!(fixture.gateway.http("GET /missing", &[bob.as_str()], "").await.status, 404);
+        for (target, words) in [
+            ("GET /t", ">Manage,EntityRead claims required"),
+            ("GET /$Resources/Topics", ">Manage,EntityRead claims required"),
+            ("GET /t/subscriptions", "for 'EnumerateSubscriptions' operation"),
+            ("GET /t/subscriptions/s", "for 'GetSubscription'"),
+            ("GET /t/subscriptions/s/rules", "Manage,EntityRead"),
+            ("DELETE /t/subscriptions/s", "for 'DeleteSubscription'"),
+            ("DELETE /t", "Manage,EntityDelete."),
+        ] {
+            let response = fixture.gateway.http(target, &[bob.as_str()], "").await;
+            let is_refused = reads_need_manage || target.starts_with("DELETE");
+            assert_eq!(response.status, if is_refused { 401 } else { 200 }, "{target}");
+            assert_eq!(response.text.contains(words), reads_need_manage, "{}", response.text);
+            assert_eq!(fixture.gateway.http(target, &[ann.as_str()], "").await.status, 200, "{target}");
+        }
+    }
+}
