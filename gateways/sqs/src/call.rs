@@ -58,6 +58,8 @@ pub(crate) struct Call {
     pub(crate) account: String,
     /// The account is only the default, and the caller's SDK may have dropped another one.
     pub(crate) is_account_uncertain: bool,
+    /// The caller uses the SDK for .NET.
+    pub(crate) is_dotnet: bool,
     /// The region in the ARNs of what all regions share.
     pub(crate) region: String,
     /// The region in which names count. Without one, as for operators, they are taken as they are stored.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use http::header::{CONTENT_TYPE, HOST};
+use http::header::{CONTENT_TYPE, HOST, USER_AGENT};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
 use phalanx_client::Client;
@@ -37,6 +37,8 @@ const INVOCATION_ID: &str = "amz-sdk-invocation-id";
 const ATTEMPT: &str = "amz-sdk-request";
 /// The trace of a call, as programs with X-Ray send it.
 const TRACE_ID: &str = "x-amzn-trace-id";
+/// Part of the user agent of the SDK for .NET.
+const DOTNET_SDK: &str = "aws-sdk-dotnet";
 
 /// The gateway for clients of Amazon SQS and SNS.
 #[derive(Clone)]
@@ -177,9 +179,11 @@ impl SqsGateway {
         let own_region = identity.region.as_ref().filter(|region| keeps_region && is_region(region));
         let client = self.0.client_of(identity.name.as_deref());
         let account = auth::account::find(&self.0, &identity, head);
+        let agent = header_text(&head.headers, USER_AGENT.as_str()).unwrap_or_default();
         let call = Call {
             account: account.unwrap_or_else(|| self.0.settings.default_account()).to_owned(),
             is_account_uncertain: account.is_none() && auth::account::may_drop_path(head),
+            is_dotnet: agent.contains(DOTNET_SDK),
             region: own_region.unwrap_or(&self.0.settings.region).clone(),
             signed_region: identity.region.filter(|region| is_region(region)),
             client,

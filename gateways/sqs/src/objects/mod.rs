@@ -49,6 +49,7 @@ impl SqsCatalog {
             revoked: viewer.caller.revoked.clone(),
             account: account.to_owned(),
             is_account_uncertain: false,
+            is_dotnet: false,
             region: self.state.settings.region.clone(),
             signed_region: None,
             base_url: self.base_url.clone(),

@@ -78,6 +78,14 @@ pub(crate) async fn in_envelope(
     if envelope["MessageId"].is_null() {
         envelope["MessageId"] = message_id.into();
     }
+    // `Message.ParseMessage` of the SDK for .NET throws unless this is empty or has a host of Amazon. Without
+    // a signature it leads to no certificate anyway. The member stays, since other parsers require it.
+    if call.is_dotnet
+        && form.signature.is_none()
+        && let Some(url) = envelope.get_mut("SigningCertURL")
+    {
+        *url = Value::from("");
+    }
     Ok(Some(body::escape_noncharacters(&envelope.to_string())))
 }
 

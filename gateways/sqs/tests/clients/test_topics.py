@@ -113,6 +113,18 @@ def test_powertools_parses_an_envelope_and_its_signature_verifies(sqs, sns, vers
     assert not version or verified(body)["SignatureVersion"] == version
 
 
+@pytest.mark.parametrize("version", ["", "2"], ids=["unsigned", "signed"])
+def test_the_sdk_for_dotnet_gets_a_certificate_url_only_with_a_signature(nodes, key, sns, version):
+    dotnet = connect(endpoint_of(nodes, 1), "sqs", key, user_agent="aws-sdk-dotnet-coreclr/4.0.0.0")
+    name = f"dotnet{version}"
+    dotnet.create_queue(QueueName=name)
+    topic = sns.create_topic(Name=name, Attributes={"SignatureVersion": version})["TopicArn"]
+    subscribe(sns, topic, name)
+    sns.publish(TopicArn=topic, Message="m")
+    (body,) = take(dotnet, name, 1)
+    assert bool(json.loads(body)["SigningCertURL"]) == bool(version)
+
+
 def test_sender_id_names_the_caller_and_cannot_be_forged(nodes, sqs, sns):
     def senders():
         answer = sqs.receive_message(QueueUrl="senders", AttributeNames=["SenderId"], WaitTimeSeconds=1)
