@@ -155,6 +155,8 @@ registry! {
         DELAYED_ROUTE = "phalanx-amqp-delayed",
         /// The targets that have a message which waits for others: 8 bytes of each name's SHA-256.
         SERVED = "phalanx-amqp-served",
+        /// How often a client has returned the message for a retry that counts as no attempt.
+        RETRIES = "phalanx-amqp-retries",
         /// The property `message_id`, for the receivers of other protocols.
         MESSAGE_ID = "phalanx-amqp-message-id",
     }

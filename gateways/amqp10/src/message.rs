@@ -10,6 +10,7 @@ use phalanx_client::{Message, ReturnReason};
 use phalanx_gateway::message_ids::{MessageIds, dead_letter_header};
 use phalanx_gateway_amqp10_kit::connection::Incoming;
 use phalanx_gateway_amqp10_kit::message::{check_header_bytes, jms, text_header};
+use phalanx_gateway_amqp10_kit::rabbitmq::retries;
 
 use crate::overrides::Overrides;
 use crate::terminus::SourceQueue;
@@ -112,6 +113,11 @@ impl DeliveryForm {
         let annotations = &mut shown.message_annotations;
         if self.queue.is_quorum && history.failed_attempts > 0 {
             annotations.insert(Value::symbol("x-delivery-count"), i64::from(history.failed_attempts));
+        }
+        let retry_count = if self.queue.is_quorum { retries::count(message) } else { 0 };
+        if retry_count > 0 || (history.failed_attempts > 0 && self.queue.has_delayed_retry()) {
+            let count = i64::from(history.failed_attempts) + i64::from(retry_count);
+            annotations.insert(Value::symbol(retries::ACQUIRED_COUNT), count);
         }
         for (name, header) in DEAD_LETTER_ANNOTATIONS {
             annotations.0.retain(|(key, _)| key.as_str() != Some(name));

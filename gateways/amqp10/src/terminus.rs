@@ -36,6 +36,11 @@ pub(crate) struct SourceQueue {
 }
 
 impl SourceQueue {
+    /// Whether it delays any kind of return now. A policy can change that.
+    pub(crate) fn has_delayed_retry(&self) -> bool {
+        self.retry_delay.as_ref().is_some_and(|delay_of| delay_of(false, 0).is_some())
+    }
+
     /// An entity of Service Bus takes a message back after its `LockDuration`, also from a live consumer.
     pub(crate) fn has_expiring_locks(&self) -> bool {
         self.entity.as_ref().is_some_and(|entity| !entity.is_topic())

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::consumer_set::{ConsumerState, Credit, QueueConsumer, Run, window};
 use super::settle::{Origin, Unacked};
-use super::source::{DeliverySource, is_redelivered};
+use super::source::DeliverySource;
 use super::{Channel, not_implemented, precondition_failed};
 use crate::codec::FieldTable;
 use crate::codec::delivery::Envelope;
@@ -198,7 +198,7 @@ impl Channel {
             .exclusive(method.exclusive)
             .signed_priority(priority);
         Ok(QueueConsumer {
-            source: DeliverySource::of(gateway, queue).await,
+            source: DeliverySource::of(gateway, &connection.session, queue).await,
             feed: Feed::open(consumer, flow, Tenure::Connection, &gateway.delivery_memory)
                 .await?
                 .reporting_stalls(connection.session.own_client().clone(), &queue.name, None),
@@ -256,7 +256,7 @@ impl Channel {
                     frame_max,
                     consumer_tag: &consumer.tag,
                     delivery_tag,
-                    redelivered: is_redelivered(delivery.attempt(), delivery.redelivery()),
+                    redelivered: consumer.source.is_redelivered(delivery),
                 };
                 consumer.source.write(buffer, &envelope, delivery, &consumer.queue);
             }
@@ -283,6 +283,10 @@ impl Channel {
                 timeout: consumer.timeout,
                 retry: consumer.retry,
                 attempt: delivery.attempt(),
+                retry_count: consumer
+                    .source
+                    .can_delay_releases
+                    .then(|| consumer.source.retry_count(delivery)),
                 has_failed: false,
             };
             self.unacked.push(tag, unacked);
@@ -292,7 +296,7 @@ impl Channel {
         self.connection.gateway.metrics.delivered.inc_by(count as u64);
         self.connection
             .count(if consumer.no_ack { Event::ConsumeAutoAck } else { Event::ConsumeManualAck }, count);
-        let redelivered = deliveries.iter().filter(|one| is_redelivered(one.attempt(), one.redelivery()));
+        let redelivered = deliveries.iter().filter(|one| consumer.source.is_redelivered(one));
         self.connection.count(Event::Redelivered, redelivered.count());
         true
     }

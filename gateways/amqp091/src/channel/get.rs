@@ -10,6 +10,7 @@ use phalanx_client::{Client, Delivery, Error, GroupMode, Id, Receiver, SettleIte
 use phalanx_gateway::deliver::process_consumer_id;
 use phalanx_gateway::objects::Stored;
 use phalanx_gateway::{ConnectionGuard, ConsumerGuard, Reservation};
+use phalanx_gateway_amqp10_kit::rabbitmq::retries;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -108,7 +109,7 @@ impl Channel {
         let session = &self.connection.session;
         session.check_read(&queue, "amqp/basic.get")?;
         let status = session.queues().check_cached(&queue).await?;
-        let source = DeliverySource::of(&self.connection.gateway, &status).await;
+        let source = DeliverySource::of(&self.connection.gateway, session, &status).await;
         let receiver =
             self.receivers.receiver(session.client(), &queue, self.connection.gateway.settings.node_id);
         let (receiver, received) = (receiver.id(), receive(receiver, &self.connection).await);
@@ -127,10 +128,11 @@ impl Channel {
         if self.connection.output.is_revoked() {
             return Ok(());
         }
+        let retry_count = retries::count(delivery.message());
         let AmqpMessage { exchange, routing_key, properties, body, .. } =
             source.to_amqp(delivery.take_message(), delivery.sequence(), delivery.attempt(), &queue);
         let delivery_tag = self.next_delivery_tag();
-        let redelivered = is_redelivered(delivery.attempt(), delivery.redelivery());
+        let redelivered = is_redelivered(delivery.attempt(), delivery.redelivery(), retry_count);
         self.connection.count(if method.no_ack { Event::GetAutoAck } else { Event::GetManualAck }, 1);
         self.connection.count(Event::Redelivered, redelivered.into());
         let answer = BasicGetOk { delivery_tag, redelivered, exchange, routing_key, message_count };
@@ -153,6 +155,7 @@ impl Channel {
                 delivered_at: Instant::now(),
                 timeout: status.timeout,
                 retry: status.retry,
+                retry_count: source.can_delay_releases.then_some(retry_count),
                 has_failed: false,
             };
             self.unacked.push(delivery_tag, unacked);

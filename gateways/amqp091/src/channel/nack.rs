@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use phalanx_client::{Client, Error, Id, SettleItem};
 use phalanx_gateway::is_transient;
+use phalanx_gateway_amqp10_kit::rabbitmq::retries::{self, UncountedReturn};
 
 use super::consumer_set::Credit;
 use super::settle::{Disposition, Origin, Unacked, unknown_tag};
@@ -94,6 +95,13 @@ impl Channel {
                 self.consumers.flush().await;
                 self.last_nacks.clear();
             }
+            if disposition == Disposition::Requeue {
+                let client = self.connection.session.client();
+                let by_holder = self.uncounted_returns(&of_consumer);
+                for (holder, returns) in by_holder {
+                    Box::pin(retries::give_back(client, &queue, holder, &returns)).await;
+                }
+            }
             self.last_nacks.insert(queue, consumer_id);
             self.nack_together(of_consumer, disposition);
         }
@@ -108,10 +116,7 @@ impl Channel {
     async fn return_jointly(&mut self) {
         let mut by_queue = BTreeMap::<_, Vec<(Id, SettleItem)>>::new();
         for unacked in self.unacked.values() {
-            let lease = match unacked.origin {
-                Origin::Consumer(credit) => Some((credit.holder, credit.token)),
-                Origin::Get(tag, _) => self.receivers.lease_of(tag),
-            };
+            let lease = self.lease_of(unacked);
             let delay = self.retry_delay(unacked, true);
             let lease = lease.map(|(holder, token)| (holder, SettleItem::nack(token, delay)));
             by_queue.entry((Arc::clone(&unacked.queue), unacked.queue_uid)).or_default().extend(lease);
@@ -170,10 +175,10 @@ impl Channel {
         if let Some(consumer) = first.and_then(|credit| self.consumers.get(credit.consumer_id)) {
             let item_of = |unacked: &Unacked| {
                 let token = credit_of(unacked)?.token;
-                Some(if is_requeue {
-                    SettleItem::nack(token, self.retry_delay(unacked, unacked.has_failed))
-                } else {
-                    disposition.item(token)
+                Some(match self.uncounted_return(unacked) {
+                    _ if !is_requeue => disposition.item(token),
+                    Some((_, uncounted)) => uncounted.item(),
+                    None => SettleItem::nack(token, self.retry_delay(unacked, unacked.has_failed)),
                 })
             };
             consumer.feed.settle_together(of_consumer.iter().filter_map(item_of));
@@ -184,18 +189,51 @@ impl Channel {
                 continue;
             }
             let delay = self.retry_delay(&unacked, unacked.has_failed).unwrap_or_default();
+            let is_uncounted = self.uncounted_return(&unacked).is_some();
             if let Origin::Get(tag, delivery) = unacked.origin {
-                let settlement = if is_requeue { delivery.nack(delay) } else { disposition.apply(*delivery) };
+                let settlement = match disposition {
+                    Disposition::Requeue if is_uncounted => delivery.release(),
+                    Disposition::Requeue => delivery.nack(delay),
+                    Disposition::Ack | Disposition::Reject => disposition.apply(*delivery),
+                };
                 self.receivers.settled(tag, Some(settlement));
             }
         }
     }
 
-    /// A queue has one count of attempts, so the earlier returns are taken to be of the same kind as this.
+    /// The holder and the token of a delivery.
+    fn lease_of(&self, unacked: &Unacked) -> Option<(Id, u64)> {
+        match unacked.origin {
+            Origin::Consumer(credit) => Some((credit.holder, credit.token)),
+            Origin::Get(tag, _) => self.receivers.lease_of(tag),
+        }
+    }
+
+    fn uncounted_returns(&self, deliveries: &[Unacked]) -> BTreeMap<Id, Vec<UncountedReturn>> {
+        let mut by_holder = BTreeMap::<Id, Vec<UncountedReturn>>::new();
+        for (holder, one) in deliveries.iter().filter_map(|unacked| self.uncounted_return(unacked)) {
+            by_holder.entry(holder).or_default().push(one);
+        }
+        by_holder
+    }
+
+    /// A queue with a delayed retry follows RabbitMQ 4.3, where only failures count towards its limit.
+    fn uncounted_return(&self, unacked: &Unacked) -> Option<(Id, UncountedReturn)> {
+        let earlier_count = unacked.retry_count.filter(|_| !unacked.has_failed)?;
+        let failures = unacked.attempt.saturating_sub(1);
+        let delay =
+            self.connection.session.queues().retry_delay(&unacked.queue, unacked.retry?, false, failures)?;
+        let (holder, token) = self.lease_of(unacked)?;
+        Some((holder, UncountedReturn { token, delay, earlier_count }))
+    }
+
+    /// The delay of a return that counts as an attempt.
     fn retry_delay(&self, unacked: &Unacked, is_failure: bool) -> Option<Duration> {
-        let earlier_failures = if is_failure { unacked.attempt.saturating_sub(1) } else { 0 };
+        let earlier_failures = unacked.attempt.saturating_sub(1);
         let queues = self.connection.session.queues();
-        queues.retry_delay(&unacked.queue, unacked.retry?, is_failure, earlier_failures)
+        queues
+            .retry_delay(&unacked.queue, unacked.retry?, is_failure, earlier_failures)
+            .filter(|delay| !delay.is_zero())
     }
 }
 

@@ -23,6 +23,8 @@ pub(super) struct Unacked {
     pub(super) retry: Option<DelayedRetry>,
     /// 1 for the first delivery of its message.
     pub(super) attempt: u32,
+    /// The earlier returns that were no attempts. `None`: every return of this delivery is one.
+    pub(super) retry_count: Option<u32>,
     /// Set with each requeue: whether a delayed retry takes that for a failure.
     pub(super) has_failed: bool,
 }

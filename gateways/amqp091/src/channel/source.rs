@@ -6,31 +6,55 @@ use std::time::Duration;
 use bytes::BytesMut;
 use phalanx_client::{EncodedDelivery, Message, ReceivedMessage, ReturnReason};
 use phalanx_gateway::message_ids::MessageIds;
+use phalanx_gateway_amqp10_kit::rabbitmq::retries;
 
 use crate::codec::delivery::Envelope;
 use crate::gateway::GatewayState;
 use crate::message::frame_limit::fit_into_frame;
 use crate::message::{AmqpMessage, foreign_id, stored};
-use crate::topology::QueueStatus;
+use crate::topology::{QueueStatus, Session};
 
 /// Without the catalog, deliveries go on after this time, and get no ids.
 const IDS_WAIT: Duration = Duration::from_secs(2);
+/// A release can have a delay if its consumer began at this feature level or a later one.
+const DELAYED_RELEASE_LEVEL: u32 = 10;
 
 pub(super) struct DeliverySource {
     uid: u64,
     is_quorum: bool,
+    has_delayed_retry: bool,
+    pub(super) can_delay_releases: bool,
     ids: Option<Arc<MessageIds>>,
 }
 
-/// Whether a client may have seen the message before. A gateway releases only what it has not passed on.
-pub(super) fn is_redelivered(attempt: u32, returned: Option<ReturnReason>) -> bool {
-    attempt > 1 || !matches!(returned, None | Some(ReturnReason::ConsumerClosed))
+/// Whether a client may have seen the message before. A gateway releases only what it has not passed on,
+/// or what it counts in `retry_count`.
+pub(super) fn is_redelivered(attempt: u32, returned: Option<ReturnReason>, retry_count: u32) -> bool {
+    attempt > 1 || retry_count > 0 || !matches!(returned, None | Some(ReturnReason::ConsumerClosed))
 }
 
 impl DeliverySource {
-    pub(super) async fn of(gateway: &GatewayState, queue: &QueueStatus) -> Self {
+    pub(super) async fn of(gateway: &GatewayState, session: &Session, queue: &QueueStatus) -> Self {
         let ids = tokio::time::timeout(IDS_WAIT, gateway.message_ids.ids(queue.uid)).await;
-        Self { uid: queue.uid, is_quorum: queue.is_quorum, ids: ids.ok().and_then(Result::ok) }
+        let can_delay_releases = queue.is_quorum && session.level().is_at_least(DELAYED_RELEASE_LEVEL).await;
+        let delay = queue.retry.and_then(|retry| session.queues().retry_delay(&queue.name, retry, false, 0));
+        Self {
+            uid: queue.uid,
+            is_quorum: queue.is_quorum,
+            has_delayed_retry: delay.is_some(),
+            can_delay_releases,
+            ids: ids.ok().and_then(Result::ok),
+        }
+    }
+
+    /// See [`retries::count`]. A first delivery is not decoded for it.
+    pub(super) fn retry_count(&self, delivery: &EncodedDelivery) -> u32 {
+        let has_returned = delivery.redelivery().is_some();
+        if self.is_quorum && has_returned { retries::count(&delivery.decode().message) } else { 0 }
+    }
+
+    pub(super) fn is_redelivered(&self, delivery: &EncodedDelivery) -> bool {
+        is_redelivered(delivery.attempt(), delivery.redelivery(), self.retry_count(delivery))
     }
 
     /// Appends the frames of a delivery.
@@ -55,11 +79,16 @@ impl DeliverySource {
     /// was returned.
     pub(super) fn to_amqp(&self, message: Message, sequence: u64, attempt: u32, queue: &str) -> AmqpMessage {
         let id = foreign_id(&message, || Some(self.ids.as_ref()?.of_received(self.uid, sequence, &message)));
+        let retry_count = if self.is_quorum { retries::count(&message) } else { 0 };
         let mut message = AmqpMessage::from_message(message, queue);
         message.properties.message_id = message.properties.message_id.or(id);
         if self.is_quorum && attempt > 1 {
             let headers = message.properties.headers.get_or_insert_default();
             headers.set("x-delivery-count", i64::from(attempt - 1));
+        }
+        if retry_count > 0 || (self.has_delayed_retry && attempt > 1) {
+            let count = i64::from(attempt.saturating_sub(1)) + i64::from(retry_count);
+            message.properties.headers.get_or_insert_default().set(retries::ACQUIRED_COUNT, count);
         }
         fit_into_frame(&mut message.properties);
         message

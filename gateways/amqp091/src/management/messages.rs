@@ -8,6 +8,7 @@ use bytes::Bytes;
 use phalanx_client::{Delivery, Error, Settlement};
 use phalanx_gateway::RESERVED_PREFIX;
 use phalanx_gateway::publish::{Publisher, SendRequest};
+use phalanx_gateway_amqp10_kit::rabbitmq::retries;
 use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
@@ -127,6 +128,7 @@ async fn get(call: &Call<'_>, session: &Session, queue: &str) -> Result<Reply> {
         return Err(error);
     }
     let reply = Reply::list(found.into_iter().zip(1..).map(|((message, is_redelivered), taken)| {
+        let is_redelivered = is_redelivered || retries::count(&message) > 0;
         let message = AmqpMessage::from_message(message, queue);
         let body = &message.body[..truncate.min(message.body.len())];
         let (payload, encoding) = match str::from_utf8(body) {

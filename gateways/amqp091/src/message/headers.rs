@@ -13,9 +13,10 @@ use crate::limits::READABLE_HEADERS_MAX;
 pub(super) const TRACEPARENT: &str = "traceparent";
 /// Headers that RabbitMQ writes, or that must be arrays. If they come from another protocol, consumers get
 /// them behind [`ESCAPED`]: they would believe them, or could not publish them again.
-pub(super) const OF_BROKER: [&str; 10] = [
+pub(super) const OF_BROKER: [&str; 11] = [
     "CC",
     "BCC",
+    "x-acquired-count",
     "x-death",
     "x-delivery-count",
     "x-first-death-exchange",

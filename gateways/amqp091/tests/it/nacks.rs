@@ -92,7 +92,8 @@ async fn a_delayed_retry_grows_with_rejects_and_a_closed_channel_but_not_with_na
         ]);
         let (fixture, mut observer) = with_work(arguments).await;
         fixture.native.send("work", ["m"]).await.unwrap();
-        for (how, delay_secs) in [("reject", 10), ("commit", 20), ("close", 30), ("reject", 35), ("nack", 10)]
+        for (how, delay_secs) in
+            [("nack", 10), ("reject", 10), ("commit", 20), ("nack", 20), ("close", 30), ("reject", 35)]
         {
             let mut client = fixture.gateway.connect().await;
             if is_get {
@@ -129,10 +130,43 @@ async fn a_purge_removes_a_message_that_waits_for_its_retry() {
         ("x-delayed-retry-min", 600_000.into()),
     ]);
     let (fixture, mut client) = with_work(arguments).await;
-    fixture.native.send("work", ["waits", "ready"]).await.unwrap();
+    fixture.native.send("work", ["rejected", "nacked", "ready"]).await.unwrap();
+    client.get("work", false).await.unwrap();
     client.get("work", false).await.unwrap();
     client.send(BasicReject { delivery_tag: 1, requeue: true }).await;
+    client.send(BasicNack { delivery_tag: 2, multiple: false, requeue: true }).await;
     sleep(Duration::from_secs(1)).await;
     let purge = QueuePurge { queue: "work".into(), ..QueuePurge::default() };
-    assert_eq!(client.call(purge).await, QueuePurgeOk { message_count: 2 }.into());
+    assert_eq!(client.call(purge).await, QueuePurgeOk { message_count: 3 }.into());
+}
+
+#[tokio::test(start_paused = true)]
+async fn with_a_delayed_retry_only_failures_count_towards_the_delivery_limit() {
+    for kind in ["all", "returned", "failed"] {
+        let arguments = table([
+            ("x-queue-type", "quorum".into()),
+            ("x-delivery-limit", 0.into()),
+            ("x-delayed-retry-type", kind.into()),
+            ("x-delayed-retry-min", 1_000.into()),
+        ]);
+        let (fixture, mut client) = with_work(arguments).await;
+        fixture.native.send("work", ["a", "b"]).await.unwrap();
+        let nack_all = || BasicNack { delivery_tag: 0, multiple: true, requeue: true };
+        for count in 0..3_i64 {
+            let (got, properties, body) = client.get("work", false).await.unwrap();
+            assert_eq!((got.redelivered, body.as_str()), (count > 0, "a"), "{kind}");
+            let headers = properties.headers.unwrap_or_default();
+            assert_eq!(headers.get("x-acquired-count").and_then(|value| value.as_i64()).unwrap_or(0), count);
+            client.send(nack_all()).await;
+            sleep(Duration::from_secs(3)).await;
+        }
+        client.consume("work").await;
+        assert_eq!(client.deliveries(2).await, ["a*", "b"], "{kind}");
+        client.send(nack_all()).await;
+        sleep(Duration::from_secs(3)).await;
+        assert_eq!(client.deliveries(2).await, ["a*", "b*"], "{kind}");
+        client.send(BasicReject { delivery_tag: 6, requeue: true }).await;
+        sleep(FORWARDED).await;
+        assert_eq!(client.drain("q").await, ["a"], "{kind}");
+    }
 }

@@ -13,8 +13,10 @@ use phalanx_gateway::deliver::outlast_outage;
 use tokio::sync::Notify;
 
 use super::Action;
+use crate::rabbitmq::retries::{self, UncountedReturn};
 
 /// How long a returned message waits, given whether this delivery has failed, and how many did before.
+/// `None`: its queue has no delayed retry.
 pub type RetryDelay = Arc<dyn Fn(bool, u32) -> Option<Duration> + Send + Sync>;
 
 pub struct Leases {
@@ -40,6 +42,7 @@ struct Lease {
     /// The client can give no other outcome: it has settled the delivery, or its link has ended.
     is_final: bool,
     earlier_failures: u32,
+    earlier_retries: u32,
 }
 
 impl Leases {
@@ -64,6 +67,11 @@ impl Leases {
         let delay_of = self.retry_delay.as_ref()?;
         let earlier_failures = self.table.lock().by_token.get(&token)?.earlier_failures;
         delay_of(is_failure, earlier_failures)
+    }
+
+    /// The [`retries::count`] of the message of this lease.
+    pub fn earlier_retries(&self, token: u64) -> u32 {
+        self.table.lock().by_token.get(&token).map_or(0, |lease| lease.earlier_retries)
     }
 
     pub fn client(&self) -> &Client {
@@ -108,8 +116,24 @@ impl Leases {
             lease.is_final = true;
             tokens.extend((!lease.is_enlisted).then_some(*token));
         }
-        let items = self.returns_of(&tokens, action, is_failure);
+        let mut uncounted = Vec::new();
+        let mut others = Vec::new();
+        for &token in &tokens {
+            match self.retry_delay(token, is_failure) {
+                Some(delay) if action == Action::Requeue && !is_failure => {
+                    uncounted.push(UncountedReturn {
+                        token,
+                        delay,
+                        earlier_count: self.earlier_retries(token),
+                    });
+                }
+                _ => others.push(token),
+            }
+        }
+        let mut items = self.returns_of(&others, action, is_failure);
+        items.extend(uncounted.iter().map(UncountedReturn::item));
         tokens.into_iter().for_each(|token| self.remove(token));
+        Box::pin(retries::give_back(&self.client, &self.queue, self.consumer, &uncounted)).await;
         self.give_back(&items).await;
     }
 
@@ -120,10 +144,10 @@ impl Leases {
         }
     }
 
-    /// Each token comes with the number of failed deliveries of its message.
-    pub(super) fn insert(&self, tokens: impl Iterator<Item = (u64, u32)>) {
-        let leases = tokens.map(|(token, earlier_failures)| {
-            (token, Lease { is_enlisted: false, is_final: false, earlier_failures })
+    /// Each token comes with the number of failed deliveries of its message, and its [`retries::count`].
+    pub(super) fn insert(&self, tokens: impl Iterator<Item = (u64, u32, u32)>) {
+        let leases = tokens.map(|(token, earlier_failures, earlier_retries)| {
+            (token, Lease { is_enlisted: false, is_final: false, earlier_failures, earlier_retries })
         });
         self.table.lock().by_token.extend(leases);
     }

@@ -7,11 +7,13 @@ use phalanx_client::{
     Client, Error, HeaderChanges, Id, RejectDetails, SettleItem, SettleOutcome, Transaction,
 };
 
+use crate::rabbitmq::retries;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     Complete,
     Abandon,
-    /// The application has not seen the message, so the delivery does not count.
+    /// The delivery does not count, as when the application has not seen the message.
     Release,
     /// A release that counts towards the delivery limit, as in RabbitMQ.
     Requeue,
@@ -58,10 +60,14 @@ impl Action {
     }
 
     pub(super) fn item(self, token: u64, delay: Option<Duration>) -> SettleItem {
+        let delay = delay.filter(|delay| !delay.is_zero());
         match self {
             Self::Complete => SettleItem::ack(token),
             Self::Abandon | Self::Requeue => SettleItem::nack(token, delay),
-            Self::Release => SettleItem::release(token),
+            Self::Release => match delay {
+                Some(delay) => SettleItem::release_after(token, delay),
+                None => SettleItem::release(token),
+            },
             Self::Defer | Self::Park => SettleItem::defer(token),
             Self::DeadLetter => SettleItem::reject(token),
         }
@@ -97,7 +103,19 @@ impl Settlement {
         }
     }
 
-    /// Lets the message wait after [`Action::Abandon`] or [`Action::Requeue`].
+    /// Also raises the [`retries::count`] of the message.
+    pub fn with_retry(self, earlier_count: u32) -> Self {
+        let (headers, bytes) = match self.changes {
+            Some(changes) => (changes.headers, changes.bytes),
+            None => (HeaderChanges::new(), 0),
+        };
+        let headers = retries::add_one(headers, earlier_count);
+        let changes =
+            Changes { headers, details: RejectDetails::new(""), bytes: bytes + size_of::<Changes>() };
+        Self { action: self.action, delay_ms: self.delay_ms, changes: Some(Box::new(changes)) }
+    }
+
+    /// Lets the message wait if it [returns](Action::returns).
     pub fn with_delay(self, delay: Option<Duration>) -> Self {
         let delay_ms = u32::try_from(delay.unwrap_or_default().as_millis()).unwrap_or(u32::MAX);
         Self { delay_ms, ..self }

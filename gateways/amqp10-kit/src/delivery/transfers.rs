@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::{Decline, Encoder, Leases, check_blocked, check_refusal};
 use crate::connection::Link;
+use crate::rabbitmq::retries;
 use crate::{Condition, Error};
 
 /// What is written in one go, unless a single message is larger.
@@ -126,7 +127,9 @@ impl<'a> Transfers<'a> {
             self.source.delivered.inc_by(count as u64);
             let written = unsent.drain(..count);
             if let Some(leases) = self.source.leases {
-                leases.insert(written.map(|one| (one.token, self.source.encoder.failures(&one))));
+                leases.insert(written.map(|one| {
+                    (one.token, self.source.encoder.failures(&one), retries::count(&one.message))
+                }));
             }
             if !matches!(result, Err(SendError::Full)) {
                 return result.or_else(check_refusal);

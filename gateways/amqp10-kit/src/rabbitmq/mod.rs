@@ -5,6 +5,7 @@
 
 mod address;
 mod listing;
+pub mod retries;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -75,6 +75,12 @@ impl<'a> LinkOutcomes<'a> {
         if self.keeps_leases && self.queue.rabbitmq.is_some() { Action::Requeue } else { Action::Release }
     }
 
+    /// A delayed retry follows RabbitMQ 4.3, where only failures count towards the delivery limit.
+    fn release_for(&self, outcome: Option<&DeliveryState>) -> Action {
+        let has_time = self.queue.is_quorum && outcome.and_then(delivery_time_ms).is_some();
+        if has_time || self.queue.has_delayed_retry() { Action::Release } else { self.on_release() }
+    }
+
     async fn settlement(
         &self,
         tag: DeliveryTag,
@@ -92,7 +98,7 @@ impl<'a> LinkOutcomes<'a> {
         }
         Ok(match outcome {
             Some(DeliveryState::Accepted) => Action::Complete.into(),
-            Some(DeliveryState::Released) => with_headers(self.on_release(), tag, None),
+            Some(DeliveryState::Released) => with_headers(self.release_for(outcome), tag, None),
             Some(DeliveryState::Rejected(None)) => Action::DeadLetter.into(),
             Some(DeliveryState::Rejected(Some(error))) => {
                 let separator = if error.description.is_empty() { "" } else { ": " };
@@ -106,7 +112,7 @@ impl<'a> LinkOutcomes<'a> {
                 )
             }
             Some(DeliveryState::Modified { delivery_failed, undeliverable_here, message_annotations }) => {
-                let mut action = if *delivery_failed { Action::Abandon } else { self.on_release() };
+                let mut action = if *delivery_failed { Action::Abandon } else { self.release_for(outcome) };
                 if *undeliverable_here && self.queue.rabbitmq.is_some() {
                     action = Action::DeadLetter;
                 } else if *undeliverable_here {
@@ -130,6 +136,9 @@ impl<'a> LinkOutcomes<'a> {
             Some(delay) => Some(limit_retry_delay(&self.queue.name, delay)),
             None => self.leases.retry_delay(token, settlement.action == Action::Abandon),
         };
+        if settlement.action == Action::Release && self.keeps_leases {
+            return settlement.with_retry(self.leases.earlier_retries(token)).with_delay(delay);
+        }
         settlement.with_delay(delay)
     }
 
@@ -236,10 +245,13 @@ impl<'a> LinkOutcomes<'a> {
 
 /// The time until the `x-opt-delivery-time` of an outcome, if that is ahead.
 fn requested_delay(outcome: &DeliveryState) -> Option<Duration> {
+    delivery_time_ms(outcome)?.checked_sub(unix_ms(SystemTime::now())).map(Duration::from_millis)
+}
+
+fn delivery_time_ms(outcome: &DeliveryState) -> Option<u64> {
     let DeliveryState::Modified { message_annotations, .. } = outcome else { return None };
     let time = message_annotations.get("x-opt-delivery-time")?;
-    let due_ms = u64::try_from(time.as_timestamp().or(time.as_i64())?).ok()?;
-    due_ms.checked_sub(unix_ms(SystemTime::now())).map(Duration::from_millis)
+    u64::try_from(time.as_timestamp().or(time.as_i64())?).ok()
 }
 
 /// A settlement with the headers that it must store, if any.

@@ -10,11 +10,12 @@ use tokio::time::{Instant, timeout};
 
 use crate::rabbitmq_addresses::Scenario;
 
-/// `/queues/q` has one message, and delays its retries by 4 s for each failure.
+/// `/queues/q` has one message, and delays its retries by 4 s for each failure. It allows two.
 async fn with_delayed_retry() -> Scenario {
     let mut test = Scenario::start().await;
     let arguments = Map::new()
         .with("x-queue-type", "quorum")
+        .with("x-delivery-limit", 2_i64)
         .with("x-delayed-retry-type", "all")
         .with("x-delayed-retry-min", 4_000_i64)
         .with("x-delayed-retry-max", 60_000_i64);
@@ -36,6 +37,7 @@ async fn a_delayed_retry_grows_only_with_failures_and_the_annotation_counts_all_
         (Some(failed(Map::new())), 4),
         (Some(failed(Map::new())), 8),
         (None, 8),
+        (Some(DeliveryState::Released), 8),
     ];
     for (count, (outcome, delay_secs)) in (1..).zip(steps) {
         let returned_at = Instant::now();
@@ -45,8 +47,26 @@ async fn a_delayed_retry_grows_only_with_failures_and_the_annotation_counts_all_
         test.client.detach(held.link).await;
         held = test.receive("/queues/q").await;
         assert!(returned_at.elapsed().as_secs().abs_diff(delay_secs) <= 1, "return {count}");
-        assert_eq!(held.message.message_annotations.get("x-delivery-count"), Some(&Value::Long(count)));
+        assert_eq!(held.message.message_annotations.get("x-acquired-count"), Some(&Value::Long(count)));
     }
+    assert_eq!(held.message.message_annotations.get("x-delivery-count"), Some(&Value::Long(2)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_return_with_a_delivery_time_does_not_count_towards_the_delivery_limit() {
+    let mut test = Scenario::start().await;
+    test.declare("/queues/q", Map::new().with("x-queue-type", "quorum").with("x-delivery-limit", 0_i64))
+        .await;
+    test.send("/queues/q", &message("m"), None).await;
+    let held = test.receive("/queues/q").await;
+    let due_ms = unix_ms(SystemTime::now()) + 5_000;
+    let message_annotations = Map::new().with(Value::symbol("x-opt-delivery-time"), due_ms);
+    let outcome =
+        DeliveryState::Modified { delivery_failed: false, undeliverable_here: false, message_annotations };
+    test.client.settle(&held, outcome).await;
+    test.client.detach(held.link).await;
+    let again = test.receive("/queues/q").await;
+    assert_eq!(again.message.message_annotations.get("x-acquired-count"), Some(&Value::Long(1)));
 }
 
 #[tokio::test(start_paused = true)]

@@ -135,3 +135,20 @@ async fn what_a_release_took_without_effect_stays_accepted() {
         fixture.call(line).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_policy_for_delayed_retries_needs_a_minimum_which_an_operator_can_raise() {
+    let fixture = Fixture::start().await;
+    for (request, definition) in [
+        ("400 PUT policies", json!({"delayed-retry-type": "all"})),
+        ("400 PUT policies", json!({"delayed-retry-min": 5, "delayed-retry-max": 4})),
+        ("201 PUT policies", json!({"delayed-retry-type": "all", "delayed-retry-min": 5})),
+        ("201 PUT operator-policies", json!({"delayed-retry-min": 9})),
+    ] {
+        let policy = json!({"pattern": "q", "apply-to": "queues", "definition": definition});
+        fixture.call(&format!("{request}/%2F/p {policy}")).await;
+    }
+    fixture.call(r#"201 PUT queues/%2F/q {"durable":true,"type":"quorum"}"#).await;
+    let queue = fixture.call("200 GET queues/%2F/q").await;
+    assert_eq!(queue["effective_policy_definition"]["delayed-retry-min"], 9);
+}

@@ -50,7 +50,22 @@ impl Policy {
                 APPLY_TO.join(", ")
             ));
         }
-        self.definition.iter().try_for_each(|(key, value)| check_policy_key(key, value))
+        self.definition.iter().try_for_each(|(key, value)| check_policy_key(key, value))?;
+        self.check_delayed_retry()
+    }
+
+    fn check_delayed_retry(&self) -> Result<(), String> {
+        let time_ms = |key: &str| self.definition.get(key)?.as_u64();
+        let kind = self.definition.get("delayed-retry-type").and_then(|kind| kind.as_str());
+        match (kind, time_ms("delayed-retry-min"), time_ms("delayed-retry-max")) {
+            (Some(kind), None, _) if kind != "disabled" => {
+                Err(format!("delayed-retry-type '{kind}' needs a delayed-retry-min"))
+            }
+            (_, Some(min_ms), Some(max_ms)) if max_ms < min_ms => {
+                Err(format!("delayed-retry-max ({max_ms}) is below delayed-retry-min ({min_ms})"))
+            }
+            _ => Ok(()),
+        }
     }
 }
 
@@ -84,14 +99,17 @@ impl PolicySet {
         self.find(exchange, PolicyTarget::Exchange, false)?.definition.get(ALTERNATE_EXCHANGE)?.as_str()
     }
 
-    /// What policy and operator policy say together. Of two limits, the lower counts.
+    /// What policy and operator policy say together. Of two limits, the stricter counts.
     pub(in crate::topology) fn definition(&self, queue: &str, is_quorum: bool) -> Arguments {
         let policies =
             [false, true].map(|is_operator| self.find(queue, PolicyTarget::Queue { is_quorum }, is_operator));
         let mut definition = Arguments::new();
         for (key, value) in policies.into_iter().flatten().flat_map(|policy| &policy.definition) {
             let limit = definition.get(key).and_then(|earlier| earlier.as_u64());
-            if limit.is_none_or(|limit| value.as_u64().is_some_and(|other| other < limit)) {
+            let is_stricter = |other: u64, limit: u64| {
+                if key == "delayed-retry-min" { other > limit } else { other < limit }
+            };
+            if limit.is_none_or(|limit| value.as_u64().is_some_and(|other| is_stricter(other, limit))) {
                 definition.insert(key.clone(), value.clone());
             }
         }

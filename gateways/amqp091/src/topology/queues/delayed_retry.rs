@@ -48,7 +48,7 @@ impl DelayedRetry {
     /// As in RabbitMQ, the type of the policy wins, and of two times the lower.
     fn delay(self, policy: Self, is_failure: bool, earlier_failures: u32) -> Option<Duration> {
         let is_delayed = match policy.kind.or(self.kind)? {
-            RetryType::Disabled => false,
+            RetryType::Disabled => return None,
             RetryType::All => true,
             RetryType::Failed => is_failure,
             RetryType::Returned => !is_failure,
@@ -57,12 +57,12 @@ impl DelayedRetry {
         let max_ms = self.max_ms.into_iter().chain(policy.max_ms).min().unwrap_or(min_ms);
         let failures = earlier_failures.saturating_add(u32::from(is_failure));
         let delay_ms = min_ms.get().saturating_mul(failures.max(1)).min(max_ms.get());
-        is_delayed.then_some(Duration::from_millis(u64::from(delay_ms)))
+        Some(if is_delayed { Duration::from_millis(u64::from(delay_ms)) } else { Duration::ZERO })
     }
 }
 
 impl Queues<'_> {
-    /// How long a message waits that returns now. `None`: it is ready at once.
+    /// How long a message waits that returns now. `None`: its queue delays no kind of return.
     pub(crate) fn retry_delay(
         self,
         name: &str,

@@ -1,6 +1,7 @@
 //! `queue.purge`.
 
 use phalanx_client::{Admin, Error, MessageState, Peek, PurgeOptions, QueueInfo, Selection, SelectionAction};
+use phalanx_gateway_amqp10_kit::rabbitmq::retries;
 
 use super::{DeclaredQueue, Queues};
 use crate::topology::errors::{Result, precondition_failed};
@@ -63,8 +64,9 @@ async fn delete_retries(admin: &Admin, name: &str) -> Result<u64, Error> {
             ..Peek::default()
         };
         let page = admin.peek(name, query).await?;
-        let retries = page.messages.iter().filter(|one| one.attempts > 0);
-        let sequences: Vec<_> = retries.map(|one| one.sequence).collect();
+        let returned =
+            page.messages.iter().filter(|one| one.attempts > 0 || retries::count(&one.message) > 0);
+        let sequences: Vec<_> = returned.map(|one| one.sequence).collect();
         // An empty list would select all.
         if !sequences.is_empty() {
             let which = Selection { sequences, state, ..Selection::default() };
