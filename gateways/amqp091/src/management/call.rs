@@ -3,7 +3,8 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use http::{Request, StatusCode};
+use http::header::WARNING;
+use http::{HeaderValue, Request, Response, StatusCode};
 use parking_lot::Mutex;
 use phalanx_client::{AccessAction, Admin};
 use phalanx_gateway::http::credentials;
@@ -12,7 +13,7 @@ use phalanx_gateway::{Caller, LoginError, LoginOrigin, Reservation, Resource};
 use super::ManagementApi;
 use super::fields::{Fields, count_values};
 use super::rates::Rates;
-use super::reply::{ApiError, Result};
+use super::reply::{ApiError, Reply, Result};
 use super::users::Users;
 use crate::AmqpGateway;
 use crate::topology::Session;
@@ -34,6 +35,7 @@ pub(super) struct Call<'a> {
     pub(super) request: &'a Request<Bytes>,
     query: HashMap<String, String>,
     memory: Mutex<Reservation>,
+    warnings: Mutex<Vec<HeaderValue>>,
 }
 
 impl<'a> Call<'a> {
@@ -61,7 +63,23 @@ impl<'a> Call<'a> {
             request,
             query: query.into_owned().collect(),
             memory: Mutex::new(api.memory.empty_reservation()),
+            warnings: Mutex::default(),
         })
+    }
+
+    /// Tells the client of a part of its request that has no effect, but that earlier releases accepted.
+    pub(super) fn warn(&self, text: &'static str) {
+        if let Ok(value) = HeaderValue::from_str(&format!("299 phalanx {text:?}")) {
+            self.warnings.lock().push(value);
+        }
+    }
+
+    pub(super) fn respond(&self, reply: Reply) -> Response<Bytes> {
+        let mut response = reply.into_response();
+        for warning in self.warnings.lock().drain(..) {
+            response.headers_mut().append(WARNING, warning);
+        }
+        response
     }
 
     pub(super) fn parameter(&self, name: &str) -> Option<&str> {

@@ -27,6 +27,10 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
             let is_new = topology.put_host(&call.caller, name, read(&fields)?).await?;
             if let Some(reason) = protect_if_asked(topology, &call.caller, name, &fields).await? {
                 tracing::warn!(%reason, "a virtual host is not protected from deletion");
+                call.warn("'protected_from_deletion' has no effect: it needs a boolean and feature level 10");
+            }
+            if let Some(warning) = tracing_warning(&fields) {
+                call.warn(warning);
             }
             // As in RabbitMQ, its creator may use it. Other logins have that right by their rules.
             if is_new
@@ -86,6 +90,12 @@ pub(super) async fn protect_if_asked(
     }
 }
 
+pub(super) fn tracing_warning(fields: &Fields) -> Option<&'static str> {
+    let asks = |fields: &Fields| matches!(fields.flag("tracing"), Ok(Some(true)));
+    let is_asked = asks(fields) || fields.object("metadata").is_ok_and(|metadata| asks(&metadata));
+    is_asked.then_some("'tracing' of a virtual host has no effect: its messages are not traced")
+}
+
 pub(crate) fn read(fields: &Fields) -> Result<HostSettings> {
     // Files of definitions have the settings in `metadata`.
     let mut all = fields.clone();
@@ -95,8 +105,8 @@ pub(crate) fn read(fields: &Fields) -> Result<HostSettings> {
         Some("quorum") => true,
         Some(other) => return Err(ApiError::bad_request(format!("unsupported queue type '{other}'"))),
     };
-    if matches!(all.flag("tracing"), Ok(Some(true))) {
-        tracing::warn!("a virtual host was given `tracing`, which has no effect");
+    if let Some(warning) = tracing_warning(fields) {
+        tracing::warn!("{warning}");
     }
     let description = all.text("description")?.unwrap_or_default().to_owned();
     Ok(HostSettings { description, tags: all.tags()?, is_quorum_default })

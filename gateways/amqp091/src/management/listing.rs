@@ -14,15 +14,18 @@ const PAGE_SIZE_DEFAULT: usize = 100;
 const PAGE_SIZE_MAX: usize = 500;
 /// They ask for samples and averages.
 const HISTORY_PARAMETERS: [&str; 4] = ["lengths_age", "msg_rates_age", "data_rates_age", "node_stats_age"];
+const NO_HISTORY: &str = "the management API keeps no samples: scrape /metrics";
 
 /// Such a request is not refused, because earlier releases answered it.
 fn warn_if_history_is_asked(call: &Call<'_>) {
     static ASKED: LogLimit = LogLimit::new();
-    if let Some(parameter) = HISTORY_PARAMETERS.into_iter().find(|name| call.parameter(name).is_some())
-        && let Some(silent) = ASKED.admit()
-    {
+    let Some(parameter) = HISTORY_PARAMETERS.into_iter().find(|name| call.parameter(name).is_some()) else {
+        return;
+    };
+    call.warn(NO_HISTORY);
+    if let Some(silent) = ASKED.admit() {
         let user = &call.caller.user;
-        tracing::warn!(parameter, ?user, silent, "the management API keeps no samples: scrape /metrics");
+        tracing::warn!(parameter, ?user, silent, "{NO_HISTORY}");
     }
 }
 

@@ -106,13 +106,15 @@ impl ManagementApi {
         if let Some(response) = console::lead_there(&request, self.gateway.settings().console) {
             return response;
         }
-        self.answer(&request).await.unwrap_or_else(Reply::from).into_response()
+        self.answer(&request).await.unwrap_or_else(|error| Reply::from(error).into_response())
     }
 
-    async fn answer(&self, request: &Request<Bytes>) -> Result<Reply> {
+    async fn answer(&self, request: &Request<Bytes>) -> Result<Response<Bytes>> {
         let path = request.uri().path().trim_start_matches('/');
         if let Some(rest) = path.strip_prefix("metrics") {
-            return prometheus::answer(&Call::log_in(self, request).await?, rest).await;
+            return prometheus::answer(&Call::log_in(self, request).await?, rest)
+                .await
+                .map(Reply::into_response);
         }
         let path = path.strip_prefix("api/").ok_or_else(ApiError::unsupported)?;
         let segments = path.strip_suffix('/').unwrap_or(path).split('/');
@@ -144,9 +146,9 @@ impl ManagementApi {
             ["vhosts", rest @ ..] => hosts::answer(&call, rest).await,
             _ => cluster::answer(&call, &path).await,
         };
-        match reply? {
-            Reply::Json(value) if call.method == "GET" => listing::shape(&call, value).map(Reply::Json),
-            other => Ok(other),
-        }
+        Ok(call.respond(match reply? {
+            Reply::Json(value) if call.method == "GET" => Reply::Json(listing::shape(&call, value)?),
+            other => other,
+        }))
     }
 }

@@ -51,6 +51,7 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
             users.put(&known, name, &fields, users.read_hash(name, &fields).await?).await?;
             if let Some(warning) = tags::warning(&fields.tags()?) {
                 tracing::warn!(user = ?name, "{warning}");
+                call.warn(warning);
             }
             Ok(Reply::stored(!known.contains_key(*name)))
         }

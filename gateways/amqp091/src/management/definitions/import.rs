@@ -194,7 +194,9 @@ impl<'a> Import<'a> {
             "vhosts" => {
                 let name = name?;
                 self.topology.put_host(self.caller, name, hosts::read(item)?).await?;
-                return hosts::protect_if_asked(self.topology, self.caller, name, item).await;
+                let unprotected = hosts::protect_if_asked(self.topology, self.caller, name, item).await?;
+                let untraced = hosts::tracing_warning(item).map(str::to_owned);
+                return Ok(warning(unprotected.into_iter().chain(untraced).collect()));
             }
             "global_parameters" => {
                 let value = parameters::read_value(item)?;

@@ -152,3 +152,23 @@ async fn a_policy_for_delayed_retries_needs_a_minimum_which_an_operator_can_rais
     let queue = fixture.call("200 GET queues/%2F/q").await;
     assert_eq!(queue["effective_policy_definition"]["delayed-retry-min"], 9);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_client_is_warned_of_what_has_no_effect() {
+    let fixture = Fixture::start().await;
+    for (method, path, body, word) in [
+        ("PUT", "/api/vhosts/shop", r#"{"tracing":true}"#, "tracing"),
+        ("PUT", "/api/vhosts/shop", r#"{"protected_from_deletion":1}"#, "protected"),
+        ("PUT", "/api/users/ann", r#"{"tags":"impersonator"}"#, "impersonator"),
+        ("GET", "/api/queues?lengths_age=60&lengths_incr=5", "", "samples"),
+    ] {
+        let request = http::Request::builder().method(method).uri(path);
+        let request =
+            request.header("authorization", "Basic Z3Vlc3Q6Z3Vlc3Q=").body(bytes::Bytes::from(body));
+        let response = fixture.api.respond(request.unwrap()).await;
+        assert!(response.status().is_success(), "{response:?}");
+        assert!(response.headers()["warning"].to_str().unwrap().contains(word), "{response:?}");
+    }
+    let report = fixture.call(r#"200 POST definitions {"vhosts":[{"name":"shop","tracing":true}]}"#).await;
+    assert!(report.to_string().contains("tracing"), "{report}");
+}
