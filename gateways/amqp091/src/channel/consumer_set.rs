@@ -241,7 +241,8 @@ impl ConsumerSet {
         loop {
             let id = self.throttled.pop_front_if(|_| !is_full).or_else(|| self.scheduled.pop_front())?;
             let Some((consumer, _)) = self.consumers.get_mut(&id) else { continue };
-            if is_full && !consumer.no_ack {
+            // As in `rabbit_limiter.erl`, a full channel also stops the consumers that need no acks.
+            if is_full {
                 self.throttled.push_back(id);
                 continue;
             }
@@ -314,15 +315,12 @@ impl ConsumerSet {
     pub(super) fn tick(&mut self) -> bool {
         while self.closing.try_join_next().is_some() {}
         let is_full = self.is_full();
-        let keeps_work = is_full
-            && self
-                .consumers
-                .values()
-                .any(|(consumer, _)| !consumer.no_ack && consumer.feed.ready_count() > 0);
+        let keeps_work =
+            is_full && self.consumers.values().any(|(consumer, _)| consumer.feed.ready_count() > 0);
         if std::mem::replace(&mut self.stayed_full, is_full) && keeps_work {
             self.has_paused = true;
             for (consumer, _) in self.consumers.values_mut() {
-                if !consumer.no_ack && consumer.state == ConsumerState::Active {
+                if consumer.state == ConsumerState::Active {
                     consumer.state =
                         ConsumerState::Paused { has_missed_turn: consumer.feed.ready_count() > 0 };
                     consumer.feed.pause();

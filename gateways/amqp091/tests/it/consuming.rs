@@ -103,6 +103,20 @@ async fn a_consumer_without_acks_has_no_prefetch_count_and_nothing_returns() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_consumer_without_acks_waits_while_others_fill_the_prefetch_count_of_its_channel() {
+    let (fixture, mut client) = Fixture::with_queue(&["held"]).await;
+    client.fill("other", &["a", "b"]).await;
+    client.qos(1, true).await;
+    client.consume("q").await;
+    client.deliveries(1).await;
+    client.call(BasicConsume { no_ack: true, ..from("other") }).await;
+    client.expect_silence().await;
+    client.ack(1, false).await;
+    assert_eq!(client.deliveries(2).await, ["a", "b"]);
+    assert_eq!(fixture.gateway.connect().await.ready_count("other").await, 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_consumer_hears_of_a_deleted_queue_and_may_still_ack() {
     let (fixture, mut client) = Fixture::with_queue(&["a"]).await;
     client.qos(1, true).await;
