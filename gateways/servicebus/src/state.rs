@@ -1,6 +1,7 @@
 //! What all connections of one gateway share, and in whose name a link or a request acts.
 
 use std::ops::Deref;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock, Weak};
 
 use phalanx_gateway::config::NodeSettings;
@@ -40,6 +41,8 @@ pub(crate) struct ConnectionState {
     pub(crate) transactions: Transactions,
     /// Weak, because this state may outlive the socket.
     pub(crate) listed: OnceLock<Weak<ListedClient>>,
+    /// The client is azure-servicebus, the predecessor of the current SDK for Java.
+    pub(crate) is_legacy_java_sdk: AtomicBool,
 }
 
 /// A caller in a namespace, with its gateway and its connection.

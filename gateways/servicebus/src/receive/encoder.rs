@@ -20,12 +20,15 @@ pub(super) struct LinkEncoder<'a> {
     pub(super) owner: LockOwner,
     /// Peek-lock, as opposed to receive-and-delete.
     pub(super) locks: bool,
+    /// The client compares delivery tags as text.
+    pub(super) has_text_tags: bool,
 }
 
 impl Encoder for LinkEncoder<'_> {
     fn encode(&self, received: &ReceivedMessage) -> (Bytes, Bytes) {
         let lock = LockToken { owner: self.owner, token: received.token };
-        (lock.tag(), self.form.received(received, self.locks.then_some(lock), false))
+        let tag = if self.has_text_tags { lock.tag_for_text() } else { lock.tag() };
+        (tag, self.form.received(received, self.locks.then_some(lock), false))
     }
 
     fn prepare<'a>(&'a mut self, _: &'a [ReceivedMessage]) -> BoxFuture<'a, Result<(), Error>> {

@@ -5,6 +5,7 @@ mod encoder;
 mod outcomes;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use phalanx_amqp10_wire::SenderSettleMode;
 use phalanx_client::limits::CONSUMER_WINDOW_MESSAGES_MAX;
@@ -20,6 +21,9 @@ use crate::message::DeliveryForm;
 use crate::{Condition, Error, Scope, objects};
 use encoder::LinkEncoder;
 use outcomes::LinkOutcomes;
+
+/// Older gateways would take the lock token in a tag for text as a lost lock.
+const TEXT_TAG_LEVEL: u32 = 10;
 
 /// Serves a link that asks for no session.
 pub(crate) async fn serve(scope: &Scope, address: &Address, link: &mut Link) -> Result<(), Error> {
@@ -109,12 +113,15 @@ async fn encoder_for<'a>(
     entity: &Arc<Entity>,
     owner: LockOwner,
 ) -> Result<LinkEncoder<'a>, Error> {
+    let has_text_tags = scope.connection.is_legacy_java_sdk.load(Ordering::Relaxed)
+        && scope.state.level.is_at_least(TEXT_TAG_LEVEL).await;
     Ok(LinkEncoder {
         scope,
         entity: Arc::clone(entity),
         form: Box::pin(DeliveryForm::of(scope, entity)).await?,
         owner,
         locks: link.attach().snd_settle_mode != SenderSettleMode::Settled,
+        has_text_tags,
     })
 }
 

@@ -7,6 +7,7 @@ mod responses;
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use futures::future::BoxFuture;
 use phalanx_amqp10_wire::{Error as AmqpError, Value};
@@ -32,7 +33,6 @@ struct Router {
     state: Arc<State>,
     grants: Grants,
     is_go_sdk: bool,
-    is_legacy_java_sdk: bool,
     response_links: ResponseLinks,
     request_slots: Semaphore,
     /// For the links that need no token.
@@ -51,11 +51,11 @@ async fn run(state: Arc<State>, client: &mut OpenClient) -> Option<AmqpError> {
     let origin = LoginOrigin { protocol: PROTOCOL, address: client.peer.address };
     let grants = Grants::new(scope.clone(), client.login.clone(), origin);
     let product = client.open.properties.get("product").and_then(Value::as_str);
+    scope.connection.is_legacy_java_sdk.store(product == Some(LEGACY_JAVA_PRODUCT), Ordering::Relaxed);
     let router = Arc::new(Router {
         state,
         grants,
         is_go_sdk: product == Some(GO_PRODUCT),
-        is_legacy_java_sdk: product == Some(LEGACY_JAVA_PRODUCT),
         response_links: ResponseLinks::default(),
         request_slots: Semaphore::new(OPEN_REQUESTS_MAX),
         cbs_slots: Semaphore::new(links::ANONYMOUS_LINK_COUNT_MAX),

@@ -1,5 +1,6 @@
 //! The links that carry requests to `$cbs` and to the `$management` of an entity.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::StreamExt as _;
@@ -150,7 +151,8 @@ async fn manage(router: &Router, address: &Address, request: Request) -> Result<
     let entity = Address { is_management: false, ..address.clone() };
     let body = Box::pin(management::handle(&scope, &entity, request)).await?;
     // That SDK fails to cast an empty list of rules, and needs 204, which .NET takes as a failure.
-    let is_unreadable = router.is_legacy_java_sdk && body.as_ref().is_some_and(is_empty_rule_page);
+    let is_unreadable = scope.connection.is_legacy_java_sdk.load(Ordering::Relaxed)
+        && body.as_ref().is_some_and(is_empty_rule_page);
     Ok(match body.filter(|_| !is_unreadable) {
         Some(body) => Response::success(StatusCode::OK, body),
         None => Response::success(StatusCode::NO_CONTENT, Value::Null),

@@ -1,11 +1,12 @@
 //! Responses have a form that the SDK of each language can parse.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use phalanx_amqp10_wire::{DeliveryState, Value};
+use phalanx_amqp10_wire::{DeliveryState, Map, Open, Value};
+use phalanx_gateway::Peer;
 
 use crate::administration::{assert_has, call, update, xml};
-use crate::support::{Fixture, entry, message, receiver, sender};
+use crate::support::{Fixture, RawClient, entry, message, receiver, sender};
 
 #[tokio::test(start_paused = true)]
 async fn a_target_keeps_its_scheme_and_may_come_wrapped_in_another_url() {
@@ -74,4 +75,19 @@ async fn what_the_sdks_cast_is_delivered_with_their_type() {
     assert_eq!(shown.message_annotations.get("x-opt-partition-key"), Some(&Value::from("key")));
     assert_eq!(shown.application_properties.get("DeadLetterReason"), Some(&Value::from("404")));
     assert_eq!(shown.application_properties.get("DeadLetterErrorDescription"), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_legacy_sdk_for_java_gets_tags_that_differ_as_text() {
+    let fixture = Fixture::start().await;
+    fixture.create("Queue", "q", "").await;
+    fixture.native.send("q", ["m"; 300]).await.unwrap();
+    let properties = Map::new().with(Value::symbol("product"), "MSJavaClient");
+    let open = Open { properties, ..Open::default() };
+    let mut client = RawClient::new(fixture.gateway.socket(Peer::default())).open_with(open).await;
+    let link = client.attach(receiver("q")).await.unwrap();
+    let received = client.drain(link, 300).await;
+    let texts: BTreeSet<_> = received.iter().map(|one| String::from_utf8_lossy(&one.tag)).collect();
+    assert_eq!(texts.len(), 300);
+    assert_eq!(client.settle(&received[200], DeliveryState::Accepted).await, DeliveryState::Accepted);
 }
