@@ -126,6 +126,12 @@ fn describe(call: &Call<'_>, session: &Session, info: &QueueInfo) -> Value {
         "operator_policy": policy(true),
         "effective_policy_definition": declared.policy,
     });
+    // RabbitMQ shows an argument without a value in this way. An export keeps `null`, which imports exactly.
+    let mut arguments = declared.arguments.clone();
+    for value in arguments.values_mut().filter(|value| value.is_null()) {
+        *value = "undefined".into();
+    }
+    state["arguments"] = json!(arguments);
     let idle_ms = call.rates.idle_since(info).map(|time| unix_ms(time).cast_signed());
     if let Some(time) = idle_ms.and_then(DateTime::from_timestamp_millis) {
         state["idle_since"] = time.to_rfc3339_opts(SecondsFormat::Millis, false).into();

@@ -172,3 +172,10 @@ async fn a_client_is_warned_of_what_has_no_effect() {
     let report = fixture.call(r#"200 POST definitions {"vhosts":[{"name":"shop","tracing":true}]}"#).await;
     assert!(report.to_string().contains("tracing"), "{report}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_argument_of_a_queue_without_a_value_is_shown_as_undefined() {
+    let fixture = Fixture::start().await;
+    fixture.call(r#"201 PUT queues/%2F/q {"durable":true,"arguments":{"note":null}}"#).await;
+    assert_eq!(fixture.call("200 GET queues/%2F/q").await["arguments"]["note"], "undefined");
+}
