@@ -6,6 +6,7 @@ use super::call::Call;
 use super::fields::Fields;
 use super::reply::{ApiError, Reply, Result};
 use crate::topology::Session;
+use crate::topology::keys::expiry_warning;
 use crate::topology::records::Policy;
 
 pub(super) async fn answer(call: &Call<'_>, path: &[&str], is_operator: bool) -> Result<Reply> {
@@ -16,7 +17,11 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str], is_operator: bool) ->
         ("GET", [] | [_], _) => Ok(Reply::list(found)),
         ("GET", [_, _], _) => Reply::first(found),
         ("PUT", [_, name], [session]) => {
-            let is_new = session.policies().put(read(name, &call.fields()?, is_operator)?).await?;
+            let policy = read(name, &call.fields()?, is_operator)?;
+            if let Some(warning) = policy.definition.get("expires").and_then(expiry_warning) {
+                call.warn(warning);
+            }
+            let is_new = session.policies().put(policy).await?;
             session.policies().apply().await?;
             Ok(Reply::stored(is_new))
         }

@@ -10,6 +10,7 @@ use super::connections;
 use super::fields::{Fields, merged};
 use super::reply::{ApiError, Reply, Result};
 use crate::message::AmqpMessage;
+use crate::topology::keys::expiry_warning;
 use crate::topology::{
     DeclaredQueue, PARALLEL_CALLS, PolicyTarget, QueueDeclaration, QueueStatus, Session, without_line_ends,
 };
@@ -23,7 +24,12 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
     let info = find(&session, name.clone()).await?;
     match (call.method, rest, info) {
         ("PUT", [], info) => {
-            declare(&session, name, &call.fields()?).await.map(|()| Reply::stored(info.is_none()))
+            let fields = call.fields()?;
+            declare(&session, name, &fields).await?;
+            if let Some(warning) = fields.object("arguments")?.0.get("x-expires").and_then(expiry_warning) {
+                call.warn(warning);
+            }
+            Ok(Reply::stored(info.is_none()))
         }
         (_, _, None) => Err(ApiError::not_found()),
         ("GET", [], Some(info)) => {

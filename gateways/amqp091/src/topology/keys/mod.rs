@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::arguments::Arguments;
 use super::errors::{Result, precondition_failed};
-use super::queues::check_argument;
+use super::queues::{EXPIRES_MS_MAX, EXPIRES_MS_MIN, check_argument};
 use table::TABLE;
 
 /// Where a key is written.
@@ -45,6 +45,10 @@ pub(crate) fn check_arguments(place: Place, arguments: &Arguments) -> Result<()>
                 warn_if_invalid(key, value);
                 Ok(())
             }
+            (Place::Queue | Place::QuorumQueue, Some("expires")) => {
+                warn_if_expiry_is_rounded(value);
+                Ok(())
+            }
             (Place::Queue | Place::QuorumQueue, key) => {
                 key.map_or(Ok(()), |key| check_supported(Place::Queue, key))
             }
@@ -53,6 +57,22 @@ pub(crate) fn check_arguments(place: Place, arguments: &Arguments) -> Result<()>
         checked.map_err(|why| precondition_failed(format!("invalid arg '{name}': {why}")))?;
     }
     Ok(())
+}
+
+/// Why a queue with this `expires` stays for longer than in RabbitMQ.
+pub(crate) fn expiry_warning(value: &Value) -> Option<&'static str> {
+    let is_rounded = !(EXPIRES_MS_MIN..=EXPIRES_MS_MAX).contains(&value.as_u64()?);
+    is_rounded.then_some("'expires' counts as at least one second, and beyond 365 days as never")
+}
+
+/// Earlier releases took such times, and AMQP has no warning for the client.
+fn warn_if_expiry_is_rounded(value: &Value) {
+    static ROUNDED: LogLimit = LogLimit::new();
+    if let Some(warning) = expiry_warning(value)
+        && let Some(silent) = ROUNDED.admit()
+    {
+        tracing::warn!(expires_ms = %value, silent, "{warning}");
+    }
 }
 
 /// For an argument of which earlier releases took any value.
@@ -68,6 +88,9 @@ fn warn_if_invalid(key: &str, value: &Value) {
 pub(super) fn check_policy_key(key: &str, value: &Value) -> Result<(), String> {
     let keys =
         find(Place::Policy, key).ok_or_else(|| format!("'{key}' is not a recognised policy setting"))?;
+    if key == "expires" {
+        warn_if_expiry_is_rounded(value);
+    }
     match keys.effect {
         SettingEffect::Irrelevant(_) => Ok(()),
         SettingEffect::Refused(why) => Err(format!("'{key}' is not supported: {why}")),

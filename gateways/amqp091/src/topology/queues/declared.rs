@@ -40,8 +40,8 @@ const PRIORITY_BURST: u64 = 2;
 pub(super) const LENGTH_MAX: u64 = 1_000_000_000;
 pub(super) const BYTES_MAX: u64 = 64 << 40;
 pub(super) const BODY_BYTES_MAX: u64 = 16 << 20;
-const EXPIRES_MS_MIN: u64 = 1_000;
-const EXPIRES_MS_MAX: u64 = 365 * 86_400_000;
+pub(in crate::topology) const EXPIRES_MS_MIN: u64 = 1_000;
+pub(in crate::topology) const EXPIRES_MS_MAX: u64 = 365 * 86_400_000;
 /// How long the consumers of a gateway that is away keep their messages. A change of leaders must fit.
 pub(crate) const RESUME: Duration = Duration::from_secs(10);
 /// Longest wait for the end of such a consumer. The cluster keeps that of a silent node for about a minute.
