@@ -10,6 +10,7 @@ use super::connections;
 use super::fields::{Fields, merged};
 use super::reply::{ApiError, Reply, Result};
 use crate::message::AmqpMessage;
+use crate::topology::keys::expiry_warning;
 use crate::topology::{
     DeclaredQueue, PARALLEL_CALLS, PolicyTarget, QueueDeclaration, QueueStatus, Session, without_line_ends,
 };
@@ -23,7 +24,12 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
     let info = find(&session, name.clone()).await?;
     match (call.method, rest, info) {
         ("PUT", [], info) => {
-            declare(&session, name, &call.fields()?).await.map(|()| Reply::stored(info.is_none()))
+            let fields = call.fields()?;
+            declare(&session, name, &fields).await?;
+            if let Some(warning) = fields.object("arguments")?.0.get("x-expires").and_then(expiry_warning) {
+                call.warn(warning);
+            }
+            Ok(Reply::stored(info.is_none()))
         }
         (_, _, None) => Err(ApiError::not_found()),
         ("GET", [], Some(info)) => {
@@ -126,6 +132,12 @@ fn describe(call: &Call<'_>, session: &Session, info: &QueueInfo) -> Value {
         "operator_policy": policy(true),
         "effective_policy_definition": declared.policy,
     });
+    // RabbitMQ shows an argument without a value in this way. An export keeps `null`, which imports exactly.
+    let mut arguments = declared.arguments.clone();
+    for value in arguments.values_mut().filter(|value| value.is_null()) {
+        *value = "undefined".into();
+    }
+    state["arguments"] = json!(arguments);
     let idle_ms = call.rates.idle_since(info).map(|time| unix_ms(time).cast_signed());
     if let Some(time) = idle_ms.and_then(DateTime::from_timestamp_millis) {
         state["idle_since"] = time.to_rfc3339_opts(SecondsFormat::Millis, false).into();

@@ -7,6 +7,7 @@ mod responses;
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use futures::future::BoxFuture;
 use phalanx_amqp10_wire::{Error as AmqpError, Value};
@@ -24,6 +25,8 @@ use responses::ResponseLinks;
 const OPEN_REQUESTS_MAX: usize = 64;
 /// The `product` in the open frame of the SDK for Go.
 const GO_PRODUCT: &str = "MSGolangClient";
+/// The `product` of azure-servicebus, the predecessor of the current SDK for Java.
+const LEGACY_JAVA_PRODUCT: &str = "MSJavaClient";
 
 /// What the links of an open connection share.
 struct Router {
@@ -47,10 +50,12 @@ async fn run(state: Arc<State>, client: &mut OpenClient) -> Option<AmqpError> {
     let scope = Scope::new(&state, namespace, Caller::default());
     let origin = LoginOrigin { protocol: PROTOCOL, address: client.peer.address };
     let grants = Grants::new(scope.clone(), client.login.clone(), origin);
+    let product = client.open.properties.get("product").and_then(Value::as_str);
+    scope.connection.is_legacy_java_sdk.store(product == Some(LEGACY_JAVA_PRODUCT), Ordering::Relaxed);
     let router = Arc::new(Router {
         state,
         grants,
-        is_go_sdk: client.open.properties.get("product").and_then(Value::as_str) == Some(GO_PRODUCT),
+        is_go_sdk: product == Some(GO_PRODUCT),
         response_links: ResponseLinks::default(),
         request_slots: Semaphore::new(OPEN_REQUESTS_MAX),
         cbs_slots: Semaphore::new(links::ANONYMOUS_LINK_COUNT_MAX),

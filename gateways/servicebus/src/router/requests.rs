@@ -1,5 +1,6 @@
 //! The links that carry requests to `$cbs` and to the `$management` of an entity.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::StreamExt as _;
@@ -148,10 +149,18 @@ async fn manage(router: &Router, address: &Address, request: Request) -> Result<
     };
     let scope = router.grants.authorize(Some(&Need::new(address, Some(right))))?;
     let entity = Address { is_management: false, ..address.clone() };
-    Ok(match Box::pin(management::handle(&scope, &entity, request)).await? {
+    let body = Box::pin(management::handle(&scope, &entity, request)).await?;
+    // That SDK fails to cast an empty list of rules, and needs 204, which .NET takes as a failure.
+    let is_unreadable = scope.connection.is_legacy_java_sdk.load(Ordering::Relaxed)
+        && body.as_ref().is_some_and(is_empty_rule_page);
+    Ok(match body.filter(|_| !is_unreadable) {
         Some(body) => Response::success(StatusCode::OK, body),
         None => Response::success(StatusCode::NO_CONTENT, Value::Null),
     })
+}
+
+fn is_empty_rule_page(body: &Value) -> bool {
+    matches!(body.as_map().and_then(|map| map.get("rules")).and_then(Value::as_list), Some([]))
 }
 
 impl Request {

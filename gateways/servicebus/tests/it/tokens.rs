@@ -307,7 +307,7 @@ async fn go_learns_of_a_missing_entity_from_a_valid_token_and_others_from_their_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_token_for_a_path_below_an_entity_does_not_cover_its_messages() {
+async fn a_token_for_a_url_covers_only_that_url_unless_an_entity_has_its_name() {
     let (fixture, _client, _) = start().await;
     put_queue(&fixture, "jobs/messages", "host: localhost", "").await;
     for (path, target, status) in [
@@ -317,13 +317,48 @@ async fn a_token_for_a_path_below_an_entity_does_not_cover_its_messages() {
         ("jobs/messages", "DELETE /jobs/messages/head", 401),
         ("jobs/messages", "DELETE /jobs/messages/1/7da9cfd5-40d5-4bb1-8d64-ec5a52e1c547", 401),
         ("jobs/messages", "POST /jobs/messages/messages", 201),
-        // Its holder gains nothing by deleting the entity.
+        // Its holder cannot receive by deleting the entity.
         ("jobs/messages", "DELETE /jobs/messages", 200),
         ("jobs/messages", "DELETE /jobs/messages/head", 401),
         ("jobs", "DELETE /jobs/messages/head", 200),
+        ("Jobs2/messages?timeout=60", "POST /jobs2/Messages?timeout=60", 201),
+        ("jobs2/messages", "POST /jobs/messages", 401),
+        ("jobs2/messages", "DELETE /jobs2", 401),
+        ("jobs2/messages/head", "POST /jobs2/messages", 401),
+        ("jobs2/messages/head", "DELETE /jobs2/messages/head", 200),
     ] {
         let header = format!("authorization: {}", token(&format!("https://localhost/{path}")));
         let response = fixture.gateway.http(target, &["host: localhost", header.as_str()], "m").await;
         assert_eq!(response.status, status, "{path}: {target}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_setting_keeps_the_administration_api_for_those_who_may_manage() {
+    for reads_need_manage in [false, true] {
+        let mut settings = Settings::default();
+        settings.reads_need_manage = reads_need_manage;
+        let fixture = Fixture::start_with(settings, OneManager(Arc::default())).await;
+        let [ann, bob] = ["user:ann", "user:bob"]
+            .map(|user| format!("authorization: {}", signed(user, "secret", "localhost", 100)));
+        for (target, kind) in [("PUT /t", "Topic"), ("PUT /t/subscriptions/s", "Subscription")] {
+            assert_eq!(fixture.gateway.http(target, &[ann.as_str()], &entry(kind, "")).await.status, 201);
+        }
+        assert_eq!(fixture.gateway.http("GET /missing", &[bob.as_str()], "").await.status, 404);
+        for (target, words) in [
+            ("GET /t", ">Manage,EntityRead claims required"),
+            ("GET /$Resources/Topics", ">Manage,EntityRead claims required"),
+            ("GET /t/subscriptions", "for 'EnumerateSubscriptions' operation"),
+            ("GET /t/subscriptions/s", "for 'GetSubscription'"),
+            ("GET /t/subscriptions/s/rules", "Manage,EntityRead"),
+            ("DELETE /t/subscriptions/s", "for 'DeleteSubscription'"),
+            ("DELETE /t", "Manage,EntityDelete."),
+        ] {
+            let response = fixture.gateway.http(target, &[bob.as_str()], "").await;
+            let is_refused = reads_need_manage || target.starts_with("DELETE");
+            assert_eq!(response.status, if is_refused { 401 } else { 200 }, "{target}");
+            assert_eq!(response.text.contains(words), reads_need_manage, "{}", response.text);
+            assert_eq!(fixture.gateway.http(target, &[ann.as_str()], "").await.status, 200, "{target}");
+        }
     }
 }

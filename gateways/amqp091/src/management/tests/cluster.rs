@@ -135,3 +135,49 @@ async fn what_a_release_took_without_effect_stays_accepted() {
         fixture.call(line).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_policy_for_delayed_retries_needs_a_minimum_which_an_operator_can_raise() {
+    let fixture = Fixture::start().await;
+    for (request, definition) in [
+        ("400 PUT policies", json!({"delayed-retry-type": "all"})),
+        ("400 PUT policies", json!({"delayed-retry-min": 5, "delayed-retry-max": 4})),
+        ("201 PUT policies", json!({"delayed-retry-type": "all", "delayed-retry-min": 5})),
+        ("201 PUT operator-policies", json!({"delayed-retry-min": 9})),
+    ] {
+        let policy = json!({"pattern": "q", "apply-to": "queues", "definition": definition});
+        fixture.call(&format!("{request}/%2F/p {policy}")).await;
+    }
+    fixture.call(r#"201 PUT queues/%2F/q {"durable":true,"type":"quorum"}"#).await;
+    let queue = fixture.call("200 GET queues/%2F/q").await;
+    assert_eq!(queue["effective_policy_definition"]["delayed-retry-min"], 9);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_is_warned_of_what_has_no_effect() {
+    let fixture = Fixture::start().await;
+    for (method, path, body, word) in [
+        ("PUT", "/api/vhosts/shop", r#"{"tracing":true}"#, "tracing"),
+        ("PUT", "/api/vhosts/shop", r#"{"protected_from_deletion":1}"#, "protected"),
+        ("PUT", "/api/users/ann", r#"{"tags":"impersonator"}"#, "impersonator"),
+        ("PUT", "/api/policies/shop/p", r#"{"pattern":"x","definition":{"expires":100}}"#, "expires"),
+        ("PUT", "/api/queues/%2F/q", r#"{"arguments":{"x-expires":100}}"#, "expires"),
+        ("GET", "/api/queues?lengths_age=60&lengths_incr=5", "", "samples"),
+    ] {
+        let request = http::Request::builder().method(method).uri(path);
+        let request =
+            request.header("authorization", "Basic Z3Vlc3Q6Z3Vlc3Q=").body(bytes::Bytes::from(body));
+        let response = fixture.api.respond(request.unwrap()).await;
+        assert!(response.status().is_success(), "{response:?}");
+        assert!(response.headers()["warning"].to_str().unwrap().contains(word), "{response:?}");
+    }
+    let report = fixture.call(r#"200 POST definitions {"vhosts":[{"name":"shop","tracing":true}]}"#).await;
+    assert!(report.to_string().contains("tracing"), "{report}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_argument_of_a_queue_without_a_value_is_shown_as_undefined() {
+    let fixture = Fixture::start().await;
+    fixture.call(r#"201 PUT queues/%2F/q {"durable":true,"arguments":{"note":null}}"#).await;
+    assert_eq!(fixture.call("200 GET queues/%2F/q").await["arguments"]["note"], "undefined");
+}
