@@ -1,6 +1,6 @@
 //! `phalanx cluster upgrade`: shows what a higher feature level changes, and raises the level (ADR 0087).
 
-use std::io::{IsTerminal as _, stderr, stdin};
+use std::io::{IsTerminal as _, stdin};
 use std::time::Duration;
 
 use phalanx_client::{Client, NodeReport, Upgrade};
@@ -14,7 +14,7 @@ use super::node_list;
 use crate::args::CommonArgs;
 use crate::command::connect;
 use crate::command::queue::confirm;
-use crate::terminal::output::{Failure, Outcome, note, show};
+use crate::terminal::output::{Failure, Outcome, is_attended, note, show};
 
 /// Longest time for reading the objects of all namespaces.
 const PREVIEW_WAIT_MAX: Duration = Duration::from_secs(120);
@@ -83,7 +83,7 @@ pub(super) async fn run(dry_run: bool, yes: bool, common: &CommonArgs) -> Outcom
     }
     lines.iter().for_each(|line| note(line));
     let may_change_objects = !json.gaps.is_empty() || json.objects.iter().any(|object| !object.dormant);
-    if may_change_objects && stdin().is_terminal() && stderr().is_terminal() {
+    if may_change_objects && stdin().is_terminal() && is_attended() {
         confirm(yes, "Upgrade? There is no way back.")?;
     }
     let Upgrade { feature_level, newest_level, older_nodes } = client.admin().upgrade().await?;
