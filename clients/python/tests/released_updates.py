@@ -22,7 +22,6 @@ with phalanx.Client(os.environ["PHALANX_SERVERS"].split(",")) as client:
     admin, queue, topic = client.admin, sys.argv[1], sys.argv[1] + ".log"
     admin.update_queue(queue, replace(admin.queue_info(queue).queue.settings, {}))
     admin.update_topic(topic, replace(admin.topic_info(topic).topic.settings, {}))
-    admin.update_subscription(topic, "s", replace(admin.list_subscriptions(topic)[0].settings, {}))
 """
 
 
@@ -39,29 +38,16 @@ def check(cluster, release, directory):
     def update(*changes):
         command = [sys.executable, "-c", PROGRAM.format(*changes), release]
         subprocess.run(command, env=variables | {"PYTHONPATH": directory}, check=True)
-        return read()
+        return ask(f"queue info {release}")["settings"], ask(f"topic info {release}.log")["settings"]
 
-    def read():
-        lines = [f"queue info {release}", f"topic info {release}.log", f"queue info {release}.log/s"]
-        return [ask(line)["settings"] for line in lines]
-
-    ask(f"queue create {release} --forward-to next --forward-paused")
-    ask(f"topic create {release}.log --compact --key-ttl 1h --refuses-forwarded")
-    ask(f"subscription create {release}.log s --forward-to next")
-    queue, topic, subscription = read()
-    for _ in range(2):
-        found = update("lease=45", "length_max=7", "lease=45")
-        lease = {"lease_ms": 45_000}
-        assert found == [queue | lease, topic | {"length_max": 7}, subscription | lease], found
+    queue = ask(f"queue create {release} --count-all-deliveries --forward-to next --forward-paused")["settings"]
+    topic = ask(f"topic create {release}.log --compact --key-ttl 1h --refuses-forwarded")["settings"]
+    found = update("lease=45", "length_max=7")
+    assert found == (queue | {"lease_ms": 45_000}, topic | {"length_max": 7}), found
     if release == "f1fe735b":
-        changes = ["forward_to=None, lease=9", "key_ttl=None, length_max=9", "forward_to=None, lease=9"]
-        queue, topic, subscription = update(*changes)
+        queue, topic = update("forward_to=None", "key_ttl=None")
         assert not queue["forward_to"] and queue["forward_paused"], queue
         assert not topic["key_ttl_ms"] and topic["refuses_forwarded"], topic
-        assert not subscription["forward_to"] and not subscription["backoff_on_expiry"], subscription
-        assert update(*changes) == [queue, topic, subscription]
-        update("forward_dedup_by='id'", "forward_dedup_by='id'", "")
-        assert update("forward_dedup_by=None", "forward_dedup_by=None", "") == [queue, topic, subscription]
     print(f"ok: {release}")
 
 

@@ -55,7 +55,7 @@ fn level_of(kind: ResourceKind, setting: &Setting) -> u32 {
     if kind == ResourceKind::Topic && setting.key == "expires" { SECTIONS_LEVEL } else { setting.level }
 }
 
-/// Whether a setting makes messages end sooner beside `others`. Nodes have the same rule for updates.
+/// Whether a setting makes messages end sooner beside `others`.
 fn discards(setting: &Setting, others: &SettingValues) -> bool {
     match setting.key {
         "count_all_deliveries"

@@ -21,13 +21,12 @@ async fn each_release_replaces_only_its_own_settings_through_every_node() {
     };
     for node in 1..=3 {
         for (index, (agent, lease_ms, count_all_deliveries, expected)) in [
-            ("phalanx-rust/0.1.0", 45_000, false, (false, "next")),
+            ("phalanx-rust/0.1.0", 45_000, false, (true, "next")),
             ("phalanx-rust/0.1.0", 0, false, (false, "next")),
             ("phalanx-rust/0.1.0", 0, true, (true, "next")),
             ("billing/2 phalanx-rust/0.2.0", 45_000, false, (false, "")),
             ("grpc-python", 45_000, true, (true, "next")),
-            ("grpc-python", 0, true, (true, "next")),
-            ("grpc-python", 0, false, (false, "")),
+            ("grpc-python", 0, true, (true, "")),
         ]
         .into_iter()
         .enumerate()
@@ -94,41 +93,5 @@ async fn the_plain_calls_keep_the_extra_settings_and_the_extended_ones_clear_the
     all.create_subscription("t", "s", subscription.clone(), None, Annotations::new()).await.unwrap();
     admin.update_subscription("t", "s", SubscriptionSettings::default(), None).await.unwrap();
     assert_eq!(all.subscription("t", "s").await.unwrap().extra, subscription.extra);
-    cluster.stop_all().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_sends_back_all_that_it_has_read_can_clear_and_change_in_one_call() {
-    let mut cluster = TestCluster::started(3).await;
-    let admin = client(&cluster).await.admin();
-    for node in 1..=3 {
-        for (name, agent, echoes, expected) in [
-            ("older", "grpc-python-asyncio/1", false, Some("next")),
-            ("newer", "grpc-python-asyncio/1", true, None),
-            ("generated", "grpc-go/1", true, None),
-        ] {
-            let endpoint = Endpoint::from_shared(cluster.client_address(node)).unwrap();
-            let channel: phalanx_proto::channel::Channel =
-                endpoint.user_agent(agent).unwrap().connect_lazy().into();
-            let mut queues = QueuesClient::new(channel);
-            let name = format!("{name}{node}");
-            let settings = Some(v1::QueueSettings { forward_to: "next".into(), ..Default::default() });
-            let create = v1::CreateQueueRequest { name: name.clone(), settings, ..Default::default() };
-            let mut read = queues.create_queue(create).await.unwrap().into_inner().settings.unwrap();
-            read.lease_ms = 45_000;
-            read.forward_to.clear();
-            if !echoes {
-                read.forward_dedup_by.clear();
-            }
-            let update =
-                v1::UpdateQueueRequest { name: name.clone(), settings: Some(read), ..Default::default() };
-            for run in ["first", "second"] {
-                queues.update_queue(update.clone()).await.unwrap();
-                let stored = admin.extended().queue_info(&name).await.unwrap().queue().settings().extra;
-                assert_eq!(stored.forward_to.as_deref(), expected, "{name}, {run} run");
-                assert_eq!(stored.forward_dedup_by, None, "{name}, {run} run");
-            }
-        }
-    }
     cluster.stop_all().await;
 }

@@ -6,35 +6,66 @@
 use std::ops::RangeInclusive;
 
 use super::policies::{SettingFields, fields_of, own_settings_of, settings_from};
+use super::settings::check_fixed;
 use super::upgrade::{SQS_FIFO_SUFFIX, SQS_TENANT_HEADER};
 use super::{Catalog, QueueEntry};
-use crate::command::{Overflow, PutPolicy, QueueKind, QueueSettings, SETTING_RULES};
-use crate::feature_level::HOLDS_LEVEL;
+use crate::command::{Annotations, PutPolicy, QueueKind, QueueSettings, SETTING_RULES, UpdateQueue};
+use crate::feature_level::{GATEWAY_OPTIONS_LEVEL, HOLDS_LEVEL};
 
 /// The first words of the annotations that gateways write.
 const GATEWAY_WORDS: [&str; 8] = ["amqp", "amqp10", "ibmmq", "kafka", "pubsub", "servicebus", "sns", "sqs"];
 
-impl QueueEntry {
-    /// The settings of an update, with those of this row that the sender does not know. It knows the settings
-    /// up to one of the feature levels `levels`. A repeated update has the result of the first.
-    #[must_use]
-    pub fn complete_update(&self, sent: &QueueSettings, levels: RangeInclusive<u32>) -> QueueSettings {
-        let (lowest, highest) = levels.into_inner();
-        // A protocol's guarantees depend on the later settings, so a doubt must not clear them.
-        let highest = if is_of_gateway(self) { lowest } else { highest };
-        complete(self.kind(), sent, &own_settings_of(self), (lowest, highest))
-    }
-}
-
 impl Catalog {
-    /// As [`QueueEntry::complete_update`], for a policy that may replace one of its name.
+    /// The settings of an update of `row`, with those of the row that the sender does not know. It knows the
+    /// settings up to one of the feature levels `levels`: the lowest with which the update changes something.
+    /// Also returns the names of the settings that only this guess clears.
     #[must_use]
-    pub fn complete_policy(&self, policy: &PutPolicy, levels: RangeInclusive<u32>) -> QueueSettings {
+    pub fn complete_update(
+        &self,
+        row: &QueueEntry,
+        update: &UpdateQueue,
+        annotations: Option<&Annotations>,
+        levels: RangeInclusive<u32>,
+    ) -> (QueueSettings, Vec<&'static str>) {
+        let (mut lowest, mut highest) = levels.into_inner();
+        if annotations.is_some() {
+            // They were released together with the settings of this level.
+            lowest = lowest.max(highest.min(GATEWAY_OPTIONS_LEVEL));
+        }
+        let is_retry = update.if_version != 0 && update.if_version != row.version;
+        let changes_conditions = row
+            .source
+            .as_ref()
+            .is_some_and(|source| source.pattern != update.pattern || source.filter != update.filter);
+        let changes_annotations = annotations.is_some_and(|new| *new != row.annotations);
+        // The guarantees of a gateway's protocol depend on the later settings, so no guess may clear them.
+        if is_retry || changes_conditions || changes_annotations || is_of_gateway(row) {
+            highest = lowest;
+        }
+        let before = without_derived(&row.settings);
+        let changes = |wanted: &QueueSettings| {
+            self.settings_after_update(row, wanted).is_none_or(|after| without_derived(&after) != before)
+        };
+        complete(row.kind(), &update.settings, &own_settings_of(row), (lowest, highest), &changes)
+    }
+
+    /// As [`Self::complete_update`], for a policy that may replace one of its name.
+    #[must_use]
+    pub fn complete_policy(
+        &self,
+        policy: &PutPolicy,
+        levels: RangeInclusive<u32>,
+    ) -> (QueueSettings, Vec<&'static str>) {
         let policies = self.policies(&policy.namespace);
         let Some(before) = policies.iter().find(|before| before.name == policy.name) else {
-            return policy.settings.clone();
+            return (policy.settings.clone(), Vec::new());
         };
-        complete(QueueKind::Queue, &policy.settings, &before.settings, levels.into_inner())
+        let changes = |wanted: &QueueSettings| {
+            policy.pattern != before.pattern
+                || policy.precedence != before.precedence
+                || *wanted != without_derived(&before.settings)
+        };
+        complete(QueueKind::Queue, &policy.settings, &before.settings, levels.into_inner(), &changes)
     }
 }
 
@@ -43,42 +74,33 @@ fn complete(
     sent: &QueueSettings,
     stored: &QueueSettings,
     (lowest, highest): (u32, u32),
-) -> QueueSettings {
+    changes: &dyn Fn(&QueueSettings) -> bool,
+) -> (QueueSettings, Vec<&'static str>) {
     let lowest = lowest.max(level_of(kind, sent));
-    let mut fields = fields_of(&without_derived(stored));
-    let in_doubt = fields_of(&kept_in_doubt(kind, sent, stored));
-    fields.retain(|number, bytes| {
-        let alone = SettingFields::from([(*number, bytes.clone())]);
-        let level = level_of(kind, &settings_from(&alone));
-        level > lowest && (level > highest || in_doubt.contains_key(number))
-    });
-    fields.extend(fields_of(sent));
-    settings_from(&fields)
-}
-
-/// What stays if the sender may have cleared it, or may not know it: all that discards no message.
-fn kept_in_doubt(kind: QueueKind, sent: &QueueSettings, stored: &QueueSettings) -> QueueSettings {
-    // An empty update asks for all defaults. That of a subscription may only be meant for its filter.
-    if *sent == QueueSettings::default() && kind != QueueKind::Subscription {
-        return QueueSettings::default().with_fixed_of(stored);
-    }
-    let mut kept = QueueSettings {
-        count_all_deliveries: false,
-        dead_letter_on: 0,
-        key_ttl_ms: 0,
-        compacted_bytes: 0,
-        message_ttl_ms: 0,
-        expires_ms: 0,
-        // A topic has it only together with `expires_ms`.
-        expires_counts_sends: stored.expires_counts_sends && kind != QueueKind::Topic,
-        ttl_retroactive: stored.ttl_retroactive && sent.ttl_ms == 0,
-        ..stored.clone()
+    let completed = |level: u32| {
+        let mut fields = fields_of(&without_derived(stored));
+        fields.retain(|number, bytes| {
+            let alone = SettingFields::from([(*number, bytes.clone())]);
+            level_of(kind, &settings_from(&alone)) > level
+        });
+        fields.extend(fields_of(sent));
+        settings_from(&fields)
     };
-    if sent.overflow() != Overflow::Reject {
-        kept.ready_max = 0;
-        kept.ready_bytes_max = 0;
+    let cautious = completed(lowest);
+    if lowest >= highest || changes(&cautious) {
+        return (cautious, Vec::new());
     }
-    kept
+    // A sender that knew a fixed setting would have sent it.
+    let guessed = (lowest + 1..=highest)
+        .map(completed)
+        .find(|wanted| check_fixed(stored, wanted).is_ok() && changes(wanted))
+        .unwrap_or_else(|| cautious.clone());
+    let cleared = SETTING_RULES
+        .iter()
+        .filter(|rule| (rule.value)(&guessed) != (rule.value)(&cautious))
+        .map(|rule| rule.name)
+        .collect();
+    (guessed, cleared)
 }
 
 /// The feature level of the newest setting that is set.
@@ -122,6 +144,11 @@ mod tests {
         QueueEntry { name: name.into(), version: 2, settings: settings.resolved(), ..QueueEntry::default() }
     }
 
+    fn guess(row: &QueueEntry, settings: QueueSettings, if_version: u64) -> QueueSettings {
+        let update = UpdateQueue { settings, if_version, ..UpdateQueue::default() };
+        Catalog::new().complete_update(row, &update, None, 1..=9).0
+    }
+
     #[test]
     fn every_setting_stays_below_its_level_and_is_cleared_from_it_on() {
         let nothing = QueueSettings::default();
@@ -130,7 +157,8 @@ mod tests {
             uint64::encode(number, &1, &mut forms[0]);
             string::encode(number, &"x".to_owned(), &mut forms[1]);
             for stored in forms.iter().filter_map(|form| QueueSettings::decode(form.as_slice()).ok()) {
-                let after = |level| complete(QueueKind::Queue, &nothing, &stored, (level, level));
+                let after =
+                    |level| complete(QueueKind::Queue, &nothing, &stored, (level, level), &|_| true).0;
                 let level = level_of(QueueKind::Queue, &stored);
                 assert_eq!(after(level - 1), without_derived(&stored), "field {number}");
                 assert_eq!(after(level), nothing, "field {number}");
@@ -139,24 +167,34 @@ mod tests {
     }
 
     #[test]
-    fn a_doubt_clears_only_what_discards_messages_however_often_the_update_comes() {
+    fn an_unknown_sender_clears_only_what_its_update_can_be_meant_for() {
         let nothing = QueueSettings::default;
-        let stored = QueueSettings { ready_max: 2, forward_to: "next".into(), ..nothing() };
-        let dropping = QueueSettings { overflow: Overflow::DropOldest.into(), ..nothing() };
-        for (name, sent, highest, expected) in [
-            ("q", QueueSettings { lease_ms: 45, ..nothing() }, 9, (2, "next")),
-            ("q", QueueSettings { priority_burst: 1, ..nothing() }, 9, (0, "")),
-            ("q", dropping.clone(), 9, (0, "next")),
-            ("q", dropping, 8, (2, "next")),
-            ("q", nothing(), 9, (0, "")),
-            ("q", nothing(), 8, (2, "next")),
-            ("q.fifo", nothing(), 9, (2, "next")),
-        ] {
-            let first = row(name, &stored).complete_update(&sent, 1..=highest);
-            assert_eq!((first.ready_max, first.forward_to.as_str()), expected, "{sent:?}");
-            assert_eq!(row(name, &first).complete_update(&sent, 1..=highest), first);
-        }
-        let partitioned = QueueSettings { parts: 2, ..nothing() };
-        assert_eq!(row("q", &partitioned).complete_update(&nothing(), 1..=9), partitioned);
+        let limited = QueueSettings { ready_max: 2, ..nothing() };
+        let queue = row("q", &limited);
+        assert_eq!(guess(&queue, QueueSettings { lease_ms: 45, ..nothing() }, 2).ready_max, 2);
+        assert_eq!(guess(&queue, QueueSettings { priority_burst: 1, ..nothing() }, 2).ready_max, 0);
+        assert_eq!(guess(&queue, nothing(), 2), nothing());
+        assert_eq!(guess(&queue, nothing(), 1), limited, "a retry");
+        assert_eq!(guess(&row("q.fifo", &limited), nothing(), 2), limited);
+        let counting = QueueSettings { count_all_deliveries: true, ..limited.clone() };
+        assert_eq!(guess(&row("q", &counting), nothing(), 2), limited);
+        assert_eq!(guess(&row("q.fifo", &counting), nothing(), 2), counting);
+        let partitioned = QueueSettings { parts: 2, ..limited };
+        assert_eq!(guess(&row("q", &partitioned), nothing(), 2), partitioned);
+    }
+
+    /// A program that does not know `ready_max` sends the same update as one that means to clear it.
+    #[test]
+    fn a_repeated_update_cannot_be_told_from_one_that_clears_so_the_cleared_settings_are_named() {
+        let sent = QueueSettings { lease_ms: 45, ..QueueSettings::default() };
+        let update = UpdateQueue { settings: sent.clone(), ..UpdateQueue::default() };
+        let run = |stored: &QueueSettings, levels: RangeInclusive<u32>| {
+            Catalog::new().complete_update(&row("q", stored), &update, None, levels)
+        };
+        let limited = QueueSettings { ready_max: 2, ..QueueSettings::default() };
+        let both = QueueSettings { ready_max: 2, ..sent.clone() };
+        assert_eq!(run(&limited, 1..=9), (both.clone(), vec![]));
+        assert_eq!(run(&both, 1..=9), (sent.clone(), vec!["ready_max"]));
+        assert_eq!(run(&both, 9..=9), (sent, vec![]), "a known level leaves no doubt");
     }
 }

@@ -193,7 +193,7 @@ def login(
     return lambda: basic
 
 
-def _options(settings: Settings) -> List[Tuple[str, object]]:
+def _options(settings: Settings) -> List[Tuple[str, int]]:
     milliseconds = {
         "grpc.keepalive_time_ms": settings.keepalive_interval,
         "grpc.keepalive_timeout_ms": settings.keepalive_timeout,
@@ -203,10 +203,7 @@ def _options(settings: Settings) -> List[Tuple[str, object]]:
         # A pod comes back under another address, and gRPC would keep the old one for 30 s.
         "grpc.dns_min_time_between_resolutions_ms": limits.RECONNECT_MAX_S,
     }
-    return [
-        *((name, max(1, round(seconds * 1000))) for name, seconds in milliseconds.items()),
-        # Without it, a node takes this for an older client, and marks the settings in its responses.
-        ("grpc.primary_user_agent", f"phalanx-python/level-{limits.SETTINGS_LEVEL}"),
+    return [(name, max(1, round(seconds * 1000))) for name, seconds in milliseconds.items()] + [
         ("grpc.keepalive_permit_without_calls", 1),
         ("grpc.http2.max_pings_without_data", 0),
         ("grpc.max_receive_message_length", limits.DECODE_BYTES_MAX),

@@ -118,7 +118,7 @@ impl<Q: UnaryMessage> AdminCall<'_, Q> {
     {
         Box::pin(async move {
             let serve = |replica| any_call::erase(serve(replica));
-            Ok(self.marked(any_call::restore(self.to_any::<A>(kind).at_catalog(&serve).await?)))
+            Ok(any_call::restore(self.to_any::<A>(kind).at_catalog(&serve).await?))
         })
     }
 
@@ -137,7 +137,7 @@ impl<Q: UnaryMessage> AdminCall<'_, Q> {
     {
         Box::pin(async move {
             let serve = |replica, entry| any_call::erase(serve(replica, entry));
-            Ok(self.marked(any_call::restore(self.to_any::<A>(kind).at_queue(name, expected, &serve).await?)))
+            Ok(any_call::restore(self.to_any::<A>(kind).at_queue(name, expected, &serve).await?))
         })
     }
 
@@ -152,12 +152,12 @@ impl<Q: UnaryMessage> AdminCall<'_, Q> {
         A: UnaryMessage,
         F: Future<Output = Result<A, Status>> + Send + 'a,
     {
-        let Self { state, ref caller, ref namespace, deadline, rule, ref request, .. } = *self;
+        let Self { state, ref caller, ref namespace, deadline, rule, ref request } = *self;
         serve_at_leader(QueueCall { state, caller, rule, namespace, queue, deadline, kind }, request, serve)
     }
 
     fn to_any<A: UnaryMessage>(&self, kind: CallKind) -> AnyCall<'_> {
-        let Self { state, ref caller, ref namespace, deadline, rule, ref request, .. } = *self;
+        let Self { state, ref caller, ref namespace, deadline, rule, ref request } = *self;
         AnyCall { state, caller, rule, namespace, deadline, kind, request: AnyRequest::new::<A>(request) }
     }
 }

@@ -6,7 +6,7 @@
 use std::any::Any;
 
 use phalanx_proto::v1;
-use phalanx_state_machine::command::{QueueKind, QueueSettings};
+use phalanx_state_machine::command::{Annotations, QueueKind, UpdateQueue};
 
 use super::{known_levels, settings_diff};
 use crate::auth::audit::recent::{AuditEntry, EntryKind};
@@ -100,15 +100,20 @@ fn describe_settings(state: &NodeState, asked: &dyn Any, entry: &mut AuditEntry)
     // An update replaces all settings, and those that it leaves out come from policies and defaults. So only
     // a comparison of the settings in force shows what it changes. If this node's copy of the catalog lags,
     // the entry lists what was asked for.
-    let replaced = |version: u64, wanted: QueueSettings, known: Option<v1::KnownSettings>| {
+    let replaced = |update: UpdateQueue,
+                    annotations: Option<v1::Annotations>,
+                    known: Option<v1::KnownSettings>| {
+        let annotations: Option<Annotations> = annotations.map(|all| all.entries.into_iter().collect());
         state.catalog().group.read(|machine| {
             let catalog = machine.catalog_state()?;
             let row = catalog.lookup(&entry.namespace, &entry.name)?;
-            let row = Some(row).filter(|row| version == 0 || row.version == version)?;
-            let wanted = row.complete_update(&wanted, known_levels(known));
+            let row = Some(row).filter(|row| update.if_version == 0 || row.version == update.if_version)?;
+            let (wanted, _) =
+                catalog.complete_update(row, &update, annotations.as_ref(), known_levels(known));
             Some([row.settings.clone(), catalog.settings_after_update(row, &wanted)?])
         })
     };
+    let update = |if_version, settings| UpdateQueue { if_version, settings, ..UpdateQueue::default() };
     let mut detail = String::new();
     match_request!(asked {
         CreateQueueRequest => detail = settings_diff::describe(None, asked.settings.as_ref()),
@@ -120,19 +125,24 @@ fn describe_settings(state: &NodeState, asked: &dyn Any, entry: &mut AuditEntry)
         },
         UpdateQueueRequest => {
             let wanted = settings_from_proto(asked.settings.clone());
-            let both = replaced(asked.if_version, wanted, asked.known);
+            let both = replaced(update(asked.if_version, wanted), asked.annotations.clone(), asked.known);
             let both = both.map(|both| both.each_ref().map(settings_to_proto));
             detail = settings_diff::describe(both, asked.settings.as_ref());
         },
         UpdateTopicRequest => {
             let wanted = topic_settings_from_proto(asked.settings.clone().unwrap_or_default());
-            let both = replaced(asked.if_version, wanted, asked.known);
+            let both = replaced(update(asked.if_version, wanted), asked.annotations.clone(), asked.known);
             let both = both.map(|both| both.each_ref().map(topic_settings_to_proto));
             detail = settings_diff::describe(both, asked.settings.as_ref());
         },
         UpdateSubscriptionRequest => {
             let wanted = subscription_settings_from_proto(asked.settings.clone().unwrap_or_default());
-            let both = replaced(asked.if_version, wanted, asked.known);
+            let wanted = UpdateQueue {
+                pattern: asked.pattern.clone(),
+                filter: asked.filter.clone(),
+                ..update(asked.if_version, wanted)
+            };
+            let both = replaced(wanted, asked.annotations.clone(), asked.known);
             let both = both.map(|both| both.each_ref().map(subscription_settings_to_proto));
             detail = settings_diff::describe(both, asked.settings.as_ref());
             let row = router::find_queue_local(state, &entry.namespace, &entry.name);

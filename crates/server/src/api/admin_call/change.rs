@@ -7,7 +7,9 @@ use phalanx_proto::any_message::UnaryMessage;
 use phalanx_proto::v1;
 use phalanx_state_machine::catalog::records::RecordSelection;
 use phalanx_state_machine::catalog::{Catalog, QueueEntry, QueueState};
-use phalanx_state_machine::command::{Command, CommandKind, DeleteQueue, QueueKind, UpdateQueue};
+use phalanx_state_machine::command::{
+    Annotations, Command, CommandKind, DeleteQueue, QueueKind, UpdateQueue,
+};
 use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::ids::QueueUid;
 use phalanx_state_machine::limits::OWN_DEAD_LETTER_SUFFIX;
@@ -15,7 +17,7 @@ use phalanx_state_machine::reply::Reply;
 use tokio::time::Instant;
 use tonic::{Response, Status};
 
-use super::{AdminCall, known_levels, new_topic};
+use super::{AdminCall, known_levels, new_topic, warn_of_cleared};
 use crate::api::names;
 use crate::api::retry::time_left;
 use crate::auth::guards;
@@ -97,20 +99,26 @@ async fn update_known(
     annotations: Option<&v1::Annotations>,
     known: Option<v1::KnownSettings>,
 ) -> Result<QueueEntry, Status> {
+    let entries: Option<Annotations> = annotations.map(|all| all.entries.clone().into_iter().collect());
     wait_founded(replica, deadline).await?;
     while Instant::now() < deadline {
         catalog_reader::linearize(replica, time_left(deadline)).await?;
         let completed = replica.group.read(|machine| {
             let catalog = machine.catalog_state()?;
             let row = catalog.lookup(&update.namespace, &update.name)?;
-            Some(UpdateQueue {
-                settings: row.complete_update(&update.settings, known_levels(known)),
+            let (settings, cleared) =
+                catalog.complete_update(row, update, entries.as_ref(), known_levels(known));
+            let completed = UpdateQueue {
+                settings,
                 if_version: if update.if_version == 0 { row.version } else { update.if_version },
                 uid: if update.uid == 0 { row.uid } else { update.uid },
                 ..update.clone()
-            })
+            };
+            Some((completed, cleared))
         });
-        let completed = completed.ok_or_else(|| status::queue_not_found(&update.namespace, &update.name))?;
+        let (completed, cleared) =
+            completed.ok_or_else(|| status::queue_not_found(&update.namespace, &update.name))?;
+        warn_of_cleared(&update.namespace, &update.name, false, &cleared);
         match change(replica, deadline, convert::update_command(completed, annotations.cloned())).await {
             Err(error) if update.if_version == 0 && status::has_reason(&error, Reason::VersionMismatch) => {}
             outcome => return outcome,

@@ -6,7 +6,6 @@
 mod at_leader;
 mod audit_detail;
 mod change;
-mod echo_marks;
 mod known_settings;
 mod new_topic;
 mod parts;
@@ -24,12 +23,11 @@ use crate::auth::caller::{Caller, Listener};
 use crate::convert;
 use crate::routing::catalog_reader;
 use crate::routing::node_state::NodeState;
-use known_settings::SettingsSender;
 
 pub(super) use at_leader::ExpectedQueue;
 pub(super) use audit_detail::topic_of;
 pub(super) use change::{submit, wait_applied, wait_founded};
-pub(super) use known_settings::known_levels;
+pub(super) use known_settings::{known_levels, warn_of_cleared};
 pub(super) use parts::all_changed;
 
 /// All administrative services, mounted on one listener. The folder of a service has its RPCs.
@@ -87,7 +85,6 @@ pub(super) struct AdminCall<'a, Q> {
     pub(super) deadline: Instant,
     /// The rule by which the caller was admitted. It is private, so that no other module can make a call.
     rule: &'static Rule,
-    sender: SettingsSender,
 }
 
 impl AdminApi {
@@ -109,12 +106,10 @@ impl AdminApi {
         target_of: fn(&Q) -> RequestTarget<'_>,
     ) -> Result<AdminCall<'_, Q>, Status> {
         let caller = Caller::from_request(self.listener, &request)?;
-        let sender = SettingsSender::of(self.listener, request.metadata());
-        let mut request = request.into_inner();
-        sender.fill_in(&self.state, &mut request);
+        let request = request.into_inner();
         let namespace = self.admit_any(&caller, &request, rule, target_of(&request))?;
         let deadline = Instant::now() + caller.unary_deadline();
-        Ok(AdminCall { state: &self.state, caller, request, namespace, deadline, rule, sender })
+        Ok(AdminCall { state: &self.state, caller, request, namespace, deadline, rule })
     }
 
     /// The part of [`Self::admit`] that is compiled once for all RPCs. Returns the namespace.

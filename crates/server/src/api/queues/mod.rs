@@ -61,8 +61,9 @@ impl Queues for AdminApi {
 
     async fn update_queue(
         &self,
-        request: Request<v1::UpdateQueueRequest>,
+        mut request: Request<v1::UpdateQueueRequest>,
     ) -> Result<Response<v1::Queue>, Status> {
+        request.get_mut().known = Some(self.known_settings(request.get_ref().known, request.metadata()));
         let call =
             self.admit(request, &authorize::UPDATE_QUEUE, |asked| queue(&asked.namespace, &asked.name))?;
         let settings = convert::settings_from_proto(call.request.settings.clone());
@@ -185,8 +186,9 @@ impl Queues for AdminApi {
 
     async fn put_policy(
         &self,
-        request: Request<v1::PutPolicyRequest>,
+        mut request: Request<v1::PutPolicyRequest>,
     ) -> Result<Response<v1::PutPolicyResponse>, Status> {
+        request.get_mut().known = Some(self.known_settings(request.get_ref().known, request.metadata()));
         let call =
             self.admit(request, &authorize::PUT_POLICY, |asked| RequestTarget::Namespace(&asked.namespace))?;
         let policy = policies::policy_from_proto(&call.namespace, call.request.policy.clone());
@@ -245,7 +247,7 @@ impl Queues for AdminApi {
     ) -> Result<Response<v1::QueueInfo>, Status> {
         let call =
             self.admit(request, &authorize::GET_QUEUE, |asked| queue(&asked.namespace, &asked.name))?;
-        info::get(&call).await.map(|response| call.marked(response))
+        info::get(&call).await
     }
 
     async fn list_queues(

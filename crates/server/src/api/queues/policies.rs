@@ -11,7 +11,7 @@ use phalanx_state_machine::reply::Reply;
 use tokio::time::Instant;
 use tonic::{Response, Status};
 
-use crate::api::admin_call::{AdminCall, known_levels, submit, wait_applied, wait_founded};
+use crate::api::admin_call::{AdminCall, known_levels, submit, wait_applied, wait_founded, warn_of_cleared};
 use crate::api::retry::time_left;
 use crate::convert;
 use crate::net::forward::CallKind;
@@ -86,7 +86,10 @@ async fn change_and_wait(
         let completed = replica
             .group
             .read(|machine| Some(machine.catalog_state()?.complete_policy(put, known_levels(known))));
-        put.settings = completed.ok_or_else(|| status::unavailable("the cluster is being founded"))?;
+        let (settings, cleared) =
+            completed.ok_or_else(|| status::unavailable("the cluster is being founded"))?;
+        warn_of_cleared(&put.namespace, &put.name, true, &cleared);
+        put.settings = settings;
     }
     let pattern_before = pattern_of(replica, policy);
     match submit(replica, deadline, command).await? {

@@ -51,8 +51,9 @@ impl Topics for AdminApi {
 
     async fn update_topic(
         &self,
-        request: Request<v1::UpdateTopicRequest>,
+        mut request: Request<v1::UpdateTopicRequest>,
     ) -> Result<Response<v1::Topic>, Status> {
+        request.get_mut().known = Some(self.known_settings(request.get_ref().known, request.metadata()));
         let call =
             self.admit(request, &authorize::UPDATE_TOPIC, |asked| topic(&asked.namespace, &asked.name))?;
         let update = UpdateQueue {
@@ -144,8 +145,9 @@ impl Topics for AdminApi {
 
     async fn update_subscription(
         &self,
-        request: Request<v1::UpdateSubscriptionRequest>,
+        mut request: Request<v1::UpdateSubscriptionRequest>,
     ) -> Result<Response<v1::Subscription>, Status> {
+        request.get_mut().known = Some(self.known_settings(request.get_ref().known, request.metadata()));
         let call = self.admit(request, &authorize::UPDATE_SUBSCRIPTION, |asked| {
             subscription(&asked.namespace, &asked.topic, &asked.name)
         })?;
