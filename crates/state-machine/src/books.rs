@@ -28,6 +28,8 @@ const HOUSEKEEPING_PREFIXES: [&str; 7] = [
 ];
 /// The same holds for these topics, but the messages of their subscriptions stand for records.
 const HOUSEKEEPING_TOPIC_PREFIX: &str = "~gateway.kafka.share.";
+/// Begins the name of a subscription that delivers the backlog of one that SNS is about to delete.
+pub(crate) const SUCCESSOR_PREFIX: &str = "/sns:";
 
 /// Why a message has ended. The values are those of `phalanx.v1.EndReason`. Stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
@@ -161,6 +163,9 @@ pub struct BooksRow {
     /// The records from this offset on end unread if the topic is deleted.
     #[prost(uint64, optional, tag = "11")]
     pub lagging_from: Option<u64>,
+    /// A successor has a copy of its backlog, so its deletion discards nothing.
+    #[prost(bool, tag = "12")]
+    pub is_handed_over: bool,
 }
 
 /// The messages that have ended for one reason. Those that were settled have only a count. Stored.

@@ -4,8 +4,10 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use super::deleted_books::is_outdated;
-use super::{Machine, queue_mut};
-use crate::books::QueueBooks;
+use super::{Machine, mark_touched, queue_mut};
+use crate::books::{QueueBooks, SUCCESSOR_PREFIX};
+use crate::command::{PutQueue, TopicPosition, TopicPositionKind};
+use crate::feature_level::BOOKS_LEVEL;
 use crate::ids::{QueueUid, TimestampMs};
 use crate::rows;
 
@@ -75,6 +77,18 @@ impl Machine {
         let wanted = seen.iter().take(count).filter(|(_, is_wanted)| *is_wanted);
         let page = wanted.filter_map(|(uid, _)| self.books(*uid, wall_ms)).collect();
         (page, seen.get(count).map(|(uid, _)| *uid))
+    }
+
+    /// If this new subscription is the successor of another, that one's backlog ends as moved.
+    pub(super) fn note_hand_over(&mut self, put: &PutQueue) {
+        if self.level >= BOOKS_LEVEL
+            && put.name.starts_with(SUCCESSOR_PREFIX)
+            && let Some(TopicPosition { kind: Some(TopicPositionKind::Backlog(backlog)) }) = put.start
+            && let Some(origin) = self.queues.get_mut(&backlog.subscription)
+        {
+            mark_touched(&mut self.touched, origin);
+            origin.note_successor();
+        }
     }
 
     /// Balances the books of a machine that was loaded with a [`replacement_page`](super::replacement_page).

@@ -182,6 +182,7 @@ impl Machine {
         mark_touched(&mut self.touched, topic);
         mark_touched(&mut self.touched, &mut subscription);
         self.queues.insert(put.uid, Box::new(subscription));
+        self.note_hand_over(put);
         Reply::Done
     }
 }

@@ -67,6 +67,7 @@ impl BooksState {
             row.forgotten_offsets,
             u64::from(row.is_upper_bound),
             row.lagging_from.map_or(0, |offset| offset.saturating_add(1)),
+            u64::from(row.is_handed_over),
         ];
         let head = digest::words_if_used(850, &head) ^ digest::words_if_used(854, &row.aged_out_runs);
         row.ends.iter().fold(head, |hash, end| {
@@ -180,12 +181,19 @@ impl Queue {
         books
     }
 
+    /// Notes that another subscription has taken over its backlog.
+    pub(crate) fn note_successor(&mut self) {
+        self.books.counts.row.is_handed_over = true;
+    }
+
     /// Ends all messages of a queue that is being deleted, and returns its last books.
     pub(crate) fn close_books(&mut self, now: ApplyTime) -> QueueBooks {
         self.finish_books(now);
         let here = self.books(now.wall_ms()).here;
         let (reason, settled) = if self.topic().is_some() {
             self.settled_by_deletion(here)
+        } else if self.books.counts.row.is_handed_over {
+            (EndReason::Moved, here)
         } else {
             // Such a message has ended for its consumer, which may delete its reply queue at once.
             let leases = self.consumers.iter().flat_map(|(number, _)| self.leases_of(number));

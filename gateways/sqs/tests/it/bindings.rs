@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use phalanx_client::{Annotations, Conditions, QueueSettings};
+use phalanx_client::{Annotations, BooksQuery, Conditions, EndReason, QueueSettings};
 use phalanx_gateway::Gateway as _;
 use phalanx_gateway::upgrade::LevelStep;
 use phalanx_gateway_sqs::SqsGateway;
@@ -238,4 +238,6 @@ async fn a_backlog_is_kept_if_its_redrive_policy_cannot_be_followed() {
     fixture.sns("DeleteTopic", &[("TopicArn", &topic)]).await;
     let kept = admin.list_standalone_subscriptions(None).await.unwrap().remove(0);
     assert_eq!(admin.queue_info(&kept.subscription.queue).await.unwrap().ready, 1);
+    let books = admin.list_books(&BooksQuery::default()).await.unwrap();
+    assert_eq!(books.totals.count(EndReason::QueueDeleted), 0, "{books:?}");
 }

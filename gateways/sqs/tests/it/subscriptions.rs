@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use phalanx_client::{Annotations, Extended, Message, QueueSettings, SubscriptionSettings};
+use phalanx_client::{
+    Annotations, BooksQuery, EndReason, Extended, Message, QueueSettings, SubscriptionSettings,
+};
 use serde_json::json;
 
 use super::sns::{RAW, colour, envelope, queue_arn};
@@ -253,6 +255,8 @@ async fn check_backlog_of_full_queue(deletes_topic: bool) {
     assert!(receiver.receive(1, Duration::from_secs(20)).await.unwrap().is_empty());
     let records = fixture.client.records().list(RECORD_KIND, "").await.unwrap();
     assert_eq!(records.len(), usize::from(!deletes_topic));
+    let books = fixture.client.admin().list_books(&BooksQuery::default()).await.unwrap();
+    assert_eq!(books.totals.count(EndReason::QueueDeleted), 0, "{books:?}");
 }
 
 #[tokio::test(start_paused = true)]

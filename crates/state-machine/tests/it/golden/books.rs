@@ -28,6 +28,7 @@ fn golden_books() {
         forgotten_offsets: 14,
         is_upper_bound: true,
         lagging_from: Some(15),
+        is_handed_over: true,
     };
     check("row-queue-books", &QueueRow { books: Some(books), ..QueueRow::default() });
     let deleted = QueueBooks {
