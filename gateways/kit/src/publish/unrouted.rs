@@ -2,7 +2,8 @@
 //!
 //! An empty stand-in for each goes to an internal topic without subscriptions, which counts it as
 //! [`EndReason::NoRoute`](phalanx_client::EndReason::NoRoute) and stores nothing. The confirmation waits for
-//! that, so a gateway that dies has confirmed nothing that the books lack.
+//! that, so a gateway that dies has confirmed nothing that the books lack. Only while that topic is not
+//! served do confirmations go ahead, and the count follows.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,6 +11,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use phalanx_client::limits::BATCH_MESSAGES_MAX;
 use phalanx_client::{Client, EncodedMessage, Error, Message, SendAttempts, TopicSettings};
+use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
@@ -19,9 +21,9 @@ use crate::{BOOKS_LEVEL, FeatureLevel, LogLimit, is_transient};
 /// The topic in whose books the messages of a namespace count that have reached no queue.
 pub const UNROUTED_TOPIC: &str = "~gateway.unrouted";
 
-/// Longest wait for the topic's shard. It outlasts a failover, but a publisher whose queues are all served
-/// must not stand still for the sake of a count.
-const BOOKING_WAIT_MAX: Duration = Duration::from_secs(30);
+/// Longest wait of confirmations for one write. A publisher whose queues are all served must not time out
+/// for the sake of a count.
+const BOOKING_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// Counts the unroutable messages of one namespace. All that arrive during a call share the next one.
 pub struct UnroutedBooks {
@@ -37,10 +39,15 @@ struct Unbooked {
     count: usize,
     /// The memory that their listeners hold bounds them.
     held: Vec<HeldOutcomes>,
+    /// The write before them takes too long, so nothing is held until it ends.
+    is_overdue: bool,
 }
 
 /// Tells its listener when it is dropped.
 struct HeldOutcomes(Option<Box<dyn OutcomeListener>>, Vec<Outcome>);
+
+/// Tells how many outcomes it has got.
+struct CountWaiter(oneshot::Sender<usize>);
 
 struct BookingListener<L> {
     books: Arc<UnroutedBooks>,
@@ -69,12 +76,23 @@ impl UnroutedBooks {
         self.add(1, None);
     }
 
+    /// Counts messages, and returns when they may be confirmed.
+    pub async fn count(self: &Arc<Self>, count: usize) {
+        if count > 0 {
+            let (sender, counted) = oneshot::channel();
+            self.add(count, Some(HeldOutcomes(Some(Box::new(CountWaiter(sender))), Vec::new())));
+            let _ = counted.await;
+        }
+    }
+
     fn add(self: &Arc<Self>, count: usize, held: Option<HeldOutcomes>) {
         let mut waiting = self.waiting.lock();
         let is_idle = waiting.is_none();
         let unbooked = waiting.get_or_insert_default();
         unbooked.count += count;
-        unbooked.held.extend(held);
+        if !unbooked.is_overdue {
+            unbooked.held.extend(held);
+        }
         drop(waiting);
         if is_idle {
             tokio::spawn(Arc::clone(self).drain());
@@ -83,18 +101,34 @@ impl UnroutedBooks {
 
     async fn drain(self: Arc<Self>) {
         static LOG_LIMIT: LogLimit = LogLimit::new();
-        while let Some(Unbooked { count, held: _until_booked }) = self.next_batch() {
-            let booking = timeout(BOOKING_WAIT_MAX, Box::pin(self.book(count)));
-            let error = match self.closed.run_until_cancelled(booking).await {
-                None | Some(Ok(Ok(()))) => continue,
-                Some(Ok(Err(error))) => error.to_string(),
-                Some(Err(elapsed)) => elapsed.to_string(),
-            };
-            if LOG_LIMIT.admit().is_some() {
+        while let Some(Unbooked { count, held, .. }) = self.next_batch() {
+            let booking = Box::pin(self.book_and_release(count, held));
+            if let Some(Err(error)) = self.closed.run_until_cancelled(booking).await
+                && LOG_LIMIT.admit().is_some()
+            {
                 let namespace = self.client.namespace();
                 tracing::warn!(%error, namespace, count, "the books may lack unroutable messages");
             }
         }
+    }
+
+    async fn book_and_release(&self, count: usize, held: Vec<HeldOutcomes>) -> Result<(), Error> {
+        let mut booking = Box::pin(self.book(count));
+        let in_time = timeout(BOOKING_WAIT_MAX, &mut booking).await;
+        drop(held);
+        if let Ok(outcome) = in_time {
+            return outcome;
+        }
+        drop(self.stop_holding());
+        booking.await
+    }
+
+    /// Returns what was held, so that no listener is told under the lock.
+    fn stop_holding(&self) -> Vec<HeldOutcomes> {
+        let mut waiting = self.waiting.lock();
+        let unbooked = waiting.get_or_insert_default();
+        unbooked.is_overdue = true;
+        std::mem::take(&mut unbooked.held)
     }
 
     /// After `None`, the next message starts another task.
@@ -106,8 +140,13 @@ impl UnroutedBooks {
     }
 
     async fn book(&self, mut count: usize) -> Result<(), Error> {
-        if !self.level.is_at_least(BOOKS_LEVEL).await {
-            return Ok(());
+        let mut backoff = BACKOFF;
+        while !self.level.is_at_least(BOOKS_LEVEL).await {
+            // A level that could not be read yet may be high enough.
+            if self.level.knows(1) {
+                return Ok(());
+            }
+            backoff.wait().await;
         }
         while count > 0 {
             let stand_ins = vec![EncodedMessage::from(&Message::new("")); count.min(BATCH_MESSAGES_MAX)];
@@ -119,10 +158,15 @@ impl UnroutedBooks {
 
     /// All attempts have one request id, so a lost response counts nothing twice.
     async fn send(&self, stand_ins: &[EncodedMessage]) -> Result<(), Error> {
-        let attempts = SendAttempts::new(self.client.random_id());
+        let mut attempts = SendAttempts::new(self.client.random_id());
         let mut backoff = BACKOFF;
         loop {
-            let failure = match self.client.try_send_encoded(UNROUTED_TOPIC, stand_ins, &attempts).await {
+            let sent = self.client.try_send_encoded(UNROUTED_TOPIC, stand_ins, &attempts).await;
+            if matches!(sent, Err(Error::QueueGone { .. })) {
+                // The earlier attempts are bound to a topic that was deleted.
+                attempts = SendAttempts::new(self.client.random_id());
+            }
+            let failure = match sent {
                 Ok(_) => return Ok(()),
                 Err(error) if error.is_queue_missing() => {
                     self.client.admin().create_topic(UNROUTED_TOPIC, TopicSettings::default()).await.err()
@@ -134,6 +178,12 @@ impl UnroutedBooks {
             }
             backoff.wait().await;
         }
+    }
+}
+
+impl OutcomeListener for CountWaiter {
+    fn finish(self: Box<Self>, outcomes: Vec<Outcome>) {
+        let _ = self.0.send(outcomes.len());
     }
 }
 
@@ -171,22 +221,16 @@ impl<L: OutcomeListener + 'static> OutcomeListener for BookingListener<L> {
 mod tests {
     use phalanx_client::EndReason;
     use phalanx_memory::MemoryCluster;
-    use tokio::sync::oneshot;
 
     use super::*;
     use crate::publish::Publication;
 
-    struct Confirm(oneshot::Sender<usize>);
-
-    impl OutcomeListener for Confirm {
-        fn finish(self: Box<Self>, outcomes: Vec<Outcome>) {
-            self.0.send(outcomes.len()).unwrap();
-        }
-    }
+    /// Longer than any election and retry.
+    const RECOVERY: Duration = Duration::from_secs(60);
 
     fn publish(books: &Arc<UnroutedBooks>, count: usize, outcome: &Outcome) -> oneshot::Receiver<usize> {
         let (sender, confirmed) = oneshot::channel();
-        Publication::of_run(count, books.before(Confirm(sender))).record(outcome);
+        Publication::of_run(count, books.before(CountWaiter(sender))).record(outcome);
         confirmed
     }
 
@@ -206,7 +250,25 @@ mod tests {
         cluster.crash(3).await;
         cluster.lose_responses(false);
         assert_eq!(confirmed.await, Ok(7));
+        tokio::time::sleep(RECOVERY).await;
         let counted = client.admin().books(UNROUTED_TOPIC).await.unwrap();
         assert_eq!((counted.accepted, counted.count(EndReason::NoRoute)), (2_007, 2_007));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_outage_delays_confirmations_once_and_the_count_follows() {
+        let mut cluster = MemoryCluster::start().await;
+        let client = cluster.client(1);
+        let books = UnroutedBooks::new(client.clone(), CancellationToken::new());
+        books.count(1).await;
+        assert_eq!(client.admin().books(UNROUTED_TOPIC).await.unwrap().accepted, 1);
+
+        cluster.lose_majority().await;
+        assert_eq!(publish(&books, 2, &Outcome::Unroutable).await, Ok(2));
+        tokio::time::sleep(RECOVERY).await;
+        assert_eq!(publish(&books, 4, &Outcome::Unroutable).try_recv(), Ok(4));
+        cluster.heal().await;
+        tokio::time::sleep(RECOVERY).await;
+        assert_eq!(client.admin().books(UNROUTED_TOPIC).await.unwrap().count(EndReason::NoRoute), 7);
     }
 }

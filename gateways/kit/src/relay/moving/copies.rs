@@ -22,11 +22,13 @@ pub struct SendReport {
     pub served: Vec<Arc<str>>,
     /// Why the others may not.
     pub errors: Vec<Error>,
+    /// For each message, whether all its targets had seen its deduplication id. Empty if that is unknown.
+    pub(super) duplicates: Vec<bool>,
 }
 
 impl From<Error> for SendReport {
     fn from(error: Error) -> Self {
-        Self { served: Vec::new(), errors: vec![error] }
+        Self { errors: vec![error], ..Self::default() }
     }
 }
 
@@ -38,6 +40,7 @@ pub async fn send_copies(
     copies: &[Outgoing],
 ) -> SendReport {
     let mut report = SendReport::default();
+    let mut is_duplicate = !copies.is_empty();
     let bytes = copies.first().map_or(0, |copy| copy.message.size());
     for some in copies.chunks((PARALLEL_BYTES_MAX / bytes.max(1)).clamp(1, PARALLEL_SENDS_MAX)) {
         if delivery.is_lost() {
@@ -47,23 +50,29 @@ pub async fn send_copies(
         let sends = some.iter().map(|copy| send(source, level, copy, vec![copy.message.clone()]));
         for (outcome, copy) in join_all(sends).await.into_iter().zip(some) {
             match outcome {
-                Ok(()) => report.served.push(Arc::clone(&copy.queue)),
+                Ok(duplicates) => {
+                    is_duplicate &= duplicates.contains(&true);
+                    report.served.push(Arc::clone(&copy.queue));
+                }
                 Err(error) => report.errors.push(error),
             }
         }
     }
+    report.duplicates.push(is_duplicate && report.errors.is_empty());
     report
 }
 
 /// Sends messages to the target of `copy`, and has standby regions order that before their acknowledgements.
+/// Returns which of them were duplicates.
 pub(super) async fn send(
     source: Source<'_>,
     level: &FeatureLevel,
     copy: &Outgoing,
     messages: Vec<Message>,
-) -> Result<(), Error> {
+) -> Result<Vec<bool>, Error> {
     let namespace = copy.namespace.as_deref().unwrap_or(source.client.namespace());
     let client = source.client.in_namespace(namespace);
-    Box::pin(client.send_by_part(&copy.queue, messages, client.random_id())).await?;
-    level.record_relay(source.client, source.queue, namespace, &copy.queue).await
+    let receipt = Box::pin(client.send_by_part(&copy.queue, messages, client.random_id())).await?;
+    level.record_relay(source.client, source.queue, namespace, &copy.queue).await?;
+    Ok(receipt.sent.iter().map(|sent| sent.duplicate).collect())
 }

@@ -39,6 +39,8 @@ pub struct Mover<'a> {
     halving: Halving,
     /// Messages go one by one until one has succeeded.
     is_isolating: bool,
+    /// A call has failed since the last receive, so a duplicate may be the retry of a copy.
+    may_repeat: bool,
 }
 
 /// A message, and what is to replace it.
@@ -49,7 +51,7 @@ pub struct Move<T = ()> {
     pub copies: Vec<Outgoing>,
     /// How each copy is stored exactly once.
     pub method: Method,
-    /// What the books of the source count it as.
+    /// What the books of the source count it as, unless all targets drop it as a duplicate.
     pub reason: EndReason,
     /// What the protocol needs when the move has ended.
     pub context: T,
@@ -105,6 +107,7 @@ impl<'a> Mover<'a> {
             account,
             halving: Halving::default(),
             is_isolating: false,
+            may_repeat: false,
         })
     }
 
@@ -126,6 +129,7 @@ impl<'a> Mover<'a> {
         linger: Duration,
         stop: &CancellationToken,
     ) -> Result<Option<Vec<Delivery>>, Error> {
+        self.may_repeat = false;
         let window_bytes = self.account.window_bytes().min(2 * CALL_BYTES_MAX as u64);
         if std::mem::replace(&mut self.window_bytes, window_bytes) != window_bytes {
             self.consumer.set_window(WINDOW, window_bytes);
@@ -143,6 +147,13 @@ impl<'a> Mover<'a> {
             let batch = Batch::plan(&moves.make_contiguous()[..count_max], self.account.pool());
             let count = batch.moves.len();
             let (report, is_acked) = self.store(batch).await?;
+            self.may_repeat |= !report.errors.is_empty();
+            for (one, is_duplicate) in moves.iter_mut().zip(&report.duplicates) {
+                let is_first = one.delivery.attempt() <= 1 && one.delivery.redelivery().is_none();
+                if *is_duplicate && is_first && !self.may_repeat {
+                    one.reason = EndReason::Duplicate;
+                }
+            }
             match report.errors.first() {
                 None => return self.finish(moves.drain(..count), is_acked).await.map(Some),
                 Some(_) if count == 1 => {
@@ -205,7 +216,10 @@ impl<'a> Mover<'a> {
             several => {
                 let messages = several.iter().map(|one| one.copies[0].message.clone()).collect();
                 let sent = copies::send(self.source, self.level, &several[0].copies[0], messages).await;
-                sent.err().map(SendReport::from).unwrap_or_default()
+                sent.map_or_else(SendReport::from, |duplicates| SendReport {
+                    duplicates,
+                    ..SendReport::default()
+                })
             }
         };
         Ok((report, false))

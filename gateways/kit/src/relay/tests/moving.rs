@@ -114,6 +114,19 @@ async fn a_rejected_message_is_isolated_and_a_full_queue_gets_the_others_once_an
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_message_whose_id_its_target_has_seen_counts_as_a_duplicate() {
+    let (_broker, client) = single_node().await;
+    let _relays = start(&client, Method::Send, &[QueueSettings::default()]).await;
+    let earlier =
+        phalanx_client::Message { deduplication_id: "2".into(), ..phalanx_client::Message::new("") };
+    client.send("Send.0", [earlier]).await.unwrap();
+    client.send("Send", numbers(0..3)).await.unwrap();
+    until_empty(&client, "Send").await;
+    let books = client.admin().books("Send").await.unwrap();
+    assert_eq!((books.count(EndReason::Moved), books.count(EndReason::Duplicate)), (2, 1));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_target_that_rejects_its_copy_does_not_keep_it_from_the_others() {
     let (_broker, client) = single_node().await;
     let small = QueueSettings { body_bytes_max: Some(2), ..QueueSettings::default() };
