@@ -1,4 +1,4 @@
-//! The books of each queue balance, and agree with what its clients saw.
+//! The books of each queue, topic and partition balance, and agree with what its clients saw.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,7 @@ use super::at_most_once::AUTO_ACK_CLASSES;
 use super::fan_out::source_of;
 use super::nothing_lost::{is_drained, known_sends};
 use super::totals::acknowledged;
-use crate::history::{Facts, Function, Index, Kind};
+use crate::history::{Facts, Function, Index, Kind, Op};
 
 /// The books of one queue at the end of a run.
 struct NotedBooks<'a> {
@@ -29,6 +29,11 @@ pub(super) fn check(index: &Index) -> Finding {
         finding.count("queues", 1);
         finding.count("accepted", books.accepted as usize);
         books.check_balance(&mut finding);
+        if matches!(books.class, "topic" | "forwarding" | "log") {
+            books.check_published(index, &mut finding);
+            books.check_reasons(&[], &mut finding);
+            continue;
+        }
         // No client sends the messages of a schedule, so they have no numbers that tell them apart.
         if books.class != "scheduled" && is_drained(index, books.queue) {
             books.check_accepted(index, &mut finding);
@@ -60,6 +65,9 @@ impl<'a> NotedBooks<'a> {
             "expiring" => Some("expired"),
             "newest" => Some("over_limit"),
             "dying" => Some("dead_lettered"),
+            "topic" => Some("routed"),
+            "forwarding" => Some("moved"),
+            "log" => Some("aborted"),
             _ => None,
         }
     }
@@ -88,16 +96,53 @@ impl<'a> NotedBooks<'a> {
         }
     }
 
-    fn check_ends(&self, index: &Index, finding: &mut Finding) {
+    /// Judges a topic, a partition or a forwarding queue, where no client settles anything.
+    fn check_published(&self, index: &Index, finding: &mut Finding) {
+        let Self { queue, accepted, here, .. } = *self;
+        let is_log = self.class == "log";
+        let prefix = format!("{queue}/");
+        let mut seen = delivered(index, queue);
+        let mut is_all_read = true;
+        for fed in index.queues.keys() {
+            if fed.starts_with(&prefix) || source_of(fed) == Some(queue) {
+                seen.extend(delivered(index, fed));
+                is_all_read &= is_drained(index, fed);
+            }
+        }
+        // A partition has also accepted the records of transactions that were then aborted.
+        let stored = sent(index, queue, |send| send.is_ok() || (is_log && send.facts.sequence.is_some()));
+        let possible =
+            sent(index, queue, |send| send.is_possible() || (is_log && send.facts.transaction.is_some()));
+        let expected = stored.union(&seen).count() as u64..=possible.len() as u64;
+        if !expected.contains(&accepted) {
+            finding.fault(format!("{queue} has accepted {accepted}, and its clients know of {expected:?}"));
+        }
+        let read = seen.len() as u64;
+        if is_log && here < read {
+            finding.fault(format!("{queue} counts {here} records as here, and its readers found {read}"));
+        }
+        // One subscription takes all, and the topic keeps what that one has not settled.
+        let routed = self.count("routed");
+        if is_all_read && routed > read {
+            finding.fault(format!("{queue} counts {routed} as routed, and its subscribers got {read}"));
+        }
+    }
+
+    fn check_reasons(&self, by_clients: &[&str], finding: &mut Finding) {
         let queue = self.queue;
-        // A driver records a reject as an ack, and its dead letter as a send.
-        let is_driven = index.driven_queues().any(|driven| driven == queue);
-        let by_clients: &[&str] = if is_driven { &["acked", "dead_lettered"] } else { &["acked"] };
         for (reason, count) in &self.ends {
             if *count > 0 && !by_clients.contains(reason) && self.planned_reason() != Some(*reason) {
                 finding.fault(format!("{queue} counts {count} as {reason}, for which nobody gave a cause"));
             }
         }
+    }
+
+    fn check_ends(&self, index: &Index, finding: &mut Finding) {
+        let queue = self.queue;
+        // A driver records a reject as an ack, and its dead letter as a send.
+        let is_driven = index.driven_queues().any(|driven| driven == queue);
+        let by_clients: &[&str] = if is_driven { &["acked", "dead_lettered"] } else { &["acked"] };
+        self.check_reasons(by_clients, finding);
         let acks = index.of(queue, Function::Ack).filter(|ack| ack.is_ok());
         let certain = acks.filter_map(|ack| ack.value).collect::<BTreeSet<u64>>().len() as u64;
         let is_automatic = AUTO_ACK_CLASSES.contains(&self.class);
@@ -114,6 +159,10 @@ impl<'a> NotedBooks<'a> {
             }
         }
     }
+}
+
+fn sent(index: &Index, queue: &str, is_wanted: impl Fn(&Op) -> bool) -> BTreeSet<u64> {
+    index.of(queue, Function::Enqueue).filter(|send| is_wanted(send)).filter_map(|send| send.value).collect()
 }
 
 fn delivered(index: &Index, queue: &str) -> BTreeSet<u64> {
@@ -167,6 +216,40 @@ mod tests {
         let mut story = booked("dying", Kind::Fail, 2, "acked=1 dead_lettered=1");
         story.queue(&grave, "grave").valid(NAME);
         story.drained(&grave).finds(NAME, "1 dead letters");
+    }
+
+    fn with_books(story: &HistoryBuilder, accepted: u64, here: u64, ends: &str) -> HistoryBuilder {
+        let facts =
+            Facts { sent: Some(accepted), depth: Some(here), ends: Some(ends.into()), ..queue_facts(QUEUE) };
+        let mut story = story.clone();
+        story.note(Function::Books, Kind::Ok, facts);
+        story
+    }
+
+    #[test]
+    fn a_topic_has_routed_only_what_its_subscribers_got() {
+        let all = format!("{QUEUE}/all");
+        let mut story = HistoryBuilder::of_class("topic");
+        story.queue(&all, "subscription").sent(1, 1);
+        story.done(Function::Enqueue, Some(2), Kind::Info, queue_facts(QUEUE));
+        story.done(Function::Dequeue, Some(1), Kind::Ok, queue_facts(&all)).drained(&all);
+        with_books(&story, 1, 0, "routed=1").valid(NAME);
+        with_books(&story, 2, 1, "routed=1").valid(NAME);
+        with_books(&story, 2, 0, "routed=2").finds(NAME, "2 as routed");
+        with_books(&story, 1, 0, "no_route=1").finds(NAME, "1 as no_route");
+        with_books(&story, 0, 0, "").finds(NAME, "has accepted 0");
+    }
+
+    #[test]
+    fn a_partition_counts_aborted_records_and_no_markers() {
+        let mut story = HistoryBuilder::driven("log");
+        let aborted = Facts { transaction: Some(9), sequence: Some(2), ..queue_facts(QUEUE) };
+        story.sent(1, 1).done(Function::Enqueue, Some(2), Kind::Fail, aborted).streamed(1, &[1]);
+        with_books(&story, 2, 2, "").valid(NAME);
+        with_books(&story, 1, 1, "").finds(NAME, "has accepted 1");
+        with_books(&story, 3, 3, "").finds(NAME, "has accepted 3");
+        with_books(&story, 2, 0, "aborted=2").finds(NAME, "readers found 1");
+        with_books(&story, 2, 1, "retention=1").finds(NAME, "1 as retention");
     }
 
     #[test]

@@ -74,7 +74,7 @@ fn queues(nemesis: &Nemesis) -> Vec<(String, String)> {
 /// When the machine refuses.
 pub async fn finish(nemesis: &mut Nemesis, client: &Client) -> Result<(), String> {
     drain(nemesis).await;
-    note_books(client, &nemesis.recorder, queues(nemesis)).await;
+    note_books(client, &nemesis.recorder).await;
     compare(nemesis, client).await;
     nemesis.supervise().map_err(|error| error.to_string())?;
     nemesis.cluster.stop_all().await.map_err(|error| error.to_string())?;
@@ -119,11 +119,12 @@ async fn drain(nemesis: &mut Nemesis) {
 }
 
 /// Records the books after all queues are empty, when no message is on its way between two of them.
-async fn note_books(client: &Client, recorder: &Recorder, queues: Vec<(String, String)>) {
+async fn note_books(client: &Client, recorder: &Recorder) {
+    let queues = Index::new(&recorder.events()).unwrap_or_default().queues;
     let begin = Instant::now();
     for (queue, class) in queues {
         // The books under this name are only those of its last queue, if there is one.
-        if class == "lives" {
+        if matches!(class.as_str(), "lives" | "owned") {
             continue;
         }
         let (kind, facts) = loop {
