@@ -3,9 +3,9 @@
 //! A partition knows no groups, so the coordinator reports the range between the slowest group and the start
 //! of the log. The partition counts no offset twice, so any coordinator may repeat a report. The range is
 //! forgotten when the group goes on. So it is looked for with each sample of the lag, and before a client
-//! that has learned of the gap can jump over it.
+//! that has learned of the gap can jump over it. What cannot be reported in that time is kept for later.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -17,7 +17,7 @@ use super::snapshot::GroupSnapshot;
 use super::transactions::peers::{self, PeerQuestion};
 use super::{Coordinator, MemberClaim, OffsetRow, TransactionTopicRow};
 use crate::api::in_order;
-use crate::codec::Uuid;
+use crate::codec::{ErrorCode, Uuid};
 use crate::error::Refusal;
 use crate::gateway::GatewayState;
 use crate::share::ShareProgress;
@@ -36,6 +36,17 @@ type NamedPartition = (String, i32);
 /// For each partition that has overtaken a group, the offset up to which this coordinator has reported. It
 /// saves a write with each sample for a group that has gone away. `None`: no sample is complete yet.
 pub(super) type ReportedOffsets = Option<HashMap<(Uuid, i32), u64>>;
+
+/// The partitions whose booking has begun and not ended. `None`: it is not known yet whether there is a gap.
+pub(super) type UnbookedGaps = HashMap<NamedPartition, Option<MissedOffsets>>;
+
+/// The offsets between the slowest group and the start of a log.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct MissedOffsets {
+    topic: Uuid,
+    from: u64,
+    end: u64,
+}
 
 impl GatewayState {
     /// Has the coordinator book what groups have missed in these partitions, wherever it runs.
@@ -75,17 +86,20 @@ impl Coordinator {
     }
 
     /// The partitions in which a commit may jump over a gap that no fetch has told this coordinator of: a
-    /// tool commits without fetching, and a member may have told the previous coordinator.
+    /// tool commits without fetching, and a member may have told the previous coordinator. So may any
+    /// commit where the search for a gap was cut short.
     pub(crate) fn possible_jumps(&self, claim: MemberClaim<'_>, rows: &[OffsetRow]) -> Vec<NamedPartition> {
-        if !claim.is_outsider() && self.reported.lock().is_some() {
+        let is_told = !claim.is_outsider() && self.reported.lock().is_some();
+        if is_told && self.unbooked.lock().is_empty() {
             return Vec::new();
         }
         let state = self.state.lock();
         let jumps = rows.iter().filter(|row| {
             let earlier = state.groups.get(&row.group).and_then(|group| group.offsets.get(&row.position()));
             earlier.is_some_and(|earlier| {
-                earlier.offset < row.offset
-                    && earlier.committed_ms + RUNNING_COMMIT_GAP_MS <= row.committed_ms
+                let has_paused = earlier.committed_ms + RUNNING_COMMIT_GAP_MS <= row.committed_ms;
+                let is_in_doubt = self.unbooked.lock().get(&row.position()).is_some_and(Option::is_none);
+                earlier.offset < row.offset && (is_in_doubt || (has_paused && !is_told))
             })
         });
         jumps.map(OffsetRow::position).collect()
@@ -106,7 +120,9 @@ impl Coordinator {
                 }
             }
         }
-        let partitions: Vec<NamedPartition> = overtaken.values().cloned().collect();
+        let mut partitions: BTreeSet<NamedPartition> = self.unbooked.lock().keys().cloned().collect();
+        partitions.extend(overtaken.values().cloned());
+        let partitions = Vec::from_iter(partitions);
         let _ = timeout(SAMPLE_BOOKING_WAIT_MAX, Box::pin(self.book_each(gateway, partitions))).await;
         self.reported.lock().get_or_insert_default().retain(|id, _| overtaken.contains_key(id));
     }
@@ -127,27 +143,75 @@ impl Coordinator {
     }
 
     async fn book_partition(&self, gateway: &GatewayState, name: &str, index: i32) -> Result<(), Refusal> {
-        let topic = gateway.topics.get(name).await?;
-        if !topic.has(index) || topic.is_only_compacted() {
-            return Ok(());
+        let position = (name.to_owned(), index);
+        let topic = match gateway.topics.get_with(name, index).await {
+            Ok(topic) if !topic.is_only_compacted() => topic,
+            Err(refusal) if refusal.code != ErrorCode::UnknownTopicOrPartition => return Err(refusal),
+            _ => {
+                self.unbooked.lock().remove(&position);
+                return Ok(());
+            }
+        };
+        // The earlier gap goes first, because a partition ignores what lies before its last report.
+        let earlier = *self.unbooked.lock().entry(position.clone()).or_default();
+        if let Some(gap) = earlier {
+            self.report_gap(gateway, &topic, &position, gap).await?;
         }
+        if let Some(gap) = self.find_gap(gateway, &topic, index).await? {
+            let first = *self.unbooked.lock().entry(position.clone()).or_default().get_or_insert(gap);
+            self.report_gap(gateway, &topic, &position, first).await?;
+            if first != gap {
+                self.report_gap(gateway, &topic, &position, gap).await?;
+            }
+        }
+        self.forget_unbooked(&position, None);
+        Ok(())
+    }
+
+    async fn find_gap(
+        &self,
+        gateway: &GatewayState,
+        topic: &KafkaTopic,
+        index: i32,
+    ) -> Result<Option<MissedOffsets>, Refusal> {
         let log = gateway.own.log(topic.log_name(index)).uncommitted();
         // Before the groups are read: Kafka Streams deletes records as soon as it has committed them.
         let first_offset = log.bounds().await?.first_offset;
         let id = (topic.uuid, index);
         if self.reported.lock().as_ref().is_some_and(|reported| reported.get(&id) == Some(&first_offset)) {
-            return Ok(());
+            return Ok(None);
         }
-        let slowest = self.slowest_offset(gateway, &topic, index).await?;
-        if slowest < first_offset {
+        let from = self.slowest_offset(gateway, topic, index).await?;
+        Ok((from < first_offset).then_some(MissedOffsets { topic: topic.uuid, from, end: first_offset }))
+    }
+
+    async fn report_gap(
+        &self,
+        gateway: &GatewayState,
+        topic: &KafkaTopic,
+        position: &NamedPartition,
+        gap: MissedOffsets,
+    ) -> Result<(), Refusal> {
+        let index = position.1;
+        if gap.topic == topic.uuid {
             // The groups may have gone on with another coordinator.
             self.confirm().await?;
-            log.report_unread(slowest, first_offset).await?;
+            let log = gateway.own.log(topic.log_name(index));
+            log.report_unread(gap.from, gap.end).await?;
             if let Some(reported) = self.reported.lock().as_mut() {
-                reported.insert(id, first_offset);
+                reported.insert((topic.uuid, index), gap.end);
             }
         }
+        self.forget_unbooked(position, Some(gap));
         Ok(())
+    }
+
+    /// Keeps a gap that another booking has found meanwhile.
+    fn forget_unbooked(&self, position: &NamedPartition, booked: Option<MissedOffsets>) {
+        let mut unbooked = self.unbooked.lock();
+        if unbooked.get(position) == Some(&booked) {
+            unbooked.remove(position);
+        }
     }
 
     /// Tells each partition of a topic where its slowest group is.

@@ -71,6 +71,7 @@ pub(crate) struct Coordinator {
     settings: Settings,
     pub(crate) history: Mutex<LagHistory>,
     reported: Mutex<missed::ReportedOffsets>,
+    unbooked: Mutex<missed::UnbookedGaps>,
 }
 
 #[derive(Default)]
@@ -148,6 +149,7 @@ async fn coordinate(gateway: &GatewayState) -> Result<(), Error> {
         settings: gateway.settings.clone(),
         history: Mutex::default(),
         reported: Mutex::default(),
+        unbooked: Mutex::default(),
     });
     coordinator.recover_conversions();
     gateway.coordinator.current.send_replace(Some(Arc::clone(&coordinator)));
