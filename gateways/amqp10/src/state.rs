@@ -1,12 +1,14 @@
 //! What all connections of one gateway share, and in whose name a link acts.
 
+use std::collections::HashMap;
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock, Weak};
 
+use parking_lot::Mutex;
 use phalanx_amqp10_wire::Open;
 use phalanx_gateway::config::NodeSettings;
 use phalanx_gateway::message_ids::MessageIdCache;
-use phalanx_gateway::publish::Publisher;
+use phalanx_gateway::publish::{Publisher, UnroutedBooks};
 use phalanx_gateway::{Callers, FeatureLevel, Gateway as _, GatewayContext, Interfaces, MemoryPool};
 use phalanx_gateway_amqp10_kit::clients::{Clients, ListedClient};
 use phalanx_gateway_amqp10_kit::names::Names;
@@ -44,6 +46,8 @@ pub(crate) struct State {
     pub(crate) memory: MemoryPool,
     pub(crate) transaction_memory: MemoryPool,
     pub(crate) intake: Intake,
+    /// By namespace, while a link or a count needs them.
+    unrouted: Mutex<HashMap<String, Weak<UnroutedBooks>>>,
 }
 
 /// What the links of one connection share. It ends with the last of them.
@@ -98,6 +102,7 @@ impl State {
                 recovery: Recovery::Reconnect,
             },
             metrics,
+            unrouted: Mutex::default(),
         }
     }
 }
@@ -122,6 +127,20 @@ impl Scope {
                 ..ConnectionState::default()
             }),
         }
+    }
+
+    /// Links share them, so an outage keeps only one task for each namespace.
+    pub(crate) fn unrouted(&self) -> Arc<UnroutedBooks> {
+        let client = self.own_client();
+        let namespace = client.namespace().to_owned();
+        let mut known = self.state.unrouted.lock();
+        if let Some(books) = known.get(&namespace).and_then(Weak::upgrade) {
+            return books;
+        }
+        known.retain(|_, books| books.strong_count() > 0);
+        let books = UnroutedBooks::new(client, self.state.shutdown.clone());
+        known.insert(namespace, Arc::downgrade(&books));
+        books
     }
 
     pub(crate) fn client_id(&self) -> &str {

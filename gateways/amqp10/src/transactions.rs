@@ -19,6 +19,7 @@ pub(crate) async fn serve(scope: &Scope, link: &mut Link) -> Result<(), Error> {
         client_for: Some(&|actions| rabbitmq::client_for_commit(scope, actions)),
         request_bytes_max: scope.state.node.request_bytes_max,
         observer: Some(scope.own_client()),
+        unrouted: Some(scope.unrouted()),
         rollback_condition: rollback_condition(scope),
         settles_with_txn_id: false,
     };

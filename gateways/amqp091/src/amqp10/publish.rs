@@ -38,7 +38,7 @@ impl Amqp10Session {
         };
         let targets = if let Receivers::Queues(targets) = &receivers { &targets[..] } else { &[] };
         transfer.reserve(encoded_bytes([&message]) + targets.len() * ENTRY_BYTES).await;
-        let publication = transfer.into_publication();
+        let publication = transfer.into_routed_publication(self.session.unrouted());
         if let Receivers::Requester(requester) = receivers {
             return self.gateway.replies.send(publisher, requester, publication, (&message).into());
         }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use phalanx_amqp10_wire::DeliveryState;
 use phalanx_client::{EncodedMessage, Message};
 use phalanx_gateway::Reservation;
-use phalanx_gateway::publish::{Entry, Outcome, OutcomeListener, Publication};
+use phalanx_gateway::publish::{Entry, Outcome, OutcomeListener, Publication, UnroutedBooks};
 
 use super::pipeline::Pipeline;
 use super::{Recovery, provisional};
@@ -112,6 +112,16 @@ impl PendingTransfer {
     pub fn into_publication(mut self) -> Arc<Publication> {
         self.transfer.payload = Bytes::new();
         Publication::atomic(self)
+    }
+
+    /// The same for a transfer that may have no route. The sender of a settled one does not learn that it is
+    /// released, so that one counts in `unrouted`.
+    pub fn into_routed_publication(mut self, unrouted: &Arc<UnroutedBooks>) -> Arc<Publication> {
+        if !self.transfer.settled || !matches!(self.if_unroutable, IfUnroutable::Release) {
+            return self.into_publication();
+        }
+        self.transfer.payload = Bytes::new();
+        Publication::atomic(unrouted.before(self))
     }
 
     /// Answers a transfer that is in no lane. In a transaction, the outcome holds if that commits.

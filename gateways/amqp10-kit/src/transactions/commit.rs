@@ -37,6 +37,9 @@ pub(super) async fn run(
             tokio::time::sleep(LOOK_PAUSE).await;
         }
     };
+    if let Some(unrouted) = &settings.unrouted {
+        unrouted.count(left_out_sends(&steps, &deleted)).await;
+    }
     for step in steps {
         if let Step::Settle(SettleStep { delivery: Some((link, delivery)), settlement, .. }) = step {
             let outcome = settlement.action.state();
@@ -66,6 +69,11 @@ fn with_steps(mut transaction: Transaction, steps: &[Step], deleted: &BTreeSet<S
         };
     }
     transaction
+}
+
+fn left_out_sends(steps: &[Step], deleted: &BTreeSet<String>) -> usize {
+    let sends = steps.iter().filter(|step| matches!(step, Step::Send { ends_with_queue: true, .. }));
+    sends.filter(|step| deleted.contains(step.queue())).count()
 }
 
 /// Leaving such a step out is the same as committing just before its queue was deleted.

@@ -11,10 +11,12 @@ mod duplicates;
 mod open;
 mod work;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use phalanx_client::{AccessAction, Client};
 use phalanx_gateway::metrics::IntCounter;
+use phalanx_gateway::publish::UnroutedBooks;
 use phalanx_gateway::{Caller, MemoryPool};
 
 use crate::Condition;
@@ -49,6 +51,8 @@ pub struct TransactionSettings<'a> {
     /// With it, a commit finds the queues that were deleted meanwhile, and leaves out the steps that have
     /// ended with them. `None`: such a queue fails the commit.
     pub observer: Option<Client>,
+    /// Counts the sends that were left out in this way.
+    pub unrouted: Option<Arc<UnroutedBooks>>,
     /// The condition with which a commit is rejected, from that of its cause.
     pub rollback_condition: fn(Condition) -> Condition,
     /// Whether a commit settles deliveries with a transactional state, or with the bare outcome.

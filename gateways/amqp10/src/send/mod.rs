@@ -128,6 +128,9 @@ fn refuse(scope: &Scope, target: Option<&Target>, pending: PendingTransfer, erro
         && target.map_or_else(is_relayed_to_temporary, Target::is_temporary)
     {
         let enlisted = transactions::enlist(scope, txn_id, Vec::new());
+        if enlisted.is_ok() {
+            scope.unrouted().count_one();
+        }
         return pending.answer(enlisted.map(|()| DeliveryState::Accepted));
     }
     scope.connection.transactions.note_refusal(txn_id, &error);

@@ -7,7 +7,8 @@ use phalanx_amqp10_wire::{
     Attach, AttachTarget, Coordinator, DeliveryState, Map, Open, Properties, TransactionRequest, Transfer,
     Value,
 };
-use phalanx_client::QueueSettings;
+use phalanx_client::{EndReason, QueueSettings};
+use phalanx_gateway::publish::UNROUTED_TOPIC;
 use phalanx_gateway::{OpenDirectory, Peer};
 use phalanx_gateway_amqp10::Settings;
 use phalanx_gateway_testkit::amqp10::Received;
@@ -251,6 +252,10 @@ async fn a_commit_succeeds_if_the_requester_leaves_before_or_after_the_reply() {
         }
         assert_eq!(transaction.discharge(&mut test, false).await, DeliveryState::Accepted, "{capability}");
         assert_eq!(bodies(&test.drain(9).await), ["booked"]);
+        if capability == "temporary-queue" {
+            let books = test.fixture.native.admin().books(UNROUTED_TOPIC).await.unwrap();
+            assert_eq!(books.count(EndReason::NoRoute), 4);
+        }
     }
 }
 

@@ -32,6 +32,7 @@ pub(crate) async fn serve(scope: &Scope, link: &mut Link, is_logged_in: LoginChe
         client_for: None,
         request_bytes_max: scope.state.node.request_bytes_max,
         observer: None,
+        unrouted: None,
         rollback_condition,
         // The SDK for Java takes any other state for a failure, and a bare `rejected` breaks its connection.
         settles_with_txn_id: true,

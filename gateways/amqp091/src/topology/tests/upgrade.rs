@@ -11,10 +11,13 @@ async fn effects(fixture: &Fixture) -> [bool; 3] {
     let settings = admin.extended().queue_info("q").await.unwrap().queue().settings();
     let queues = fixture.one.queues();
     let status = queues.check("q").await.unwrap();
+    let is_delayed = |is_failure| queues.retry_delay("q", status.retry.unwrap(), is_failure, 0).is_some();
+    // The second answer also decides whether a nack is spared from the delivery limit.
+    assert_eq!(is_delayed(true), is_delayed(false));
     [
         settings.extra.ready_max_zero,
         queues.consumer_timeout("q", status.timeout, None).is_some(),
-        queues.retry_delay("q", status.retry.unwrap(), true, 0).is_some(),
+        is_delayed(true),
     ]
 }
 
