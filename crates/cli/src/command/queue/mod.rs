@@ -156,12 +156,8 @@ pub async fn run(command: QueueCommand, common: &CommonArgs) -> Outcome {
             let mut options = PurgeOptions::default();
             options.keep_in_flight = keep_in_flight;
             options.forget_deduplication_ids = forget_deduplication_ids;
-            let removed = client
-                .with_guards(!force)
-                .admin()
-                .purge_queue_with(&name, options)
-                .await
-                .map_err(unknown_purge)?;
+            let guarded = client.with_guards(!force).admin();
+            let removed = guarded.purge_queue_with(&name, options).await.map_err(unknown_purge)?;
             show(common.output, &serde_json::json!({ "purged": name, "removed": removed }), || {
                 format!("{} removed from queue {name}", messages(removed))
             })
