@@ -26,8 +26,9 @@ pub enum Error {
         /// The check that failed.
         why: &'static str,
     },
-    /// The end is missing.
-    #[error("the backup is cut after {at} bytes")]
+    /// The end is missing. A damaged length that reaches past the end looks the same, because a frame's
+    /// checksum can be compared only when the whole frame is there.
+    #[error("the backup is cut after {at} bytes, or the length of a frame is damaged")]
     Truncated {
         /// Number of bytes that there are.
         at: u64,
