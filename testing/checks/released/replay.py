@@ -24,10 +24,9 @@ from tables import HERE, Correction, Part
 
 #: Time after which a case counts as hung, seconds.
 CASE_S_MAX = 900
-#: Lines that are shown from the end of a failed case's output.
-SHOWN_LINES_MAX = 150
 #: How the names of cases begin that have time limits under load, so that no other case runs beside them.
 ALONE = ("kill::kill_9_of_the_leader_under_load", "membership::cluster_grows", "failover-")
+LIMITED = ["timeout", "--foreground", "--verbose", "--signal=KILL", str(CASE_S_MAX)]
 BASH = ["bash", "-euo", "pipefail", "-c"]
 #: The guides use fixed ports. In namespaces, cases run side by side, reach no host and leave no process.
 ISOLATED = ["unshare", "--net", "--pid", "--mount-proc", "--kill-child"]
@@ -46,7 +45,10 @@ class PreparedPart:
         self._title = f"{release} {name}"
         self._source = tables.extracted(release)
         self._corrections = [each for each in tables.corrections(release) if each.cases_of(name)]
-        self._part = rust_tests.part(release, self._corrections) if name == "cli" else tables.parts(release)[name]
+        if name == "cli":
+            self._part = rust_tests.part(release, self._corrections)
+        else:
+            self._part = tables.parts(release)[name]
         self._variables, self.cases = set_up(self._part, self._source, work)
         if unknown := [each.name for each in self._corrections if each.cases_of(name).isdisjoint(self.cases)]:
             raise ValueError(f"{self._title} lacks the cases of the exceptions {unknown}")
@@ -59,7 +61,7 @@ class PreparedPart:
         fault = judge(lambda without: self._run(case, without), corrections)
         notes = "".join(f", exception {each.name}" for each in corrections)
         line = f"{'FAILED' if fault else 'ok'} {title} ({time.monotonic() - begin:.0f} s{notes})"
-        print("\n    ".join([line, *fault.splitlines()[-SHOWN_LINES_MAX:]]) + "\n", end="")
+        print("\n    ".join([line, *fault.splitlines()]) + "\n", end="")
         return title if fault else None
 
     def _run(self, case: str, without: str) -> Outcome:
@@ -81,7 +83,7 @@ class PreparedPart:
             # With `exit` last, bash stays the first process of the namespace and reaps orphans.
             script = f"ip link set lo up\n{self._part.command}\nexit"
             ran = subprocess.run(
-                ["timeout", "--foreground", "-vsKILL", str(CASE_S_MAX), *ISOLATED, *BASH, script, "case", case],
+                [*LIMITED, *ISOLATED, *BASH, script, "case", case],
                 cwd=tree,
                 env=variables,
                 stdin=subprocess.DEVNULL,
@@ -109,11 +111,12 @@ def set_up(part: Part, source: Path, work: Path) -> tuple[dict[str, str], list[s
     """Installs what a part needs, and returns its variables and its cases."""
     target = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
     binary = Path(os.environ.get("PHALANX_BINARY", target / "debug/phalanx")).resolve(strict=True)
-    variables = {name: value for name, value in os.environ.items() if not name.startswith(("PHALANX_", "AWS_"))}
+    variables = {key: value for key, value in os.environ.items() if not key.startswith(("PHALANX_", "AWS_"))}
     variables |= {
         "PHALANX_BINARY": str(binary),
         "INSTALL": str(ROOT / "testing/harness/install"),
         "WORK": tempfile.mkdtemp(dir=work),
+        "RUST_BACKTRACE": "0",
         "GRPC_VERBOSITY": "ERROR",
         # No SDK may look for a cloud's metadata service.
         "AWS_EC2_METADATA_DISABLED": "true",

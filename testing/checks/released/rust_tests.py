@@ -81,7 +81,7 @@ def _changed_files(source: Path, corrections: list[Correction]) -> dict[str, str
             files[name] = files[name].replace(GATEWAY_IMPORT, re.findall("const HEAD_BYTES_MAX.*", module)[0])
     main = f"{PACKAGE}/tests/it/main.rs"
     files[main] = "#![allow(unused)] " + files[main]
-    used = {name.replace("_", "-") for text in files.values() for name in re.findall(r"(?<![:\w])(\w+)::", text)}
+    used = {name.replace("_", "-") for name in re.findall(r"(?<![:\w])(\w+)::", "\n".join(files.values()))}
     head, _, rest = (source / PACKAGE / "Cargo.toml").read_text().partition("[lints]")
     needed = {line for line in rest.splitlines() if re.split("[. ]", line)[0].replace("_", "-") in used}
     files[f"{PACKAGE}/Cargo.toml"] = "\n".join([head, "[dev-dependencies]", *sorted(needed)])

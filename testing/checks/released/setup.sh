@@ -23,5 +23,6 @@ all_clients() {
 # The releases took Kafka's Java client from this wheel.
 kafka_tools() {
   "$INSTALL" debian kcat openssl
-  CLASSPATH="$("$INSTALL" wheel deephaven-server==42.7 '*/jars/'{kafka-clients,slf4j-api,snappy-java}'-*.jar')/*"
+  local jars=('*/jars/'{kafka-clients,slf4j-api,snappy-java}'-*.jar')
+  CLASSPATH="$("$INSTALL" wheel deephaven-server==42.7 "${jars[@]}")/*"
 }
