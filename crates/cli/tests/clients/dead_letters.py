@@ -74,6 +74,8 @@ def submit(address, **typed):
     """Sends a form of the console with what it offers, but for what is typed."""
     form = page(address).split('id="change"')[-1]
     offered = {name: html.unescape(value) for name, value in re.findall(r'name="([^"]+)" value="([^"]*)"', form)}
+    # A browser sends only the button that was pressed.
+    offered.pop("preview", None)
     body = urllib.parse.urlencode(offered | typed).encode()
     headers = {"Origin": dev["console"].rstrip("/"), "Sec-Fetch-Site": "same-origin"}
     return urllib.request.urlopen(urllib.request.Request(dev["console"] + address, body, headers)).read().decode()
