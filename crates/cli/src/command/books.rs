@@ -4,9 +4,11 @@ use std::time::SystemTime;
 
 use phalanx_client::{Books, BooksQuery, Client, EndCount, Error, unix_ms};
 use phalanx_gateway::objects::Section;
+use phalanx_gateway::publish::UNROUTED_TOPIC;
 use phalanx_host::PROTOCOLS;
 use phalanx_operator::books::{
-    ObjectBooks, UPPER_BOUND_NOTE, discard_reasons, explanation, label, last_discard, scope, stored_names,
+    ObjectBooks, UPPER_BOUND_NOTE, discard_reasons, explanation, label, last_discard, scope, shown_name,
+    stored_names,
 };
 use serde_json::{Map, Value, json};
 
@@ -36,6 +38,8 @@ pub async fn run(args: BooksArgs, common: &CommonArgs) -> Outcome {
 }
 
 async fn read(client: &Client, name: &str) -> Result<ObjectBooks, Failure> {
+    // People type the name that lists have shown them.
+    let name = if name == shown_name(UNROUTED_TOPIC) { UNROUTED_TOPIC } else { name };
     let native = ObjectBooks::of_name(&client.admin(), name).await;
     // A gateway's object may have the name of something that was deleted.
     let error = match &native {
@@ -91,7 +95,7 @@ fn fail_if_partial(is_partial: bool) -> Outcome {
 
 fn list_row(books: &Books) -> Vec<String> {
     vec![
-        format!("{}{}", books.name, if books.deleted_at.is_some() { " (deleted)" } else { "" }),
+        format!("{}{}", shown_name(&books.name), if books.deleted_at.is_some() { " (deleted)" } else { "" }),
         thousands(books.accepted),
         thousands(books.settled),
         thousands(books.here),

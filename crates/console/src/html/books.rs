@@ -2,7 +2,9 @@
 
 use maud::{Markup, html};
 use phalanx_client::{Books, EndCount};
-use phalanx_operator::books::{ObjectBooks, UPPER_BOUND_NOTE, explanation, label};
+use phalanx_operator::books::{
+    ObjectBooks, UPPER_BOUND_NOTE, discard_reasons, explanation, label, last_discard,
+};
 
 use super::text::{minute, rate, thousands};
 use super::widgets::{Tone, banner, card, empty, state};
@@ -42,6 +44,27 @@ pub fn cards(read: &PageResult<ObjectBooks>, scope: Option<&str>) -> Markup {
             }
         }
     }
+}
+
+/// For the page of an exchange. A picture would read as if it had lost all that it has accepted.
+pub fn unrouted(read: &PageResult<ObjectBooks>) -> Markup {
+    let content = match read {
+        Ok(all) => html! {
+            div.empty { p {
+                @if let Some(books) = all.current.as_ref().filter(|books| books.discarded > 0) {
+                    strong { (discard_reasons(books)) }
+                    @if let Some(last) = last_discard(books) { ", the last at " (minute(last)) }
+                    ". They are not counted by exchange, so they may have been sent elsewhere."
+                } @else if all.is_partial {
+                    "The count could not be read."
+                } @else {
+                    "None were counted."
+                }
+            } }
+        },
+        Err(error) => failure(error),
+    };
+    html! { div #books data-live { (card("Unrouted messages of the whole namespace", html! {}, content)) } }
 }
 
 /// Why there are no books.
@@ -153,7 +176,7 @@ fn list_item(row: &FateRow, accepted: u64) -> Markup {
                 @if let Some(last) = end.last_at {
                     " "
                     span.pace {
-                        @if end.recent > 0 { (pace(end.per_second)) " " }
+                        @if end.recent > 0 { (pace(end.per_second)) " on average " }
                         small { "last " (minute(last)) }
                     }
                 }

@@ -65,7 +65,7 @@ pub fn objects(request: &PageRequest, listing: &Listing, extras: RowExtras<'_>) 
             tr {
                 td {
                     (object_name(&object.id))
-                    @if let Some(trouble) = &object.trouble { " " (harm_state(trouble.harm)) }
+                    @if let Some(trouble) = &object.trouble { " " (harm_state(object, trouble.harm)) }
                 }
                 @if has_namespaces { td { (Visible(&object.id.namespace)) } }
                 (cells(&object.id.namespace, &columns, &object.fields, objects.len()))

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use maud::{Markup, html};
-use phalanx_gateway::objects::{Field, Harm, ObjectId, Value};
+use phalanx_gateway::objects::{Field, Harm, Object, ObjectId, Value};
 
 use super::chart::sparkline_with_gaps;
 use super::text::{NO_VALUE, UNKNOWN, Visible, escape, excerpt, rate, size, span, thousands, time};
@@ -75,8 +75,14 @@ pub fn tone(harm: Harm) -> Tone {
     if harm == Harm::Idle { Tone::Warning } else { Tone::Bad }
 }
 
-pub fn harm_state(harm: Harm) -> Markup {
+/// Of an idle consumer group, whether its backlog is gone: it was removed before the group had read it.
+pub fn has_no_lag(object: &Object) -> bool {
+    object.field("lag") == Some(&Value::Count(0))
+}
+
+pub fn harm_state(object: &Object, harm: Harm) -> Markup {
     let word = match harm {
+        Harm::Idle if has_no_lag(object) => "missed records",
         Harm::Idle => "backlog",
         Harm::Stalled => "stalled",
         Harm::GrowingLag => "falling behind",
@@ -90,5 +96,19 @@ fn duration(ms: u64) -> String {
     match units.into_iter().find(|(unit, _)| ms.is_multiple_of(*unit) && (ms > 0 || *unit == 1_000)) {
         Some((unit, name)) => format!("{}\u{a0}{name}", thousands(ms / unit)),
         None => span(Duration::from_millis(ms)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_without_lag_has_no_backlog() {
+        for (lag, word) in [(0, "missed records"), (490, "backlog")] {
+            let id = ObjectId::new("kafka", "consumer-group", "default", "stats");
+            let group = Object::new(id).with_field("lag", Value::Count(lag));
+            assert!(harm_state(&group, Harm::Idle).into_string().contains(word));
+        }
     }
 }

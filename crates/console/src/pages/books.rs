@@ -83,7 +83,11 @@ pub fn line(request: &PageRequest, discards: &DiscardSurvey) -> Markup {
     };
     html! {
         @if !discards.rows.is_empty() {
-            (banner(Tone::Warning, text, button("Where they went", &request.link("books"), "", None)))
+            // A purge or a temporary queue must not keep the overview yellow for a day.
+            div class=(if discards.has_alarm() { "banner warning" } else { "banner" }) {
+                p { (text) }
+                (button("Where they went", &request.link("books"), "", None))
+            }
         }
     }
 }
@@ -134,8 +138,9 @@ fn list(request: &PageRequest, discards: &DiscardSurvey) -> Markup {
             "counted over their whole lives"
         }
     };
-    let head = columns(&["Name", "Why", "Discarded", "Accepted", "Rate", "Last"]);
-    card("Queues and topics with a discard in the last day", aside, table("Discards", "n3", head, rows))
+    let head = columns(&["Name", "Why", "Discarded", "Accepted", "Recent average", "Last"]);
+    let content = table("Discards", "n3 discards", head, rows);
+    card("Queues and topics with a discard in the last day", aside, content)
 }
 
 fn discards_per_second(books: &Books) -> f64 {

@@ -134,6 +134,7 @@ pub fn of_problem(request: &PageRequest, problem: &Problem) -> Option<Finding> {
 pub fn of_object(request: &PageRequest, object: &Object) -> Option<Finding> {
     let trouble = object.trouble.as_ref()?;
     let state = match trouble.harm {
+        Harm::Idle if value::has_no_lag(object) => "has missed records",
         Harm::Idle => "has a backlog",
         Harm::Stalled => "stands still",
         Harm::GrowingLag => "is falling behind",
@@ -199,7 +200,10 @@ pub fn of_queue(request: &PageRequest, queue: &QueueStats) -> Option<Finding> {
         }
         QueueCondition::DeadLetters => {
             help = ("Look at them", request.link("dead-letters"));
-            (html! { (name) " has dead letters." }, waiting)
+            // Those that a gateway fails to pass on are delayed or in flight, so none of them waits.
+            let held = queue.delayed + queue.in_flight + queue.parked;
+            let holds = html! { "It holds " (messages(held)) "." };
+            (html! { (name) " has dead letters." }, if queue.waiting > 0 { waiting } else { holds })
         }
         _ => (html! { (name) " is in trouble." }, waiting),
     };

@@ -80,7 +80,7 @@ pub async fn show(request: &PageRequest) -> PageResult {
         (object_table::gaps(&listings))
         (native_results(request, text, &queues, &topics))
         (object_table::cards(request, &listings, RowExtras::default()))
-        @if !has_names { p.quiet { "Nothing was found that has this in its name, URL or ARN." } }
+        @if !has_names { p.quiet { "No name, URL or ARN matches." } }
         (messages)
     };
     Ok(Page::new("", "Search", content).into())

@@ -46,7 +46,7 @@ pub async fn section(request: &PageRequest, text: &str) -> Markup {
         form.card.row.search action="find" {
             (hidden_fields(&link(request, "")))
             input.grow type="search" name="q" value=(text) aria-label="Id or text" autocapitalize="none";
-            input type="search" name="within" value=(search.name_part) placeholder="In all queues and topics"
+            input type="search" name="within" value=(search.name_part) placeholder="Any queue or topic"
                 aria-label="A part of the names of queues and topics" autocapitalize="none";
             button.primary { "Search messages" }
         }

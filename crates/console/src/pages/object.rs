@@ -26,6 +26,7 @@ pub async fn show(request: &PageRequest) -> PageResult {
     let questions = || detail.actions.iter().filter(|action| !action.is_change);
     let asked = questions().find(|action| action.name == request.params.text("do"));
     let counted = stored_names(kind.section, object);
+    let is_routing = kind.section == Section::Routing;
     let books = part(ObjectBooks::of_stored(&request.admin, &counted));
     let (books, mut related, groups, answer) =
         tokio::join!(books, children(request, kind, &detail), groups(request, kind, object), async {
@@ -48,7 +49,7 @@ pub async fn show(request: &PageRequest) -> PageResult {
         @for action in questions() {
             (question(request, object, action, answer.as_ref().filter(|_| asked == Some(action))))
         }
-        @if !counted.is_empty() { (crate::html::books::cards(&books, scope(kind.section))) }
+        @if !counted.is_empty() && !is_routing { (crate::html::books::cards(&books, scope(kind.section))) }
         div #detail.stack data-live {
             @for field in &object.fields {
                 @if let Value::Trend(samples) = &field.value { (chart::trend(&heading(field), samples)) }
@@ -59,6 +60,7 @@ pub async fn show(request: &PageRequest) -> PageResult {
             (object_detail::tables(request, &detail))
             (object_detail::facts("Details", html! {}, &detail, &facts))
         }
+        @if !counted.is_empty() && is_routing { (crate::html::books::unrouted(&books)) }
         (request.command("object info").argument(objects::full_kind(&id)).argument(&id.name))
     };
     Ok(Page::new(section_page(kind.section).0, shown_name(&id), content).live().into())
@@ -101,6 +103,9 @@ fn head(request: &PageRequest, kind: &Kind, detail: &Detail) -> Markup {
         Section::Subscriptions | Section::Sessions => Some("Open its queue"),
         _ => None,
     };
+    let mut changes: Vec<&Action> = detail.actions.iter().filter(|action| action.is_change).collect();
+    // The dangerous button is the last one, as on the page of a queue.
+    changes.sort_by_key(|action| action.name == objects::DELETE);
     html! {
         div #head.head data-live {
             div {
@@ -117,9 +122,7 @@ fn head(request: &PageRequest, kind: &Kind, detail: &Detail) -> Markup {
             @if let Some((label, stored)) = messages.zip(stored.first()) {
                 (button(label, &stored_link(&id.namespace, stored), "", None))
             }
-            @for action in detail.actions.iter().filter(|action| action.is_change) {
-                (object_detail::change_button(id, action))
-            }
+            @for action in changes { (object_detail::change_button(id, action)) }
         }
     }
 }

@@ -92,7 +92,7 @@ impl TopicObjects {
             @for child in children.iter().take(CHILDREN_SHOWN) {
                 tr.child { td colspan=(column_count) { div.row {
                     (object_name(&child.id))
-                    @if let Some(trouble) = &child.trouble { (harm_state(trouble.harm)) }
+                    @if let Some(trouble) = &child.trouble { (harm_state(child, trouble.harm)) }
                     (inline_fields(child))
                 } } }
             }

@@ -27,6 +27,14 @@ async fn a_discard_heads_the_overview_and_outlives_its_queue() {
 }
 
 #[tokio::test]
+async fn the_overview_names_what_was_deleted_on_request_without_a_warning() {
+    let visitor = Visitor::start().await;
+    visitor.queue("replies", QueueSettings::default(), [Message::new("x")]).await;
+    visitor.client.admin().delete_queue("replies").await.unwrap();
+    until(async || visitor.get("overview").await.html().contains(r#""banner"><p>Discarded so far"#)).await;
+}
+
+#[tokio::test]
 async fn the_search_field_finds_a_message_and_leads_to_it() {
     let visitor = Visitor::start().await;
     let messages = [Message::new("other"), Message::new("<x-tag>order 4711")];

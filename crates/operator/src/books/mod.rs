@@ -96,7 +96,7 @@ pub fn scope(section: Section) -> Option<&'static str> {
             Some("These are the partitions that it reads. A record is unread if any group has missed it.")
         }
         Section::Routing => {
-            Some("This is all that gateways could not route in the namespace. Queues count the rest.")
+            Some("An exchange has no books. These are the unrouted messages of its whole namespace.")
         }
         _ => None,
     }

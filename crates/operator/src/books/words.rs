@@ -38,7 +38,7 @@ pub fn shown_name(name: &str) -> &str {
 fn words(reason: EndReason) -> (&'static str, &'static str) {
     match reason {
         EndReason::Acked => ("acknowledged", "by a consumer"),
-        EndReason::DeadLettered => ("dead-lettered", "the dead-letter target took them"),
+        EndReason::DeadLettered => ("dead-lettered", "sent on towards the dead-letter target"),
         EndReason::Moved => ("moved", "to another queue or topic"),
         EndReason::Routed => ("routed", "the subscriptions count what became of them"),
         EndReason::AgedOut => ("aged out", "their retention ended, or the log was trimmed or deleted"),

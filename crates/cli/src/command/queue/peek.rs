@@ -75,9 +75,15 @@ async fn delayed(admin: &Admin, queue: &InspectedQueue, args: &PeekArgs, output:
     }
 }
 
+/// For whoever finds that a message in flight was skipped.
+pub const END_LEASE_HINT: &str = "phalanx: `phalanx queue end-lease` frees a message in flight";
+
 /// Runs `phalanx queue delete-messages`.
 pub async fn delete_messages(admin: &Admin, name: &str, sequences: &[u64], output: OutputFormat) -> Outcome {
     let deleted = admin.delete_messages(name, sequences).await?;
+    if !deleted.leased.is_empty() {
+        output::note(END_LEASE_HINT);
+    }
     let document = json!({ "queue": name, "removed": deleted.removed, "leased": deleted.leased });
     show(output, &document, || {
         let mut text = format!("{} deleted from queue {name}", messages(deleted.removed.len() as u64));

@@ -137,7 +137,7 @@ async fn run(
         note("phalanx: of a subscription, only parked messages are taken, unless --state names others");
     }
     if job.progress().leased > 0 && !ends_leases {
-        note("phalanx: `phalanx queue end-lease` frees a message in flight");
+        note(peek::END_LEASE_HINT);
     }
     for warning in job.warnings() {
         note(&format!("phalanx: {}", escape_line(&warning)));
