@@ -49,7 +49,10 @@ impl ResourceFile {
                     for (setting, value) in entries(table).filter(|(setting, _)| setting.level > known_level)
                     {
                         let Some(wanted) = table_at(&mut object.spec, &path) else { continue };
-                        wanted.entry(setting.key).or_insert_with(|| value.clone());
+                        if wanted.contains_key(setting.key) {
+                            continue;
+                        }
+                        wanted.insert(setting.key.to_owned(), value.clone());
                         kept.insert(setting.key, setting.level);
                     }
                 }
@@ -91,6 +94,17 @@ fn table_at<'a>(mut table: &'a mut Spec, path: &[&str]) -> Option<&'a mut Spec> 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::resources::level_of_keys;
+
+    #[test]
+    fn a_newer_native_setting_of_an_object_does_not_make_an_older_export_newer() {
+        let queue = json!({ "name": "q", "phalanx": { "refuses_forwarded": "" } });
+        let keys = json!({ "servicebus": { "queue": [queue] } });
+        assert_eq!(level_of_keys(&keys), SECTIONS_LEVEL);
+        let mut file: ResourceFile = serde_json::from_str(&keys.to_string()).unwrap();
+        let current = [Definition::new("queue", "q", file.objects["servicebus"]["queue"][0].spec.clone())];
+        assert!(file.keep_unknown_overlays("servicebus", &current).is_empty());
+    }
 
     #[test]
     fn an_object_keeps_only_the_native_settings_that_are_newer_than_the_file() {

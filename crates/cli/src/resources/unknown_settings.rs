@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use phalanx_client::QueueSettings;
 use phalanx_formats::settings::{SETTINGS, Setting, SettingValues};
+use phalanx_gateway::catalog_objects::OVERLAY_KEY;
 use phalanx_proto::v1;
 use serde_json::Value;
 
@@ -34,6 +35,8 @@ fn level_of_tables(kind: ResourceKind, tables: &Value) -> u32 {
     highest(tables, &|key, value| match key {
         "annotations" => ANNOTATIONS_LEVEL,
         "colocate_with" | "external" => SECTIONS_LEVEL,
+        // The gateways write these tables, so an older command line exports newer settings in them.
+        _ if key.starts_with(OVERLAY_KEY) => 1,
         _ => match SETTINGS.iter().find(|setting| setting.key == key) {
             Some(setting) => level_of(kind, setting),
             None => level_of_tables(ResourceKind::Subscription, value),

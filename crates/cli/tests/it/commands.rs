@@ -185,7 +185,8 @@ async fn a_file_declares_queues_and_an_export_declares_them_again() {
     shell.run_with_input("apply -f -", dead_letters).ok();
     shell.run("queue delete lost --yes").ok();
     let exported = shell.run("export");
-    assert!(exported.err().contains("dead letters of news/eu to lost"), "{}", exported.err());
+    let note = "dead letters of news/eu to lost, which is missing or temporary";
+    assert!(exported.err().contains(note), "{}", exported.err());
     shell
         .run_with_input("apply -f -", "\n[[queue]]\nnam = 'x'")
         .fails(1, &["standard input", "line 3", "nam"]);

@@ -122,7 +122,7 @@ fn remove_orphans(
 fn unset_lost_targets(file: &mut ResourceFile, is_lost: &dyn Fn(&str) -> bool) -> Vec<String> {
     let mut left_out = Vec::new();
     let mut note = |name: &str, target: &str| {
-        left_out.push(format!("dead letters of {name} to {target}, which does not exist"))
+        left_out.push(format!("dead letters of {name} to {target}, which is missing or temporary"))
     };
     for policy in &mut file.policies {
         if let Some(target) = policy.take_dead_letter_if(is_lost) {
