@@ -66,7 +66,8 @@ impl NamespacePlan {
         }
         observed.of_gateways.extend(of_objects.iter().cloned());
         let mut native = plan(file, &current, &observed, prune).map_err(Failure::new)?;
-        if prune && file.spares_stored {
+        // An empty file prunes nothing at all, and its refusal is one line.
+        if prune && file.spares_stored && !file.is_empty() {
             note("native queues and topics are not pruned: the file has no section queue or topic");
         }
         // They are counted with their objects.
