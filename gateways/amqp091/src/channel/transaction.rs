@@ -16,7 +16,7 @@ use phalanx_client::{AccessAction, Client, Error, Id, Message, Queue, SettleItem
 
 use super::nack::credit_of;
 use super::publish::RoutedMessage;
-use super::settle::{Disposition, Origin, Unacked};
+use super::settle::{Disposition, Origin, Unacked, unknown_tag};
 use super::{Channel, precondition_failed};
 use crate::codec::method::{TxCommitOk, TxRollbackOk, TxSelectOk};
 use crate::connection::Account;
@@ -268,8 +268,13 @@ impl Channel {
             })
             .collect();
         let mut results = join_all(calls).await;
+        let has_failed = results.iter().any(|(_, result)| result.is_err());
         results.extend(join_all(of_gets).await);
-        credits.into_iter().for_each(|credit| self.consumers.settle(credit, None));
+        // The end of the consumer would return what is left without `redelivered`. A nack changes nothing
+        // for a delivery that was settled.
+        for credit in credits {
+            self.consumers.settle(credit, has_failed.then(|| SettleItem::nack(credit.token, None)));
+        }
         let requeued = settles.into_iter().map(|(_, unacked, _)| unacked).collect();
         self.nack_in_order(requeued, Disposition::Requeue).await;
         results
@@ -293,16 +298,15 @@ impl Channel {
         let settles: Vec<_> =
             open.settles.extract_if(.., |(_, _, how)| *how != Disposition::Requeue).collect();
         let mut credits = Vec::new();
-        let mut tags_of_gets = Vec::new();
+        let mut of_gets = Vec::new();
         for (_, unacked, disposition) in settles {
             match unacked.origin {
                 Origin::Get(tag, delivery) => {
-                    atomic = if disposition == Disposition::Ack {
-                        atomic.ack(*delivery)
-                    } else {
-                        atomic.reject(*delivery)
-                    };
-                    tags_of_gets.push(tag);
+                    // A failed transaction that owned the delivery would return it without `redelivered`.
+                    let lease = self.receivers.lease_of(tag);
+                    let (holder, token) = lease.ok_or_else(|| unknown_tag(tag))?;
+                    atomic = atomic.settle_as(&unacked.queue, holder, disposition.item(token));
+                    of_gets.push((tag, delivery, disposition));
                 }
                 Origin::Consumer(credit) => {
                     atomic = atomic.settle_as(&unacked.queue, credit.holder, disposition.item(credit.token));
@@ -315,7 +319,7 @@ impl Channel {
         // bring them again, so they go one by one.
         let has_duplicate =
             matches!(&committed, Err(Error::Invalid { message }) if message.contains(ROLL_BACK));
-        if has_duplicate && credits.is_empty() && tags_of_gets.is_empty() {
+        if has_duplicate && credits.is_empty() && of_gets.is_empty() {
             self.open_transaction()?.publishes.extend(sends);
             return Ok(());
         }
@@ -323,7 +327,16 @@ impl Channel {
         for credit in credits {
             self.consumers.settle(credit, committed.is_err().then(|| SettleItem::nack(credit.token, None)));
         }
-        tags_of_gets.into_iter().for_each(|tag| self.receivers.settled(tag, None));
+        for (tag, delivery, disposition) in of_gets {
+            let settlement = if committed.is_ok() {
+                // Only the receiver still has to learn of it, so nobody waits for the result.
+                drop(disposition.apply(*delivery));
+                None
+            } else {
+                Some(Disposition::Requeue.apply(*delivery))
+            };
+            self.receivers.settled(tag, settlement);
+        }
         committed.map_err(|error| match error {
             Error::QueueFull { .. } | Error::DedupFull { .. } | Error::LeaseOver { .. } => {
                 precondition_failed(format!("the transaction was rolled back: {error}"))

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use phalanx_client::limits::SETTLE_DEADLINE;
 use phalanx_client::{AccessAction, QueueSettings};
 use phalanx_gateway::{AccessKey, Caller, Directory, LoginError, Resource};
 use phalanx_gateway_amqp091::Settings;
@@ -71,9 +72,29 @@ async fn a_failed_commit_acks_nothing_and_an_atomic_one_also_stores_nothing() {
         client.send(TxCommit {}).await;
         assert!(client.channel_error().await.starts_with("PRECONDITION_FAILED"));
         client.expect_silence().await;
-        assert_eq!(client.drain("q").await, ["a"]);
         assert_eq!(client.ready_count("small").await, stored);
+        client.consume("q").await;
+        assert_eq!(client.deliveries(1).await, ["a*"]);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_whose_commit_failed_in_an_outage_returns_as_redelivered() {
+    let (mut fixture, mut client) = Fixture::with_queue(&["a"]).await;
+    client.call(TxSelect {}).await;
+    client.consume("q").await;
+    client.deliveries(1).await;
+    client.ack(1, false).await;
+    client.expect_silence().await;
+    fixture.broker.crash().await;
+    client.send(TxCommit {}).await;
+    // The commit gives up, and the node is back in time for the end of the consumer.
+    tokio::time::sleep(SETTLE_DEADLINE + Duration::from_secs(2)).await;
+    fixture.broker.restart().await.unwrap();
+    drop(client);
+    let mut next = fixture.gateway.connect().await;
+    next.consume("q").await;
+    assert_eq!(next.deliveries(1).await, ["a*"]);
 }
 
 #[tokio::test(start_paused = true)]
