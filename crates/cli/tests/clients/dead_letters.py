@@ -171,6 +171,12 @@ def rabbitmq_at_night():
     reject(b"good")
     wait_until("it has kept its deaths", lambda: find("work.dead", "x-death.count = 3"))
 
+    channel.basic_publish("amq.direct", "nowhere", b"lost")
+    other_exchange = "object?kind=amqp.exchange&name=amq.topic"
+    wait_until("it is counted for the namespace", lambda: "without a route" in page(other_exchange))
+    assert "Where the messages went" not in page(other_exchange)
+    assert ask("books", "(routing)")["discarded"] == 1
+
 
 def sqs_and_sns():
     sqs, sns = (boto3.client(name, endpoint_url=os.environ["AWS_ENDPOINT_URL"]) for name in ("sqs", "sns"))

@@ -108,7 +108,7 @@ pub fn who(consumer: &ConsumerInfo) -> Markup {
     let known: Vec<&str> =
         [&*consumer.user, &consumer.address].into_iter().filter(|text| !text.is_empty()).collect();
     html! {
-        (name(if consumer.name.is_empty() { "without a name" } else { &consumer.name }))
+        @if consumer.name.is_empty() { "an unnamed consumer" } @else { (name(&consumer.name)) }
         @if !known.is_empty() { " (" (Visible(&known.join(", "))) ")" }
     }
 }
