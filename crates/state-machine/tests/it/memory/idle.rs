@@ -1,5 +1,6 @@
 //! Bytes per queue that has neither messages nor consumers.
 
+use phalanx_state_machine::books::EndReason;
 use phalanx_state_machine::command::{
     CommandKind, DeleteMessages, NewMessage, PutQueue, QueueSettings, Receive, Send, Tick,
 };
@@ -16,6 +17,8 @@ const QUEUES: u64 = 2_000;
 const QUEUE_BYTES_MAX: i64 = 2_000;
 /// The same after sends and receives with request ids, which it goes on counting.
 const USED_QUEUE_BYTES_MAX: i64 = 2_500;
+/// Most bytes of a used queue whose books also have messages that ended unread.
+const DISCARDING_QUEUE_BYTES_MAX: i64 = 2_600;
 /// Most bytes of its row in the catalog.
 const CATALOG_ROW_BYTES_MAX: i64 = 1_100;
 
@@ -50,8 +53,8 @@ fn a_new_queue_costs_at_most_2000_bytes() {
     each_costs_at_most(driver, QUEUE_BYTES_MAX);
 }
 
-#[test]
-fn a_queue_that_is_empty_again_costs_at_most_2500_bytes() {
+/// A shard whose queues had messages, which have all ended for this reason.
+fn emptied_queues(reason: EndReason) -> Driver {
     let mut driver = Driver::new(MachineKind::Shard(1));
     let commands = |uid| {
         let message = NewMessage { payload: "body".into(), ..NewMessage::default() };
@@ -67,11 +70,25 @@ fn a_queue_that_is_empty_again_costs_at_most_2500_bytes() {
         driver.one(CommandKind::Tick(Tick {}));
     }
     let delete = |uid| {
-        CommandKind::DeleteMessages(DeleteMessages { uid, sequences: (1..=10).collect(), end_reason: 0 })
+        CommandKind::DeleteMessages(DeleteMessages {
+            uid,
+            sequences: (1..=10).collect(),
+            end_reason: reason.into(),
+        })
     };
     driver.apply((1..=QUEUES).map(delete).collect());
     assert_eq!(driver.machine.resident_bytes(), 0);
-    each_costs_at_most(driver, USED_QUEUE_BYTES_MAX);
+    driver
+}
+
+#[test]
+fn a_queue_that_is_empty_again_costs_at_most_2500_bytes() {
+    each_costs_at_most(emptied_queues(EndReason::Acked), USED_QUEUE_BYTES_MAX);
+}
+
+#[test]
+fn a_queue_that_has_discarded_messages_costs_at_most_2600_bytes() {
+    each_costs_at_most(emptied_queues(EndReason::Deleted), DISCARDING_QUEUE_BYTES_MAX);
 }
 
 #[test]

@@ -61,7 +61,7 @@ fn a_dead_uid_is_gone_and_a_late_command_does_not_bring_it_back() {
     );
     assert_eq!(queue.effects, [Effect::QueueGone { uid: UID }]);
     queue.checkpoint();
-    assert_eq!(queue.rows().len(), 2, "the machine's row and a tombstone");
+    assert_eq!(queue.rows().len(), 3, "the machine's row, a tombstone and the last books");
     let loaded = Machine::load(queue.machine.kind(), queue.rows().into_iter()).unwrap();
     assert_eq!(loaded.digest(), queue.machine.digest());
     queue.machine = loaded;

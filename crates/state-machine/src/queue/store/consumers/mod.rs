@@ -32,6 +32,7 @@ pub(in crate::queue) use consumer::{Consumer, ConsumerPhase, StreamOptions};
 pub(in crate::queue) use rotation::Rotation;
 
 shared_default!(BTreeSet<(TimestampMs, u64)>);
+shared_default!(Vec<(u64, std::ops::Range<u64>)>);
 
 /// Key in `Consumers::open`: serving order, last token, number.
 type OpenKey = (u64, Token, u64);
@@ -81,7 +82,7 @@ pub(in crate::queue) struct Consumers {
     /// Hashes of all consumers and their settle results.
     hash_sum: u64,
     /// Removed consumers that have rows: number, segments of settle results.
-    removed: Vec<(u64, std::ops::Range<u64>)>,
+    removed: Lazy<Vec<(u64, std::ops::Range<u64>)>>,
     /// Numbers of consumers whose rows changed.
     dirty: Vec<u64>,
 }
@@ -116,7 +117,7 @@ impl Consumers {
             retired_leases: 0,
             touched: Vec::new(),
             hash_sum: 0,
-            removed: Vec::new(),
+            removed: Lazy::default(),
             dirty: Vec::new(),
         }
     }

@@ -8,7 +8,7 @@ use crate::rows::{ConsumerRow, SettleResultsRow, Table};
 impl Consumers {
     /// Writes the rows that changed.
     pub(in crate::queue) fn take_rows(&mut self, rows: &mut RowWriter<'_>) {
-        for (number, segments) in std::mem::take(&mut self.removed) {
+        for (number, segments) in std::mem::take(&mut self.removed).iter().cloned() {
             rows.delete_numbered(Table::Consumers, number);
             segments.for_each(|segment| delete_results(number, segment, rows));
         }
