@@ -53,13 +53,16 @@ async fn a_job_does_not_end_the_leases_of_the_consumer_that_has_taken_over() {
     // At this rate, a page has one message.
     let mut job = end_leases(&client, &[]).await.rate(1);
     job.next().await.unwrap();
-    let again = client.receiver("q").receive(2, Duration::from_secs(5)).await.unwrap();
-    assert_eq!((again[0].sequence(), again[1].sequence()), (1, 2));
+    // A message whose lease has run out is a suspect, and is delivered alone.
+    let next = client.receiver("q");
+    let first = next.receive(1, Duration::from_secs(5)).await.unwrap().remove(0);
+    assert_eq!(first.sequence(), 1);
+    first.ack().await.unwrap();
+    let second = next.receive(1, Duration::from_secs(5)).await.unwrap().remove(0);
+    assert_eq!(second.sequence(), 2);
     assert_eq!(job.finish().await.unwrap().done, 1);
     assert!(matches!(old.remove(1).ack().await, Err(Error::LeaseOver { .. })));
-    for delivery in again {
-        delivery.ack().await.unwrap();
-    }
+    second.ack().await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
