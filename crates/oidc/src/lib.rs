@@ -1,0 +1,1 @@
+//! What nodes, the console and the command line ask of an OpenID Connect issuer.
