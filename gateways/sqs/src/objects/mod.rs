@@ -76,6 +76,10 @@ impl Catalog for SqsCatalog {
         (kind == TOPIC).into()
     }
 
+    fn reports_trouble(&self, kind: &str) -> bool {
+        kind == TOPIC
+    }
+
     fn entries<'a>(&'a self, viewer: &'a Viewer, selection: Selection<'a>) -> Answer<'a, Vec<Entry>> {
         Box::pin(async move {
             let Ok(call) = self.call(viewer) else { return Ok(Vec::new()) };

@@ -138,7 +138,7 @@ async fn other_subscribers_replays_and_data_protection_are_refused() {
         assert!(refusal.contains("delivers to sqs, http and https"), "{refusal}");
     }
     let replay = fixture.try_subscribe(&topic, &queue_arn("q"), &[("ReplayPolicy", r#"{"a":1}"#)]).await;
-    assert!(replay.unwrap_err().contains("no archive"));
+    assert!(replay.unwrap_err().contains("subscription seek"));
     let protection = fixture.try_sns("PutDataProtectionPolicy", &[("ResourceArn", &topic)], &[]).await;
     assert!(protection.unwrap_err().starts_with("InvalidAction"));
 }

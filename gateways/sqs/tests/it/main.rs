@@ -1,6 +1,7 @@
 //! The gateway with a real node in memory, and requests of real clients.
 #![allow(clippy::unwrap_used)]
 
+mod archive;
 mod bindings;
 mod browsers;
 mod dead_letters;

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::support::{Fixture, bodies};
 
-fn gateway(native: &Client) -> GatewayHandle {
+pub fn gateway(native: &Client) -> GatewayHandle {
     GatewayHandle::start::<SqsGateway>(native, Settings::default(), ObserverRules)
 }
 

@@ -174,14 +174,6 @@ async fn refusals_have_the_codes_of_sns_and_name_their_cause() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_fifo_topic_takes_an_archive_policy() {
-    let fixture = Fixture::start().await;
-    let archive = ("ArchivePolicy", r#"{"MessageRetentionPeriod":"30"}"#);
-    let topic = fixture.topic("t.fifo", &[("FifoTopic", "true"), archive]).await;
-    assert!(fixture.sns("GetTopicAttributes", &[("TopicArn", &topic)]).await.contains(archive.0));
-}
-
-#[tokio::test(start_paused = true)]
 async fn the_longest_names_work() {
     let fixture = Fixture::start().await;
     let queue = "q".repeat(80);

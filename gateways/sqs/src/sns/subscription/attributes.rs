@@ -26,7 +26,7 @@ pub(crate) const ATTRIBUTES: &[(&str, &str, SettingEffect)] = &[
     (FILTER_POLICY_SCOPE, "MessageAttributes", AsInOriginal),
     (REDRIVE_POLICY, "", AsInOriginal),
     (DELIVERY_POLICY, "", AsInOriginal),
-    ("ReplayPolicy", "", Refused("topics have no archive")),
+    ("ReplayPolicy", "", Refused("replay with `phalanx subscription seek`")),
     ("SubscriptionRoleArn", "", Refused("it is for Firehose")),
 ];
 

@@ -1,8 +1,8 @@
 //! Attributes of topics. They are kept as annotations.
 
-use phalanx_gateway::LogLimit;
 use phalanx_gateway::SettingEffect::{self, AsInOriginal, Different, Irrelevant};
 
+use super::archive::{self, ARCHIVE_POLICY};
 use crate::effect;
 use crate::queue::attributes::{Form, MESSAGE_BYTES_MAX, check_value};
 use crate::queue::{Arn, name};
@@ -17,7 +17,6 @@ pub(super) const SIGNATURE_VERSION: &str = "SignatureVersion";
 pub(super) const CONTENT_DEDUPLICATION: &str = "ContentBasedDeduplication";
 pub(super) const THROUGHPUT_SCOPE: &str = "FifoThroughputScope";
 pub(super) const MESSAGE_SIZE: &str = "MaximumMessageSize";
-const ARCHIVE_POLICY: &str = "ArchivePolicy";
 
 const NO_CLOUDWATCH: SettingEffect = Irrelevant("it is about logs in CloudWatch");
 
@@ -35,7 +34,7 @@ pub(crate) const ATTRIBUTES: &[(&str, Form, SettingEffect)] = &[
     ),
     (POLICY, Form::Json, effect::ACCESS_POLICY),
     ("KmsMasterKeyId", Form::Text, effect::ENCRYPTION),
-    (ARCHIVE_POLICY, Form::Json, Irrelevant("FIFO topics have no archive, and the node logs a warning")),
+    (ARCHIVE_POLICY, Form::Json, Different("`phalanx subscription seek` replays the archive")),
     ("DisplayName", Form::Text, Irrelevant("it is for e-mail and SMS")),
     ("TracingConfig", Form::Text, Irrelevant("the trace header is always passed on, and there is no X-Ray")),
     ("*SuccessFeedbackRoleArn", Form::Text, NO_CLOUDWATCH),
@@ -72,25 +71,13 @@ pub(super) fn check(given: AttributeTexts, is_fifo: bool) -> Result<AttributeTex
             (CONTENT_DEDUPLICATION, "true") | (THROUGHPUT_SCOPE, "MessageGroup") if !is_fifo => {
                 return Err(format!("{name} can only be set for FIFO topics"));
             }
-            (ARCHIVE_POLICY, text) if !json::means_the_same(text, "") => admit_archive(is_fifo)?,
+            (ARCHIVE_POLICY, text) if !json::means_the_same(text, "") => archive::check(text, is_fifo)?,
             (DELIVERY_POLICY, text) => drop(TopicPolicy::parse(text)?),
             _ => {}
         }
         checked.insert(name, value);
     }
     Ok(checked)
-}
-
-/// SNS and version 0.1 take the policy for a FIFO topic. A replay is refused.
-fn admit_archive(is_fifo: bool) -> Result<(), String> {
-    static LOG_LIMIT: LogLimit = LogLimit::new();
-    if !is_fifo {
-        return Err(format!("{ARCHIVE_POLICY}: standard topics have no archive"));
-    }
-    if let Some(silent) = LOG_LIMIT.admit() {
-        tracing::warn!(silent, "the ArchivePolicy of an SNS topic is only kept: nothing can be replayed");
-    }
-    Ok(())
 }
 
 /// The stored attributes, and those that SNS shows without being told.

@@ -1,5 +1,6 @@
 //! The actions on topics.
 
+mod archive;
 pub(crate) mod attributes;
 pub(super) mod cache;
 pub(crate) mod naming;
@@ -123,7 +124,10 @@ async fn find_or_create(topic: &TopicAddress, annotations: &Annotations) -> Resu
         Err(error) if error.is_queue_missing() => {}
         found => return Ok(found?.topic),
     }
-    match admin.create_topic_with(&topic.name, TopicSettings::default(), annotations.clone()).await {
+    match admin
+        .create_topic_with(&topic.name, archive::implied_settings(annotations), annotations.clone())
+        .await
+    {
         Err(Error::AlreadyExists { .. }) => Ok(admin.topic_info(&topic.name).await?.topic),
         created => created,
     }
@@ -206,8 +210,12 @@ pub(super) async fn set_attributes(call: &Call, mut input: Input) -> Result<Answ
     let topic = topic_address(call, &mut input, "TopicArn").await?;
     let given = BTreeMap::from([read_new_attribute(&mut input)?]);
     let values = attributes::check(given, name::is_fifo(&topic.arn.resource)).map_err(|why| invalid(&why))?;
-    let answer = edit(&topic, |annotations| {
+    let answer = edit_with_settings(&topic, |annotations, settings| {
+        let before = annotations.clone();
         write_attributes(&values, annotations);
+        if values.contains_key(archive::ARCHIVE_POLICY) {
+            archive::follow(&before, annotations, settings);
+        }
         Ok(())
     })
     .await;
@@ -247,12 +255,19 @@ async fn edit(
     topic: &TopicAddress,
     change: impl FnOnce(&mut Annotations) -> Result<(), ApiError> + Send,
 ) -> Result<Answer, ApiError> {
+    edit_with_settings(topic, |annotations, _| change(annotations)).await
+}
+
+async fn edit_with_settings(
+    topic: &TopicAddress,
+    change: impl FnOnce(&mut Annotations, &mut TopicSettings) -> Result<(), ApiError> + Send,
+) -> Result<Answer, ApiError> {
     let admin = topic.client.admin();
     let info = admin.extended().topic_info(&topic.name).await.map_err(topic_error)?.topic();
     let mut annotations = info.annotations.clone();
-    change(&mut annotations)?;
-    let update =
-        admin.extended().update_topic(&topic.name, info.settings(), Some(annotations), Some(info.version));
+    let mut settings = info.settings();
+    change(&mut annotations, &mut settings)?;
+    let update = admin.extended().update_topic(&topic.name, settings, Some(annotations), Some(info.version));
     update.await.map_err(topic_error)?;
     Ok(Answer::default())
 }

@@ -1,6 +1,6 @@
 //! Topics for operators and for files.
 
-use phalanx_client::{AccessAction, Annotations};
+use phalanx_client::{AccessAction, Annotations, Extended};
 use phalanx_gateway::catalog_objects::{
     Entry, FileForm, Plan, Selection, SettingValues, Viewer, changed_keys, check_keys,
 };
@@ -8,7 +8,7 @@ use phalanx_gateway::objects::{Definition, Object, ObjectError, Owner, Role, Spe
 use serde_json::json;
 
 use super::naming::{TOPIC_SUFFIX, stored_name};
-use super::{NAME_ANNOTATION, attributes, edit, find_or_create, new_annotations};
+use super::{NAME_ANNOTATION, archive, attributes, edit, find_or_create, new_annotations};
 use crate::actions::tags;
 use crate::call::Call;
 use crate::config::is_region;
@@ -50,7 +50,9 @@ pub(crate) async fn entries(
         let is_valid = attributes::check(read_attributes(&topic.annotations), name::is_fifo(name)).is_ok();
         let mut entry = Entry::new(object, if is_valid { FileForm::Definition } else { FileForm::Native });
         entry.spec = spec(&topic.annotations);
-        entry.implied = vec![SettingValues::default()];
+        entry.implied =
+            vec![SettingValues::of(&Extended::from(archive::implied_settings(&topic.annotations)))];
+        entry.object.trouble = archive::trouble(&topic.annotations, &topic.settings);
         entries.push(entry);
     }
     Ok(entries)

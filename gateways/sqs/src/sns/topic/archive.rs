@@ -1,0 +1,71 @@
+//! The `ArchivePolicy` of a FIFO topic, which is the retention of the native topic.
+
+use std::time::Duration;
+
+use phalanx_client::{Annotations, TopicSettings};
+use phalanx_gateway::objects::{Harm, Trouble};
+
+use crate::sns::read_attributes;
+use crate::wire::json;
+
+pub(super) const ARCHIVE_POLICY: &str = "ArchivePolicy";
+/// The longest `MessageRetentionPeriod`, days.
+const PERIOD_DAYS_MAX: u64 = 365;
+/// The engine's highest limits. With both, a topic drops nothing for its size, as in SNS.
+const ARCHIVE_MESSAGES_MAX: u64 = 1_000_000_000;
+const ARCHIVE_BYTES_MAX: u64 = 64 << 40;
+
+/// Checks a policy that is not empty.
+pub(super) fn check(policy: &str, is_fifo: bool) -> Result<(), String> {
+    if !is_fifo {
+        return Err(format!("{ARCHIVE_POLICY}: standard topics have no archive"));
+    }
+    if parse_period(policy).is_none() {
+        return Err(format!("{ARCHIVE_POLICY}: MessageRetentionPeriod must be 1 to {PERIOD_DAYS_MAX} days"));
+    }
+    Ok(())
+}
+
+/// The settings of a new topic with these annotations.
+pub(super) fn implied_settings(annotations: &Annotations) -> TopicSettings {
+    let mut settings = TopicSettings::default();
+    follow(&Annotations::new(), annotations, &mut settings);
+    settings
+}
+
+/// Changes the retention with the policy. A longer retention that an operator has set stays.
+pub(super) fn follow(before: &Annotations, after: &Annotations, settings: &mut TopicSettings) {
+    if period(before).is_some_and(|period| settings.retain == Some(period)) {
+        settings.retain = None;
+        settings.retain_bytes = None;
+        settings.length_max = None;
+    }
+    if let Some(period) = period(after).filter(|period| !retains_for(settings, *period)) {
+        settings.retain = Some(period);
+        settings.retain_bytes = Some(ARCHIVE_BYTES_MAX);
+        settings.length_max = Some(ARCHIVE_MESSAGES_MAX);
+    }
+}
+
+/// Version 0.1 has stored the policy without any retention, and an operator can shorten the retention.
+pub(super) fn trouble(annotations: &Annotations, settings: &TopicSettings) -> Option<Trouble> {
+    let text = "keeps its messages for less time than its ArchivePolicy says: set the policy again";
+    (!retains_for(settings, period(annotations)?)).then(|| Trouble::new(Harm::Idle, text))
+}
+
+fn retains_for(settings: &TopicSettings, period: Duration) -> bool {
+    // A limit of bytes alone means that there is no limit of time.
+    settings.retain.map_or(settings.retain_bytes.is_some(), |retain| retain >= period)
+}
+
+fn period(annotations: &Annotations) -> Option<Duration> {
+    parse_period(read_attributes(annotations).get(ARCHIVE_POLICY)?)
+}
+
+/// Tools write the days as a number or as a text.
+fn parse_period(policy: &str) -> Option<Duration> {
+    let policy = json::object(policy).ok()?;
+    let days = policy.get("MessageRetentionPeriod")?;
+    let days = days.as_u64().or_else(|| days.as_str()?.trim().parse().ok())?;
+    (1..=PERIOD_DAYS_MAX).contains(&days).then(|| Duration::from_hours(days * 24))
+}
