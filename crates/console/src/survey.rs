@@ -48,9 +48,9 @@ impl ClusterSurvey {
 
     async fn read_anew(request: &PageRequest) -> Arc<Self> {
         let query = Query::new("").with_only_trouble(true).with_limit(PAGE_OBJECTS_MAX);
-        let has_backlog = |_: &Protocol, kind: &Kind| {
-            use Section::{ConsumerGroups, Queues, Subscriptions, Topics};
-            matches!(kind.section, Queues | Topics | Subscriptions | ConsumerGroups)
+        let can_be_troubled = |_: &Protocol, kind: &Kind| {
+            use Section::{ConsumerGroups, Other, Queues, Subscriptions, Topics};
+            matches!(kind.section, Queues | Topics | Subscriptions | ConsumerGroups | Other)
         };
         let mut namespaces = BTreeMap::from([(request.namespace().to_owned(), None)]);
         let mut discards = DiscardSurvey::default();
@@ -58,7 +58,7 @@ impl ClusterSurvey {
             part(read_discards(request, &mut discards)),
             objects::served(request),
             part(read_queues(request, &mut namespaces)),
-            objects::list(request, &has_backlog, &query)
+            objects::list(request, &can_be_troubled, &query)
         );
         discards.is_partial |=
             !matches!(discards_read, Ok(()) | Err(PageError::Cluster(Error::Denied { .. })));

@@ -6,7 +6,7 @@ use super::call::Call;
 use super::fields::Fields;
 use super::reply::{ApiError, Reply, Result};
 use crate::topology::Session;
-use crate::topology::keys::expiry_warning;
+use crate::topology::keys::{NO_FEDERATION, expiry_warning, is_of_federation};
 use crate::topology::records::Policy;
 
 pub(super) async fn answer(call: &Call<'_>, path: &[&str], is_operator: bool) -> Result<Reply> {
@@ -20,6 +20,9 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str], is_operator: bool) ->
             let policy = read(name, &call.fields()?, is_operator)?;
             if let Some(warning) = policy.definition.get("expires").and_then(expiry_warning) {
                 call.warn(warning);
+            }
+            if policy.definition.keys().any(|key| is_of_federation(key)) {
+                call.warn(NO_FEDERATION);
             }
             let is_new = session.policies().put(policy).await?;
             session.policies().apply().await?;

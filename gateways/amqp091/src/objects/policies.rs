@@ -1,12 +1,13 @@
 //! Policies and operator policies.
 
 use phalanx_gateway::objects::{
-    Change, Definition, Detail, Field, Object, ObjectError, ObjectId, Table, Value,
+    Change, Definition, Detail, Field, Harm, Object, ObjectError, ObjectId, Table, Trouble, Value,
 };
 use serde_json::json;
 
 use super::{OPERATOR_POLICY, POLICY, Result, arguments_text, id_of, link_to, spec};
 use crate::management;
+use crate::topology::keys::{NO_FEDERATION, is_of_federation};
 use crate::topology::records::Policy;
 use crate::topology::{DeclaredQueue, Destination, PolicyTarget, Session};
 
@@ -80,11 +81,15 @@ async fn find(session: &Session, kind: &str, name: &str) -> Result<Option<Policy
 }
 
 fn object(session: &Session, policy: &Policy) -> Object {
-    Object::new(id_of(session, kind_of(policy.is_operator), &policy.name))
+    let mut object = Object::new(id_of(session, kind_of(policy.is_operator), &policy.name))
         .with_field("pattern", policy.pattern.as_str())
         .with_field("apply_to", policy.apply_to.as_str())
         .with_field("priority", policy.priority.to_string())
-        .with_field("definition", arguments_text(&policy.definition))
+        .with_field("definition", arguments_text(&policy.definition));
+    if policy.definition.keys().any(|key| is_of_federation(key)) {
+        object.trouble = Some(Trouble::new(Harm::Idle, NO_FEDERATION));
+    }
+    object
 }
 
 fn kind_of(is_operator: bool) -> &'static str {

@@ -25,7 +25,8 @@ impl ObjectSource for AmqpObjects {
         }
         Box::pin(async move {
             // What is wrong with a queue is in its native condition.
-            if query.only_trouble || (query.parent.is_some() && query.kind != BINDING) {
+            let is_never_troubled = query.only_trouble && query.kind != POLICY;
+            if is_never_troubled || (query.parent.is_some() && query.kind != BINDING) {
                 return Ok(Page::default());
             }
             let mut objects = Vec::new();

@@ -33,7 +33,7 @@ pub(super) async fn check_queues(client: &Client, args: &CheckQueuesArgs) -> Res
         tokio::join!(
             dead_letter_queues(client, PROTOCOLS),
             list(client, &[Section::ConsumerGroups], false),
-            list(client, &[Section::Queues, Section::Topics, Section::Subscriptions], true),
+            list(client, &[Section::Queues, Section::Topics, Section::Subscriptions, Section::Other], true),
         )
     } else {
         // It is critical anyway, and gateways would wait for those shards longer than a monitor does.

@@ -98,6 +98,10 @@ pub(super) fn check_policy_key(key: &str, value: &Value) -> Result<(), String> {
     }
 }
 
+/// What is said of a policy with a key of federation.
+pub(crate) const NO_FEDERATION: &str =
+    "asks for federation, which Phalanx lacks: no message comes from an upstream";
+
 pub(crate) fn is_of_federation(key: &str) -> bool {
     key.starts_with("federation-upstream")
 }

@@ -95,7 +95,7 @@ pub(super) const TABLE: &[Keys] = &[
     Keys {
         names: &["federation-upstream", "federation-upstream-set", "federation-upstream-pattern"],
         places: &[Policy],
-        effect: Irrelevant("there is no federation, and the node logs a warning"),
+        effect: Irrelevant("there is no federation, and the console and `check queues` warn of the policy"),
     },
     Keys { names: &["alternate-exchange"], places: &[Exchange, Policy], effect: AsInOriginal },
     Keys { names: &["x-delayed-type"], places: &[Exchange], effect: AsInOriginal },

@@ -92,3 +92,12 @@ async fn a_dry_run_refuses_what_the_real_run_refuses() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_policy_that_asks_for_federation_is_in_trouble() {
+    let operator = Operator::start().await;
+    let federated = json!({"max-length": 5, "federation-upstream-set": "all"});
+    operator.create("policy", "federated", json!({"pattern": "^a", "definition": federated})).await;
+    operator.create("policy", "plain", json!({"pattern": "^b", "definition": {"max-length": 5}})).await;
+    assert_eq!(operator.names(Query::new("policy").with_only_trouble(true)).await, ["federated"]);
+}
