@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, StreamExt as _};
 pub use phalanx_proto::GATEWAY_ANSWER_BYTES_MAX;
+pub use phalanx_proto::secrets;
 use phalanx_proto::v1::gateways_client::GatewaysClient;
 pub use phalanx_proto::v1::{
     AskGatewayRequest, AskGatewayResponse, GatewayAnswer, GatewayChange, GatewayOutcome, GatewayQuestion,

@@ -1,5 +1,6 @@
 //! Answers the questions of gateways about callers from what a node knows.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
@@ -58,6 +59,10 @@ impl Directory for NodeDirectory {
         self.access.record_failed_login(name, audit::LoginOrigin { protocol, address });
     }
 
+    fn record_login(&self, name: &str, LoginOrigin { protocol, address }: LoginOrigin) {
+        self.access.record_login(name, audit::LoginOrigin { protocol, address });
+    }
+
     fn rule_changes(&self) -> Option<watch::Receiver<u64>> {
         self.keys.is_required().then(|| self.access.rule_changes())
     }
@@ -77,15 +82,40 @@ impl Directory for NodeDirectory {
         self.access.notes(caller, namespace)
     }
 
+    fn allows_recorded(
+        &self,
+        caller: &Caller,
+        action: AccessAction,
+        resource: Resource<'_>,
+        operation: &'static str,
+    ) -> bool {
+        let (name, address) = name_and_address(caller);
+        let is_allowed = self.allows(name, action, resource, None);
+        let (action, target) = question_of(action, resource);
+        self.access.record_decision((name, address), action, &target, operation, is_allowed);
+        is_allowed
+    }
+
+    fn record_change(
+        &self,
+        caller: &Caller,
+        resource: Resource<'_>,
+        operation: &'static str,
+        detail: String,
+    ) {
+        let (_, target) = question_of(AccessAction::Manage, resource);
+        self.access.record_change(name_and_address(caller), &target, operation, detail);
+    }
+
     fn record_refusal(
         &self,
-        caller: &str,
+        caller: &Caller,
         action: AccessAction,
         resource: Resource<'_>,
         operation: &'static str,
     ) {
         let (action, target) = question_of(action, resource);
-        self.access.record_decision(caller, action, &target, operation, false);
+        self.access.record_decision(name_and_address(caller), action, &target, operation, false);
     }
 }
 
@@ -103,6 +133,10 @@ fn question_of(action: AccessAction, resource: Resource<'_>) -> (Action, Target<
         AccessAction::Observe => (Action::Observe, target),
         _ => (Action::Manage, Target::Cluster),
     }
+}
+
+fn name_and_address(caller: &Caller) -> (&str, Option<SocketAddr>) {
+    (caller.name.as_deref().unwrap_or_default(), caller.address)
 }
 
 fn caller_of(login: Login) -> Caller {

@@ -19,6 +19,7 @@ pub mod lineage;
 pub mod parts;
 pub mod queue_stats;
 pub mod scope;
+pub mod secrets;
 mod serve;
 pub mod unbuffered;
 

@@ -53,6 +53,8 @@ pub struct Caller {
     /// Cancelled when the key is revoked, the password is changed, or the caller's entry is deleted. That
     /// happens before the cluster confirms the change.
     pub revoked: CancellationToken,
+    /// Where the caller has logged in from, for the audit log.
+    pub address: Option<SocketAddr>,
 }
 
 /// Why a client is not logged in.
@@ -94,7 +96,13 @@ impl Caller {
     pub fn proven(name: &str, expires_at: Option<Instant>) -> Self {
         // Other prefixes stay, so that the subject of a token cannot pass for the user of that name.
         let user = name.strip_prefix("user:").unwrap_or(name).to_owned();
-        Self { name: Some(name.to_owned()), user, expires_at, revoked: CancellationToken::new() }
+        Self {
+            name: Some(name.to_owned()),
+            user,
+            expires_at,
+            revoked: CancellationToken::new(),
+            address: None,
+        }
     }
 
     /// The caller who has proven that it has the secret of `key`.
@@ -131,12 +139,29 @@ impl Caller {
 }
 
 impl Callers {
-    /// Finds out who calls. Without access rules, any credentials are accepted. Wrong ones get a line in the
-    /// audit log.
+    /// Finds out who calls. Without access rules, any credentials are accepted. The audit log records both
+    /// outcomes.
     ///
     /// # Errors
     /// See [`LoginError`].
     pub async fn log_in(
+        &self,
+        credentials: Credentials<'_>,
+        origin: LoginOrigin,
+    ) -> Result<Caller, LoginError> {
+        Ok(self.accept(self.check_credentials(credentials, origin).await?, origin))
+    }
+
+    /// Completes a login that the gateway has checked by itself: records it, and notes the caller's address.
+    #[must_use]
+    pub fn accept(&self, caller: Caller, origin: LoginOrigin) -> Caller {
+        if let Some(name) = &caller.name {
+            self.directory().record_login(name, origin);
+        }
+        Caller { address: origin.address, ..caller }
+    }
+
+    async fn check_credentials(
         &self,
         credentials: Credentials<'_>,
         origin: LoginOrigin,
@@ -197,7 +222,7 @@ impl Callers {
     /// A client that acts for a caller.
     #[must_use]
     pub fn client_of(&self, caller: &Caller) -> Client {
-        caller.name.as_ref().map_or_else(|| self.anonymous(), |name| self.named(name))
+        caller.name.as_ref().map_or_else(|| self.anonymous(), |name| self.named_from(name, caller.address))
     }
 
     /// Whether the caller may do this. With an `operation`, the audit log records it like a call.
@@ -209,9 +234,12 @@ impl Callers {
         resource: Resource<'_>,
         operation: Option<&'static str>,
     ) -> bool {
-        match &caller.name {
-            Some(name) => self.directory().allows(name, action, resource, operation),
-            None => !self.directory().is_proof_required(),
+        match (&caller.name, operation) {
+            (Some(_), Some(operation)) => {
+                self.directory().allows_recorded(caller, action, resource, operation)
+            }
+            (Some(name), None) => self.directory().allows(name, action, resource, None),
+            (None, _) => !self.directory().is_proof_required(),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Who calls, and the client that acts for them.
 
 use std::fmt;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
@@ -76,6 +77,8 @@ pub trait Directory: Send + Sync + 'static {
     }
     /// Writes a line into the audit log for a client that did not prove the name it gave.
     fn record_failed_login(&self, _name: &str, _origin: LoginOrigin) {}
+    /// Records a client that has proved its name, unless it has a recent line in the audit log.
+    fn record_login(&self, _name: &str, _origin: LoginOrigin) {}
     /// Changes whenever the answers of [`Self::allows`] may have; `None` if they never do.
     fn rule_changes(&self) -> Option<watch::Receiver<u64>> {
         None
@@ -90,6 +93,25 @@ pub trait Directory: Send + Sync + 'static {
     ) -> bool {
         !self.is_proof_required()
     }
+    /// As [`Self::allows`] with an operation, and the audit log gets the caller's address.
+    fn allows_recorded(
+        &self,
+        caller: &Caller,
+        action: AccessAction,
+        resource: Resource<'_>,
+        operation: &'static str,
+    ) -> bool {
+        self.allows(caller.name.as_deref().unwrap_or_default(), action, resource, Some(operation))
+    }
+    /// Tells the audit log what an operation has changed, where no call shows it. `detail` has no secret.
+    fn record_change(
+        &self,
+        _caller: &Caller,
+        _resource: Resource<'_>,
+        _operation: &'static str,
+        _detail: String,
+    ) {
+    }
     /// The names with [`RESERVED_PREFIX`] for which the entry `name` has a rule in a namespace. In such
     /// notes a gateway keeps permissions that rules cannot say: see [`Caller::vouched`].
     fn notes(&self, _name: &str, _namespace: &str) -> Vec<String> {
@@ -98,7 +120,7 @@ pub trait Directory: Send + Sync + 'static {
     /// Writes a line into the audit log for an operation that the gateway has refused by itself.
     fn record_refusal(
         &self,
-        _name: &str,
+        _caller: &Caller,
         _action: AccessAction,
         _resource: Resource<'_>,
         _operation: &'static str,
@@ -166,7 +188,16 @@ impl Callers {
     /// is this caller.
     #[must_use]
     pub fn named(&self, name: &str) -> Client {
-        let token = format!("name:{name}");
+        self.named_from(name, None)
+    }
+
+    /// As [`Self::named`]. The audit log gets `address` as that of its calls.
+    #[must_use]
+    pub fn named_from(&self, name: &str, address: Option<SocketAddr>) -> Client {
+        let token = match address {
+            Some(address) => format!("from:{address} name:{name}"),
+            None => format!("name:{name}"),
+        };
         self.client.with_token(move || token.clone())
     }
 }

@@ -1,10 +1,11 @@
 //! One call: who makes it, and what it is about.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use phalanx_client::{AccessAction, Client, Error, Id, Message};
-use phalanx_gateway::Resource;
 use phalanx_gateway::publish::SendRequest;
+use phalanx_gateway::{Caller, Resource};
 use ring::digest::{Context, SHA256};
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
@@ -52,6 +53,8 @@ pub(crate) struct Call {
     pub(crate) client: Client,
     /// The caller's name in access rules, if it has proved it.
     pub(crate) caller: Option<String>,
+    /// Where the call comes from, for the audit log.
+    pub(crate) peer_address: Option<SocketAddr>,
     /// Cancelled when the access key that signed the call is revoked.
     pub(crate) revoked: CancellationToken,
     /// The caller's account.
@@ -197,9 +200,14 @@ impl Call {
         operation: Option<&'static str>,
     ) -> bool {
         let directory = self.state.callers.directory();
-        match &self.caller {
-            Some(caller) => directory.allows(caller, action, resource, operation),
-            None => !directory.is_proof_required(),
+        match (&self.caller, operation) {
+            (Some(name), Some(operation)) => {
+                let mut caller = Caller::proven(name, None);
+                caller.address = self.peer_address;
+                directory.allows_recorded(&caller, action, resource, operation)
+            }
+            (Some(name), None) => directory.allows(name, action, resource, None),
+            (None, _) => !directory.is_proof_required(),
         }
     }
 

@@ -177,7 +177,11 @@ impl SqsGateway {
         };
         let keeps_region = self.0.settings.is_dev && identity.name.is_none();
         let own_region = identity.region.as_ref().filter(|region| keeps_region && is_region(region));
-        let client = self.0.client_of(identity.name.as_deref());
+        let peer_address = head.extensions.get::<phalanx_gateway::Peer>().and_then(|peer| peer.address);
+        let client = match &identity.name {
+            Some(name) => self.0.callers.named_from(name, peer_address),
+            None => self.0.callers.anonymous(),
+        };
         let account = auth::account::find(&self.0, &identity, head);
         let agent = header_text(&head.headers, USER_AGENT.as_str()).unwrap_or_default();
         let call = Call {
@@ -188,6 +192,7 @@ impl SqsGateway {
             signed_region: identity.region.filter(|region| is_region(region)),
             client,
             caller: identity.name,
+            peer_address,
             revoked: identity.revoked,
             base_url: self.base_url(&head.headers),
             path: (protocol != Protocol::Json).then(|| head.uri.path().trim_matches('/').to_owned()),

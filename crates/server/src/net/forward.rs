@@ -190,7 +190,8 @@ pub fn client_address<T>(caller: &Caller, request: &Request<T>) -> Option<Socket
     if caller.is_forwarded {
         return request.metadata().get(ADDRESS_HEADER)?.to_str().ok()?.parse().ok();
     }
-    request.extensions().get::<ClientConnection>()?.address
+    // A gateway names the client of a consumer when it attaches, since several may share one.
+    request.extensions().get::<ClientConnection>().filter(|client| client.stated_caller.is_none())?.address
 }
 
 /// Converts an error of a forwarded stream for its client. The outcome of what was not answered is unknown:

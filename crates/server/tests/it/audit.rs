@@ -245,6 +245,10 @@ async fn who_manages_a_queue_reads_about_it_and_the_rest_needs_the_cluster() {
         ("user:ann", "user:administrator")
     );
     assert!(all.iter().all(|entry| !entry.address.is_empty() && !entry.detail.contains(ANN)), "{all:#?}");
+    let ann_logins = all.iter().filter(|entry| entry.call == "logged in" && entry.subject == "user:ann");
+    assert_eq!(ann_logins.count(), 3, "one on each node, however many calls follow");
+    let added = &one("PutAccess").detail;
+    assert!(added.contains("+allow manage orders") && added.contains("+allow send bills"), "{added}");
     let mut by_mallory = AuditQuery::default();
     by_mallory.subject = "user:mallory".into();
     assert_eq!(decided(&root, by_mallory).await, ["log in  UNAUTHENTICATED"]);

@@ -47,7 +47,9 @@ async fn s1_a_call_in_a_name_is_refused_counted_and_audited_as_over_a_socket() {
     let (mut cluster, _root) = start(dir.path(), Quota::default()).await;
     let api = cluster.node(1).local_api();
     let builder = Client::builder().addresses([cluster.client_address(1)]).go_to_leader(false);
-    let builder = builder.connector(move |_| Channel::over(api.clone())).token(|| "name:user:ann".to_owned());
+    let builder = builder
+        .connector(move |_| Channel::over(api.clone()))
+        .token(|| "from:127.0.0.9:7 name:user:ann".to_owned());
     let local = builder.connect().await.unwrap();
     let remote = user(&cluster, 1, "ann", "battery staple").await.unwrap();
 
@@ -65,11 +67,13 @@ async fn s1_a_call_in_a_name_is_refused_counted_and_audited_as_over_a_socket() {
         drop(guard);
         let lines = std::fs::read_to_string(log).unwrap();
         let lines = lines.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
-        let audited: Vec<Value> = lines
+        let mut audited: Vec<Value> = lines
             .filter(|line| line["target"] == "phalanx_audit")
             .map(|line| line["fields"].clone())
             .collect();
         assert_eq!(audited.len(), 1, "{audited:?}");
+        let address = audited[0]["address"].take();
+        assert_eq!(address.as_str().expect("an address") == "127.0.0.9:7", name == "local");
         assert!(error.to_string().contains("user:ann may not send to \"bills\""), "{error}");
         seen.push((error, audited, refusals() - before));
     }

@@ -78,7 +78,7 @@ impl Logins {
         if matches!(login, Err(LoginError::Refused(_))) {
             directory.record_failed_login(&format!("user:{user}"), origin);
         }
-        login
+        login.map(|login| LoggedIn { caller: self.callers.accept(login.caller, origin), ..login })
     }
 
     fn find(&self, user: &str) -> Option<Arc<ImportedUser>> {

@@ -90,9 +90,9 @@ impl Session {
             self.allows(operation.action, &granting, request);
             return Ok(());
         }
-        if let (Some(caller), Some(request)) = (&self.caller.name, request) {
+        if let (Some(_), Some(request)) = (&self.caller.name, request) {
             let refused = Resource::Name { namespace: &self.gateway.settings.namespace, name: &all_names[0] };
-            self.gateway.callers.directory().record_refusal(caller, operation.action, refused, request);
+            self.gateway.callers.directory().record_refusal(&self.caller, operation.action, refused, request);
         }
         Err(Refusal::new(operation.denial(), format!("access rules do not allow this for {resource}")))
     }

@@ -22,6 +22,7 @@ use tokio::sync::Semaphore;
 
 use client::{HttpClient, new_client, new_post, no_response};
 pub use hosts::AllowedHosts;
+pub use phalanx_client::gateways::secrets::{has_mask, mask_url};
 pub use retry::{Growth, RetrySchedule};
 
 /// Requests that one gateway has open, unless it sets another limit. Further ones wait.

@@ -119,7 +119,7 @@ impl Exchange {
                         "SCRAM takes the id of an access key as the user, and its secret as the password";
                     return Err(LoginError::Refused(advice.to_owned()));
                 };
-                Ok(Step::Done { token, caller })
+                Ok(Step::Done { token, caller: callers.accept(caller, origin) })
             }
         }
     }

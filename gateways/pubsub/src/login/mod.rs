@@ -67,7 +67,7 @@ fn log_in_service_account(
     let login = key.and_then(|key| {
         let mut caller = Caller::with_key(&key);
         caller.expires_at = Some(Instant::now() + assertion.verify(&key.secret, SystemTime::now())?);
-        Ok(caller)
+        Ok(callers.accept(caller, origin))
     });
     login.map_err(|reason| {
         callers.record_failed_login(Some(&assertion.key_id), origin);

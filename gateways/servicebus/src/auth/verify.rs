@@ -44,11 +44,13 @@ pub(super) async fn verify(
     }
     let token = SasToken::parse(fields).ok_or_else(malformed)?;
     let key_name = token.key_name.clone();
-    verify_signature(scope, token, need).await.inspect_err(|error| {
+    let mut grant = verify_signature(scope, token, need).await.inspect_err(|error| {
         if error.condition == Condition::UnauthorizedAccess {
             callers.record_failed_login(Some(&key_name), origin);
         }
-    })
+    })?;
+    grant.caller = callers.accept(grant.caller, origin);
+    Ok(grant)
 }
 
 /// The path that a signature names, in lower case. Nothing is verified.

@@ -62,6 +62,7 @@ pub fn authenticate(
         }
     })?;
     signature.verify(request, body, &key.secret, now).map_err(|error| refuse(key_id, error))?;
+    directory.record_login(&key.name, LoginOrigin::of_request("sqs", &request.extensions));
     let region = Some(signature.region().to_owned());
     Ok(Identity { name: Some(key.name), key_id: Some(signature.key_id), region, revoked: key.revoked })
 }

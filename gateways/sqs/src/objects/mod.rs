@@ -52,6 +52,7 @@ impl SqsCatalog {
             state: Arc::clone(&self.state),
             client: viewer.client.clone(),
             caller: viewer.caller.name.clone(),
+            peer_address: viewer.caller.address,
             revoked: viewer.caller.revoked.clone(),
             account: account.to_owned(),
             is_account_uncertain: false,

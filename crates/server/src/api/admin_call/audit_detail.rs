@@ -8,7 +8,7 @@ use std::any::Any;
 use phalanx_proto::v1;
 use phalanx_state_machine::command::{Annotations, QueueKind, UpdateQueue};
 
-use super::{known_levels, settings_diff};
+use super::{audit_diff, known_levels, settings_diff};
 use crate::auth::audit::recent::{AuditEntry, EntryKind};
 use crate::convert;
 use crate::convert::settings::{
@@ -44,6 +44,7 @@ pub(super) fn describe(state: &NodeState, asked: &dyn Any, mut entry: AuditEntry
     describe_settings(state, asked, &mut entry);
     describe_messages(asked, &mut entry);
     describe_others(asked, &mut entry);
+    describe_differences(state, asked, &mut entry);
     // Programs create and delete reply queues and ephemeral subscriptions as part of their work.
     let own_name = entry.name.strip_prefix(&entry.topic).map_or("", |rest| rest.trim_start_matches('/'));
     if entry.is_about_queue && own_name.starts_with('~') {
@@ -151,10 +152,6 @@ fn describe_settings(state: &NodeState, asked: &dyn Any, entry: &mut AuditEntry)
                 detail = join(["another pattern or filter".to_owned(), detail]);
             }
         },
-        PutPolicyRequest => if let Some(policy) = &asked.policy {
-            let settings = settings_diff::describe(None, policy.settings.as_ref());
-            detail = join([format!("for {}", policy.pattern), settings]);
-        },
     });
     entry.detail = detail;
 }
@@ -209,7 +206,6 @@ fn describe_others(asked: &dyn Any, entry: &mut AuditEntry) {
         CreateBindingRequest => say(format!("to {}", asked.target)),
         PutRecordRequest => say(format!("record {}/{}", asked.kind, asked.key)),
         DeleteRecordRequest => say(format!("record {}/{}", asked.kind, asked.key)),
-        PutAccessRequest => say(describe_access(asked)),
         ChangeNodeRequest => {
             let change = asked.change().as_str_name().trim_start_matches("NODE_CHANGE_").to_lowercase();
             say(format!("{change} node {}", asked.node));
@@ -241,10 +237,24 @@ fn describe_place(place: Option<&v1::Place>) -> String {
     }
 }
 
-fn describe_access(asked: &v1::PutAccessRequest) -> String {
-    let Some(access) = &asked.access else { return String::new() };
-    let password = if asked.password.is_empty() { "" } else { "a new password" };
-    join([password.to_owned(), format!("rules: {}", access.rules.len()), access.roles.join(", ")])
+/// Adds what a request changes other than the settings of a queue.
+fn describe_differences(state: &NodeState, asked: &dyn Any, entry: &mut AuditEntry) {
+    let mut detail = String::new();
+    match_request!(asked {
+        PutAccessRequest => detail = audit_diff::put_access(state, asked),
+        DeleteAccessRequest => detail = audit_diff::delete_access(state, &asked.name),
+        PutPolicyRequest => detail = audit_diff::policy(state, entry, asked.policy.as_ref()),
+        UpdateQueueRequest => detail = audit_diff::annotations(state, entry, asked.annotations.as_ref()),
+        UpdateTopicRequest => detail = audit_diff::annotations(state, entry, asked.annotations.as_ref()),
+        UpdateBindingRequest => detail = audit_diff::annotations(state, entry, asked.annotations.as_ref()),
+        UpdateSubscriptionRequest => {
+            detail = audit_diff::annotations(state, entry, asked.annotations.as_ref());
+        },
+    });
+    if asked.is::<v1::DeletePolicyRequest>() {
+        detail = audit_diff::policy(state, entry, None);
+    }
+    entry.detail = join([std::mem::take(&mut entry.detail), detail]);
 }
 
 fn join<const N: usize>(parts: [String; N]) -> String {

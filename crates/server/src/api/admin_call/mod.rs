@@ -5,6 +5,7 @@
 
 mod at_leader;
 mod audit_detail;
+mod audit_diff;
 mod change;
 mod known_settings;
 mod new_topic;

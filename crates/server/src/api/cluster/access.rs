@@ -299,7 +299,7 @@ pub(super) fn rule_to_proto(rule: &AccessRule) -> v1::AccessRule {
     }
 }
 
-fn access_to_proto(access: &Access) -> v1::Access {
+pub(in crate::api) fn access_to_proto(access: &Access) -> v1::Access {
     v1::Access {
         name: access.name.clone(),
         version: access.version,

@@ -1,5 +1,6 @@
 //! Logins and access checks for gateways, whose protocols have objects that no RPC names, such as exchanges.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use tokio::sync::watch;
@@ -8,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::AccessControl;
 use super::revocation::Proof;
-use crate::auth::audit::LoginOrigin;
+use crate::auth::audit::{AuditContext, LoginOrigin};
 use crate::auth::authorize::{Action, Principal, Rule, Target, VOUCHED_PREFIX};
 use crate::auth::caller::Caller;
 
@@ -69,6 +70,11 @@ impl GatewayAccess {
         self.0.audit.record_failed_login(name, origin);
     }
 
+    /// Records a caller that has proved its name, unless it has a recent line in the audit log.
+    pub fn record_login(&self, name: &str, origin: LoginOrigin) {
+        self.0.audit.record_login(name, origin);
+    }
+
     /// Changes whenever the access rules do.
     #[must_use]
     pub fn rule_changes(&self) -> watch::Receiver<u64> {
@@ -91,7 +97,7 @@ impl GatewayAccess {
                 None => self.0.table.read().allows(name, action, target),
             };
         if let Some(operation) = operation {
-            self.record_decision(name, action, target, operation, is_allowed);
+            self.record_decision((name, None), action, target, operation, is_allowed);
         }
         is_allowed
     }
@@ -99,20 +105,40 @@ impl GatewayAccess {
     /// Records an operation in the audit log, as it would an RPC of that name.
     pub fn record_decision(
         &self,
-        name: &str,
+        (name, address): (&str, Option<SocketAddr>),
         action: Action,
         target: &Target<'_>,
         operation: &'static str,
         is_allowed: bool,
     ) {
-        let caller = Caller { principal: Principal::stated(name), ..Caller::default() };
+        let caller = audited_caller(name, address);
         let rule = Rule { path: operation, action, target: target.kind() };
         self.0.audit.record_operation(&caller, &rule, target, is_allowed);
+    }
+
+    /// Records what an operation has changed. `detail` must have no secret.
+    pub fn record_change(
+        &self,
+        (name, address): (&str, Option<SocketAddr>),
+        target: &Target<'_>,
+        operation: &'static str,
+        detail: String,
+    ) {
+        let rule = Rule { path: operation, action: Action::Manage, target: target.kind() };
+        self.0.audit.record_change(&audited_caller(name, address), &rule, target, detail);
     }
 
     /// The reserved names for which the entry `name` has a rule in a namespace.
     #[must_use]
     pub fn notes(&self, name: &str, namespace: &str) -> Vec<String> {
         self.0.table.read().notes(name, namespace).map(str::to_owned).collect()
+    }
+}
+
+fn audited_caller(name: &str, address: Option<SocketAddr>) -> Caller {
+    Caller {
+        principal: Principal::stated(name),
+        audit: AuditContext::for_refusals(address),
+        ..Caller::default()
     }
 }

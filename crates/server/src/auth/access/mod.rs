@@ -260,7 +260,11 @@ impl AccessControl {
         let identified = match origin {
             CallOrigin::Local(principal) => AuthenticatedCall::of(principal.clone()),
             CallOrigin::Remote(login, certificate, address) => {
-                self.identify(headers, login, certificate, address).await?
+                let identified = self.identify(headers, login, certificate, address).await?;
+                if let Principal::Named(subject) = &identified.principal {
+                    self.audit.record_login(subject, LoginOrigin { protocol: GRPC, address });
+                }
+                identified
             }
         };
         let Some((account, quota)) = self.account_of(&identified.principal) else { return Ok(identified) };
@@ -432,10 +436,14 @@ pub(crate) fn is_well_formed(header: &str) -> bool {
     bearer(header).map_or_else(|| basic(header).is_some(), token::is_well_formed)
 }
 
-/// The caller that a call from this process states, as a token by RFC 6750. `None` when it is malformed.
-pub(crate) fn stated_caller(headers: &HeaderMap) -> Option<Principal> {
-    let Some(authorization) = headers.get(AUTHORIZATION) else { return Some(Principal::Anonymous) };
-    Principal::from_header(bearer(authorization.to_str().ok()?)?)
+/// The caller that a call from this process states, as a token by RFC 6750, and the address of a gateway's
+/// client if `from:ADDRESS` precedes it. `None` when it is malformed.
+pub(crate) fn stated_caller(headers: &HeaderMap) -> Option<(Principal, Option<SocketAddr>)> {
+    let Some(authorization) = headers.get(AUTHORIZATION) else { return Some((Principal::Anonymous, None)) };
+    let token = bearer(authorization.to_str().ok()?)?;
+    let located = token.strip_prefix("from:").and_then(|rest| rest.split_once(' '));
+    let (address, principal) = located.unwrap_or(("", token));
+    Some((Principal::from_header(principal)?, address.parse().ok()))
 }
 
 /// The token in a header by RFC 6750.

@@ -1,5 +1,6 @@
 //! Changes that a gateway was asked for. Only its answer says whether the caller was allowed.
 
+use phalanx_proto::secrets::mask_url;
 use phalanx_proto::v1::{GatewayChange, GatewayOutcome};
 
 use super::recent::{AuditEntry, EntryKind, cut};
@@ -28,10 +29,22 @@ impl Audit {
         };
         let silent = if kind == EntryKind::Refusal { self.count_refusal() } else { Some(0) };
         let Some(silent) = silent else { return };
-        let (namespace, name) = (cut(&change.namespace), cut(&change.name));
+        // A subscription of SNS is named after its endpoint.
+        let name = mask_url(&change.name);
+        let (namespace, name) = (cut(&change.namespace), cut(&name));
         let detail = format!("{protocol}: {}", cut(&change.action));
         let (who, action) = (caller.principal.name(), ASK_GATEWAY.path);
-        tracing::info!(target: TARGET, who, action, namespace, object = name, detail, outcome = logged, silent);
+        tracing::info!(
+            target: TARGET,
+            who,
+            action,
+            namespace,
+            object = name,
+            detail,
+            outcome = logged,
+            silent,
+            address = caller.audit.address.map(tracing::field::display)
+        );
         let entry = self.new_entry(caller, &ASK_GATEWAY, &Target::Queue { namespace, name });
         self.remember(AuditEntry { kind, detail, outcome, ..entry });
     }

@@ -1,10 +1,11 @@
-//! The audit log: administrative calls, and calls that were refused. The program that starts the node decides
+//! The audit log: logins, administrative calls, and refused calls. The program that starts the node decides
 //! where the events are written. The newest are also kept in memory, with their outcomes.
 //!
 //! Each call is recorded once, on the node that the client called, whichever node answers it.
 
 mod failed_logins;
 mod gateway_change;
+mod logins;
 mod pending;
 pub mod recent;
 
@@ -24,6 +25,7 @@ use crate::status::Reason;
 
 use failed_logins::FailedLogins;
 pub use failed_logins::LoginOrigin;
+use logins::RecordedLogins;
 pub use pending::AuditContext;
 pub(crate) use pending::PendingEntry;
 use recent::{AuditEntry, EntryKind, RecentEntries, cut};
@@ -39,12 +41,16 @@ const REFUSALS_PERIOD: Duration = Duration::from_secs(1);
 const OK: &str = "ok";
 /// What a failed login is recorded as.
 const LOG_IN: &str = "log in";
+/// The action of the line that says what a change changed, and how it ended. It is not the name of the RPC,
+/// so that readers who count those lines count no call twice.
+const CHANGE: &str = "change";
 
 /// Records calls, and limits how many refused ones are recorded.
 #[derive(Default)]
 pub struct Audit {
     refusals: Mutex<Refusals>,
     failed_logins: Mutex<FailedLogins>,
+    logins: Mutex<RecordedLogins>,
     recent: Mutex<RecentEntries>,
     options: OnceLock<AuditOptions>,
 }
@@ -87,7 +93,8 @@ impl Audit {
         let (namespace, queue) = (cut(namespace), cut(queue));
         let (who, action) = (caller.principal.name(), rule.path);
         let outcome = if is_allowed { "allowed" } else { "refused" };
-        tracing::info!(target: TARGET, who, action, namespace, queue, outcome, silent);
+        let address = caller.audit.address.map(tracing::field::display);
+        tracing::info!(target: TARGET, who, action, namespace, queue, outcome, silent, address);
         // A call that passed its first check has an entry already, which gets the refusal as its outcome.
         if !is_allowed && !caller.audit.is_pending() {
             let outcome = Reason::PermissionDenied.name_and_code().0;
@@ -124,6 +131,36 @@ impl Audit {
         }
     }
 
+    /// Records what an operation of a gateway has changed.
+    pub(crate) fn record_change(&self, caller: &Caller, rule: &Rule, target: &Target<'_>, detail: String) {
+        self.end_entry(AuditEntry { detail, ..self.new_entry(caller, rule, target) });
+    }
+
+    /// Records an admitted call that has ended.
+    fn end_entry(&self, entry: AuditEntry) {
+        // Gateways update settings in their own name, for example when a policy of RabbitMQ changes.
+        let is_change = entry.kind == EntryKind::Change || entry.call.starts_with("Update");
+        // A denial has its own line, within the limit for those.
+        if is_change && entry.outcome != Reason::PermissionDenied.name_and_code().0 {
+            let who = if entry.subject.is_empty() { "anonymous" } else { entry.subject.as_str() };
+            // Only a request that has succeeded is known to be within the limits of the API.
+            let detail = if entry.outcome == OK { entry.detail.as_str() } else { cut(&entry.detail) };
+            tracing::info!(
+                target: TARGET,
+                who,
+                action = CHANGE,
+                call = entry.call,
+                namespace = cut(&entry.namespace),
+                object = cut(&entry.name),
+                detail,
+                result = entry.outcome,
+                outcome = "allowed",
+                address = entry.address.map(tracing::field::display)
+            );
+        }
+        self.remember(entry);
+    }
+
     /// Keeps an admitted call for messages in memory. Such calls have no entry that learns their outcome.
     pub(crate) fn remember_admitted(&self, caller: &Caller, rule: &Rule, target: &Target<'_>) {
         if !caller.is_forwarded {
@@ -157,7 +194,8 @@ impl Audit {
     pub(crate) fn record_access_change(&self, caller: &Caller, rule: &Rule, whose: &str) {
         if !caller.is_forwarded {
             let (who, action) = (caller.principal.name(), rule.path);
-            tracing::info!(target: TARGET, who, action, whose, outcome = "allowed");
+            let address = caller.audit.address.map(tracing::field::display);
+            tracing::info!(target: TARGET, who, action, whose, outcome = "allowed", address);
         }
     }
 
@@ -171,7 +209,8 @@ impl Audit {
     ) {
         if !caller.is_forwarded {
             let (who, action) = (caller.principal.name(), rule.path);
-            tracing::info!(target: TARGET, who, action, namespace, kind, key, outcome = "allowed");
+            let address = caller.audit.address.map(tracing::field::display);
+            tracing::info!(target: TARGET, who, action, namespace, kind, key, outcome = "allowed", address);
         }
     }
 

@@ -65,7 +65,7 @@ impl Drop for PendingEntry {
     fn drop(&mut self) {
         let entry = self.slot.lock().take();
         if let Some(entry) = entry {
-            self.audit.remember(AuditEntry { outcome: self.outcome, ..entry });
+            self.audit.end_entry(AuditEntry { outcome: self.outcome, ..entry });
         }
     }
 }

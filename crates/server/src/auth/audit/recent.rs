@@ -1,7 +1,7 @@
 //! The newest entries of the audit log, in memory, for `ReadAudit`.
 //!
-//! Invariants: a node keeps at most [`ENTRIES_MAX`] entries of at most [`ENTRY_TEXT_BYTES_MAX`]. Refusals and
-//! routine calls each have a share of these, so that no flood of them pushes the changes out.
+//! Invariants: a node keeps at most [`ENTRIES_MAX`] entries of at most [`ENTRY_TEXT_BYTES_MAX`]. Refusals,
+//! logins and routine calls each have a share of these, so that no flood of them pushes the changes out.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -9,13 +9,15 @@ use std::sync::Arc;
 
 /// Entries that a node keeps.
 pub const ENTRIES_MAX: usize = 10_000;
-/// Of these, most refusals, and most routine calls.
+/// Of these, most refusals, most logins, and most routine calls.
 pub const SHARE_ENTRIES_MAX: usize = 1_000;
-/// Longest text of an entry, bytes. Valid names fit.
+/// Longest name in an entry, bytes. Valid names fit.
 const TEXT_BYTES_MAX: usize = 256;
 const _: () = assert!(crate::convert::NAME_BYTES_MAX <= TEXT_BYTES_MAX);
+/// Longest detail of an entry, bytes.
+const DETAIL_BYTES_MAX: usize = 1024;
 /// All texts of an entry that a caller chooses, bytes.
-pub const ENTRY_TEXT_BYTES_MAX: usize = 5 * TEXT_BYTES_MAX;
+pub const ENTRY_TEXT_BYTES_MAX: usize = 4 * TEXT_BYTES_MAX + DETAIL_BYTES_MAX;
 /// A repeated call is looked for among this many of the newest entries of its kind.
 const REPEAT_ENTRIES_MAX: usize = 64;
 /// A call repeats an entry that is at most this old, µs.
@@ -33,6 +35,8 @@ pub enum EntryKind {
     Routine,
     /// A call that the access rules refused, or a failed login.
     Refusal,
+    /// A successful login.
+    Login,
 }
 
 /// One call, or several equal ones. See `AuditEntry` of the API.
@@ -81,7 +85,7 @@ impl AuditEntry {
 /// The entries of each [`EntryKind`], oldest first.
 #[derive(Debug, Default)]
 pub(super) struct RecentEntries {
-    by_kind: [VecDeque<Arc<AuditEntry>>; 3],
+    by_kind: [VecDeque<Arc<AuditEntry>>; 4],
     last_at_us: u64,
 }
 
@@ -94,7 +98,10 @@ impl RecentEntries {
         self.last_at_us = if has_stepped_back { now_us } else { now_us.max(self.last_at_us + 1) };
         (entry.at_us, entry.count) = (self.last_at_us, 1);
         let AuditEntry { subject, namespace, name, topic, detail, .. } = &mut entry;
-        [subject, namespace, name, topic, detail].into_iter().for_each(shorten);
+        for text in [subject, namespace, name, topic] {
+            shorten(text, TEXT_BYTES_MAX);
+        }
+        shorten(detail, DETAIL_BYTES_MAX);
         let kind = entry.kind;
         let entries = &mut self.by_kind[kind as usize];
         if entry.is_repeatable {
@@ -121,11 +128,11 @@ pub(super) fn cut(text: &str) -> &str {
     &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
 }
 
-/// Cuts a text to [`TEXT_BYTES_MAX`] with an ellipsis, and frees the rest.
-fn shorten(text: &mut String) {
+/// Cuts a text to `bytes_max` with an ellipsis, and frees the rest.
+fn shorten(text: &mut String, bytes_max: usize) {
     const ELLIPSIS: char = '…';
-    if text.len() > TEXT_BYTES_MAX {
-        text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX - ELLIPSIS.len_utf8()));
+    if text.len() > bytes_max {
+        text.truncate(text.floor_char_boundary(bytes_max - ELLIPSIS.len_utf8()));
         text.push(ELLIPSIS);
     }
     text.shrink_to_fit();
@@ -143,14 +150,14 @@ mod tests {
     #[test]
     fn floods_of_refusals_and_reads_take_only_their_share_from_the_changes() {
         let mut recent = RecentEntries::default();
-        for kind in [EntryKind::Change, EntryKind::Refusal, EntryKind::Routine] {
+        for kind in [EntryKind::Change, EntryKind::Refusal, EntryKind::Routine, EntryKind::Login] {
             (0..2 * ENTRIES_MAX).for_each(|number| recent.push(entry(kind, number), 1));
             assert_eq!(recent.iter().count(), ENTRIES_MAX);
         }
-        let changes = ENTRIES_MAX - 2 * SHARE_ENTRIES_MAX;
+        let changes = ENTRIES_MAX - 3 * SHARE_ENTRIES_MAX;
         assert_eq!(
             recent.by_kind.each_ref().map(VecDeque::len),
-            [changes, SHARE_ENTRIES_MAX, SHARE_ENTRIES_MAX]
+            [changes, SHARE_ENTRIES_MAX, SHARE_ENTRIES_MAX, SHARE_ENTRIES_MAX]
         );
         assert_eq!(recent.by_kind[0][0].name, (2 * ENTRIES_MAX - changes).to_string(), "the newest stay");
     }

@@ -56,7 +56,7 @@ pub struct ClientConnection {
     pub connection: Arc<Connection>,
     /// Who calls, for a call from this process. A connection never has this.
     pub stated_caller: Option<Principal>,
-    /// The other end of the connection, if it has an address.
+    /// The other end of the connection, if it has an address. For a call of a gateway: its client.
     pub address: Option<SocketAddr>,
 }
 

@@ -74,11 +74,11 @@ impl Service<http::Request<Body>> for LocalApi {
             let error = ConnectError("the node is stopping".into());
             return Box::pin(std::future::ready(Err(error.into())));
         };
-        let Some(caller) = stated_caller(request.headers()) else {
+        let Some((caller, address)) = stated_caller(request.headers()) else {
             let error = status::unauthenticated("authorization: `Bearer anonymous` or `Bearer name:NAME`");
             return Box::pin(std::future::ready(Ok(error.into_http())));
         };
-        let client = ClientConnection { stated_caller: Some(caller), ..ClientConnection::default() };
+        let client = ClientConnection { stated_caller: Some(caller), address, ..ClientConnection::default() };
         request.extensions_mut().insert(client);
         let (mut routes, abort) = (calls.routes.clone(), calls.shutdown.abort.clone());
         Box::pin(async move {

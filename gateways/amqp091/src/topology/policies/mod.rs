@@ -52,7 +52,11 @@ impl<'a> Policies<'a> {
         {
             tracing::warn!(policy = policy.name, silent, "there is no federation, so its keys are only kept");
         }
+        let before = self.describe_stored(&policy.name, policy.is_operator);
+        let after = describe(&policy);
         self.session.host.records.put(&Entry::Policy(policy), None).await?;
+        let was = before.map(|before| format!("; was {before}")).unwrap_or_default();
+        self.record_change("amqp/policy.put", after + &was);
         Ok(is_new)
     }
 
@@ -85,7 +89,29 @@ impl<'a> Policies<'a> {
     /// [`Self::apply`] must follow.
     pub(crate) async fn delete(self, name: &str, is_operator: bool) -> Result<()> {
         self.authorize_policy(is_operator, "amqp/policy.delete")?;
-        self.session.host.records.delete(&policy_key(name, is_operator), None).await.map(drop)
+        self.session.host.records.sync().await?;
+        let before = self.describe_stored(name, is_operator);
+        self.session.host.records.delete(&policy_key(name, is_operator), None).await?;
+        if let Some(before) = before {
+            self.record_change("amqp/policy.delete", format!("was {before}"));
+        }
+        Ok(())
+    }
+
+    fn describe_stored(self, name: &str, is_operator: bool) -> Option<String> {
+        let table = self.session.host.records.read();
+        table
+            .policies
+            .iter()
+            .find(|policy| policy.name == name && policy.is_operator == is_operator)
+            .map(describe)
+    }
+
+    /// The node sees only that the gateway writes a record.
+    fn record_change(self, operation: &'static str, detail: String) {
+        let host = &self.session.host;
+        let resource = Resource::Namespace(host.client.namespace());
+        host.callers.directory().record_change(&self.session.caller, resource, operation, detail);
     }
 
     /// Operator policies limit those who manage a virtual host.
@@ -110,4 +136,12 @@ impl<'a> Policies<'a> {
         host.records.wait_until_effective().await;
         Ok(())
     }
+}
+
+/// A policy in the words of the audit log.
+fn describe(policy: &Policy) -> String {
+    let Policy { name, pattern, apply_to, priority, .. } = policy;
+    let kind = if policy.is_operator { "operator policy" } else { "policy" };
+    let definition = serde_json::to_string(&policy.definition).unwrap_or_default();
+    format!("{kind} {name} for {apply_to} {pattern:?}, priority {priority}, {definition}")
 }

@@ -193,7 +193,7 @@ impl Session {
     }
 
     fn record_refusal(&self, action: AccessAction, resource: Resource<'_>, operation: &'static str) {
-        self.host.callers.directory().record_refusal(self.acting_name(), action, resource, operation);
+        self.host.callers.directory().record_refusal(&self.caller, action, resource, operation);
     }
 
     fn refusal(&self, action: AccessAction, object: impl std::fmt::Display) -> ReplyError {
