@@ -1,0 +1,38 @@
+"""A cluster that trusts Keycloak, with the console and each gateway that takes tokens."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from phalanx_harness import SecuredCluster, free_ports
+from provider import Keycloak
+
+GATEWAYS = ["amqp", "amqp10", "kafka", "pubsub", "servicebus", "ibmmq"]
+
+
+class SingleSignOnCluster(SecuredCluster):
+    def __init__(self, binary: Path, keycloak: Keycloak) -> None:
+        super().__init__(binary, console="company")
+        self._sections += f"[access.oidc]\nissuer = '{keycloak.issuer}'\nrefresh_seconds = 5\n"
+        # No node listens yet, so the ports that the harness has chosen still look free.
+        chosen = [self.client_ports, self.peer_ports, self.admin_ports, self.console_ports, self.second_ports]
+        taken = {port for ports in chosen for port in ports.values()}
+        listeners = [(gateway, node) for gateway in GATEWAYS for node in self.nodes]
+        self._ports = dict(zip(listeners, set(free_ports(len(taken) + len(listeners))) - taken))
+        self.management_address = f"127.0.0.1:{self.second_ports[1]}"
+
+    def address(self, gateway: str) -> str:
+        """The protocols are spread over the nodes, so some of their calls are forwarded with the token's roles."""
+        node = self.nodes[GATEWAYS.index(gateway) % len(self.nodes)]
+        return f"127.0.0.1:{self._ports[gateway, node]}"
+
+    def allow_group(self, group: str, actions: str, pattern: str) -> None:
+        self.ask("access", "allow", f"role:{group}", actions, pattern)
+
+    def _config(self, node: int) -> str:
+        text = super()._config(node)
+        for name in GATEWAYS:
+            text += f"[gateway.{name}]\nlisten = '127.0.0.1:{self._ports[name, node]}'\n"
+            if name == "amqp":
+                text += f"management_listen = '127.0.0.1:{self.second_ports[node]}'\n"
+        return text
