@@ -38,8 +38,17 @@ impl Directory for NodeDirectory {
     }
 
     fn log_in<'a>(&'a self, user: &'a str, secret: &'a str) -> BoxFuture<'a, Result<Caller, LoginError>> {
+        self.log_in_from(user, secret, LoginOrigin { protocol: "gateway", address: None })
+    }
+
+    fn log_in_from<'a>(
+        &'a self,
+        user: &'a str,
+        secret: &'a str,
+        origin: LoginOrigin,
+    ) -> BoxFuture<'a, Result<Caller, LoginError>> {
         Box::pin(async move {
-            match self.access.log_in(user, secret).await.map_err(LoginError::Unavailable)? {
+            match self.access.log_in(user, secret, origin.address).await.map_err(LoginError::Unavailable)? {
                 Some(login) => Ok(caller_of(login)),
                 None => Err(LoginError::Refused("the user name or the password is wrong".to_owned())),
             }

@@ -179,14 +179,14 @@ impl Callers {
                 "the node has just started and does not know all access rules yet".to_owned(),
             )),
             Credentials::Password { user, password } => {
-                let login = self.directory().log_in(user, password).await;
+                let login = self.directory().log_in_from(user, password, origin).await;
                 if matches!(login, Err(LoginError::Refused(_))) {
                     self.directory().record_failed_login(&format!("user:{user}"), origin);
                 }
                 login
             }
             // No user has an empty name, so this cannot be taken for a password.
-            Credentials::Token(token) => match self.directory().log_in("", token).await {
+            Credentials::Token(token) => match self.directory().log_in_from("", token, origin).await {
                 Err(LoginError::Refused(_)) => {
                     self.record_failed_login(None, origin);
                     Err(LoginError::Refused("the token is not valid".to_owned()))

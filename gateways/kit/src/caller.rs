@@ -67,6 +67,15 @@ pub trait Directory: Send + Sync + 'static {
     fn log_in<'a>(&'a self, _user: &'a str, _secret: &'a str) -> BoxFuture<'a, Result<Caller, LoginError>> {
         Box::pin(std::future::ready(Err(LoginError::Refused("there are no passwords".to_owned()))))
     }
+    /// Like [`Self::log_in`]. Gateways call this one, because a node slows down guesses by their origin.
+    fn log_in_from<'a>(
+        &'a self,
+        user: &'a str,
+        secret: &'a str,
+        _origin: LoginOrigin,
+    ) -> BoxFuture<'a, Result<Caller, LoginError>> {
+        self.log_in(user, secret)
+    }
     /// The caller whom a verified certificate names.
     fn log_in_by_certificate(&self, name: &str) -> Caller {
         Caller::proven(name, None)

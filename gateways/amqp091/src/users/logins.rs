@@ -63,7 +63,7 @@ impl Logins {
             return Ok(LoggedIn { caller, imported_tags: None });
         };
         let known = self.find(user);
-        let mut login = self.check(user, password, known.as_deref()).await;
+        let mut login = self.check(user, password, known.as_deref(), origin).await;
         // Only a refusal waits for the catalog, so monitors can log in to a node that is cut off.
         if matches!(login, Err(LoginError::Refused(_))) {
             if timeout(SYNC_WAIT, self.imported.sync()).await != Ok(Ok(())) {
@@ -72,7 +72,7 @@ impl Logins {
             }
             let version = known.map(|known| known.version);
             if let Some(newer) = self.find(user).filter(|now| Some(now.version) != version) {
-                login = self.check(user, password, Some(&newer)).await;
+                login = self.check(user, password, Some(&newer), origin).await;
             }
         }
         if matches!(login, Err(LoginError::Refused(_))) {
@@ -90,14 +90,15 @@ impl Logins {
         user: &str,
         password: &str,
         imported: Option<&ImportedUser>,
+        origin: LoginOrigin,
     ) -> Result<LoggedIn, LoginError> {
         let is_replaced = imported.is_some_and(|user| user.is_replaced.load(Ordering::Relaxed));
-        let first = self.attempt(user, password, imported.filter(|_| !is_replaced)).await;
+        let first = self.attempt(user, password, imported.filter(|_| !is_replaced), origin).await;
         if !matches!(first, Err(LoginError::Refused(_))) || self.imported.read().0.is_empty() {
             return first;
         }
         // Also for other names, so that the time does not reveal which users were imported.
-        let second = self.attempt(user, password, imported.filter(|_| is_replaced)).await?;
+        let second = self.attempt(user, password, imported.filter(|_| is_replaced), origin).await?;
         if let Some(imported) = imported {
             imported.is_replaced.store(!is_replaced, Ordering::Relaxed);
         }
@@ -109,9 +110,11 @@ impl Logins {
         user: &str,
         password: &str,
         imported: Option<&ImportedUser>,
+        origin: LoginOrigin,
     ) -> Result<LoggedIn, LoginError> {
         let derived = imported.and_then(|user| user.derivation.derive(password));
-        let caller = self.callers.directory().log_in(user, derived.as_deref().unwrap_or(password)).await?;
+        let secret = derived.as_deref().unwrap_or(password);
+        let caller = self.callers.directory().log_in_from(user, secret, origin).await?;
         Ok(LoggedIn { caller, imported_tags: imported.map(|user| user.tags.clone()) })
     }
 }

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use phalanx_client::{Access, AccessAction, AccessKey, AccessNames, AccessRule, Admin, Error, Quota};
 use phalanx_gateway::config::require_origin;
+use phalanx_server::auth::access::weak_password_warning;
 use serde::Serialize;
 use serde_json::json;
 
@@ -139,6 +140,7 @@ pub async fn run(command: AccessCommand, common: &CommonArgs) -> Outcome {
         AccessCommand::Password { name, file } => (name, Some(password(file.as_deref())?), Box::new(|_| ())),
     };
     let access = update(&admin, &name, password.as_deref(), &mut change).await?;
+    warn_if_weak(&name, password.as_deref());
     let access = AccessJson::from(access);
     show(common.output, &access, || text(&access))
 }
@@ -274,6 +276,12 @@ fn build_revocation(args: &RuleArgs, common: &CommonArgs) -> Result<AccessChange
         }
         access.rules.retain(|rule| !rule.actions.is_empty());
     }))
+}
+
+pub(super) fn warn_if_weak(name: &str, password: Option<&str>) {
+    if let Some(warning) = password.and_then(|password| weak_password_warning(name, password)) {
+        crate::terminal::output::note(&format!("warning: {warning}"));
+    }
 }
 
 fn password(file: Option<&Path>) -> Result<String, Failure> {

@@ -34,7 +34,11 @@ pub(super) async fn run(admin: &Admin, args: &AccessApplyArgs, common: &CommonAr
         confirm(args.yes || deleted.is_empty(), &format!("Delete {}?", deleted.join(", ")))?;
         for (done, step) in steps.iter().enumerate() {
             let outcome = match &step.wanted {
-                Some(wanted) => admin.put_access(wanted.access.clone(), wanted.password.as_deref()).await,
+                Some(wanted) => {
+                    let password = wanted.password.as_deref();
+                    let put = admin.put_access(wanted.access.clone(), password).await;
+                    put.inspect(|_| super::access::warn_if_weak(&wanted.access.name, password))
+                }
                 None => admin.delete_access(&step.name).await,
             };
             outcome.map_err(Failure::from).map_err(|failure| {

@@ -199,7 +199,12 @@ async fn put_command(
         // The same password keeps its hash, so that the catalog recognises a repetition, and logins stay.
         hashed
     } else {
-        control.hash_password(password).await?
+        let warning = crate::auth::access::weak_password_warning(&access.name, &password);
+        let hashed = control.hash_password(password).await?;
+        if let Some(warning) = warning {
+            tracing::warn!(warning, "a weak password is being set");
+        }
+        hashed
     };
     let rules = access.rules.into_iter().map(rule_from_proto).collect::<Result<_, _>>()?;
     let v1::Access { name, version, roles, quota, .. } = access;

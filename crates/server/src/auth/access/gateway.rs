@@ -38,7 +38,12 @@ impl GatewayAccess {
     ///
     /// # Errors
     /// Why the node cannot tell at the moment.
-    pub async fn log_in(&self, user: &str, secret: &str) -> Result<Option<Login>, String> {
+    pub async fn log_in(
+        &self,
+        user: &str,
+        secret: &str,
+        address: Option<SocketAddr>,
+    ) -> Result<Option<Login>, String> {
         let access = &self.0;
         let key_owner = access.table.read().key_owner(user).map(str::to_owned);
         if let (Some(name), Some(cluster_secret)) = (key_owner, &access.cluster_secret)
@@ -54,7 +59,7 @@ impl GatewayAccess {
             return Ok(Some(Login { expires_at, ..self.log_in_as(&format!("token:{}", proven.subject)) }));
         }
         let name = format!("user:{user}");
-        let checked = access.check_password(&name, secret.to_owned()).await;
+        let checked = access.check_password(&name, secret, address).await;
         let revoked = checked.map_err(|status| status.message().to_owned())?;
         Ok(revoked.map(|revoked| Login { name, expires_at: None, revoked }))
     }

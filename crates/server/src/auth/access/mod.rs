@@ -6,6 +6,7 @@
 
 mod decision;
 mod gateway;
+mod guessing;
 mod keys;
 mod password;
 mod quota;
@@ -15,6 +16,7 @@ mod table;
 mod tests;
 mod token;
 mod vouched;
+mod weak_password;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -44,6 +46,7 @@ use crate::status;
 pub use decision::Decision;
 pub(crate) use gateway::GATEWAY;
 pub use gateway::{GatewayAccess, Login};
+use guessing::PasswordAttempt;
 use keys::ClusterSecret;
 pub(crate) use keys::is_caller;
 pub use keys::{AccessKey, AccessKeys};
@@ -55,6 +58,7 @@ use quota::{Accounts, QuotaKind};
 use revocation::{Proof, Revocations};
 use table::AccessTable;
 use token::TokenVerifier;
+pub use weak_password::weak_password_warning;
 
 /// The user whose password is in `access.password_file`.
 pub const ADMINISTRATOR: &str = "user:administrator";
@@ -167,6 +171,9 @@ impl AccessControl {
             if !(PASSWORD_BYTES_MIN..=PASSWORD_BYTES_MAX).contains(&text.len()) {
                 let why = format!("a password has {PASSWORD_BYTES_MIN} to {PASSWORD_BYTES_MAX} bytes");
                 return Err(failed(why));
+            }
+            if let Some(warning) = weak_password_warning(ADMINISTRATOR, text) {
+                tracing::warn!("{warning}");
             }
             password = Some(password::hash(text).map_err(failed)?);
             administrators.insert(ADMINISTRATOR.to_owned());
@@ -329,7 +336,7 @@ impl AccessControl {
         // only itself.
         let _permit = login.password_check.acquire().await;
         let name = format!("user:{user}");
-        let Some(revoked) = self.check_password(&name, password).await? else {
+        let Some(revoked) = self.check_password(&name, &password, address).await? else {
             self.audit.record_failed_login(&name, origin);
             self.check_rules_are_current()?;
             return Err(status::unauthenticated(
@@ -344,15 +351,22 @@ impl AccessControl {
     async fn check_password(
         &self,
         name: &str,
-        password: String,
+        password: &str,
+        address: Option<SocketAddr>,
     ) -> Result<Option<CancellationToken>, Status> {
+        // Gateways show a token without a user. One that has expired is no guess.
+        if name == "user:" {
+            return Ok(None);
+        }
         if name == ADMINISTRATOR {
             // This password changes only with a restart.
-            let is_right = self.passwords.matches_hash(password, self.password.as_deref()).await?;
+            let attempt = PasswordAttempt { name, password, hashed: self.password.as_deref(), address };
+            let is_right = self.passwords.check_login(attempt).await?;
             return Ok(is_right.then(CancellationToken::new));
         }
         let hashed = self.table.read().password(name).map(str::to_owned);
-        let is_right = self.passwords.matches_hash(password, hashed.as_deref()).await?;
+        let attempt = PasswordAttempt { name, password, hashed: hashed.as_deref(), address };
+        let is_right = self.passwords.check_login(attempt).await?;
         let proof =
             hashed.filter(|_| is_right).map(|hashed| Proof::Password { name: name.to_owned(), hashed });
         // The password may have been changed during the check.

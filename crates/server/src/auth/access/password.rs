@@ -16,6 +16,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tonic::Status;
 
+use super::guessing::{GuessThrottle, PasswordAttempt};
 use crate::status;
 
 /// Shortest password, bytes.
@@ -26,6 +27,8 @@ pub const PASSWORD_BYTES_MAX: usize = 1024;
 const CHECKS_MAX: usize = 1;
 /// Longest wait for a check: clients that guess passwords must not pile up.
 const CHECK_WAIT_MAX: Duration = Duration::from_secs(5);
+/// Queues in which networks wait for a check. They take turns, so a flood from one address fills only one.
+const LANE_COUNT: usize = 64;
 /// Right passwords that are remembered. Beyond that, all are forgotten.
 const VERIFIED_MAX: usize = 10_000;
 
@@ -35,6 +38,9 @@ type VerifiedDigest = [u8; 32];
 pub struct Passwords {
     executor: Arc<dyn Executor>,
     permits: Arc<Semaphore>,
+    /// The last one is for new passwords.
+    lanes: Vec<Semaphore>,
+    throttle: GuessThrottle,
     /// Makes the digests of one process worthless elsewhere.
     salt: [u8; 16],
     verified: Mutex<HashSet<VerifiedDigest>>,
@@ -44,7 +50,15 @@ impl Passwords {
     /// No password is remembered yet.
     pub fn new(executor: Arc<dyn Executor>) -> Self {
         let (permits, salt) = (Arc::new(Semaphore::new(CHECKS_MAX)), rand::random());
-        Self { executor, permits, salt, verified: Mutex::default() }
+        let lanes = (0..=LANE_COUNT).map(|_| Semaphore::new(1)).collect();
+        Self {
+            executor,
+            permits,
+            lanes,
+            throttle: GuessThrottle::default(),
+            salt,
+            verified: Mutex::default(),
+        }
     }
 
     /// The hash of a new password, as a PHC string.
@@ -56,7 +70,7 @@ impl Passwords {
             let why = format!("must have {PASSWORD_BYTES_MIN} to {PASSWORD_BYTES_MAX} bytes");
             return Err(status::invalid("password", why));
         }
-        let hash = self.run_with_permit(move || hash(&password)).await?;
+        let hash = self.run_with_permit(LANE_COUNT, move || hash(&password)).await?;
         hash.map_err(status::internal)
     }
 
@@ -66,15 +80,32 @@ impl Passwords {
     /// # Errors
     /// `OVERLOADED` when too many wait.
     pub async fn matches_hash(&self, password: String, hashed: Option<&str>) -> Result<bool, Status> {
+        self.check_in_lane(LANE_COUNT, password, hashed).await
+    }
+
+    /// Like [`Self::matches_hash`] for a login, which may be a guess.
+    pub(super) async fn check_login(&self, attempt: PasswordAttempt<'_>) -> Result<bool, Status> {
+        let lane = self.throttle.network_of(attempt.address) as usize % LANE_COUNT;
+        self.throttle
+            .run(attempt, self.check_in_lane(lane, attempt.password.to_owned(), attempt.hashed))
+            .await
+    }
+
+    async fn check_in_lane(
+        &self,
+        lane: usize,
+        password: String,
+        hashed: Option<&str>,
+    ) -> Result<bool, Status> {
         let Some(hashed) = hashed.map(str::to_owned) else {
-            return self.run_with_permit(move || hash(&password)).await.map(|_| false);
+            return self.run_with_permit(lane, move || hash(&password)).await.map(|_| false);
         };
         let verified_digest = self.verified_digest(&password, &hashed);
         let is_verified = || self.verified.lock().contains(&verified_digest);
         if is_verified() {
             return Ok(true);
         }
-        let permit = self.acquire_permit().await?;
+        let permit = self.acquire_permit(lane).await?;
         // Calls that arrive together check the password only once.
         if is_verified() {
             return Ok(true);
@@ -102,15 +133,20 @@ impl Passwords {
 
     async fn run_with_permit<R: Send + 'static>(
         &self,
+        lane: usize,
         work: impl FnOnce() -> R + Send + 'static,
     ) -> Result<R, Status> {
-        let permit = self.acquire_permit().await?;
+        let permit = self.acquire_permit(lane).await?;
         self.run_blocking(permit, work).await
     }
 
-    async fn acquire_permit(&self) -> Result<OwnedSemaphorePermit, Status> {
+    async fn acquire_permit(&self, lane: usize) -> Result<OwnedSemaphorePermit, Status> {
         let busy = || status::overloaded("too many passwords are being checked", CHECK_WAIT_MAX);
-        let permit = tokio::time::timeout(CHECK_WAIT_MAX, Arc::clone(&self.permits).acquire_owned()).await;
+        let acquire = async {
+            let _turn = self.lanes[lane].acquire().await;
+            Arc::clone(&self.permits).acquire_owned().await
+        };
+        let permit = tokio::time::timeout(CHECK_WAIT_MAX, acquire).await;
         permit.map_err(|_| busy())?.map_err(|_| busy())
     }
 
