@@ -1,0 +1,143 @@
+//! The HTTP client for all calls to an issuer.
+//!
+//! Invariant: no request leaves this machine without TLS, whatever URL the issuer's documents name.
+
+use std::pin::Pin;
+use std::time::Duration;
+
+use openidconnect::url::{Host, Url};
+use openidconnect::{AsyncHttpClient, HttpRequest, HttpResponse, IssuerUrl};
+use reqwest::redirect::Policy;
+use reqwest::{Certificate, Client, Request};
+
+use crate::IssuerError;
+
+/// Longest time for one request with its whole response.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Largest body of a response, bytes.
+const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
+
+/// Calls one issuer. It follows no redirects, because they could carry a code or a secret elsewhere.
+#[derive(Clone, Debug)]
+pub struct IssuerClient {
+    pub(crate) issuer: IssuerUrl,
+    client: Client,
+}
+
+impl IssuerClient {
+    /// Makes no call yet. `ca_pem` has the authorities to trust instead of those of the system.
+    ///
+    /// # Errors
+    /// The URL fails [`check_url`], or there is no authority to trust.
+    pub fn new(issuer: &str, ca_pem: Option<&[u8]>) -> Result<Self, IssuerError> {
+        check_url(issuer)?;
+        let issuer = IssuerUrl::new(issuer.to_owned()).map_err(|error| IssuerError::with_causes(&error))?;
+        // This fails if a provider was installed before, which does as well.
+        let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
+        // Calls are rare, so a firewall would often have dropped an idle connection.
+        let mut builder =
+            Client::builder().redirect(Policy::none()).timeout(REQUEST_TIMEOUT).pool_max_idle_per_host(0);
+        if is_loopback(issuer.url()) {
+            builder = builder.no_proxy();
+        }
+        if let Some(pem) = ca_pem {
+            let authorities = Certificate::from_pem_bundle(pem).map_err(failed)?;
+            if authorities.is_empty() {
+                return Err(IssuerError::new(
+                    "the file of the issuer's CA has no certificate in the PEM format",
+                ));
+            }
+            builder = builder.tls_certs_only(authorities);
+        } else if issuer.url().scheme() == "http" {
+            // Loading the authorities of the system fails where it has none.
+            builder = builder.tls_certs_only(Vec::<Certificate>::new());
+        }
+        Ok(Self { issuer, client: builder.build().map_err(failed)? })
+    }
+
+    /// The URL of the issuer, as it was given.
+    #[must_use]
+    pub fn issuer(&self) -> &str {
+        self.issuer.as_str()
+    }
+
+    async fn send(&self, request: HttpRequest) -> Result<HttpResponse, IssuerError> {
+        let request = Request::try_from(request).map_err(failed)?;
+        // An issuer elsewhere must not direct requests to the plain ports of this machine.
+        check_scheme(request.url(), is_loopback(self.issuer.url()))?;
+        let mut received = self.client.execute(request).await.map_err(failed)?;
+        let mut response = HttpResponse::new(Vec::new());
+        *response.status_mut() = received.status();
+        *response.headers_mut() = std::mem::take(received.headers_mut());
+        while let Some(chunk) = received.chunk().await.map_err(failed)? {
+            if response.body().len() + chunk.len() > RESPONSE_BYTES_MAX {
+                return Err(IssuerError::new(format!(
+                    "the response has more than {RESPONSE_BYTES_MAX} bytes"
+                )));
+            }
+            response.body_mut().extend_from_slice(&chunk);
+        }
+        Ok(response)
+    }
+}
+
+impl<'c> AsyncHttpClient<'c> for IssuerClient {
+    type Error = IssuerError;
+    type Future = Pin<Box<dyn Future<Output = Result<HttpResponse, IssuerError>> + Send + 'c>>;
+
+    fn call(&'c self, request: HttpRequest) -> Self::Future {
+        Box::pin(self.send(request))
+    }
+}
+
+/// Checks that tokens may be sent to a URL, and that keys from it can be trusted.
+///
+/// # Errors
+/// It is neither `https`, nor `http` on loopback.
+pub fn check_url(url: &str) -> Result<(), IssuerError> {
+    let parsed = Url::parse(url).map_err(|error| IssuerError::new(format!("{url:?} is no URL: {error}")))?;
+    check_scheme(&parsed, true)
+}
+
+fn check_scheme(url: &Url, allows_plain_loopback: bool) -> Result<(), IssuerError> {
+    match url.scheme() {
+        "https" => Ok(()),
+        "http" if allows_plain_loopback && is_loopback(url) => Ok(()),
+        _ => Err(IssuerError::new(format!("{url} must begin with https://, unless all is on loopback"))),
+    }
+}
+
+fn is_loopback(url: &Url) -> bool {
+    match url.host() {
+        Some(Host::Domain(name)) => name == "localhost",
+        Some(Host::Ipv4(address)) => address.is_loopback(),
+        Some(Host::Ipv6(address)) => address.is_loopback(),
+        None => false,
+    }
+}
+
+fn failed(error: reqwest::Error) -> IssuerError {
+    IssuerError::with_causes(&error)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_loopback_is_called_without_tls() {
+        for url in ["https://id.example/realms/a", "http://localhost:1", "http://127.0.0.1/a", "http://[::1]"]
+        {
+            assert!(check_url(url).is_ok(), "{url}");
+        }
+        for url in ["", "id.example", "http://id.example", "http://localhost@id.example", "ftp://localhost"] {
+            assert!(check_url(url).is_err(), "{url}");
+        }
+        assert!(check_scheme(&Url::parse("http://localhost").unwrap(), false).is_err());
+    }
+
+    #[test]
+    fn a_ca_without_a_certificate_is_refused() {
+        assert!(IssuerClient::new("https://id.example", Some(b"text".as_slice())).is_err());
+    }
+}
