@@ -154,7 +154,7 @@ pub use phalanx_proto::channel::Channel;
 pub use phalanx_proto::encoded::{MessageFields, MessageView};
 pub use phalanx_proto::health::{ConditionKind, NodeCondition};
 pub use phalanx_proto::parts::SEQUENCES_PER_PART;
-pub use phalanx_proto::{FEEDS_ANNOTATION, lineage, scope};
+pub use phalanx_proto::{FEEDS_ANNOTATION, lineage, scope, subject};
 pub use producer::{BatchConfirmation, Confirmation, NotEnqueued, Producer, ProducerBuilder, SendAll};
 pub use receive::{ReceiveOptions, ReceivedMessage};
 pub use receiver::Receiver;

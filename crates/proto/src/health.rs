@@ -67,6 +67,8 @@ pub enum ConditionKind {
     LeaderUnreached,
     /// A standby node is far behind, or it is not known how far. The leader of the catalog reports that.
     StandbyLags,
+    /// The node cannot fetch the keys of its OpenID Connect issuer.
+    IssuerUnreachable,
 }
 
 impl ConditionKind {
@@ -83,6 +85,7 @@ impl ConditionKind {
         Self::DiskFull,
         Self::ClockWrong,
         Self::StandbyLags,
+        Self::IssuerUnreachable,
         Self::NotOpen,
         Self::NoLeader,
         Self::NoQuorum,
@@ -122,6 +125,7 @@ impl ConditionKind {
             Self::LinkBroken => "link_broken",
             Self::LeaderUnreached => "leader_unreached",
             Self::StandbyLags => "standby_lags",
+            Self::IssuerUnreachable => "issuer_unreachable",
             Self::Other => "other",
         }
     }
@@ -195,6 +199,7 @@ impl ConditionKind {
             Self::LinkBroken => "its link to another node is broken",
             Self::LeaderUnreached => "it does not reach the leader of every group",
             Self::StandbyLags => "a standby is more than a minute behind, or has no known lag",
+            Self::IssuerUnreachable => "it cannot fetch the keys of the issuer of tokens",
             Self::Other => "in trouble",
         }
     }

@@ -21,6 +21,7 @@ pub mod queue_stats;
 pub mod scope;
 pub mod secrets;
 mod serve;
+pub mod subject;
 pub mod unbuffered;
 
 /// The API for users: `phalanx.v1`.

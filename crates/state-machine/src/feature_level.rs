@@ -103,6 +103,8 @@ pub fn is_deferral_normal(queue: &str, level: u32) -> bool {
 
 /// Queues count why their messages end, and shards keep these books when a queue is deleted.
 pub const BOOKS_LEVEL: u32 = 10;
+/// The name of a role can have the punctuation of an issuer's groups and scopes, such as `/` and `:`.
+pub const ROLE_PUNCTUATION_LEVEL: u32 = 10;
 /// A restore brings back policies and access entries, and these keep their access keys.
 pub const RESTORED_RULES_LEVEL: u32 = 10;
 /// A receive can decide the end of a message, an expiry is one instant in subscriptions and for deferred

@@ -60,7 +60,7 @@ impl ClientIdLock {
             return None;
         }
         let policy = open.properties.get(ENFORCEMENT_POLICY).and_then(Value::as_u32);
-        let user = scope.caller.name.as_ref().unwrap_or(&scope.caller.user);
+        let user = scope.caller.identity().unwrap_or(&scope.caller.user);
         Some(Self {
             client: scope.state.callers.own(),
             group: group_of(&scope.namespace, user, client_id),

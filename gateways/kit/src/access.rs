@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use phalanx_client::{AccessAction, Client};
+use phalanx_client::{AccessAction, Client, subject};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -45,6 +45,7 @@ pub struct LoginOrigin {
 #[non_exhaustive]
 pub struct Caller {
     /// The caller as access rules name it, such as `user:ann`. `None`: the cluster has no access rules.
+    /// The roles of its token follow, so use [`Self::identity`] to show it or to tell who owns something.
     pub name: Option<String>,
     /// The caller as other systems name it, such as `ann`.
     pub user: String,
@@ -95,7 +96,7 @@ impl Caller {
     #[must_use]
     pub fn proven(name: &str, expires_at: Option<Instant>) -> Self {
         // Other prefixes stay, so that the subject of a token cannot pass for the user of that name.
-        let user = name.strip_prefix("user:").unwrap_or(name).to_owned();
+        let user = name.strip_prefix("user:").unwrap_or(subject::name(name)).to_owned();
         Self {
             name: Some(name.to_owned()),
             user,
@@ -103,6 +104,12 @@ impl Caller {
             revoked: CancellationToken::new(),
             address: None,
         }
+    }
+
+    /// The name without the roles, which is the same for all tokens of one caller. Never decide access by it.
+    #[must_use]
+    pub fn identity(&self) -> Option<&str> {
+        self.name.as_deref().map(subject::name)
     }
 
     /// The caller who has proven that it has the secret of `key`.

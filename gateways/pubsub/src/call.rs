@@ -56,7 +56,7 @@ impl Call {
         if self.state.callers.allows(&self.caller, action, resource, Some(self.method)) {
             return Ok(());
         }
-        let caller = self.caller.name.as_deref().unwrap_or("The caller");
+        let caller = self.caller.identity().unwrap_or("The caller");
         let action = format!("{action:?}").to_lowercase();
         let target = match resource {
             Resource::Cluster => "the cluster".to_owned(),

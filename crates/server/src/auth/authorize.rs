@@ -461,6 +461,12 @@ impl Principal {
     /// The name, for logs and error texts.
     #[must_use]
     pub fn name(&self) -> &str {
+        phalanx_proto::subject::name(self.subject())
+    }
+
+    /// The name with the roles of the caller's token, for decisions.
+    #[must_use]
+    pub fn subject(&self) -> &str {
         match self {
             Principal::Anonymous => "anonymous",
             Principal::Named(name) | Principal::Vouched(name) => name,

@@ -35,6 +35,9 @@ pub(crate) async fn wait(
 pub(crate) fn check_password_holds(caller: &Caller) -> Result<(), Status> {
     if caller.revoked.as_ref().is_some_and(|revoked| revoked.is_cancelled()) {
         let name = caller.principal.name();
+        if name.starts_with("token:") {
+            return Err(status::unauthenticated("the issuer has withdrawn the key that signed the token"));
+        }
         return Err(status::unauthenticated(format!("the password of {name} was changed or removed")));
     }
     Ok(())
@@ -58,7 +61,7 @@ pub fn to_status(principal: &Principal, denied: &Denied, target: &Target<'_>) ->
         Target::Queue { namespace, name } => format!("{name:?} in namespace {namespace:?}"),
     };
     let message = match principal {
-        Principal::Named(name) | Principal::Vouched(name) => format!("{name} may not {what} {whom}"),
+        Principal::Named(_) | Principal::Vouched(_) => format!("{} may not {what} {whom}", principal.name()),
         Principal::Anonymous => {
             format!(
                 "who says no name may not {what} {whom}: give a certificate, a user name and a password, or a token"

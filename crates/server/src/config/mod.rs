@@ -8,6 +8,7 @@ mod console;
 mod keys;
 mod kubernetes;
 mod memory;
+mod oidc;
 mod rules;
 mod scrub;
 
@@ -19,6 +20,7 @@ use serde::{Deserialize, Serialize};
 pub use console::ConsoleSection;
 pub use keys::{KEYS, Key, ValueKind, environment_names};
 pub use kubernetes::KubernetesSection;
+pub use oidc::OidcSection;
 pub use rules::{ConfigError, split_address};
 pub use scrub::ScrubSection;
 
@@ -304,6 +306,8 @@ pub struct AccessSection {
     /// `access.key_secret`: a file with the secret from which those of access keys follow. Empty: there are
     /// no access keys.
     pub key_secret: PathBuf,
+    /// `[access.oidc]`.
+    pub oidc: OidcSection,
 }
 
 impl AccessSection {

@@ -142,17 +142,19 @@ fn check_access(config: &NodeConfig) -> Result<(), ConfigError> {
             format!("access.administrators has {name:?}, must be cert:URI, user:NAME or token:SUBJECT");
         return Err(ConfigError::new("access.administrators", message));
     }
+    super::oidc::check(access)?;
     if !access.enabled {
         return Ok(());
     }
-    let has_tokens = !access.token_keys.as_os_str().is_empty();
+    let has_tokens = !access.token_keys.as_os_str().is_empty() || access.oidc.is_enabled();
     let can_prove = |name: &str| {
         name.starts_with("cert:") && config.tls.is_enabled() || name.starts_with("token:") && has_tokens
     };
     let is_named = access.administrators().any(can_prove);
     require(is_named || !access.password_file.as_os_str().is_empty(), "access.administrators", || {
         "access.enabled, but nobody could prove to be an administrator: set access.password_file, or name a \
-         certificate in access.administrators and use [tls], or a token and set access.token_keys"
+         certificate in access.administrators and use [tls], or a token and set access.token_keys or \
+         access.oidc.issuer"
             .to_owned()
     })?;
     let is_open = |address: &String| split_address(address).is_none_or(|(host, _)| !is_loopback(host));

@@ -171,6 +171,7 @@ impl NodeHealth {
             is_left_out.then(|| NodeCondition::of_node(ConditionKind::LeaderUnreached)),
             self.space_condition(),
             clock.and_then(|clock| NodeCondition::of_clock(clock.ahead_ms)),
+            self.issuer_condition(),
         ];
         of_node.into_iter().flatten().chain(of_replicas).collect()
     }
@@ -192,6 +193,11 @@ impl NodeHealth {
         let condition =
             NodeCondition::of_node(ConditionKind::LinkBroken).with_details(&format!("node {node}"));
         Some(condition).filter(|_| !Canary::BrokenLinkIgnored.is_planted())
+    }
+
+    fn issuer_condition(&self) -> Option<NodeCondition> {
+        let why = self.access.issuer_failure()?;
+        Some(NodeCondition::of_node(ConditionKind::IssuerUnreachable).with_details(&why))
     }
 
     fn space_condition(&self) -> Option<NodeCondition> {

@@ -215,6 +215,9 @@ impl NodeRuntime {
             loaded_digest,
         ));
         self.spawn(access_rules::catch_up(Arc::clone(state)));
+        if state.config.access.oidc.is_enabled() {
+            self.spawn(Arc::clone(&state.access).follow_issuer(state.stop.clone()));
+        }
         self.spawn(async move {
             if let Err(error) = listener::serve_clients(client, routes, &limits, ending).await {
                 tracing::error!(%error, "the client listener failed");

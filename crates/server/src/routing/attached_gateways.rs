@@ -87,7 +87,7 @@ impl AttachedGateways {
         principal: &Principal,
         request: &v1::AskGatewayRequest,
     ) -> Vec<oneshot::Receiver<v1::GatewayAnswer>> {
-        let caller = if *principal == Principal::Anonymous { "" } else { principal.name() };
+        let caller = if *principal == Principal::Anonymous { "" } else { principal.subject() };
         let mut registry = self.0.lock();
         let id = registry.next_id();
         // The newest first: an older one may be what a broken connection has left.

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use super::namespace::{Namespace, counts_in_quota, quota_bytes};
 use super::{Catalog, QueueEntry, names};
 use crate::command::{Access, AccessRule, DeleteAccess, Quota, RevokeAccessKeys};
-use crate::feature_level::COMMON_ROLE_LEVEL;
+use crate::feature_level::{COMMON_ROLE_LEVEL, ROLE_PUNCTUATION_LEVEL};
 use crate::ids::QueueUid;
 use crate::limits::{ACCESS_MAX, ACCESS_ROLES_MAX, ACCESS_RULES_MAX, COMMON_ROLE, PASSWORD_HASH_BYTES_MAX};
 use crate::reply::{Rejection, Reply};
@@ -40,7 +40,8 @@ pub(super) fn check_access(access: &Access) -> Result<(), String> {
     let is_allowed = |letter: char| match name.split_once(':') {
         Some(("cert" | "token", _)) => letter.is_ascii_graphic(),
         Some(("namespace", _)) => true,
-        _ => letter.is_ascii_alphanumeric() || ".-_@".contains(letter),
+        Some(("role", _)) => letter.is_ascii_graphic() && !",*".contains(letter),
+        _ => is_plain(letter),
     };
     let rest = name.split_once(':').map_or("", |(_, rest)| rest);
     let violations = [
@@ -50,7 +51,8 @@ pub(super) fn check_access(access: &Access) -> Result<(), String> {
         ),
         (
             !rest.chars().all(is_allowed) && name != COMMON_ROLE,
-            "a name has letters, digits, `.`, `-`, `_` and `@`; that of a certificate or a token is in ASCII without spaces"
+            "a name has letters, digits, `.`, `-`, `_` and `@`; that of a certificate or a token is in ASCII without spaces, \
+             and so is that of a role, which has %20 for a space, %2C for `,` and %2A for `*`"
                 .to_owned(),
         ),
         (rules.len() > ACCESS_RULES_MAX, format!("{} rules, at most {ACCESS_RULES_MAX}", rules.len())),
@@ -72,6 +74,22 @@ pub(super) fn check_access(access: &Access) -> Result<(), String> {
         return Err(why);
     }
     rules.iter().try_for_each(check_rule)
+}
+
+fn is_plain(letter: char) -> bool {
+    letter.is_ascii_alphanumeric() || ".-_@".contains(letter)
+}
+
+/// Older replicas refuse other than plain names of roles.
+fn check_role_name(name: &str, level: u32) -> Result<(), String> {
+    let has_punctuation = name.strip_prefix(ROLE_PREFIX).is_some_and(|role| !role.chars().all(is_plain));
+    if has_punctuation && name != COMMON_ROLE && level < ROLE_PUNCTUATION_LEVEL {
+        return Err(format!(
+            "a role's name has letters, digits, `.`, `-`, `_` and `@`; other punctuation needs feature level \
+             {ROLE_PUNCTUATION_LEVEL}: first run `phalanx cluster upgrade`"
+        ));
+    }
+    Ok(())
 }
 
 fn has_foreign_limits(quota: &Quota, is_namespace: bool) -> bool {
@@ -204,6 +222,7 @@ impl Catalog {
             )));
         }
         check_access(command).and_then(|()| self.check_roles(command)).map_err(Rejection::Invalid)?;
+        check_role_name(&command.name, self.level()).map_err(Rejection::Invalid)?;
         if self.cluster.is_none() {
             return Err(Rejection::Invalid("the cluster has no catalog yet: bootstrap it first".to_owned()));
         }
@@ -242,6 +261,7 @@ impl Catalog {
         for access in &new {
             let refused = |why: &str| format!("{:?} of the backup: {why}", access.name);
             check_access(access).map_err(|why| refused(&why))?;
+            check_role_name(&access.name, self.level()).map_err(|why| refused(&why))?;
             if !access.roles.iter().all(is_role) {
                 return Err(refused("one of its roles is missing"));
             }

@@ -121,7 +121,7 @@ impl GivenName {
 }
 
 pub(super) fn user_of(scope: &Scope) -> &str {
-    scope.caller.name.as_deref().unwrap_or_default()
+    scope.caller.identity().unwrap_or_default()
 }
 
 /// The header by which subscriptions know the client id and the connection of a publisher.

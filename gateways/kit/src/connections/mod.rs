@@ -160,7 +160,7 @@ impl ConnectionGuard {
     /// For a client that logs in later, or again.
     pub fn set_caller(&self, caller: &Caller) {
         let mut state = self.entry.connection().state.lock();
-        state.caller_name.clone_from(&caller.name);
+        state.caller_name = caller.identity().map(str::to_owned);
         state.user = bounded(&caller.user);
     }
 

@@ -78,7 +78,7 @@ impl Connections {
             }
         }
         let state = entry.connection().state.lock();
-        let is_own = caller.name.is_some() && caller.name == state.caller_name;
+        let is_own = caller.name.is_some() && caller.identity() == state.caller_name.as_deref();
         let (user, client_name) = (state.user.clone(), state.client_name.clone());
         drop(state);
         if consumers.is_empty() && !is_own && !may_observe(Resource::Cluster) && !self.may_close(caller, &id)

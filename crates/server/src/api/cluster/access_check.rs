@@ -16,9 +16,11 @@ const CHECK_ANOTHER: Rule = Rule { action: Action::Manage, ..authorize::CHECK };
 
 /// Answers by the rules that this node has.
 pub(super) fn answer(call: &AdminCall<'_, v1::CheckRequest>) -> Result<v1::CheckResponse, Status> {
-    let (access, own_name) = (&call.state.access, call.caller.principal.name());
+    let (access, own_name) = (&call.state.access, call.caller.principal.subject());
     let v1::CheckRequest { subject, questions } = &call.request;
-    let subject = if subject.is_empty() { own_name } else { subject };
+    // A caller that names itself means the token that it calls with.
+    let is_own = subject.is_empty() || subject == call.caller.principal.name();
+    let subject = if is_own { own_name } else { subject };
     if subject != own_name {
         call.state.admit(&call.caller, &CHECK_ANOTHER, &Target::Cluster)?;
     }

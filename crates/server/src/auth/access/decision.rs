@@ -38,8 +38,8 @@ impl AccessControl {
 impl AccessTable {
     fn decide(&self, name: &str, action: Action, target: &Target<'_>) -> Decision {
         let is_allowed = self.allows(name, action, target);
-        let entries = self.rules.get(name).into_iter().flatten();
-        let rules = entries.flat_map(|own| own.rules.iter().map(|rule| (&own.entry, rule)));
+        let entries = self.entries_of(name);
+        let rules = entries.iter().flat_map(|own| own.rules.iter().map(|rule| (&own.entry, rule)));
         let mut about = rules.filter(|(_, rule)| is_about(self, rule, action, target));
         let bits = |deny: bool| {
             about.clone().filter(|(_, rule)| rule.deny == deny).fold(0, |bits, (_, rule)| bits | rule.actions)

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::AccessControl;
+use super::issuer::TokenFailure;
 use super::revocation::Proof;
 use crate::auth::audit::{AuditContext, LoginOrigin};
 use crate::auth::authorize::{Action, Principal, Rule, Target, VOUCHED_PREFIX};
@@ -20,7 +21,7 @@ pub(crate) const GATEWAY: &str = "gateway";
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Login {
-    /// The caller, as access rules name it.
+    /// The caller, as access rules name it, followed by the roles of its token.
     pub name: String,
     /// When the caller's token expires.
     pub expires_at: Option<Instant>,
@@ -52,11 +53,18 @@ impl GatewayAccess {
             let revoked = access.revocation_of(Proof::AccessKey { id: user.to_owned() });
             return Ok(Some(Login { name, expires_at: None, revoked }));
         }
-        if let Some(tokens) = &access.tokens
-            && let Ok(proven) = tokens.check(secret).await
-        {
-            let expires_at = Instant::now().checked_add(proven.time_left);
-            return Ok(Some(Login { expires_at, ..self.log_in_as(&format!("token:{}", proven.subject)) }));
+        if let Some(tokens) = &access.tokens {
+            match tokens.check(secret).await {
+                Ok(proven) => {
+                    let name = format!("token:{}", proven.subject);
+                    // A user of the issuer needs no entry, so its login rests on the key alone.
+                    let revoked = proven.withdrawn.unwrap_or_else(|| access.deletion_of(&name));
+                    let expires_at = Instant::now().checked_add(proven.time_left);
+                    return Ok(Some(Login { name, expires_at, revoked }));
+                }
+                Err(TokenFailure::Unavailable(why)) => return Err(why),
+                Err(TokenFailure::Invalid(_)) => {}
+            }
         }
         let name = format!("user:{user}");
         let checked = access.check_password(&name, secret, address).await;

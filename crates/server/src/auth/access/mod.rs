@@ -7,6 +7,7 @@
 mod decision;
 mod gateway;
 mod guessing;
+mod issuer;
 mod keys;
 mod password;
 mod quota;
@@ -15,6 +16,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod token;
+mod token_roles;
 mod vouched;
 mod weak_password;
 
@@ -29,6 +31,7 @@ use base64::engine::general_purpose::STANDARD;
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
 use parking_lot::{Mutex, RwLock};
+use phalanx_proto::subject;
 use phalanx_raft::{Executor, Group};
 use phalanx_state_machine::catalog::Catalog;
 use phalanx_state_machine::command::Quota;
@@ -47,6 +50,7 @@ pub use decision::Decision;
 pub(crate) use gateway::GATEWAY;
 pub use gateway::{GatewayAccess, Login};
 use guessing::PasswordAttempt;
+use issuer::{TokenFailure, TokenSigners};
 use keys::ClusterSecret;
 pub(crate) use keys::is_caller;
 pub use keys::{AccessKey, AccessKeys};
@@ -57,7 +61,6 @@ pub use quota::{Account, Allowance, Holder, InFlightReservation, QuotaPermit};
 use quota::{Accounts, QuotaKind};
 use revocation::{Proof, Revocations};
 use table::AccessTable;
-use token::TokenVerifier;
 pub use weak_password::weak_password_warning;
 
 /// The user whose password is in `access.password_file`.
@@ -94,7 +97,7 @@ pub enum CallOrigin<'a> {
 pub struct AuthenticatedCall {
     /// The caller.
     pub principal: Principal,
-    /// Cancelled when the caller's password is changed or removed; `None` without a password.
+    /// Cancelled when the caller's password is changed or removed, or the issuer withdraws its token's key.
     pub revoked: Option<CancellationToken>,
     /// When the caller's token expires.
     token_expires_at: Option<Instant>,
@@ -137,7 +140,7 @@ pub struct AccessControl {
     /// Hash of the password of [`ADMINISTRATOR`].
     password: Option<String>,
     passwords: Passwords,
-    tokens: Option<TokenVerifier>,
+    tokens: Option<TokenSigners>,
     cluster_secret: Option<ClusterSecret>,
     accounts: Accounts,
     revocations: Revocations,
@@ -178,8 +181,7 @@ impl AccessControl {
             password = Some(password::hash(text).map_err(failed)?);
             administrators.insert(ADMINISTRATOR.to_owned());
         }
-        let tokens =
-            TokenVerifier::load(section).map_err(|why| at("access.token_keys", &section.token_keys, why))?;
+        let tokens = TokenSigners::load(section)?;
         let path = &section.key_secret;
         let cluster_secret = (!path.as_os_str().is_empty()).then(|| ClusterSecret::load(path)).transpose();
         let cluster_secret = cluster_secret.map_err(|why| at("access.key_secret", path, why))?;
@@ -195,7 +197,7 @@ impl AccessControl {
     fn new(
         is_enabled: bool,
         administrators: BTreeSet<String>,
-        (password, tokens, cluster_secret): (Option<String>, Option<TokenVerifier>, Option<ClusterSecret>),
+        (password, tokens, cluster_secret): (Option<String>, Option<TokenSigners>, Option<ClusterSecret>),
         executor: Arc<dyn Executor>,
     ) -> Arc<Self> {
         let table = RwLock::new(Arc::new(AccessTable::new(std::iter::empty(), &administrators)));
@@ -228,7 +230,7 @@ impl AccessControl {
     /// Whether the configuration makes this caller an administrator.
     #[must_use]
     pub fn is_administrator(&self, name: &str) -> bool {
-        self.administrators.contains(name)
+        self.administrators.contains(subject::name(name))
     }
 
     /// The secret that access keys follow from; `None` without `access.key_secret`.
@@ -288,7 +290,7 @@ impl AccessControl {
     fn account_of(&self, principal: &Principal) -> Option<(Arc<Account>, Quota)> {
         let (Principal::Named(name) | Principal::Vouched(name)) = principal else { return None };
         let quota = self.table.read().quota(name)?;
-        Some((self.accounts.account_of(name, &quota), quota))
+        Some((self.accounts.account_of(subject::name(name), &quota), quota))
     }
 
     /// The messages that a caller may have in flight, of the queues that this node leads.
@@ -317,13 +319,20 @@ impl AccessControl {
         let origin = LoginOrigin { protocol: GRPC, address };
         let authorization = authorization.to_str().unwrap_or_default();
         if let (Some(token), Some(tokens)) = (bearer(authorization), &self.tokens) {
-            let proven = tokens.check(token).await.map_err(|why| {
-                self.audit.record_failed_login("token:", origin);
-                status::unauthenticated(format!("the token is not valid: {why}"))
+            let proven = tokens.check(token).await.map_err(|failure| match failure {
+                TokenFailure::Unavailable(why) => status::unavailable(why),
+                TokenFailure::Invalid(why) => {
+                    self.audit.record_failed_login("token:", origin);
+                    status::unauthenticated(format!("the token is not valid: {why}"))
+                }
             })?;
             let name = Principal::Named(format!("token:{}", proven.subject));
             let token_expires_at = Instant::now().checked_add(proven.time_left);
-            return Ok(AuthenticatedCall { token_expires_at, ..AuthenticatedCall::of(name) });
+            return Ok(AuthenticatedCall {
+                revoked: proven.withdrawn,
+                token_expires_at,
+                ..AuthenticatedCall::of(name)
+            });
         }
         let (user, password) = basic(authorization).ok_or_else(|| {
             self.audit.record_failed_login(Principal::Anonymous.name(), origin);

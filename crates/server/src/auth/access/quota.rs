@@ -33,6 +33,10 @@ impl Accounts {
         let mut accounts = self.0.lock();
         let known = accounts.get(name).cloned();
         let account = known.unwrap_or_else(|| {
+            // The users of an issuer have no entries that would bound their number.
+            if accounts.len() == accounts.capacity() {
+                accounts.retain(|_, account| account.is_in_use());
+            }
             let account = Arc::new(Account { name: name.to_owned(), ..Account::default() });
             accounts.insert(name.to_owned(), Arc::clone(&account));
             account
@@ -41,9 +45,10 @@ impl Accounts {
         account
     }
 
-    /// Removes the accounts of callers that have no quota any more.
+    /// Removes the accounts of callers that have no quota any more. Those in use stay, because their quota
+    /// may come from the roles of a token.
     pub fn retain(&self, has_quota: impl Fn(&str) -> bool) {
-        self.0.lock().retain(|name, _| has_quota(name));
+        self.0.lock().retain(|name, account| has_quota(name) || account.is_in_use());
     }
 }
 
@@ -118,6 +123,14 @@ impl Account {
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// Whether it counts anything that a new account would not.
+    fn is_in_use(self: &Arc<Self>) -> bool {
+        let now = Instant::now();
+        Arc::strong_count(self) > 1
+            || self.within_rate_at.lock().is_some_and(|end| end > now)
+            || self.in_flight.lock().received.values().any(|message| message.lease_ends_at > now)
     }
 
     fn counter(&self, kind: QuotaKind) -> &AtomicU64 {

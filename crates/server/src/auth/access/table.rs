@@ -35,7 +35,9 @@ pub struct AccessTable {
     /// The hashes of users' passwords, by their full names.
     passwords: HashMap<String, String>,
     /// Quotas of callers that have one, of their own or by a role.
-    quotas: HashMap<String, Quota>,
+    pub(super) quotas: HashMap<String, Quota>,
+    /// Quotas as the entries have them, without those of their roles.
+    pub(super) own_quotas: HashMap<String, Quota>,
     /// Names of the entries that have access keys, by the ids of the keys.
     key_owners: HashMap<String, String>,
     /// By namespace, the names that only look like that of a queue's own dead-letter queue.
@@ -62,6 +64,7 @@ impl AccessTable {
             if let Some(quota) = combine_quotas(access.quota.as_ref(), roles) {
                 table.quotas.insert(access.name.clone(), quota);
             }
+            table.own_quotas.extend(access.quota.map(|quota| (access.name.clone(), quota)));
             let names = std::iter::once(access.name.as_str()).chain(role_names);
             let rules = names.filter_map(|name| own.get(name).map(Arc::clone));
             table.rules.insert(access.name.clone(), rules.collect());
@@ -90,11 +93,6 @@ impl AccessTable {
     /// The entry that an access key belongs to, by the key's id. `None` if there is no such key.
     pub fn key_owner(&self, id: &str) -> Option<&str> {
         self.key_owners.get(id).map(String::as_str)
-    }
-
-    /// The quota of a caller; `None`: unlimited.
-    pub fn quota(&self, name: &str) -> Option<Quota> {
-        self.quotas.get(name).copied()
     }
 
     /// Keeps the rules for `NAME` away from a `NAME/$deadletterqueue` or `NAME~1of8` that is not its own.
@@ -130,7 +128,7 @@ impl AccessTable {
         if is_reserved && action != Action::Observe && !self.allows(name, Action::Manage, &Target::Cluster) {
             return false;
         }
-        let Some(rules) = self.rules.get(name) else { return false };
+        let rules = self.entries_of(name);
         let rules = || rules.iter().flat_map(|entry| &entry.rules);
         match target {
             Target::Queue { namespace, name } => {
@@ -176,7 +174,10 @@ impl AccessTable {
 }
 
 /// Combines quotas. Each limit is the caller's own if it has one, otherwise the lowest of its roles.
-fn combine_quotas<'a>(own: Option<&Quota>, roles: impl Iterator<Item = &'a Quota> + Clone) -> Option<Quota> {
+pub(super) fn combine_quotas<'a>(
+    own: Option<&Quota>,
+    roles: impl Iterator<Item = &'a Quota> + Clone,
+) -> Option<Quota> {
     let limit = |field: fn(&Quota) -> u64| {
         let limit_in = |quota: &Quota| Some(field(quota)).filter(|most| *most > 0);
         own.and_then(limit_in).or_else(|| roles.clone().filter_map(limit_in).min()).unwrap_or_default()

@@ -16,18 +16,21 @@ use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, DecodingKeyKind, Val
 use parking_lot::Mutex;
 use ring::signature as keys;
 use serde::Deserialize;
+use tokio_util::sync::CancellationToken;
 
 use crate::config::AccessSection;
 use crate::platform::reread_timer::RereadTimer;
 
 /// Audience of tokens, unless configured.
 pub const AUDIENCE_DEFAULT: &str = "phalanx";
-/// Longest token, bytes.
-const TOKEN_BYTES_MAX: usize = 8 * 1024;
-/// Most keys in the file.
-const KEYS_MAX: usize = 64;
+/// Longest token, bytes. Entra ID puts up to 200 groups into one.
+const TOKEN_BYTES_MAX: usize = 16 * 1024;
+/// Most keys in the file, or of the issuer.
+pub(super) const KEYS_MAX: usize = 64;
 /// The clocks of issuers may differ from the node's by this much, s.
 const LEEWAY_S: u64 = 5;
+/// What a caller is told when no key fits the signature.
+pub(super) const UNKNOWN_SIGNER: &str = "it is signed by nobody whom this cluster knows";
 
 /// Verifies tokens with the public keys in a file.
 pub struct TokenVerifier {
@@ -55,12 +58,14 @@ struct Claims {
 }
 
 /// A token that is valid.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub struct VerifiedToken {
-    /// The subject.
+    /// What follows `token:` in the subject of its calls: the name, and the roles that the issuer gives.
     pub subject: String,
     /// Time until it expires.
     pub time_left: Duration,
+    /// Cancelled when the issuer withdraws the key that signed it. `None`: the key is from the file.
+    pub withdrawn: Option<CancellationToken>,
 }
 
 impl TokenVerifier {
@@ -72,20 +77,10 @@ impl TokenVerifier {
         if section.token_keys.as_os_str().is_empty() {
             return Ok(None);
         }
-        // This fails if another provider is installed already, which does as well.
-        let _ = PROVIDER.install_default();
         let text = std::fs::read_to_string(&section.token_keys).map_err(|error| error.to_string())?;
-        let keys = read_keys(&text)?;
-        let mut validation = Validation::new_for_family(AlgorithmFamily::Ec);
-        validation.leeway = LEEWAY_S;
-        validation.validate_nbf = true;
         let audience = Some(section.token_audience.as_str()).filter(|configured| !configured.is_empty());
-        validation.set_audience(&[audience.unwrap_or(AUDIENCE_DEFAULT)]);
-        validation.set_required_spec_claims(&["exp", "aud", "sub"]);
-        if !section.token_issuer.is_empty() {
-            validation.set_issuer(&[&section.token_issuer]);
-            validation.required_spec_claims.insert("iss".to_owned());
-        }
+        let validation = validation(&[audience.unwrap_or(AUDIENCE_DEFAULT)], &section.token_issuer);
+        let keys = read_keys(&text)?;
         let (current, reread_timer) = (Mutex::new(LoadedKeys { text, keys }), RereadTimer::start());
         Ok(Some(Self { file: section.token_keys.clone(), validation, current, reread_timer }))
     }
@@ -95,9 +90,7 @@ impl TokenVerifier {
     /// # Errors
     /// Why it is not valid, for the caller.
     pub async fn check(&self, token: &str) -> Result<VerifiedToken, String> {
-        if token.len() > TOKEN_BYTES_MAX {
-            return Err(format!("the token has {} bytes, at most {TOKEN_BYTES_MAX}", token.len()));
-        }
+        check_length(token)?;
         if self.reread_timer.is_due() {
             self.reread().await;
         }
@@ -124,6 +117,35 @@ impl TokenVerifier {
             Err(why) => tracing::error!(%file, why, "the keys for tokens that are in use are kept"),
         }
     }
+}
+
+/// What a token must say: one of the `audiences`, and the `issuer` unless that is empty.
+pub(super) fn validation(audiences: &[&str], issuer: &str) -> Validation {
+    // This fails if another provider is installed already, which does as well.
+    let _ = PROVIDER.install_default();
+    let mut validation = Validation::new_for_family(AlgorithmFamily::Ec);
+    validation.leeway = LEEWAY_S;
+    validation.validate_nbf = true;
+    validation.set_audience(audiences);
+    validation.set_required_spec_claims(&["exp", "aud", "sub"]);
+    if !issuer.is_empty() {
+        validation.set_issuer(&[issuer]);
+        validation.required_spec_claims.insert("iss".to_owned());
+    }
+    validation
+}
+
+pub(super) fn check_length(token: &str) -> Result<(), String> {
+    if token.len() > TOKEN_BYTES_MAX {
+        return Err(format!("the token has {} bytes, at most {TOKEN_BYTES_MAX}", token.len()));
+    }
+    Ok(())
+}
+
+/// The time until the claim `exp`, which counts seconds since 1970.
+pub(super) fn time_until(exp: Option<f64>) -> Duration {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    Duration::try_from_secs_f64(exp.unwrap_or_default()).unwrap_or(Duration::MAX).saturating_sub(now)
 }
 
 /// A JSON Web Key Set, or public keys in the PEM format.
@@ -161,7 +183,7 @@ fn verify(token: &str, keys: &[Key], validation: &Validation) -> Result<Verified
         let same = |(one, other): (&String, &String)| one == other;
         key.key.family() == header.alg.family() && key.id.as_ref().zip(header.kid.as_ref()).is_none_or(same)
     };
-    let mut failure = "it is signed by nobody whom this cluster knows".to_owned();
+    let mut failure = UNKNOWN_SIGNER.to_owned();
     for key in keys.iter().filter(fits) {
         let validation = Validation { algorithms: vec![header.alg], ..validation.clone() };
         let claims = match jsonwebtoken::decode::<Claims>(token, &key.key, &validation) {
@@ -177,9 +199,7 @@ fn verify(token: &str, keys: &[Key], validation: &Validation) -> Result<Verified
         if subject.is_empty() || !subject.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err("its subject is not in ASCII without spaces".to_owned());
         }
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let end = Duration::try_from_secs_f64(claims.exp.unwrap_or_default()).unwrap_or(Duration::MAX);
-        return Ok(VerifiedToken { subject, time_left: end.saturating_sub(now) });
+        return Ok(VerifiedToken { subject, time_left: time_until(claims.exp), withdrawn: None });
     }
     Err(failure)
 }
@@ -202,7 +222,7 @@ pub fn is_well_formed(token: &str) -> bool {
 }
 
 /// What is wrong with a token, for the caller. Repeats nothing of what is in it.
-fn describe(error: &Error) -> String {
+pub(super) fn describe(error: &Error) -> String {
     match error.kind() {
         ErrorKind::ExpiredSignature => "it has expired".to_owned(),
         ErrorKind::ImmatureSignature => "it is not valid yet".to_owned(),

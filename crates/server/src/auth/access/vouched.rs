@@ -3,6 +3,7 @@
 //! Some protocols have permissions that rules cannot say. The gateway keeps them as *notes* in the caller's
 //! entry: rules about reserved names, which open no queue. It then vouches for the calls that they allow.
 
+use phalanx_proto::subject;
 use phalanx_state_machine::command::AccessRule;
 
 use super::GATEWAY_PREFIX;
@@ -12,7 +13,7 @@ use crate::auth::authorize::{Action, Target};
 impl AccessTable {
     /// The notes of a caller in a namespace. Those of its roles do not count.
     pub(super) fn notes(&self, name: &str, namespace: &str) -> impl Iterator<Item = &str> {
-        let own = self.rules.get(name).and_then(|entries| entries.first());
+        let own = self.rules.get(subject::name(name)).and_then(|entries| entries.first());
         let rules = own.into_iter().flat_map(|entry| &entry.rules);
         let here = rules.filter(move |rule| !rule.deny && !rule.is_prefix && rule.namespace == namespace);
         here.map(|rule| rule.queue.as_str()).filter(|note| note.starts_with(GATEWAY_PREFIX))
@@ -31,7 +32,8 @@ impl AccessTable {
                 && rule.actions & bit_of(action) != 0
                 && self.applies_to(rule, namespace, queue.unwrap_or(&rule.queue))
         };
-        let mut rules = self.rules.get(name).into_iter().flatten().flat_map(|entry| &entry.rules);
+        let entries = self.entries_of(name);
+        let mut rules = entries.iter().flat_map(|entry| &entry.rules);
         self.notes(name, namespace).next().is_some() && !rules.any(denies)
             || self.allows(name, action, target)
     }

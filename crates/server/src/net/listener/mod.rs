@@ -51,8 +51,8 @@ const PENDING_RESETS_MAX: usize = 256;
 /// The same for a peer, whose groups may all give up a vote while this node stalls. Closing the connection
 /// for that would cut the heartbeats of the others, and cause more elections.
 const PEER_PENDING_RESETS_MAX: usize = 1024;
-/// Headers of one request, bytes.
-const HEADER_LIST_BYTES_MAX: u32 = 16 * 1024;
+/// Headers of one request, bytes. The longest token takes half of it.
+const HEADER_LIST_BYTES_MAX: u32 = 32 * 1024;
 /// Concurrent calls of one peer's connection: heartbeats, appends and forwarded streams of many clients.
 const PEER_STREAMS_MAX: u32 = 65_536;
 /// Most connections of peers: a handful for each of the other nodes.

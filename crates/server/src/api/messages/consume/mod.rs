@@ -230,7 +230,7 @@ impl AttachRequest {
             order_wait: None,
             user: match &caller.principal {
                 Principal::Anonymous => String::new(),
-                Principal::Named(name) | Principal::Vouched(name) => name.clone(),
+                named => named.name().to_owned(),
             },
             address: listed_address(&attach.client_address, caller)?,
         })

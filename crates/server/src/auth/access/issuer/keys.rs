@@ -1,0 +1,139 @@
+//! Follows the signing keys of the issuer.
+//!
+//! One task fetches them, so callers cannot multiply the requests. Invariant: only a key set from the issuer
+//! takes a key away. A failed fetch does not.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use jsonwebtoken::DecodingKey;
+use jsonwebtoken::jwk::{AlgorithmParameters, Jwk, PublicKeyUse};
+use phalanx_oidc::IssuerClient;
+use serde_json::Value;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use crate::auth::access::token::KEYS_MAX;
+
+/// Shortest time between two fetches, however many tokens name unknown keys.
+const FETCH_PAUSE_MIN: Duration = Duration::from_secs(1);
+/// Longest time until a failed fetch is retried.
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(5);
+/// Longest time that a caller waits for a fetch.
+const FETCH_WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// The keys of the issuer, as this node knows them.
+pub(super) struct IssuerKeys {
+    client: IssuerClient,
+    refresh_interval: Duration,
+    fetch_wanted: Notify,
+    last_fetch: watch::Sender<KeyFetch>,
+}
+
+/// A public key of the issuer.
+pub(super) struct IssuerKey {
+    pub(super) jwk: Jwk,
+    pub(super) key: DecodingKey,
+    /// Cancelled when the issuer no longer lists the key.
+    pub(super) withdrawn: CancellationToken,
+}
+
+#[derive(Default)]
+struct KeyFetch {
+    /// `None`: no fetch has ended yet.
+    began_at: Option<Instant>,
+    failure: Option<String>,
+    /// After a failure, these are the keys of the last success.
+    keys: Arc<Vec<IssuerKey>>,
+}
+
+impl IssuerKeys {
+    pub(super) fn new(client: IssuerClient, refresh_interval: Duration) -> Self {
+        let last_fetch = watch::Sender::new(KeyFetch::default());
+        Self { client, refresh_interval, fetch_wanted: Notify::new(), last_fetch }
+    }
+
+    pub(super) fn known(&self) -> Arc<Vec<IssuerKey>> {
+        Arc::clone(&self.last_fetch.borrow().keys)
+    }
+
+    /// Why the last fetch has failed, if it has.
+    pub(super) fn failure(&self) -> Option<String> {
+        self.last_fetch.borrow().failure.clone()
+    }
+
+    /// Waits for a fetch that begins after this call, since an earlier one can miss a new key. Returns whether
+    /// it has succeeded in time.
+    pub(super) async fn refresh(&self) -> bool {
+        let asked_at = Some(Instant::now());
+        let mut fetches = self.last_fetch.subscribe();
+        self.fetch_wanted.notify_one();
+        let fetched = async move {
+            let fetch = fetches.wait_for(|fetch| fetch.began_at >= asked_at).await;
+            fetch.is_ok_and(|fetch| fetch.failure.is_none())
+        };
+        timeout(FETCH_WAIT_MAX, fetched).await.unwrap_or(false)
+    }
+
+    /// Fetches the keys until it is dropped. `changes` wakes the open calls when a key was withdrawn.
+    pub(super) async fn follow(&self, changes: &watch::Sender<u64>) {
+        loop {
+            let began_at = Instant::now();
+            let key_set = Box::pin(self.client.signing_keys()).await.map_err(|error| error.to_string());
+            self.store(began_at, key_set, changes);
+            let mut pause = self.refresh_interval;
+            if self.failure().is_some() {
+                pause = pause.min(RETRY_PAUSE_MAX);
+            }
+            sleep(FETCH_PAUSE_MIN).await;
+            let _ = timeout(pause.saturating_sub(FETCH_PAUSE_MIN), self.fetch_wanted.notified()).await;
+        }
+    }
+
+    fn store(&self, began_at: Instant, key_set: Result<String, String>, changes: &watch::Sender<u64>) {
+        let issuer = self.client.issuer();
+        let known = self.known();
+        let (keys, failure) = match key_set.and_then(|text| read_keys(&text, &known)) {
+            Ok(keys) => {
+                let failure = keys.is_empty().then(|| "it lists no public key for signatures".to_owned());
+                (Arc::new(keys), failure)
+            }
+            Err(why) => (Arc::clone(&known), Some(why)),
+        };
+        match failure.as_deref() {
+            _ if failure == self.failure() => {}
+            Some(why) => tracing::warn!(issuer, why, "the keys of the issuer cannot be fetched"),
+            None => tracing::info!(issuer, "the keys of the issuer can be fetched again"),
+        }
+        for gone in known.iter().filter(|old| !keys.iter().any(|key| key.jwk.algorithm == old.jwk.algorithm))
+        {
+            tracing::info!(issuer, id = ?gone.jwk.common.key_id, "the issuer has withdrawn a key");
+            gone.withdrawn.cancel();
+            changes.send_modify(|version| *version += 1);
+        }
+        self.last_fetch.send_replace(KeyFetch { began_at: Some(began_at), failure, keys });
+    }
+}
+
+/// The public keys for signatures in a key set. Those that are `known` keep their sessions.
+fn read_keys(key_set: &str, known: &[IssuerKey]) -> Result<Vec<IssuerKey>, String> {
+    let key_set: Value = serde_json::from_str(key_set).map_err(|error| error.to_string())?;
+    let mut keys: Vec<IssuerKey> = Vec::new();
+    for listed in key_set["keys"].as_array().into_iter().flatten() {
+        // A key of an unknown kind must not hide the others.
+        let Ok(jwk) = serde_json::from_value::<Jwk>(listed.clone()) else { continue };
+        let Ok(key) = DecodingKey::from_jwk(&jwk) else { continue };
+        let signs = matches!(jwk.common.public_key_use, None | Some(PublicKeyUse::Signature));
+        if !signs || matches!(jwk.algorithm, AlgorithmParameters::OctetKey(_)) {
+            continue;
+        }
+        if keys.len() == KEYS_MAX {
+            return Err(format!("it lists more than {KEYS_MAX} keys"));
+        }
+        let same = known.iter().chain(&keys).find(|other| other.jwk.algorithm == jwk.algorithm);
+        let withdrawn = same.map(|other| other.withdrawn.clone()).unwrap_or_default();
+        keys.push(IssuerKey { jwk, key, withdrawn });
+    }
+    Ok(keys)
+}
