@@ -12,7 +12,7 @@ pub(crate) const CHANNEL_MAX: u16 = 2047;
 /// Largest frame, bytes, as in RabbitMQ.
 pub(crate) const FRAME_BYTES_MAX: u32 = 128 * 1024;
 /// Largest frame before the login, bytes. A signed token must fit.
-pub(crate) const LOGIN_FRAME_BYTES_MAX: usize = 16 * KIB;
+pub(crate) const LOGIN_FRAME_BYTES_MAX: usize = phalanx_gateway::LOGIN_BYTES_MAX;
 /// Channels of all connections of a gateway.
 pub(crate) const CHANNELS_TOTAL_MAX: usize = 200_000;
 /// Consumers of all connections of a gateway.

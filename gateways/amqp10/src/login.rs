@@ -59,10 +59,11 @@ pub(crate) async fn admit(
 
 /// Resolves when the caller would no longer be admitted.
 pub(crate) async fn ended(scope: &Scope) -> Error {
+    let callers = &scope.state.callers;
     tokio::select! {
         biased;
-        reason = scope.caller.ended() => unauthorized(format!("The login has ended: {reason}.")),
-        () = scope.state.callers.wait_for_denial(|| may_connect(scope, None)) => denied(scope),
+        reason = scope.caller.last_token_ended() => unauthorized(format!("The login has ended: {reason}.")),
+        () = callers.wait_for_denial_of(&scope.caller, || may_connect(scope, None)) => denied(scope),
         error = scope.connection.rabbitmq.ended() => error,
     }
 }

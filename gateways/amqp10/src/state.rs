@@ -119,7 +119,7 @@ impl Scope {
         let rabbitmq = HostConnection::new(is_imported);
         Self {
             state: Arc::clone(state),
-            access: phalanx_gateway::Scope::new(&state.callers, namespace, caller),
+            access: phalanx_gateway::Scope::new(&state.callers, namespace, caller.renewable()),
             connection: Arc::new(ConnectionState {
                 open,
                 rabbitmq,

@@ -15,7 +15,7 @@ pub(crate) async fn serve(scope: &Scope, link: &mut Link) -> Result<(), Error> {
         bytes_max: scope.state.settings.transaction_bytes,
         memory: &scope.state.transaction_memory,
         sent: &scope.state.metrics.sent,
-        is_logged_in: &|caller| !caller.revoked.is_cancelled(),
+        is_logged_in: &|caller| !caller.current().revoked.is_cancelled(),
         client_for: Some(&|actions| rabbitmq::client_for_commit(scope, actions)),
         request_bytes_max: scope.state.node.request_bytes_max,
         observer: Some(scope.own_client()),

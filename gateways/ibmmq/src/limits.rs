@@ -11,7 +11,7 @@ pub(crate) const GETS_MAX: usize = 2 * CONNECTIONS_MAX;
 /// The largest body that a queue can allow.
 pub(crate) const BODY_BYTES_MAX: usize = 16 << 20;
 /// The body of a login.
-pub(crate) const LOGIN_BYTES_MAX: usize = 16 << 10;
+pub(crate) const LOGIN_BYTES_MAX: usize = phalanx_gateway::LOGIN_BYTES_MAX;
 /// Entries of one message list.
 pub(crate) const LIST_COUNT_MAX: usize = 100_000;
 /// A correlation id that an application has chosen, as in IBM MQ.

@@ -9,7 +9,7 @@ pub(crate) const PRODUCE_BYTES_MAX: usize = 32 * MIB;
 /// Largest other request, bytes.
 pub(crate) const REQUEST_BYTES_MAX: usize = 4 * MIB;
 /// Largest request before the login, bytes.
-pub(crate) const LOGIN_BYTES_MAX: usize = 16 * 1024;
+pub(crate) const LOGIN_BYTES_MAX: usize = phalanx_gateway::LOGIN_BYTES_MAX;
 /// Requests of one connection that are not answered yet.
 pub(crate) const REQUESTS_IN_FLIGHT_MAX: usize = 64;
 /// Time to log in, to send a request that has begun, and to take a response.

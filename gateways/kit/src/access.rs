@@ -1,11 +1,13 @@
 //! Logins and their end, and access checks for what a gateway does in its own name.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use phalanx_client::{AccessAction, Client, subject};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::renewal::TokenRenewal;
 use crate::{AccessKey, Callers, Peer};
 
 /// What the audit log calls a client that gave no name.
@@ -56,6 +58,8 @@ pub struct Caller {
     pub revoked: CancellationToken,
     /// Where the caller has logged in from, for the audit log.
     pub address: Option<SocketAddr>,
+    /// See [`Self::renewable`].
+    pub(crate) renewal: Option<Arc<TokenRenewal>>,
 }
 
 /// Why a client is not logged in.
@@ -103,6 +107,7 @@ impl Caller {
             expires_at,
             revoked: CancellationToken::new(),
             address: None,
+            renewal: None,
         }
     }
 
@@ -229,6 +234,9 @@ impl Callers {
     /// A client that acts for a caller.
     #[must_use]
     pub fn client_of(&self, caller: &Caller) -> Client {
+        if caller.renewal.is_some() {
+            return self.following(caller.clone());
+        }
         caller.name.as_ref().map_or_else(|| self.anonymous(), |name| self.named_from(name, caller.address))
     }
 
@@ -241,6 +249,7 @@ impl Callers {
         resource: Resource<'_>,
         operation: Option<&'static str>,
     ) -> bool {
+        let caller = &*caller.current();
         match (&caller.name, operation) {
             (Some(_), Some(operation)) => {
                 self.directory().allows_recorded(caller, action, resource, operation)

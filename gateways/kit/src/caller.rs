@@ -203,11 +203,23 @@ impl Callers {
     /// As [`Self::named`]. The audit log gets `address` as that of its calls.
     #[must_use]
     pub fn named_from(&self, name: &str, address: Option<SocketAddr>) -> Client {
-        let token = match address {
-            Some(address) => format!("from:{address} name:{name}"),
-            None => format!("name:{name}"),
-        };
+        let token = stated_name(name, address);
         self.client.with_token(move || token.clone())
+    }
+
+    /// A client whose every call has the roles of the caller's newest token.
+    pub(crate) fn following(&self, caller: Caller) -> Client {
+        self.client.with_token(move || {
+            let current = caller.current();
+            stated_name(current.name.as_deref().unwrap_or_default(), caller.address)
+        })
+    }
+}
+
+fn stated_name(name: &str, address: Option<SocketAddr>) -> String {
+    match address {
+        Some(address) => format!("from:{address} name:{name}"),
+        None => format!("name:{name}"),
     }
 }
 

@@ -186,7 +186,7 @@ impl Dispatcher {
     }
 
     async fn connection_method(&self, method: Method) -> Result<(), ReplyError> {
-        let Connection { gateway, caller, entry, output, .. } = &*self.connection;
+        let Connection { gateway, session, caller, entry, output, .. } = &*self.connection;
         let Method::ConnectionUpdateSecret(update) = method else {
             return Err(ReplyError::new(
                 ReplyCode::CommandInvalid,
@@ -196,6 +196,7 @@ impl Dispatcher {
         let current = caller.borrow().clone();
         let renewed = login::renew(&gateway.logins, &entry.peer, &current, &update.new_secret).await?;
         output.deliver_until(&renewed.revoked);
+        session.renew(&renewed);
         caller.send_replace(renewed);
         output.send(0, ConnectionUpdateSecretOk {});
         Ok(())

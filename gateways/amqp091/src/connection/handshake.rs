@@ -46,6 +46,7 @@ pub(super) async fn open(
             let hears_why = has_capability(&started.client_properties, "authentication_failure_close");
             if hears_why { error.into() } else { ConnectionEnd::Lost(error.text) }
         })?;
+    let caller = caller.renewable();
 
     let heartbeat = u16::try_from(gateway.settings.heartbeat.as_secs()).unwrap_or(u16::MAX);
     write_now(socket, ConnectionTune { channel_max: CHANNEL_MAX, frame_max: FRAME_BYTES_MAX, heartbeat })

@@ -58,7 +58,7 @@ pub(super) async fn renew(
 ) -> Result<Caller, ReplyError> {
     let password = &String::from_utf8_lossy(secret);
     match logins.log_in(Credentials::Password { user: &caller.user, password }, origin(peer)).await {
-        Ok(renewed) if renewed.caller.name == caller.name => Ok(renewed.caller),
+        Ok(renewed) if renewed.caller.identity() == caller.identity() => Ok(renewed.caller),
         Err(LoginError::Unavailable(reason)) => Err(ReplyError::new(ReplyCode::ConnectionForced, reason)),
         _ => Err(ReplyError::new(
             ReplyCode::NotAllowed,

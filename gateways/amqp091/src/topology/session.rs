@@ -85,7 +85,13 @@ impl Session {
 
     /// Publishes in the caller's name.
     pub(crate) fn sender(&self) -> Arc<Sender> {
-        Sender::new(&self.client, Some(self.acting_name())).on_overflow(self.refused_messages()).into()
+        let name = self.acting_caller().sender_name();
+        Sender::new(&self.client, name.as_deref()).on_overflow(self.refused_messages()).into()
+    }
+
+    /// Takes over the roles of the caller's new token. A new password changes nothing here.
+    pub(crate) fn renew(&self, newer: &Caller) {
+        self.caller.renew(newer);
     }
 
     pub(crate) fn unrouted(&self) -> &Arc<UnroutedBooks> {
@@ -131,8 +137,11 @@ impl Session {
 
     /// The name in which [`Self::client`] acts.
     pub(crate) fn acting_name(&self) -> &str {
-        let acting = if self.permission.has_existed { &self.vouched } else { &self.caller };
-        acting.name.as_deref().unwrap_or_default()
+        self.acting_caller().name.as_deref().unwrap_or_default()
+    }
+
+    fn acting_caller(&self) -> &Caller {
+        if self.permission.has_existed { &self.vouched } else { &self.caller }
     }
 
     pub(crate) fn level(&self) -> &FeatureLevel {

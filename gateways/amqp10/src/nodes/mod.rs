@@ -84,9 +84,13 @@ pub(crate) fn end_on_withdrawal(
         tokio::spawn(async move {
             let withdrawn = async {
                 if !is_granted {
-                    scope.state.callers.wait_for_denial(|| !scope.allows(action, &name)).await;
+                    scope
+                        .state
+                        .callers
+                        .wait_for_denial_of(&scope.caller, || !scope.allows(action, &name))
+                        .await;
                 }
-                scope.state.callers.wait_for_denial(|| scope.allows(action, &name)).await;
+                scope.state.callers.wait_for_denial_of(&scope.caller, || scope.allows(action, &name)).await;
             };
             tokio::select! {
                 () = link.ended() => {}

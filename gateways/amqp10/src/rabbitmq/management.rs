@@ -6,6 +6,7 @@ use phalanx_gateway_amqp10_kit::connection::{Incoming, Link, LinkEvent, LinkHand
 use phalanx_gateway_amqp10_kit::rabbitmq::Session;
 use phalanx_gateway_amqp10_kit::send::refuse;
 
+use super::token;
 use crate::{Condition, Error, Scope};
 
 const ADDRESS: &str = "/management";
@@ -46,7 +47,7 @@ pub(crate) async fn serve(scope: &Scope, link: &mut Link) -> Result<(), Error> {
             let LinkEvent::Transfer(request) = event else { continue };
             link.ready_for_response().await;
             let response_link = partner_of(link, response_links);
-            match answer(&*session, &request, response_link).await {
+            match answer(scope, &*session, &request, response_link).await {
                 Ok(()) => link.settle(request.delivery, DeliveryState::Accepted),
                 Err(error) => refuse(link, &request, error),
             }
@@ -63,13 +64,23 @@ fn partner_of(link: &Link, response_links: &ResponseLinks) -> Option<LinkHandle>
     named.max_by_key(|other| other.channel() == link.channel()).cloned()
 }
 
-async fn answer(session: &dyn Session, request: &Incoming, link: Option<LinkHandle>) -> Result<(), Error> {
+async fn answer(
+    scope: &Scope,
+    session: &dyn Session,
+    request: &Incoming,
+    link: Option<LinkHandle>,
+) -> Result<(), Error> {
     let link =
         link.ok_or_else(|| Error::not_allowed("Attach a receiver with the name of this link first."))?;
     if matches!(request.state, Some(DeliveryState::Transactional { .. })) {
         return Err(Error::not_allowed("A request to /management cannot be in a transaction."));
     }
-    let response = session.manage(Message::decode_at_most(&request.payload, REQUEST_VALUE_COUNT_MAX)?).await;
+    let message = Message::decode_at_most(&request.payload, REQUEST_VALUE_COUNT_MAX)?;
+    let response = if token::is_renewal(&message) {
+        Box::pin(token::respond(scope, message)).await
+    } else {
+        session.manage(message).await
+    };
     let tag = request.delivery.id.to_be_bytes().to_vec();
     if link.transfer_or_wait(tag.into(), response.to_bytes()).is_err() {
         link.end(Error::new(Condition::ResourceLimitExceeded, "The link cannot take a response."));

@@ -3,6 +3,7 @@
 mod connection;
 pub(crate) mod direct_reply;
 pub(crate) mod management;
+mod token;
 
 use std::sync::Arc;
 

@@ -61,7 +61,8 @@ async fn find_target(scope: &Scope, link: &Link, reply: &mut Attach) -> Result<T
 
 async fn store_transfers(scope: &Scope, link: &Link, target: Option<&Target>) {
     let own = scope.clone();
-    let sender = Sender::with_clients(&scope.namespace, scope.caller.name.as_deref(), move |queue| {
+    let name = scope.caller.sender_name();
+    let sender = Sender::with_clients(&scope.namespace, name.as_deref(), move |queue| {
         nodes::client_for(&own, [(AccessAction::Send, queue)])
     });
     let transfers = Transfers::new(link, &scope.state.intake, sender);

@@ -147,7 +147,9 @@ impl Login {
                 self.step = SaslStep::Token(exchange);
                 Ok(token)
             }
-            Step::Done { caller, .. } if self.has_caller && caller.name != session.caller.name => {
+            Step::Done { caller, .. }
+                if self.has_caller && caller.identity() != session.caller.identity() =>
+            {
                 session.record_failed_login();
                 Err(LoginError::Refused("a connection cannot change its caller".to_owned()))
             }

@@ -27,7 +27,7 @@ pub(crate) use stream::{BodyReader, ResponseWriter};
 const CONNECTION_WINDOW_BYTES: u32 = 1024 * 1024;
 const STREAM_WINDOW_BYTES: u32 = CONNECTION_WINDOW_BYTES / 2;
 /// Headers of one request, bytes: the longest token, and as much again.
-const HEADERS_BYTES_MAX: u32 = 16 * 1024;
+const HEADERS_BYTES_MAX: u32 = phalanx_gateway::LOGIN_BYTES_MAX as u32;
 /// Calls that a client may have cancelled before they were read. Closing a subscriber cancels many at once.
 const EARLY_RESETS_MAX: usize = 1024;
 const PING_INTERVAL: Duration = Duration::from_secs(60);

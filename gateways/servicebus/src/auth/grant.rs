@@ -66,6 +66,14 @@ impl Grant {
         !self.caller.revoked.is_cancelled() && self.caller.expires_at.is_none_or(|time| Instant::now() < time)
     }
 
+    /// Whether this proves the same caller for the whole namespace, with other roles.
+    pub(super) fn outdates(&self, caller: &Caller) -> bool {
+        self.path.is_empty()
+            && self.entity_key.is_none()
+            && self.caller.identity() == caller.identity()
+            && self.caller.name != caller.name
+    }
+
     pub(super) fn meets(&self, need: &Need) -> bool {
         need.is_within(&self.path) && self.entity_key.as_ref().is_none_or(|key| key.meets(need))
     }

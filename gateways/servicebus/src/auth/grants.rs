@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use phalanx_gateway::{Caller, LoginOrigin};
+use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::Need;
@@ -26,6 +27,8 @@ pub(crate) struct Grants {
     origin: LoginOrigin,
     /// By the path of their audience. A login by SASL has the empty one.
     by_audience: Mutex<BTreeMap<String, Arc<Grant>>>,
+    /// Marked when a token has replaced those with other roles.
+    role_changes: watch::Sender<()>,
 }
 
 impl Grants {
@@ -33,7 +36,12 @@ impl Grants {
         let is_open = !anonymous.state.callers.directory().is_proof_required();
         let login = login.or_else(|| is_open.then(Caller::default));
         let grant = login.map(|caller| (String::new(), Arc::new(Grant::of_namespace(caller))));
-        Self { anonymous, origin, by_audience: Mutex::new(grant.into_iter().collect()) }
+        Self {
+            anonymous,
+            origin,
+            by_audience: Mutex::new(grant.into_iter().collect()),
+            role_changes: watch::Sender::new(()),
+        }
     }
 
     /// Adds a token, or renews the one for this audience.
@@ -53,6 +61,12 @@ impl Grants {
         }
         if let Some(listed) = self.anonymous.listed() {
             listed.guard.set_caller(&grant.caller);
+        }
+        // A signed token holds for the whole namespace, so one for another audience would keep old roles.
+        let count = grants.len();
+        grants.retain(|_, old| old.entity_key.is_some() || !grant.outdates(&old.caller));
+        if grants.len() < count {
+            self.role_changes.send_replace(());
         }
         let replaced = grants.insert(need.path, Arc::new(grant));
         // Nothing would notice any more if its key is changed, so its links must move to another token.
@@ -79,8 +93,17 @@ impl Grants {
 
     /// Resolves when no token proves this caller for the `need` any more.
     pub(crate) async fn lost(&self, need: Option<&Need>, mut caller: Caller) -> Error {
+        let mut role_changes = self.role_changes.subscribe();
         loop {
-            let reason = caller.ended().await;
+            if self.is_outdated(&caller) {
+                // The SDKs attach again after this error, and the new link has the new roles.
+                return Error::new(Condition::DetachForced, "The connection's new token has other roles.");
+            }
+            let reason = tokio::select! {
+                biased;
+                _ = role_changes.changed() => continue,
+                reason = caller.ended() => reason,
+            };
             match self.find(need, Some(&caller)) {
                 Some(renewed) => caller = renewed,
                 None => return Error::unauthorized(format!("Unauthorized access: {reason}.")),
@@ -107,6 +130,13 @@ impl Grants {
             }
             self.by_audience.lock().retain(|_, grant| grant.is_valid());
         }
+    }
+
+    fn is_outdated(&self, caller: &Caller) -> bool {
+        // Only the name of a token has roles. Other links need not search.
+        caller.user.starts_with("token:")
+            && !self.proves(caller)
+            && self.by_audience.lock().values().any(|grant| grant.outdates(caller))
     }
 
     /// Prefers the token that was put for the nearest audience.

@@ -28,10 +28,10 @@ pub(super) async fn verify(
         callers.record_failed_login(None, origin);
         Error::unauthorized("MalformedToken: the token is too long, or lacks sr, sig, se or skn.")
     };
+    let token = strip_scheme(token, "Bearer").unwrap_or(token);
     if token.len() > TOKEN_BYTES_MAX {
         return Err(malformed());
     }
-    let token = strip_scheme(token, "Bearer").unwrap_or(token);
     let Some(fields) = strip_scheme(token, sas::SCHEME) else {
         return match callers.log_in(Credentials::Token(token), origin).await {
             Ok(caller) => Ok(Grant::of_namespace(caller)),

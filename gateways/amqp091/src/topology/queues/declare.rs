@@ -218,8 +218,13 @@ impl Queues<'_> {
         self.authorize_creation(&queue.name, &declared)?;
         // Whoever manages a queue can write its annotation, so the policy in there proves nothing.
         declared.policy = host.records.read().policies.definition(&queue.name, declared.is_quorum);
-        let declared_by =
-            self.session.caller.name.clone().filter(|_| declared.own_dead_letter_exchange().is_some());
+        let declared_by = self
+            .session
+            .caller
+            .current()
+            .name
+            .clone()
+            .filter(|_| declared.own_dead_letter_exchange().is_some());
         host.dead_letter_routes.put(queue, &declared, declared_by).await
     }
 

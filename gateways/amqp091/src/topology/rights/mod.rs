@@ -36,13 +36,16 @@ impl Session {
     }
 
     /// Resolves when the caller has no right left in the virtual host, or may no longer read one of the
-    /// `consumed` queues. Without a permission, the cluster ends such a consumer.
+    /// `consumed` queues. Without a permission, the cluster ends such a consumer, unless its roles changed.
     pub(crate) async fn locked_out(&self, consumed: impl Fn() -> Vec<String>) {
         let may_consume =
             || consumed().iter().all(|queue| self.check_read(queue, "amqp/basic.consume").is_ok());
+        let is_checked_by_cluster = || !self.permission.has_existed && !self.caller.have_roles_changed();
         self.host
             .callers
-            .wait_for_denial(|| self.may_connect() && (!self.permission.has_existed || may_consume()))
+            .wait_for_denial_of(&self.caller, || {
+                self.may_connect() && (is_checked_by_cluster() || may_consume())
+            })
             .await;
     }
 

@@ -71,7 +71,8 @@ impl<'a> Exchanges<'a> {
 
     /// Replaces the queues behind delayed exchanges, in what [`Self::route`] has found, by a wait.
     pub(crate) async fn take_delay(self, route: &mut Route) -> Result<Option<Delay>> {
-        Delay::take_from(&self.session.host, route, self.session.caller.name.as_deref(), true).await
+        let caller = self.session.caller.current();
+        Delay::take_from(&self.session.host, route, caller.name.as_deref(), true).await
     }
 
     /// As [`Self::route`], for any number of messages without `CC`, `BCC` and `x-delay` whose key is UTF-8.
