@@ -8,6 +8,7 @@ use phalanx_gateway::objects::{
     Detail, Kind, Object, ObjectError, ObjectId, Objects, PAGE_OBJECTS_MAX, Query, Section,
 };
 use phalanx_host::PROTOCOLS;
+use phalanx_proto::secrets::mask_url;
 
 use crate::resources::kind_path;
 use crate::terminal::output::{EXIT_FAILED, EXIT_UNKNOWN, Failure};
@@ -136,7 +137,8 @@ pub fn search_text(text: &str) -> &str {
 
 /// Such as `kafka.topic clicks`.
 pub fn title(id: &ObjectId) -> String {
-    format!("{} {}", kind_path(&id.protocol, &id.kind), id.name)
+    // A subscription of SNS is named after its URL, and the output of `apply` ends up in logs.
+    format!("{} {}", kind_path(&id.protocol, &id.kind), mask_url(&id.name))
 }
 
 /// The failure of a question.

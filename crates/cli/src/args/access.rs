@@ -187,6 +187,8 @@ pub enum AccessCommand {
     Check(AccessCheckArgs),
     /// Create and change users, roles and quotas as a file declares them.
     Apply(AccessApplyArgs),
+    /// Print all users, roles and quotas as a file for `access apply`, without passwords.
+    Export,
     /// List users and roles with their rules and limits.
     #[command(visible_alias = "ls")]
     List,

@@ -196,4 +196,7 @@ pub struct ExportArgs {
     /// If a gateway or a shard does not answer, print the rest instead of failing.
     #[arg(long)]
     pub partial: bool,
+    /// Write the tokens and passwords in the URLs of push endpoints, instead of `****`.
+    #[arg(long)]
+    pub with_secrets: bool,
 }

@@ -1,4 +1,4 @@
-//! Global parameters, and which virtual hosts must not be deleted. Both are among the records of `/`.
+//! Global parameters, and which virtual hosts must not be deleted. Both are records in the namespace of `/`.
 
 use std::collections::BTreeMap;
 
@@ -12,6 +12,8 @@ use super::{Topology, host_name};
 
 /// The global parameter that names the cluster.
 pub(crate) const CLUSTER_NAME: &str = "cluster_name";
+/// The other parameters, as JSON. They may be secrets, and observers can read the records of the topology.
+const SECRET_KIND: &str = "~gateway.secret.amqp-parameter";
 /// Older gateways cannot read these records, and would delete a protected virtual host.
 const PARAMETERS_LEVEL: u32 = 10;
 
@@ -23,7 +25,12 @@ impl Topology {
             return Ok(BTreeMap::new());
         }
         root.records.sync().await?;
-        Ok(root.records.read().global_parameters.clone())
+        let mut parameters = root.records.read().global_parameters.clone();
+        for record in root.client.records().list(SECRET_KIND, "").await? {
+            parameters
+                .extend(serde_json::from_slice::<Value>(&record.value).ok().map(|value| (record.key, value)));
+        }
+        Ok(parameters)
     }
 
     /// `None` deletes the parameter.
@@ -39,6 +46,7 @@ impl Topology {
         }
         check_name("parameter", name)?;
         let Some(value) = value else {
+            root.client.records().delete(SECRET_KIND, name, None).await?;
             return root.records.delete(&parameter_key(name), None).await.map(drop);
         };
         if name.starts_with("mqtt_") {
@@ -46,8 +54,11 @@ impl Topology {
         }
         if name == CLUSTER_NAME {
             check_name("cluster", value.as_str().unwrap_or_default())?;
+            return self.put_at_level(&Entry::GlobalParameter { name: name.to_owned(), value }).await;
         }
-        self.put_at_level(&Entry::GlobalParameter { name: name.to_owned(), value }).await
+        self.check_parameters_level(&parameter_key(name)).await?;
+        root.client.records().put(SECRET_KIND, name, value.to_string().into_bytes(), None).await?;
+        Ok(())
     }
 
     /// From this gateway's copy, so that a handshake does not wait for the cluster.
@@ -70,13 +81,14 @@ impl Topology {
     }
 
     async fn put_at_level(&self, entry: &Entry) -> Result<()> {
-        let root = &self.0.root;
-        if !root.level.has_reached(PARAMETERS_LEVEL).await? {
-            return Err(precondition_failed(format!(
-                "{} needs feature level {PARAMETERS_LEVEL}",
-                entry.key()
-            )));
+        self.check_parameters_level(&entry.key()).await?;
+        self.0.root.records.put(entry, None).await.map(drop)
+    }
+
+    async fn check_parameters_level(&self, key: &str) -> Result<()> {
+        if self.0.root.level.has_reached(PARAMETERS_LEVEL).await? {
+            return Ok(());
         }
-        root.records.put(entry, None).await.map(drop)
+        Err(precondition_failed(format!("{key} needs feature level {PARAMETERS_LEVEL}")))
     }
 }

@@ -10,6 +10,7 @@ use super::{
     CONCURRENT_READS_MAX, CatalogObjects, Entry, FileForm, OVERLAY_KEY, Overlay, Selection, Viewer,
     unless_missing,
 };
+use crate::push::mask_url;
 
 /// In the order of [`Entry::implied`].
 const OVERLAY_KEYS: [&str; 2] = [OVERLAY_KEY, "phalanx_dead_letters"];
@@ -50,9 +51,9 @@ impl CatalogObjects {
                 try_join_all(some.iter_mut().map(|entry| self.add_overlays(&viewer, entry))).await?;
             }
             for Entry { object, spec, file_form, left_out, .. } in entries {
-                export
-                    .left_out
-                    .extend(left_out.map(|why| format!("{} {}: {why}", kind.title, object.id.name)));
+                export.left_out.extend(
+                    left_out.map(|why| format!("{} {}: {why}", kind.title, mask_url(&object.id.name))),
+                );
                 if file_form == FileForm::Definition {
                     let mut definition = Definition::new(kind.name, object.id.name, spec);
                     definition.stored = object.stored;

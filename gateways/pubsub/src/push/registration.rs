@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use phalanx_client::{AccessAction, Record};
-use phalanx_gateway::push::{Endpoint, PushError, URL_BYTES_MAX};
+use phalanx_gateway::push::{Endpoint, PushError, URL_BYTES_MAX, has_mask};
 use phalanx_gateway::{RecordTable, Resource};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
@@ -140,6 +140,13 @@ fn admit(
         identity: identity(config)?,
         outlives_caller: false,
     };
+    if has_mask(&registration.endpoint)
+        || registration.identity.as_ref().is_some_and(|identity| has_mask(&identity.audience))
+    {
+        return Err(Status::invalid_argument(
+            "The push config has **** in place of a secret. Give the whole URL, or export --with-secrets.",
+        ));
+    }
     registration.authorize(&call.state)?;
     call.state.push.registrations.read().check_room(&registration)?;
     Ok(Some(registration))

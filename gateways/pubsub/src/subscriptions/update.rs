@@ -1,11 +1,13 @@
 //! `UpdateSubscription` and `ModifyPushConfig`.
 
 use phalanx_client::{AccessAction, StandaloneSubscription};
+use phalanx_gateway::push::mask_url;
 use tonic::Status;
 
 use super::check::{MUTABLE, complete};
 use super::settings::{self, acked_retention};
 use super::{Subscription, check_access, forget, read};
+use crate::api::push_config::AuthenticationMethod::OidcToken;
 use crate::names::SubscriptionName;
 use crate::resource::annotations::{self, PUSH_ID};
 use crate::resource::mask::Mask;
@@ -37,6 +39,9 @@ async fn update(call: &Call, wanted: &api::Subscription, mask: &Mask) -> Result<
         let row = read(&call.client(&name.project)?, &name).await?;
         let current = Subscription::new(&call.state, &name, &row)?;
         let mut merged = mask.merge(&current.resource, wanted)?;
+        if let (Some(config), Some(stored)) = (&mut merged.push_config, &current.resource.push_config) {
+            keep_secrets(config, stored);
+        }
         complete(call, &name, &mut merged, mask).await?;
         let topic = standalone::topic(&call.state, &row).filter(|_| changes_retention);
         if let Some(topic) = &topic {
@@ -57,6 +62,19 @@ async fn update(call: &Call, wanted: &api::Subscription, mask: &Mask) -> Result<
         Ok(written.map(|()| merged))
     })
     .await
+}
+
+/// A config that an observer has read has masks in place of the stored secrets.
+fn keep_secrets(config: &mut api::PushConfig, stored: &api::PushConfig) {
+    if config.push_endpoint == mask_url(&stored.push_endpoint) {
+        config.push_endpoint.clone_from(&stored.push_endpoint);
+    }
+    if let Some(OidcToken(token)) = &mut config.authentication_method
+        && let Some(OidcToken(stored)) = &stored.authentication_method
+        && token.audience == mask_url(&stored.audience)
+    {
+        token.audience.clone_from(&stored.audience);
+    }
 }
 
 async fn write_with_push(

@@ -54,7 +54,7 @@ async fn subscriptions_after(
     for subscription in subscription::all(call, topic).await? {
         let position = (topic.name.clone(), format!("{:020} {}", subscription.created_ms, subscription.id));
         if position > *after {
-            let mut summary = subscription.summary(&topic.arn);
+            let mut summary = subscription.summary(call, topic);
             if subscription.is_pending {
                 summary.insert("SubscriptionArn".to_owned(), "PendingConfirmation".to_owned());
             }

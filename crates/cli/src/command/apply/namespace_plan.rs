@@ -238,8 +238,8 @@ impl NamespacePlan {
     }
 }
 
-/// The file with the settings that it cannot have. Also fills in [`Observed::unexported`]. `defined` is what
-/// the objects of gateways consist of.
+/// The file with the settings and secrets that it cannot have. Also fills in [`Observed::unexported`].
+/// `defined` is what the objects of gateways consist of.
 fn completed(
     file: &ResourceFile,
     current: &ResourceFile,
@@ -254,8 +254,10 @@ fn completed(
         observed.unexported.remove(&(one.kind(), one.name()));
     }
     let mut file = file.clone();
+    export::unmask_native(&mut file, current);
     let mut kept = file.keep_unknown(current.clone(), exported, &observed.of_gateways);
     for (protocol, definitions) in objects {
+        export::unmask_objects(&mut file, protocol.name, definitions);
         kept.extend(file.keep_unknown_overlays(protocol.name, definitions));
     }
     if let Some(level) = kept.values().max() {

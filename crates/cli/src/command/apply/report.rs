@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use phalanx_formats::escape::escape_line;
 use phalanx_gateway::objects::Change;
+use phalanx_proto::secrets::mask_url;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -94,7 +95,7 @@ fn steps(plan: &NamespacePlan) -> Vec<ShownStep<'_>> {
             Change::Deleted => ("delete", &[]),
         };
         let kind = kind_path(&step.id.protocol, &step.id.kind);
-        steps.push(ShownStep { action, kind, name: step.id.name.clone(), changes: &[], details });
+        steps.push(ShownStep { action, kind, name: mask_url(&step.id.name), changes: &[], details });
     }
     steps
 }

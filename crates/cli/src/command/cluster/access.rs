@@ -10,7 +10,7 @@ use phalanx_server::auth::access::weak_password_warning;
 use serde::Serialize;
 use serde_json::json;
 
-use super::{access_apply, access_check};
+use super::{access_apply, access_check, access_export};
 use crate::args::{AccessCommand, ActionArg, CommonArgs, LimitArgs, RuleArgs};
 use crate::command::connect;
 use crate::context::{ClusterConnection, read_secret};
@@ -100,6 +100,7 @@ pub async fn run(command: AccessCommand, common: &CommonArgs) -> Outcome {
         // Handled above, because it needs no right.
         AccessCommand::Check(_) => return Ok(()),
         AccessCommand::Apply(args) => return access_apply::run(&admin, &args, common).await,
+        AccessCommand::Export => return access_export::run(&admin, common).await,
         AccessCommand::List => return list(&admin, common).await,
         AccessCommand::Delete { name } => {
             admin.delete_access(&name).await?;

@@ -26,7 +26,8 @@ struct Step {
 
 pub(super) async fn run(admin: &Admin, args: &AccessApplyArgs, common: &CommonArgs) -> Outcome {
     let declared = access_file::read(&args.file, &ClusterConnection::of(common)?.namespace)?;
-    let known = admin.access_list().await?;
+    let mut known = admin.access_list().await?;
+    known.iter_mut().flat_map(|access| &mut access.rules).for_each(|rule| rule.actions.sort());
     let steps = plan(declared, known, args.prune).map_err(|why| file_error(&args.file, &why))?;
     if !args.dry_run {
         let deleted: Vec<_> =

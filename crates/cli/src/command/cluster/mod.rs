@@ -3,6 +3,7 @@
 pub mod access;
 mod access_apply;
 mod access_check;
+mod access_export;
 mod access_file;
 pub mod audit;
 pub mod backup;

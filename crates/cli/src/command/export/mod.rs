@@ -2,6 +2,7 @@
 
 mod namespace;
 mod native;
+mod secrets;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,15 +19,16 @@ use crate::resources::ResourceFile;
 use crate::terminal::output::{self, Failure, Outcome};
 use namespace::NamespaceExport;
 pub use native::trim;
+pub use secrets::{unmask_native, unmask_objects};
 
 /// TOML that is cut off is mostly still valid, but lacks queues and settings. These two lines reveal that.
-const FIRST_LINE: &str = "# Start of phalanx export.";
-const LAST_LINE: &str = "# End of phalanx export.";
+pub const FIRST_LINE: &str = "# Start of phalanx export.";
+pub const LAST_LINE: &str = "# End of phalanx export.";
 /// No call lists such namespaces.
 const UNLISTED: &str =
     "any other namespace that has only policies or schemas that no topic names: export it with --namespace";
 const HEADER: &str =
-    "# Definitions only. Messages, positions, secrets and access rules need `phalanx backup`.\n";
+    "# Definitions only. `phalanx access export` saves access rules, and `phalanx backup` messages too.\n";
 /// Names in one note. Further ones are counted.
 const NAMED_MAX: usize = 5;
 
@@ -38,7 +40,8 @@ pub async fn run(args: ExportArgs, common: &CommonArgs) -> Outcome {
     let mut gaps = Vec::new();
     if args.all_namespaces {
         for name in namespaces(&client, &mut gaps).await? {
-            let export = Box::pin(NamespaceExport::read(&client.in_namespace(&name))).await?;
+            let export =
+                Box::pin(NamespaceExport::read(&client.in_namespace(&name), args.with_secrets)).await?;
             let located = |text| format!("in namespace {name}: {text}");
             left_out.extend(export.left_out.into_iter().map(located));
             gaps.extend(export.gaps.into_iter().map(located));
@@ -46,7 +49,8 @@ pub async fn run(args: ExportArgs, common: &CommonArgs) -> Outcome {
         }
         left_out.push(UNLISTED.to_owned());
     } else {
-        NamespaceExport { file, left_out, gaps } = Box::pin(NamespaceExport::read(&client)).await?;
+        NamespaceExport { file, left_out, gaps } =
+            Box::pin(NamespaceExport::read(&client, args.with_secrets)).await?;
         if common.namespace.is_none() {
             left_out.extend(other_namespaces(&client).await);
         }
@@ -104,7 +108,7 @@ async fn other_namespaces(client: &Client) -> Option<String> {
 }
 
 /// Such as `a, b and 7 more`; `None` if there are none.
-fn some_of(mut names: Vec<String>) -> Option<String> {
+pub fn some_of(mut names: Vec<String>) -> Option<String> {
     if let more @ 1.. = names.len().saturating_sub(NAMED_MAX) {
         names.truncate(NAMED_MAX);
         names.push(format!("{more} more"));

@@ -6,7 +6,7 @@ use phalanx_client::{Client, Error};
 use phalanx_gateway::objects::{ObjectError, Objects};
 use phalanx_host::PROTOCOLS;
 
-use super::{native, some_of};
+use super::{native, secrets, some_of};
 use crate::gateway_data::{Ownership, is_internal};
 use crate::resources::{DeclaredObject, DeclaredPolicy, DeclaredSchedule, POLICY, ResourceFile, SCHEDULE};
 use crate::terminal::output::Failure;
@@ -21,7 +21,7 @@ pub(super) struct NamespaceExport {
 }
 
 impl NamespaceExport {
-    pub(super) async fn read(client: &Client) -> Result<Self, Failure> {
+    pub(super) async fn read(client: &Client, with_secrets: bool) -> Result<Self, Failure> {
         let admin = client.admin();
         let mut export = Self::default();
         let policies = match DeclaredPolicy::read_all(&admin).await {
@@ -42,15 +42,29 @@ impl NamespaceExport {
             Err(ObjectError::Denied(why)) => export.left_out.push(format!("schedules: {why}")),
             Err(error) => export.gaps.push(format!("schedules: {error}")),
         }
-        let defined = export.add_objects(client).await?;
+        let mut masked = Vec::new();
+        let defined = export.add_objects(client, with_secrets, &mut masked).await?;
         let colocations = admin.colocations().await?;
         export.left_out.extend(native::trim(&mut export.file, observed, &defined, &colocations));
+        for one in &mut export.file.standalone {
+            if secrets::mask_native(one, with_secrets) {
+                masked.push(one.subscription.name.clone());
+            }
+        }
+        let advice = if with_secrets { "which only their managers may read" } else { "see --with-secrets" };
+        export.left_out.extend(some_of(masked).map(|names| format!("the secrets of {names} ({advice})")));
         export.file.declare_level();
         Ok(export)
     }
 
-    /// Returns the names of the native things that the objects consist of.
-    async fn add_objects(&mut self, client: &Client) -> Result<BTreeSet<String>, Failure> {
+    /// Returns the names of the native things that the objects consist of. Adds the objects that lack a
+    /// secret to `masked`.
+    async fn add_objects(
+        &mut self,
+        client: &Client,
+        with_secrets: bool,
+        masked: &mut Vec<String>,
+    ) -> Result<BTreeSet<String>, Failure> {
         let mut record_kinds: BTreeSet<String> = match client.records().list("", "").await {
             Err(Error::Denied { .. }) => BTreeSet::new(),
             Err(error) if error.is_unsupported() || error.needs_feature_level() => BTreeSet::new(),
@@ -70,7 +84,10 @@ impl NamespaceExport {
                     self.file.covers.insert(protocol.name.to_owned());
                     self.left_out
                         .extend(export.left_out.iter().map(|what| format!("{}: {what}", protocol.name)));
-                    for definition in export.definitions {
+                    for mut definition in export.definitions {
+                        if secrets::mask_definition(protocol.name, &mut definition, with_secrets) {
+                            masked.push(definition.name.clone());
+                        }
                         defined.extend(definition.stored.iter().map(|stored| stored.name().to_owned()));
                         let kinds = self.file.objects.entry(protocol.name).or_default();
                         let object = DeclaredObject { name: definition.name, spec: definition.spec };

@@ -10,6 +10,7 @@ mod change;
 mod known_settings;
 mod new_topic;
 mod parts;
+mod secrets;
 mod settings_diff;
 
 use std::any::Any;
@@ -30,6 +31,7 @@ pub(super) use audit_detail::topic_of;
 pub(super) use change::{submit, wait_applied, wait_founded};
 pub(super) use known_settings::{known_levels, warn_of_cleared};
 pub(super) use parts::all_changed;
+pub(super) use secrets::{refuse_masks, unmask};
 
 /// All administrative services, mounted on one listener. The folder of a service has its RPCs.
 #[derive(Clone)]

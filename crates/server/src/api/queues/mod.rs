@@ -247,7 +247,10 @@ impl Queues for AdminApi {
     ) -> Result<Response<v1::QueueInfo>, Status> {
         let call =
             self.admit(request, &authorize::GET_QUEUE, |asked| queue(&asked.namespace, &asked.name))?;
-        info::get(&call).await
+        let mut response = info::get(&call).await?;
+        let annotations = response.get_mut().queue.as_mut().and_then(|queue| queue.annotations.as_mut());
+        call.mask(&call.namespace, &call.request.name, annotations);
+        Ok(response)
     }
 
     async fn list_queues(

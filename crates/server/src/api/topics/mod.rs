@@ -13,7 +13,7 @@ use phalanx_state_machine::command::{CommandKind, CreateQueue, Mark, QueueKind, 
 use phalanx_state_machine::reply::Reply;
 use tonic::{Request, Response, Status};
 
-use super::admin_call::{AdminApi, ExpectedQueue, RequestTarget, subscription, topic};
+use super::admin_call::{AdminApi, ExpectedQueue, RequestTarget, refuse_masks, subscription, topic, unmask};
 use super::page::{cut_page, page_size};
 use super::queues::peek;
 use crate::auth::authorize;
@@ -120,6 +120,7 @@ impl Topics for AdminApi {
         let asked = &call.request;
         let settings = subscription_settings_from_proto(asked.settings.clone().unwrap_or_default());
         call.admit_settings(&settings)?;
+        refuse_masks(asked.annotations.as_ref())?;
         let source = standalone::admit_source(&call)?;
         let start = match &asked.start {
             Some(start) => Some(seek::position(&call, "start", start, "").await?),
@@ -148,7 +149,7 @@ impl Topics for AdminApi {
         mut request: Request<v1::UpdateSubscriptionRequest>,
     ) -> Result<Response<v1::Subscription>, Status> {
         request.get_mut().known = Some(self.known_settings(request.get_ref().known, request.metadata()));
-        let call = self.admit(request, &authorize::UPDATE_SUBSCRIPTION, |asked| {
+        let mut call = self.admit(request, &authorize::UPDATE_SUBSCRIPTION, |asked| {
             subscription(&asked.namespace, &asked.topic, &asked.name)
         })?;
         let asked = &call.request;
@@ -167,6 +168,9 @@ impl Topics for AdminApi {
         if asked.topic.is_empty() {
             standalone::admit_conditions(&call, &mut update).await?;
         }
+        // In the request itself, because an older leader would store a mask that is forwarded to it.
+        unmask(call.state, (&update.namespace, &update.name), call.request.annotations.as_mut()).await?;
+        let asked = &call.request;
         call.update(update, asked.annotations.as_ref(), asked.known, topics::subscription_to_proto).await
     }
 
@@ -189,15 +193,17 @@ impl Topics for AdminApi {
             subscription(&asked.namespace, &asked.topic, &asked.name)
         })?;
         let name = full_name(&call.request.topic, &call.request.name)?;
-        call.read_catalog(|replica| {
+        let read = call.read_catalog(|replica| {
             let found = replica.group.read(|machine| {
                 let entry = machine.catalog_state()?.lookup(&call.namespace, &name)?;
                 let is_there = entry.kind() == QueueKind::Subscription && !entry.is_deleted();
                 is_there.then(|| topics::subscription_to_proto(entry))
             });
             found.ok_or_else(|| status::queue_not_found(&call.namespace, &name))
-        })
-        .await
+        });
+        let mut response = read.await?;
+        call.mask(&call.namespace, &name, response.get_mut().annotations.as_mut());
+        Ok(response)
     }
 
     async fn list_subscriptions(
@@ -214,7 +220,7 @@ impl Topics for AdminApi {
             })?
         };
         let v1::ListSubscriptionsRequest { topic, page_size, page_token, .. } = &call.request;
-        call.read_catalog(|replica| {
+        let read = call.read_catalog(|replica| {
             if topic.is_empty() {
                 return Ok(standalone::of_namespace(&call, &replica));
             }
@@ -225,8 +231,12 @@ impl Topics for AdminApi {
             let (rows, next_page_token) = children(&replica, of, page_token, *page_size)?;
             let subscriptions = rows.iter().map(topics::subscription_to_proto).collect();
             Ok(v1::ListSubscriptionsResponse { subscriptions, next_page_token })
-        })
-        .await
+        });
+        let mut response = read.await?;
+        for one in &mut response.get_mut().subscriptions {
+            call.mask(&one.namespace, &one.queue, one.annotations.as_mut());
+        }
+        Ok(response)
     }
 
     async fn seek_subscription(

@@ -29,7 +29,7 @@ pub(in crate::sns) async fn unsubscribe(call: &Call, mut input: Input) -> Result
 
 pub(in crate::sns) async fn get_attributes(call: &Call, mut input: Input) -> Result<Answer, ApiError> {
     let (topic, subscription) = find(call, &mut input).await?.ok_or_else(no_subscription)?;
-    let mut attributes = subscription.summary(&topic.arn);
+    let mut attributes = subscription.summary(call, &topic);
     attributes.extend(subscription.attributes.clone());
     attributes.remove(FILTER_POLICY_SCOPE);
     if let Some(policy) = attributes.get_mut(REDRIVE_POLICY) {

@@ -86,8 +86,6 @@ async fn check_new(call: &Call, wanted: &Subscription) -> Result<(), ObjectError
         format!("it needs feature level {RELAY_LEVEL}: run `phalanx cluster upgrade`")
     } else if wanted.protocol != Protocol::Sqs && is_unreachable {
         "the endpoint needs a URL to confirm with: set gateway.sqs.public_url".to_owned()
-    } else if wanted.endpoint.contains(":****@") {
-        "Endpoint must have the URL with its password".to_owned()
     } else {
         return Ok(());
     };

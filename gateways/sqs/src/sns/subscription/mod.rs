@@ -11,7 +11,9 @@ pub(crate) mod object;
 pub(super) mod store;
 pub(super) mod subscribe;
 
-use phalanx_gateway::push::without_password;
+use phalanx_client::AccessAction;
+use phalanx_gateway::Caller;
+use phalanx_gateway::push::{mask_url, without_password};
 use serde::{Deserialize, Serialize};
 
 use super::errors::topic_error;
@@ -109,18 +111,27 @@ impl Subscription {
         self.endpoint.parse().ok()
     }
 
+    /// Whether the caller has made it, with whichever roles its token had.
+    fn is_of(&self, call: &Call) -> bool {
+        let user = |name: &str| Caller::proven(name, None).user;
+        self.subscriber.as_deref().map(user) == call.caller.as_deref().map(user)
+    }
+
+    /// Whether the caller may read the tokens in its URL. As in SNS, nobody reads a password.
+    fn shows_tokens(&self, call: &Call, topic: &TopicAddress) -> bool {
+        self.is_of(call) || call.may(AccessAction::Manage, &topic.client, &topic.name)
+    }
+
     /// What lists show of it.
-    pub(super) fn summary(&self, topic: &Arn) -> AttributeTexts {
+    pub(super) fn summary(&self, call: &Call, topic: &TopicAddress) -> AttributeTexts {
+        let hide = if self.shows_tokens(call, topic) { without_password } else { mask_url };
         let qualified = self.queue().filter(|queue| region_in(&queue.resource).is_some());
         let members = [
             ("SubscriptionArn", self.arn()),
             ("TopicArn", self.topic_arn.clone()),
-            ("Owner", topic.account.clone()),
+            ("Owner", topic.arn.account.clone()),
             ("Protocol", self.protocol.name().to_owned()),
-            (
-                "Endpoint",
-                qualified.map_or_else(|| without_password(&self.endpoint), |queue| shown(&queue).to_string()),
-            ),
+            ("Endpoint", qualified.map_or_else(|| hide(&self.endpoint), |queue| shown(&queue).to_string())),
         ];
         members.map(|(name, value)| (name.to_owned(), value)).into()
     }

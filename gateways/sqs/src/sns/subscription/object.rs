@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use phalanx_client::{AccessAction, Annotations, FEEDS_ANNOTATION};
 use phalanx_gateway::catalog_objects::{Entry, FileForm, Selection, Viewer};
 use phalanx_gateway::objects::{Edge, Field, Object, ObjectError, Owner, Role, Stored, Value};
-use phalanx_gateway::push::without_password;
+use phalanx_gateway::push::{has_mask, mask_url, without_password};
 
 use super::attributes::FILTER_POLICY;
 use super::definition::spec;
@@ -55,8 +55,10 @@ pub(crate) async fn entries(
             found => found?,
         };
         for one in subscriptions {
-            if named.is_none_or(|(_, own)| own == label(call, &one) || own == one.name) {
-                entries.push(entry(call, viewer, &topic.arn, &one));
+            let masked = masked_label(call, &one);
+            let shown = if one.shows_tokens(call, &topic) { label(call, &one) } else { masked.clone() };
+            if named.is_none_or(|(_, own)| own == shown || own == masked || own == one.name) {
+                entries.push(entry(call, viewer, &topic.arn, &one, shown));
             }
         }
     }
@@ -97,6 +99,13 @@ pub(super) fn label(call: &Call, subscription: &Subscription) -> String {
     local_name(call, subscription.queue()).unwrap_or_else(|| without_password(&subscription.endpoint))
 }
 
+/// The [`label`] for observers. Two URLs may differ only in a token, so the backlog's name tells them apart.
+fn masked_label(call: &Call, subscription: &Subscription) -> String {
+    let label = label(call, subscription);
+    let masked = mask_url(&label);
+    if masked == label { label } else { format!("{masked}#{}", subscription.backlog_parts().1) }
+}
+
 /// `apply` asks for each subscription of a topic, so a label that leads to its record spares the list.
 async fn candidates(
     call: &Call,
@@ -106,7 +115,7 @@ async fn candidates(
     let is_plain = |label: &&str| {
         let may_be_backlog =
             label.bytes().rev().take_while(u8::is_ascii_hexdigit).count() >= SHORT_NAME_CHARS;
-        !may_be_backlog && !label.contains('@') && !label.starts_with("arn:")
+        !may_be_backlog && !has_mask(label) && !label.contains('@') && !label.starts_with("arn:")
     };
     let Some(label) = label.filter(is_plain) else { return all(call, topic).await };
     let identity = if label.contains(':') { label } else { &queue_identity(topic.client.namespace(), label) };
@@ -122,8 +131,7 @@ fn local_name(call: &Call, queue: Option<Arn>) -> Option<String> {
     queue.filter(is_here).map(|arn| arn.resource)
 }
 
-fn entry(call: &Call, viewer: &Viewer, topic: &Arn, subscription: &Subscription) -> Entry {
-    let label = label(call, subscription);
+fn entry(call: &Call, viewer: &Viewer, topic: &Arn, subscription: &Subscription, label: String) -> Entry {
     let id = viewer.id(SUBSCRIPTION, &format!("{}/{label}", topic.resource));
     let parent = viewer.id(TOPIC, &topic.resource);
     let local = |queue| local_name(call, queue).map(|name| Value::Stored(Stored::Queue(name)));

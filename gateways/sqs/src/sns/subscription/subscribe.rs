@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use phalanx_client::{AccessAction, Error, unix_ms};
 use phalanx_gateway::message_ids::uuid;
-use phalanx_gateway::push::PushError;
+use phalanx_gateway::push::{PushError, has_mask};
 use serde_json::json;
 
 use super::attributes::REDRIVE_POLICY;
@@ -158,6 +158,11 @@ fn check_endpoint(
     }
     if !endpoint.split_once("://").is_some_and(|(scheme, _)| scheme.eq_ignore_ascii_case(protocol.name())) {
         return Err(invalid("Endpoint must match the specified protocol"));
+    }
+    if has_mask(endpoint) {
+        return Err(invalid(
+            "Endpoint must have the URL with its password and tokens, not **** (export --with-secrets)",
+        ));
     }
     match call.state.sns.poster.pusher().endpoint(endpoint) {
         Ok(_) => Ok((endpoint.to_owned(), protocol.name().to_owned())),
