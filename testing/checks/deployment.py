@@ -47,10 +47,12 @@ def check_options(phalanx: str, render: Callable[..., str], work: Path) -> None:
         f"--values={DEPLOY}/kubernetes/keda/values.yaml",
         "--api-versions=monitoring.coreos.com/v1,security.openshift.io/v1",
         "--set=tls.issuer=ca,tls.clientCertificates=true,backup.to=s3://b/,restore.from=s3://b/",
+        "--set=tls.gatewaySecret=public,tls.crlConfigMap=revoked",
         "--set=replicaCount=5,clusterScoped=false,drained=true,enabled=true,config.wal.budget_bytes=1GiB",
         "--set-literal=kafka.external.advertise=kafka-{id}.example.org:9094",
     )
     check_rendered(phalanx, text, work)
+    assert "gateway_key = " in text and "crl = " in text
     check_commands(phalanx, text)
     assert {one["kind"] for one in of_kind(text)} >= FOREIGN and "runAsUser" not in text
     assert not of_kind(text, "ClusterRole", "ClusterRoleBinding", "ValidatingAdmissionPolicy")
@@ -74,6 +76,7 @@ def check_options(phalanx: str, render: Callable[..., str], work: Path) -> None:
         "tls.secret=",
         "access.secret=,config.access.enabled=true,config.access.administrators=cert:ops",
         "config.access.token_keys=/etc/phalanx-secrets/unlisted/keys",
+        "tls.secret=,access.secret=,tls.gatewaySecret=public",
         "config.cluster.replicas=5",
         "kafka.external.advertise=kafka.example.org:9094",
         "tls.clientCertificates=true,backup.to=s3://b/",

@@ -334,7 +334,7 @@ impl Contexts {
         let by_content = files::read_text(Some(&path)).ok().and_then(|text| Format::of(&text));
         let text = by_content.unwrap_or(by_name).write(self).map_err(Failure::new)?;
         if let Some(dir) = path.parent() {
-            fs::create_dir_all(dir).map_err(|error| path_error(dir, &error))?;
+            files::create_dir(dir, 0o700)?;
         }
         files::replace(&path, &text, 0o600)
     }

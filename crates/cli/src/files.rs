@@ -1,11 +1,12 @@
-//! Reads and replaces whole files.
+//! Reads and replaces whole files, and keeps files private.
 
-use std::fs::{File, Permissions};
+use std::fs::{DirBuilder, File, Permissions};
 use std::io::{self, Read, Write as _};
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::Path;
 
 use phalanx_formats::document;
+use rustix::fs::Mode;
 
 use crate::terminal::output::{Failure, thousands};
 
@@ -65,6 +66,19 @@ pub fn replace(path: &Path, text: &str, mode: u32) -> Result<(), Failure> {
         Ok(())
     };
     write().map_err(|error| path_error(path, &error))
+}
+
+/// Creates a directory and its parents with `mode`. Those that exist keep theirs.
+///
+/// # Errors
+/// When it cannot be created.
+pub fn create_dir(dir: &Path, mode: u32) -> Result<(), Failure> {
+    DirBuilder::new().recursive(true).mode(mode).create(dir).map_err(|error| path_error(dir, &error))
+}
+
+/// Makes all that this process creates from now on private. Only the umask reaches the files of sled.
+pub fn restrict_umask() {
+    rustix::process::umask(Mode::RWXG | Mode::RWXO);
 }
 
 /// An error that names its file.

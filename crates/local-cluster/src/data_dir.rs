@@ -67,7 +67,7 @@ impl DataDir {
         if has_temporary_name(path) {
             return Err(io::Error::other("a directory of that name counts as temporary: rename it first"));
         }
-        fs::create_dir_all(path)?;
+        DirBuilder::new().recursive(true).mode(0o755).create(path)?;
         Ok(Self { path: path.canonicalize()?, is_temporary: false, janitor: None, _lock: lock(path)? })
     }
 

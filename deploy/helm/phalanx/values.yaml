@@ -34,6 +34,10 @@ tls:
   extraNames: []
   # Programs need a certificate of the same CA to get in.
   clientCertificates: false
+  # A secret with tls.crt and tls.key of any CA, such as a public one, which the gateways show.
+  gatewaySecret: ""
+  # A config map with crl.pem, the list of revoked certificates.
+  crlConfigMap: ""
 
 access:
   # Turns access rules on: a secret with `password`, of the user `administrator`, and `key-secret`.

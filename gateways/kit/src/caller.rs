@@ -38,7 +38,7 @@ impl fmt::Debug for AccessKey {
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct NodeCertificates {
-    /// The node's own, and those between it and its authority.
+    /// The node's own and that of its gateways, and those between them and their authorities.
     pub chain_pem: Vec<u8>,
     /// Those that it trusts.
     pub authorities_pem: Vec<u8>,

@@ -10,7 +10,7 @@ pub struct CertArgs {
     /// Directory of the certificate files. Keep `ca.key` where neither nodes nor users can read it.
     #[arg(long, global = true, default_value = "certificates", value_name = "DIR")]
     pub dir: PathBuf,
-    /// Validity in days [default: 3650 for a CA, 365 for others].
+    /// Validity in days [default: 3650 for a CA or a revocation list, 365 for others].
     #[arg(long, global = true, value_parser = clap::value_parser!(u16).range(1..=7300))]
     pub days: Option<u16>,
     /// The kind of certificate.
@@ -37,5 +37,12 @@ pub enum CertCommand {
     Client {
         /// Name of the user or program.
         name: String,
+    },
+    /// Add certificates to the revocation list `crl.pem`, which nodes read as `tls.crl`. Without any, create
+    /// or renew the list.
+    Revoke {
+        /// The name of a certificate in the directory, or the path of its file.
+        #[arg(value_name = "CERTIFICATE")]
+        certificates: Vec<String>,
     },
 }

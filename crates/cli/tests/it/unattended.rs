@@ -56,6 +56,14 @@ async fn declared_access_replaces_rules_keeps_passwords_and_prunes_only_on_reque
     apply("--prune", second).fails(2, &["--yes"]);
     assert_eq!(apply("--prune --yes", second).ok().matches("delete").count(), 2);
     assert_eq!(apply("--prune", second).ok().trim(), "nothing to change");
+
+    fs::write(&password, "password").expect("a file");
+    for weak in
+        [apply("", &first.to_string()), run("administrator", ROOT, "access password user:ann", "12345678")]
+    {
+        assert!(weak.err().contains("user:ann is easy to guess"), "{}", weak.err());
+        weak.ok();
+    }
     cluster.stop().await.expect("it stops");
 }
 

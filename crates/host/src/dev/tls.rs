@@ -3,8 +3,8 @@
 //! The certificate signs itself and is no authority, so whoever trusts it trusts nothing else by it.
 
 use std::error::Error as StdError;
-use std::fs::{self, DirBuilder};
-use std::os::unix::fs::DirBuilderExt as _;
+use std::fs::{self, DirBuilder, Permissions};
+use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,6 +43,8 @@ impl DevTls {
                 DirBuilder::new().recursive(true).mode(0o700).create(key_dir)?;
                 fs::write(&key_path, made.signing_key.serialize_pem())?;
                 fs::write(&certificate_path, made.cert.pem())?;
+                // Clients may run as other users. A volume without modes refuses this, and needs none.
+                let _ = fs::set_permissions(&certificate_path, Permissions::from_mode(0o644));
                 load(&certificate_path, &key_path)?
             }
         };

@@ -11,6 +11,7 @@ mod memory;
 mod oidc;
 mod rules;
 mod scrub;
+mod tls;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -23,6 +24,7 @@ pub use kubernetes::KubernetesSection;
 pub use oidc::OidcSection;
 pub use rules::{ConfigError, split_address};
 pub use scrub::ScrubSection;
+pub use tls::TlsSection;
 
 /// Largest gRPC message between nodes, bytes: a whole log entry with room for its frame.
 pub const GRPC_MESSAGE_BYTES_MAX: usize = 24 * 1024 * 1024;
@@ -166,28 +168,6 @@ pub struct AdminListener {
 impl Default for AdminListener {
     fn default() -> Self {
         Self { listen: "127.0.0.1:7620".to_owned() }
-    }
-}
-
-/// `[tls]`: files in the PEM format, read again while the node runs.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct TlsSection {
-    /// `tls.ca`: certificates that sign those of nodes and clients.
-    pub ca: PathBuf,
-    /// `tls.certificate`: that of this node, followed by intermediate certificates.
-    pub certificate: PathBuf,
-    /// `tls.key`: the private key of this node's certificate.
-    pub key: PathBuf,
-    /// `tls.client_certificates`: clients must have a certificate, too.
-    pub client_certificates: bool,
-}
-
-impl TlsSection {
-    /// Whether the listeners speak TLS.
-    #[must_use]
-    pub fn is_enabled(&self) -> bool {
-        !self.certificate.as_os_str().is_empty()
     }
 }
 

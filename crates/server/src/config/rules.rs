@@ -124,7 +124,12 @@ fn check_tls(config: &NodeConfig) -> Result<(), ConfigError> {
     let tls = &config.tls;
     let files = [("tls.ca", &tls.ca), ("tls.certificate", &tls.certificate), ("tls.key", &tls.key)];
     let missing = files.iter().find(|(_, path)| path.as_os_str().is_empty());
-    let is_off = files.iter().all(|(_, path)| path.as_os_str().is_empty()) && !tls.client_certificates;
+    let has_gateway_key = !tls.gateway_key.as_os_str().is_empty();
+    require(has_gateway_key != tls.gateway_certificate.as_os_str().is_empty(), "tls.files", || {
+        "tls.gateway_certificate and tls.gateway_key need each other".to_owned()
+    })?;
+    let has_options = tls.client_certificates || has_gateway_key || !tls.crl.as_os_str().is_empty();
+    let is_off = files.iter().all(|(_, path)| path.as_os_str().is_empty()) && !has_options;
     require(missing.is_none() || is_off, "tls.files", || {
         let key = missing.map_or("tls.ca", |(key, _)| key);
         format!("{key} is empty: [tls] needs ca, certificate and key")

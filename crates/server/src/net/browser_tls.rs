@@ -14,7 +14,8 @@ use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::version::{TLS12, TLS13};
 
 use crate::config::ConsoleSection;
-use crate::net::tls::{HANDSHAKE_MAX, HANDSHAKES_MAX, TlsError, listener_config, parse_certificates};
+use crate::net::tls::{HANDSHAKE_MAX, HANDSHAKES_MAX, TlsError, listener_config};
+use crate::net::tls_verifier::parse_certificates;
 use crate::net::transport::{AcceptedConnection, BoundListener};
 use crate::platform::reread_timer::RereadTimer;
 

@@ -2,13 +2,13 @@
 //! except that gateways also take 1.2.
 //!
 //! Invariants: the peer listener accepts only certificates with [`NODE_NAME`], and this node takes only such
-//! a certificate for that of a peer. A client whose certificate has expired can connect, but each of its
-//! calls is answered with that error. Files that cannot be used never replace those that work.
+//! a certificate for that of a peer. A client whose certificate has expired or is revoked can connect, but
+//! each of its calls is answered with that error. Files that cannot be used never replace those that work.
 
 use std::fmt::Display;
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Once, Weak};
 use std::time::Duration;
 
 use futures::StreamExt as _;
@@ -19,26 +19,29 @@ use phalanx_os::LogLimit;
 use phalanx_proto::channel::Channel;
 use phalanx_raft::{ConnectionPurpose, Dialer};
 use tokio::net::TcpStream;
-use tokio_rustls::rustls::client::danger::HandshakeSignatureValid;
-use tokio_rustls::rustls::client::verify_server_name;
+use tokio::sync::watch;
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use tokio_rustls::rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use tokio_rustls::rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use tokio_rustls::rustls::server::danger::ClientCertVerifier;
+use tokio_rustls::rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use tokio_rustls::rustls::version::{TLS12, TLS13};
-use tokio_rustls::rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
-    ServerConfig, SignatureScheme, SupportedProtocolVersion,
-};
+use tokio_rustls::rustls::{ClientConfig, Error, RootCertStore, ServerConfig, SupportedProtocolVersion};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tower::service_fn;
 
 use crate::auth::audit::{Audit, LoginOrigin};
 use crate::config::TlsSection;
+use crate::net::crl::CrlSet;
+use crate::net::gateway_certificate::GatewayCertificate;
+use crate::net::revocable::RevocableSocket;
 use crate::net::tcp::peer_endpoint;
+use crate::net::tls_verifier::{
+    PolicyVerifier, accept_expired, accept_nodes, chain_of, identify_client, is_about_certificate, node_name,
+    parse_certificates,
+};
 use crate::net::transport::{AcceptedConnection, BoundListener};
-use crate::platform::reread_timer::RereadTimer;
+use crate::platform::reread_timer::{REREAD_INTERVAL, RereadTimer};
 
 /// The DNS name in the certificate of every node, and of nobody else. Nodes check this name, not that of a
 /// host, so that they may move.
@@ -47,6 +50,7 @@ pub const NODE_NAME: &str = "node.phalanx.internal";
 pub(super) const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
 /// Handshakes of one listener at once, some 30 KB each; further connections wait to be accepted.
 pub(super) const HANDSHAKES_MAX: usize = 2048;
+const OWN_REVOKED: &str = "tls.crl revokes it, so other nodes refuse it (`phalanx cert node` makes another)";
 
 /// Certificates that cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -86,6 +90,10 @@ pub struct Tls {
     /// Whether clients are asked for a certificate.
     asks_clients: bool,
     loaded: Mutex<LoadedFiles>,
+    gateway_certificate: Option<Arc<GatewayCertificate>>,
+    crls: Option<watch::Sender<CrlSet>>,
+    /// The first listener starts the task that follows `tls.crl`.
+    crl_task: Once,
     reread_timer: RereadTimer,
     failed_handshakes: LogLimit,
 }
@@ -128,12 +136,18 @@ impl Tls {
         }
         let read = [&section.ca, &section.certificate, &section.key].map(std::fs::read);
         let files = Files::from_results(section, read)?;
-        let configs = files.configs(section, asks_clients)?;
+        let gateway_certificate = GatewayCertificate::load(section)?;
+        let mut configs = files.configs(section, asks_clients)?;
+        configs.show_on_gateways(gateway_certificate.as_ref());
+        let crls = files.load_crls(section)?.map(watch::Sender::new);
         let loaded = Mutex::new(LoadedFiles { files, configs });
         Ok(Some(Arc::new(Self {
             section: section.clone(),
             asks_clients,
             loaded,
+            gateway_certificate,
+            crls,
+            crl_task: Once::new(),
             reread_timer: RereadTimer::start(),
             failed_handshakes: LogLimit::with_burst(1),
         })))
@@ -145,20 +159,71 @@ impl Tls {
         self.loaded.lock().files.ca.clone()
     }
 
-    /// The chain of certificates that is in use, in PEM.
+    /// The chains of certificates that are in use, in PEM: the node's, then that of the gateways.
     #[must_use]
     pub fn chain_pem(&self) -> Vec<u8> {
-        self.loaded.lock().files.certificate.clone()
+        let mut pem = self.loaded.lock().files.certificate.clone();
+        if let Some(gateways) = &self.gateway_certificate {
+            pem.push(b'\n');
+            pem.extend(gateways.chain_pem());
+        }
+        pem
     }
 
     /// What new connections use.
     async fn configs(&self) -> TlsConfigs {
-        if self.reread_timer.is_due()
-            && let Err(error) = self.reread().await
-        {
-            tracing::error!(%error, "the certificates in use are kept");
+        if self.reread_timer.is_due() {
+            self.reread_certificates().await;
         }
         self.loaded.lock().configs.clone()
+    }
+
+    async fn reread_certificates(&self) {
+        if let Err(error) = self.reread().await {
+            tracing::error!(%error, "the certificates in use are kept");
+        }
+        if let Some(gateways) = &self.gateway_certificate
+            && let Err(error) = gateways.reread(&self.section).await
+        {
+            tracing::error!(%error, "the gateways' certificate in use is kept");
+        }
+    }
+
+    /// Rereads the revocation lists by the clock, since open connections must end even if nobody connects.
+    async fn follow_crls(weak: Weak<Self>) {
+        loop {
+            tokio::time::sleep(REREAD_INTERVAL).await;
+            let Some(tls) = weak.upgrade() else { return };
+            let Some(crls) = &tls.crls else { return };
+            // First, because a list may come with its CA, or with the successor of a certificate in it.
+            tls.reread_certificates().await;
+            if let Err(why) = tls.reread_crls(crls).await {
+                let error = TlsError::new("tls.crl", &tls.section.crl, &why);
+                tracing::error!(%error, "the revocation lists in use are kept");
+            }
+            if crls.borrow().is_overdue() {
+                tracing::warn!("tls.crl is past its next update: it still holds, but may lack revocations");
+            }
+            let own = tls.loaded.lock().files.chain();
+            if tls.is_revoked(&own) {
+                tracing::error!("tls.certificate: {OWN_REVOKED}");
+            }
+        }
+    }
+
+    async fn reread_crls(&self, crls: &watch::Sender<CrlSet>) -> Result<(), String> {
+        let pem = tokio::fs::read(&self.section.crl).await.map_err(|error| error.to_string())?;
+        let authorities = self.loaded.lock().files.authorities();
+        let successor = crls.borrow().successor(pem, authorities)?;
+        if let Some(successor) = successor {
+            crls.send_replace(successor);
+            tracing::info!("new revocation lists are in use");
+        }
+        Ok(())
+    }
+
+    fn is_revoked(&self, chain: &[CertificateDer<'_>]) -> bool {
+        self.crls.as_ref().is_some_and(|crls| crls.borrow().revokes(chain))
     }
 
     /// Uses new files if they are valid and fit together. Existing connections are left alone.
@@ -167,7 +232,11 @@ impl Tls {
         let read = tokio::join!(tokio::fs::read(ca), tokio::fs::read(certificate), tokio::fs::read(key));
         let files = Files::from_results(&self.section, read.into())?;
         if files != self.loaded.lock().files {
-            let configs = files.configs(&self.section, self.asks_clients)?;
+            if self.is_revoked(&files.chain()) {
+                return Err(TlsError::new("tls.certificate", certificate, &OWN_REVOKED));
+            }
+            let mut configs = files.configs(&self.section, self.asks_clients)?;
+            configs.show_on_gateways(self.gateway_certificate.as_ref());
             let mut loaded = self.loaded.lock();
             (loaded.files, loaded.configs) = (files, configs);
             tracing::info!("new certificates are in use");
@@ -183,6 +252,11 @@ impl Tls {
         listener_kind: ListenerKind,
         audit: Arc<Audit>,
     ) -> BoundListener {
+        if self.crls.is_some() {
+            self.crl_task.call_once(|| {
+                tokio::spawn(Self::follow_crls(Arc::downgrade(&self)));
+            });
+        }
         let handshakes = bound.incoming.map(move |accepted| {
             let (tls, audit) = (Arc::clone(&self), Arc::clone(&audit));
             async move { tls.handshake(accepted?, listener_kind, &audit).await }
@@ -217,11 +291,25 @@ impl Tls {
         let done =
             tokio::time::timeout(HANDSHAKE_MAX, TlsAcceptor::from(Arc::clone(config)).accept(socket)).await;
         let why = match done {
+            Ok(Ok(stream))
+                if door != ListenerKind::Clients && self.is_revoked(chain_of(stream.get_ref().1)) =>
+            {
+                audit.record_failed_login("cert:", LoginOrigin { protocol: "tls", address });
+                "its certificate has been revoked".to_owned()
+            }
             Ok(Ok(stream)) => {
-                let client_chain = stream.get_ref().1.peer_certificates().filter(|_| names_clients);
-                let (certificate, refusal) = client_chain
-                    .map_or((None, None), |chain| identify_client(chain, &*configs.client_verifier));
-                let mut accepted = AcceptedConnection::new(stream);
+                let chain = chain_of(stream.get_ref().1).to_vec();
+                // The connection of a client stays open to tell it why its calls are refused.
+                let is_told = door == ListenerKind::Clients && self.is_revoked(&chain);
+                let (certificate, refusal) = if is_told {
+                    (None, Some(Arc::<str>::from("the client's certificate has been revoked")))
+                } else if names_clients {
+                    identify_client(&chain, &*configs.client_verifier)
+                } else {
+                    (None, None)
+                };
+                let crls = self.crls.as_ref().filter(|_| !is_told);
+                let mut accepted = AcceptedConnection::new(RevocableSocket::new(stream, &chain, crls));
                 accepted.address = address;
                 accepted.local_address = local_address;
                 (accepted.client.certificate, accepted.client.refusal) = (certificate, refusal);
@@ -242,7 +330,41 @@ impl Tls {
     }
 }
 
+impl TlsConfigs {
+    fn show_on_gateways(&mut self, certificate: Option<&Arc<GatewayCertificate>>) {
+        let Some(certificate) = certificate else { return };
+        for config in [&mut self.gateways, &mut self.gateways_with_certificates, &mut self.grpc_gateways] {
+            Arc::make_mut(config).cert_resolver = Arc::<GatewayCertificate>::clone(certificate);
+        }
+    }
+}
+
 impl Files {
+    /// Empty if the file is damaged, which [`Self::configs`] reports.
+    fn chain(&self) -> Vec<CertificateDer<'static>> {
+        parse_certificates(&self.certificate).unwrap_or_default()
+    }
+
+    /// The CAs that may sign a revocation list: the trusted ones, and those between them and this node.
+    fn authorities(&self) -> Vec<CertificateDer<'static>> {
+        let mut authorities = parse_certificates(&self.ca).unwrap_or_default();
+        authorities.extend(self.chain().into_iter().skip(1));
+        authorities
+    }
+
+    fn load_crls(&self, section: &TlsSection) -> Result<Option<CrlSet>, TlsError> {
+        if section.crl.as_os_str().is_empty() {
+            return Ok(None);
+        }
+        let wrong = |why: &dyn Display| TlsError::new("tls.crl", &section.crl, why);
+        let pem = std::fs::read(&section.crl).map_err(|error| wrong(&error))?;
+        let crls = CrlSet::parse(pem, self.authorities()).map_err(|why| wrong(&why))?;
+        if crls.revokes(&self.chain()) {
+            return Err(TlsError::new("tls.certificate", &section.certificate, &OWN_REVOKED));
+        }
+        Ok(Some(crls))
+    }
+
     fn from_results(section: &TlsSection, read: [io::Result<Vec<u8>>; 3]) -> Result<Self, TlsError> {
         let [ca, certificate, key] = read;
         Ok(Self {
@@ -334,12 +456,6 @@ pub(super) fn listener_config(
     Ok(Arc::new(config))
 }
 
-pub(super) fn parse_certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
-    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    let all = all.map_err(|error| error.to_string())?;
-    if all.is_empty() { Err("no certificate in it".to_owned()) } else { Ok(all) }
-}
-
 fn peer_client_config(
     provider: &Arc<CryptoProvider>,
     roots: Arc<RootCertStore>,
@@ -351,130 +467,6 @@ fn peer_client_config(
     let mut config = builder.with_client_auth_cert(chain, key)?;
     config.alpn_protocols = vec![b"h2".to_vec()];
     Ok(Arc::new(config))
-}
-
-/// The URI in a certificate. `None` if there are several, because then it names nobody in particular.
-fn uri_in(certificate: &CertificateDer<'_>) -> Option<Arc<str>> {
-    let certificate = webpki::EndEntityCert::try_from(certificate).ok()?;
-    let mut uris = certificate.valid_uri_names();
-    let uri = uris.next()?;
-    uris.next().is_none().then(|| uri.into())
-}
-
-fn node_name() -> ServerName<'static> {
-    ServerName::try_from(NODE_NAME).expect("it is a DNS name")
-}
-
-fn check_node_name(certificate: &CertificateDer<'_>) -> Result<(), Error> {
-    verify_server_name(&ParsedCertificate::try_from(certificate)?, &node_name())
-}
-
-type VerifyResult = Result<ClientCertVerified, Error>;
-
-type Chain<'a> = (&'a CertificateDer<'a>, &'a [CertificateDer<'a>]);
-
-/// Accepts what another verifier accepts, if it is the certificate of a node.
-fn accept_nodes(
-    verifier: &dyn ClientCertVerifier,
-    (certificate, chain): Chain<'_>,
-    now: UnixTime,
-) -> VerifyResult {
-    let verified = verifier.verify_client_cert(certificate, chain, now)?;
-    check_node_name(certificate)?;
-    Ok(verified)
-}
-
-/// Also accepts a certificate that was valid until it expired: a client cannot tell a failed handshake from a
-/// lost connection. [`identify_client`] checks it again.
-fn accept_expired(
-    verifier: &dyn ClientCertVerifier,
-    (certificate, chain): Chain<'_>,
-    now: UnixTime,
-) -> VerifyResult {
-    match verifier.verify_client_cert(certificate, chain, now) {
-        Err(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) => {
-            verifier.verify_client_cert(certificate, chain, not_after)
-        }
-        verdict => verdict,
-    }
-}
-
-/// Whether a handshake failed because the other side showed a wrong certificate, or none.
-fn is_about_certificate(error: &io::Error) -> bool {
-    let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<Error>());
-    matches!(cause, Some(Error::InvalidCertificate(_) | Error::NoCertificatesPresented))
-}
-
-fn has_expired(error: &Error) -> bool {
-    let Error::InvalidCertificate(why) = error else { return false };
-    matches!(why, CertificateError::Expired | CertificateError::ExpiredContext { .. })
-}
-
-/// The URI in the certificate of a client, or the reason why its calls are refused.
-fn identify_client(
-    chain: &[CertificateDer<'_>],
-    verifier: &dyn ClientCertVerifier,
-) -> (Option<Arc<str>>, Option<Arc<str>>) {
-    let Some((certificate, rest)) = chain.split_first() else { return (None, None) };
-    match verifier.verify_client_cert(certificate, rest, UnixTime::now()) {
-        Ok(_) => (uri_in(certificate), None),
-        Err(error) if has_expired(&error) => {
-            (None, Some("the client's certificate has expired: it needs a new one".into()))
-        }
-        Err(error) => (None, Some(format!("the client's certificate is not valid: {error}").into())),
-    }
-}
-
-/// Applies a policy to the result of another verifier.
-#[derive(Debug)]
-struct PolicyVerifier {
-    verifier: Arc<dyn ClientCertVerifier>,
-    policy: fn(&dyn ClientCertVerifier, Chain<'_>, UnixTime) -> VerifyResult,
-}
-
-impl ClientCertVerifier for PolicyVerifier {
-    fn offer_client_auth(&self) -> bool {
-        self.verifier.offer_client_auth()
-    }
-
-    fn client_auth_mandatory(&self) -> bool {
-        self.verifier.client_auth_mandatory()
-    }
-
-    fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.verifier.root_hint_subjects()
-    }
-
-    fn verify_client_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        chain: &[CertificateDer<'_>],
-        now: UnixTime,
-    ) -> Result<ClientCertVerified, Error> {
-        (self.policy)(&*self.verifier, (certificate, chain), now)
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.verifier.verify_tls12_signature(message, certificate, signature)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.verifier.verify_tls13_signature(message, certificate, signature)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.verifier.supported_verify_schemes()
-    }
 }
 
 /// TCP connections to peers, with a handshake on each.
@@ -492,7 +484,11 @@ impl Dialer for TlsDialer {
                 stream.set_nodelay(true)?;
                 let stream =
                     TlsConnector::from(tls.configs().await.peer_client).connect(node_name(), stream).await?;
-                Ok::<_, io::Error>(TokioIo::new(stream))
+                let chain = chain_of(stream.get_ref().1).to_vec();
+                if tls.is_revoked(&chain) {
+                    return Err(io::Error::other("the certificate of that node has been revoked"));
+                }
+                Ok::<_, io::Error>(TokioIo::new(RevocableSocket::new(stream, &chain, tls.crls.as_ref())))
             }
         });
         peer_endpoint(address).connect_with_connector_lazy(connect).into()

@@ -60,8 +60,8 @@ impl RunningNode {
         self.binder.bind(key, address, Share::Clients, Some(ListenerKind::Gateway)).await
     }
 
-    /// Binds the listener of the console: with its own certificate if it has one, else with the node's beyond
-    /// loopback.
+    /// Binds the listener of the console: with its own certificate if it has one, else with that of the
+    /// gateways beyond loopback.
     ///
     /// # Errors
     /// [`StartError::Listen`] when the address cannot be bound, or the certificate cannot be used.

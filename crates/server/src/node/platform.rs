@@ -3,7 +3,9 @@
 //! Production uses the operating system's ([`Platform::production`]), the simulation brings its own. Nothing
 //! else in this crate may open a file or a socket, start a thread, or ask for the time or for random bytes.
 
+use std::fs::{self, Permissions};
 use std::io;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -21,6 +23,7 @@ use crate::net::transport::Listen;
 use crate::platform::clock::{Clock, SystemClock};
 use crate::platform::threads::{LogDriver, ThreadExecutor, ThreadLogDriver};
 use crate::platform::{Entropy, SystemEntropy, resident_bytes};
+use crate::replica::remains::REMAINS_DIR;
 use crate::replica::traces::SpanSink;
 
 /// Everything that a node needs from outside: see the module.
@@ -103,6 +106,7 @@ impl Platform {
         descriptors.log(config.limits.connections);
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
         let dir = config.node.data_dir.join("checkpoint");
+        close_to_others(&config.node.data_dir);
         let tls = Tls::load(&config.tls, config.access.enabled)?;
         let executor = Arc::new(ThreadExecutor::start()?);
         Ok(Self {
@@ -132,6 +136,23 @@ pub fn dialer(tls: Option<&Arc<Tls>>) -> Arc<dyn Dialer> {
     match tls {
         Some(tls) => Arc::new(TlsDialer(Arc::clone(tls))),
         None => Arc::new(TcpDialer),
+    }
+}
+
+/// Closes the folders with messages, which earlier releases created by the umask. The data directory itself
+/// is the operator's, and Kubernetes changes the whole volume if its mode differs.
+fn close_to_others(data_dir: &Path) {
+    const SET_GROUP_ID: u32 = 0o2000;
+    for dir in ["wal", "checkpoint", REMAINS_DIR].map(|name| data_dir.join(name)) {
+        let Ok(metadata) = fs::metadata(&dir) else { continue };
+        let mode = metadata.permissions().mode() & 0o7777;
+        // That bit marks a folder which is shared with its group on purpose, as by `fsGroup`.
+        let unwanted = if mode & SET_GROUP_ID == 0 { 0o077 } else { 0o007 };
+        if mode & unwanted != 0
+            && let Err(error) = fs::set_permissions(&dir, Permissions::from_mode(mode & !unwanted))
+        {
+            tracing::warn!(dir = %dir.display(), %error, "other users may be able to read messages");
+        }
     }
 }
 

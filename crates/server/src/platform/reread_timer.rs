@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// Time between two reads, while the file is used.
-const REREAD_INTERVAL: Duration = Duration::from_secs(10);
+pub(crate) const REREAD_INTERVAL: Duration = Duration::from_secs(10);
 
 /// When a file was last read.
 #[derive(Debug)]

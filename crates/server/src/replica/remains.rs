@@ -9,7 +9,7 @@ use phalanx_storage::Error;
 use phalanx_storage::disk::Disk;
 
 /// The directory in `node.data_dir`.
-const REMAINS_DIR: &str = "damaged";
+pub(crate) const REMAINS_DIR: &str = "damaged";
 
 /// See the module.
 #[derive(Clone)]

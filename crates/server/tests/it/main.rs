@@ -67,6 +67,7 @@ mod streams;
 mod support;
 mod targets;
 mod tls;
+mod tls_renewal;
 mod topics;
 mod transactions;
 mod transfers;

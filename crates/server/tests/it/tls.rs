@@ -29,8 +29,8 @@ const REFUSAL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A certificate authority.
 pub struct Ca {
-    pem: String,
-    issuer: Issuer<'static, KeyPair>,
+    pub pem: String,
+    pub issuer: Issuer<'static, KeyPair>,
 }
 
 impl Ca {
@@ -44,7 +44,7 @@ impl Ca {
     }
 
     /// A certificate for these names, and its key.
-    fn sign(&self, names: &[&str]) -> (String, String) {
+    pub fn sign(&self, names: &[&str]) -> (String, String) {
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
         let key = KeyPair::generate().unwrap();
         let signed = CertificateParams::new(names).unwrap().signed_by(&key, &self.issuer).unwrap();
@@ -52,7 +52,7 @@ impl Ca {
     }
 
     /// Writes the files of a node.
-    fn write_node_files(&self, dir: &Path) -> TlsSection {
+    pub fn write_node_files(&self, dir: &Path) -> TlsSection {
         let (certificate, key) = self.sign(&["127.0.0.1", NODE_NAME]);
         let file = |name: &str, text: &str| -> PathBuf {
             let path = dir.join(name);
@@ -63,7 +63,7 @@ impl Ca {
             ca: file("ca.pem", &self.pem),
             certificate: file("node.pem", &certificate),
             key: file("node.key", &key),
-            client_certificates: false,
+            ..TlsSection::default()
         }
     }
 

@@ -88,6 +88,13 @@ ca = "/etc/phalanx-tls/ca.crt"
 certificate = "/etc/phalanx-tls/tls.crt"
 key = "/etc/phalanx-tls/tls.key"
 client_certificates = {{ .Values.tls.clientCertificates }}
+{{- if .Values.tls.gatewaySecret }}
+gateway_certificate = "/etc/phalanx-gateways/tls.crt"
+gateway_key = "/etc/phalanx-gateways/tls.key"
+{{- end }}
+{{- if .Values.tls.crlConfigMap }}
+crl = "/etc/phalanx-crl/crl.pem"
+{{- end }}
 {{- else -}}
 insecure = true
 {{- end }}

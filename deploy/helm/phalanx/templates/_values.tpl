@@ -43,6 +43,9 @@ installed, which may lack newer values. `config` and `resources` are left alone,
     {{- fail "with access rules, SQS needs the secret of the access keys: set access.secret" -}}
   {{- end -}}
 {{- end -}}
+{{- if and (or .Values.tls.gatewaySecret .Values.tls.crlConfigMap) (not (include "phalanx.tlsSecret" .)) -}}
+  {{- fail "tls.gatewaySecret and tls.crlConfigMap need tls.secret or tls.issuer" -}}
+{{- end -}}
 {{- $mounted := include "phalanx.secretFiles" . | fromJsonArray -}}
 {{- $paths := list $access.password_file $access.key_secret $access.token_keys -}}
 {{- range compact $paths -}}

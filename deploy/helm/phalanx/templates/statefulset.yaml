@@ -146,6 +146,12 @@ spec:
             {{- if $certificates }}
             - {name: certificates, mountPath: /etc/phalanx-tls, readOnly: true}
             {{- end }}
+            {{- if .Values.tls.gatewaySecret }}
+            - {name: gateway-certificate, mountPath: /etc/phalanx-gateways, readOnly: true}
+            {{- end }}
+            {{- if .Values.tls.crlConfigMap }}
+            - {name: crl, mountPath: /etc/phalanx-crl, readOnly: true}
+            {{- end }}
             {{- if .Values.console.tlsSecret }}
             - {name: console-certificate, mountPath: /etc/phalanx-console, readOnly: true}
             {{- end }}
@@ -163,6 +169,14 @@ spec:
         # New ones are used without a restart.
         - name: certificates
           secret: {secretName: {{ . }}, defaultMode: 0440}
+        {{- end }}
+        {{- with .Values.tls.gatewaySecret }}
+        - name: gateway-certificate
+          secret: {secretName: {{ . }}, defaultMode: 0440}
+        {{- end }}
+        {{- with .Values.tls.crlConfigMap }}
+        - name: crl
+          configMap: {name: {{ . }}}
         {{- end }}
         {{- with .Values.console.tlsSecret }}
         - name: console-certificate

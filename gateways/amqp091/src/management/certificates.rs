@@ -1,4 +1,4 @@
-//! `health/checks/certificate-expiration`. All listeners of a node have the same certificates.
+//! `health/checks/certificate-expiration`. The node's certificate and the gateways' count for each listener.
 
 use std::time::SystemTime;
 

@@ -116,6 +116,7 @@ class Outbox:
         folder = self._journal.directory / "refused"
         folder.mkdir(mode=0o700, exist_ok=True)
         path = folder / f"{fingerprint.hex()}.json"
+        path.touch(mode=0o600)
         with open(path, "w") as file:
             json.dump({**_fields(message), "body": _base64(message.body)}, file)
             file.flush()

@@ -14,7 +14,7 @@ use super::{access_apply, access_check, access_export};
 use crate::args::{AccessCommand, ActionArg, CommonArgs, LimitArgs, RuleArgs};
 use crate::command::connect;
 use crate::context::{ClusterConnection, read_secret};
-use crate::terminal::output::{Failure, Outcome, print_json, show, table_of_lists};
+use crate::terminal::output::{self, Failure, Outcome, print_json, show, table_of_lists};
 
 /// Attempts to change an entry while others change it, too.
 const ATTEMPTS_MAX: u32 = 8;
@@ -96,6 +96,9 @@ pub async fn run(command: AccessCommand, common: &CommonArgs) -> Outcome {
         return access_check::run(args, common).await;
     }
     let admin = connect(common).await?.admin();
+    if matches!(command, AccessCommand::Key { .. }) {
+        output::restrict_redirected_output();
+    }
     let (name, password, mut change): (_, _, AccessChange) = match command {
         // Handled above, because it needs no right.
         AccessCommand::Check(_) => return Ok(()),
@@ -281,7 +284,7 @@ fn build_revocation(args: &RuleArgs, common: &CommonArgs) -> Result<AccessChange
 
 pub(super) fn warn_if_weak(name: &str, password: Option<&str>) {
     if let Some(warning) = password.and_then(|password| weak_password_warning(name, password)) {
-        crate::terminal::output::note(&format!("warning: {warning}"));
+        output::note(&format!("warning: {warning}"));
     }
 }
 

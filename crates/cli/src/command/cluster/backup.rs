@@ -105,6 +105,7 @@ async fn create(admin: &Admin, file: &Path, options: BackupOptions, common: &Com
         let Some(mut out) = output::binary_stdout() else {
             return Err(Failure::usage("a backup is binary: send standard output to a file or a program"));
         };
+        output::restrict_redirected_output();
         let chunks = admin.create_backup_with(options).await?.map_err(Failure::from);
         let made = write_backup(chunks, &mut out).await?;
         output::note(&format!("{} bytes written", thousands(made.bytes)));

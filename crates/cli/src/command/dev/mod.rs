@@ -43,6 +43,8 @@ pub async fn run(args: DevArgs, common: &CommonArgs) -> Outcome {
     // A handler for SIGHUP would defeat `nohup`. That signal kills, and `DataDir` copes with a kill.
     let mut stop = StopRequests::listen(args.until_stdin_closes)?;
     let data = DataDir::new(args.data.as_deref())?;
+    // Only now, so that clients of other users can reach the certificate in a kept directory.
+    crate::files::restrict_umask();
     let layout = Layout::choose(&args, &data)?;
     let binder = Binder::of_process()?;
     let mut gateways = DevGateways::open(&binder, gateway_options(&args, selection, &layout)).await?;

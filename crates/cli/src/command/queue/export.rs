@@ -11,6 +11,7 @@ use crate::terminal::output::{self, Outcome};
 /// Runs `phalanx queue export`.
 pub async fn run(client: &Client, args: &MessageExportArgs) -> Outcome {
     let queue = inspect(client, &args.name).await?;
+    output::restrict_redirected_output();
     let format = ExportFormat::from(args.format);
     let mut text = format.head().to_vec();
     for_each(&queue, to_selection(&args.which, &args.sequences, false).into(), |peeked| {

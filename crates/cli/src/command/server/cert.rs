@@ -14,15 +14,15 @@ use serde::Serialize;
 use time::{Duration, OffsetDateTime};
 
 use crate::args::{CertArgs, CertCommand, CommonArgs};
-use crate::files::{self, path_error};
+use crate::files;
 use crate::terminal::output::{Failure, Outcome, show};
 
-/// Default validity of a CA, days.
-const CA_DAYS: u16 = 3650;
+/// Default validity of a CA and of its revocation list, days.
+pub(super) const CA_DAYS: u16 = 3650;
 /// Default validity of other certificates, days.
 const DAYS: u16 = 365;
 /// A certificate is valid from this long ago, so that machines whose clocks are slow accept it at once.
-const BACKDATED: Duration = Duration::hours(1);
+pub(super) const BACKDATED: Duration = Duration::hours(1);
 /// Characters of names, which are used in file names and in certificates.
 const NAME_CHARACTERS: &str = "letters, digits, `.`, `-` and `_`";
 
@@ -35,8 +35,10 @@ struct IssuedCertificate {
 
 /// Runs `phalanx cert ...`.
 pub fn run(args: CertArgs, common: &CommonArgs) -> Outcome {
-    fs::create_dir_all(&args.dir).map_err(|error| path_error(&args.dir, &error))?;
+    // Others may need the certificates in it. Only the keys are private.
+    files::create_dir(&args.dir, 0o755)?;
     let made = match &args.command {
+        CertCommand::Revoke { certificates } => return super::revoke::run(&args, certificates, common),
         CertCommand::Ca => make_ca(&args.dir, args.days.unwrap_or(CA_DAYS))?,
         CertCommand::Node { name, hosts } => {
             let own = ["localhost", "127.0.0.1", "::1", NODE_NAME].map(str::to_owned);
@@ -84,19 +86,11 @@ fn make_ca(dir: &Path, days: u16) -> Result<IssuedCertificate, Failure> {
 
 fn make(args: &CertArgs, name: &str, mut params: CertificateParams) -> Result<IssuedCertificate, Failure> {
     let allowed = |letter: char| letter.is_ascii_alphanumeric() || ".-_".contains(letter);
-    if name.is_empty() || name.starts_with('.') || !name.chars().all(allowed) || name == "ca" {
-        return Err(Failure::usage(format!("{name:?}: use {NAME_CHARACTERS}, but not `ca`")));
+    if name.is_empty() || name.starts_with('.') || !name.chars().all(allowed) || ["ca", "crl"].contains(&name)
+    {
+        return Err(Failure::usage(format!("{name:?}: use {NAME_CHARACTERS}, but not `ca` or `crl`")));
     }
-    let read = |file: &str| {
-        let path = args.dir.join(file);
-        fs::read_to_string(&path).map_err(|error| {
-            let hint =
-                if error.kind() == io::ErrorKind::NotFound { "; `phalanx cert ca` makes one" } else { "" };
-            Failure::new(format!("{}: {error}{hint}", path.display()))
-        })
-    };
-    let ca_key = KeyPair::from_pem(&read("ca.key")?).map_err(|error| failed(&error))?;
-    let issuer = Issuer::from_ca_cert_pem(&read("ca.pem")?, ca_key).map_err(|error| failed(&error))?;
+    let issuer = read_issuer(&args.dir)?;
     params.distinguished_name.push(DnType::CommonName, name);
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.use_authority_key_identifier_extension = true;
@@ -107,6 +101,19 @@ fn make(args: &CertArgs, name: &str, mut params: CertificateParams) -> Result<Is
     files::replace(&key, &pair.serialize_pem(), 0o600)?;
     files::replace(&certificate, &signed.pem(), 0o644)?;
     Ok(IssuedCertificate { certificate, key, valid_until })
+}
+
+pub(super) fn read_issuer(dir: &Path) -> Result<Issuer<'static, KeyPair>, Failure> {
+    let read = |file: &str| {
+        let path = dir.join(file);
+        fs::read_to_string(&path).map_err(|error| {
+            let hint =
+                if error.kind() == io::ErrorKind::NotFound { "; `phalanx cert ca` makes one" } else { "" };
+            Failure::new(format!("{}: {error}{hint}", path.display()))
+        })
+    };
+    let ca_key = KeyPair::from_pem(&read("ca.key")?).map_err(|error| failed(&error))?;
+    Issuer::from_ca_cert_pem(&read("ca.pem")?, ca_key).map_err(|error| failed(&error))
 }
 
 /// Sets the validity of a certificate, and returns its last day.

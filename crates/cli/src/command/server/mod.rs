@@ -2,6 +2,7 @@
 
 pub mod cert;
 pub mod recover;
+mod revoke;
 
 use phalanx_host::Config;
 use phalanx_host::node::{self, ProcessOptions};
@@ -17,6 +18,7 @@ pub async fn run(args: ServerArgs) -> Outcome {
         output::print_line("configuration is valid");
         return Ok(());
     }
+    files::restrict_umask();
     let options = ProcessOptions {
         version: crate::VERSION,
         is_log_json: args.log_json,

@@ -40,6 +40,7 @@ struct LostJson {
 
 /// Runs `phalanx cluster recover`. clap has checked that `--force` and `--i-accept-data-loss` were given.
 pub async fn run(args: RecoverArgs, common: &CommonArgs) -> Outcome {
+    crate::files::restrict_umask();
     let recovery = Recovery::open(&args.dirs).await.map_err(|error| Failure::new(error.to_string()))?;
     let RecoveryReport { cluster, shards, lost, incomplete: doubtful, unknown_queues: unknown, salvaged } =
         recovery.report().clone();

@@ -15,7 +15,8 @@ use serde::Serialize;
 
 pub(crate) use streams::for_stdout;
 pub use streams::{
-    binary_stdout, explain_write_error, is_attended, is_terminal, note, print_bytes, print_line, write_stdout,
+    binary_stdout, explain_write_error, is_attended, is_terminal, note, print_bytes, print_line,
+    restrict_redirected_output, write_stdout,
 };
 
 /// Exit status: the command failed, and did nothing but what its message names.

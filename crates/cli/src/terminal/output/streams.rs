@@ -9,6 +9,7 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::sync::LazyLock;
 
 use phalanx_formats::escape::{escape, escape_as_json};
+use rustix::fs::{FileType, Mode};
 
 use super::EXIT_FAILED;
 
@@ -42,6 +43,16 @@ pub fn write_stdout(bytes: &[u8]) -> io::Result<()> {
 /// Standard output for binary data; `None` if it is a terminal.
 pub fn binary_stdout() -> Option<tokio::io::Stdout> {
     (!is_terminal()).then(tokio::io::stdout)
+}
+
+/// Makes the file private that a shell has created for `> FILE`. One with content, such as a log, stays.
+pub fn restrict_redirected_output() {
+    let is_new_file = rustix::fs::fstat(io::stdout()).is_ok_and(|file| {
+        FileType::from_raw_mode(file.st_mode) == FileType::RegularFile && file.st_size == 0
+    });
+    if is_new_file && let Err(error) = rustix::fs::fchmod(io::stdout(), Mode::RUSR | Mode::WUSR) {
+        note(&format!("warning: the output file cannot be made private: {error}"));
+    }
 }
 
 /// Whether standard output is a terminal.

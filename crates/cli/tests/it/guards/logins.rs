@@ -1,7 +1,7 @@
 //! Calls and sessions end with what proved them, and failed logins are in the audit log.
 
 use std::fs;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -127,4 +127,27 @@ async fn failed_logins_have_a_line_with_their_address_and_a_flood_hides_no_refus
     fixture.client(1, "ann", ANN).send("jobs", ["x"]).await.expect_err("it is denied");
     assert!(lines().iter().any(|line| line["who"] == "user:ann" && line["action"] != "log in"));
     assert!(lines().len() < flood && lines().iter().all(|line| line.to_string().len() < 512));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn wrong_passwords_count_together_in_all_protocols_and_the_right_one_still_opens() {
+    let (mut fixture, root) = Fixture::start(1, "").await;
+    put_user(&root, "ann", ANN, false).await;
+    let ports = fixture.ports;
+    let basic =
+        |password: &str| format!("authorization: Basic {}\r\n", STANDARD.encode(format!("ann:{password}")));
+    let manage = |password: &str| request(ports.management, "GET /api/whoami", &basic(password), "").status;
+    wait_until("the node checks passwords", || manage("first") == 401).await;
+    let start = Instant::now();
+    for round in 0..4 {
+        assert_eq!(manage(&format!("a{round}")), 401);
+        let header = basic(&format!("b{round}"));
+        assert_eq!(request(ports.ibmmq, "GET /ibmmq/rest/v3/login", &header, "").status, 401);
+        let form = format!("user=ann&password=c{round}");
+        assert_eq!(request(ports.console, "POST /sign-in", SAME_ORIGIN, &form).status, 401);
+        fixture.client(1, "ann", &format!("d{round}")).send("jobs", ["x"]).await.expect_err("it is wrong");
+    }
+    // Eleven of the sixteen do not wait. A slow machine only adds to this.
+    assert!(start.elapsed() >= Duration::from_secs(5));
+    fixture.client(1, "ann", ANN).send("jobs", ["x"]).await.expect("nothing is locked");
 }
