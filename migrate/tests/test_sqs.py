@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import os
 import socket
 import subprocess
 import sys
@@ -152,6 +153,8 @@ def test_refused_and_delayed_messages_stay_at_the_source(source, migration):
         source.send_message(QueueUrl=url, MessageBody="1", **options)
     report = migration("odd").run("--yes", status=1)
     assert "stays at the source" in report["problems"][0]
+    copy = report["problems"][0].split("with a copy in ")[1].split(": ")[0]
+    assert os.stat(copy).st_mode & 0o777 == 0o600
     assert [(row["left_at_source"], row["in_phalanx"]) for row in report["queues"]] == [(2, 2)]
 
 
