@@ -77,6 +77,8 @@ def check_options(phalanx: str, render: Callable[..., str], work: Path) -> None:
         "access.secret=,config.access.enabled=true,config.access.administrators=cert:ops",
         "config.access.token_keys=/etc/phalanx-secrets/unlisted/keys",
         "tls.secret=,access.secret=,tls.gatewaySecret=public",
+        "config.access.oidc.issuer=https://id.example,config.access.oidc.ca=/etc/phalanx-secrets/unlisted/ca",
+        "access.secret=,config.access.oidc.issuer=https://id.example",
         "config.cluster.replicas=5",
         "kafka.external.advertise=kafka.example.org:9094",
         "tls.clientCertificates=true,backup.to=s3://b/",
