@@ -37,10 +37,10 @@ pub struct Viewer {
 }
 
 impl Viewer {
-    pub fn new(Caller { name, revoked, .. }: Caller, client: Client) -> Arc<Self> {
+    pub fn new(caller: Caller, client: Client) -> Arc<Self> {
         Arc::new(Self {
-            name,
-            revoked,
+            name: caller.identity().map(str::to_owned),
+            revoked: caller.revoked,
             client,
             stats: QueueStatsReader::default(),
             frame: RecentRead(Mutex::default()),

@@ -32,7 +32,7 @@ pub struct OidcSection {
     pub role_claims: String,
     /// Time between two fetches of the issuer's keys.
     pub refresh_seconds: u64,
-    /// The scopes that a login asks for.
+    /// The scopes that the console asks for. Empty: they are chosen by what the issuer offers.
     pub scopes: String,
     /// The console's client at the issuer. Empty: the console offers no single sign-on.
     pub console_client_id: String,
@@ -55,7 +55,7 @@ impl Default for OidcSection {
             // Scopes are left out, because many issuers give each user any scope that it asks for.
             role_claims: "groups,roles,realm_access.roles".to_owned(),
             refresh_seconds: 60,
-            scopes: "openid profile email".to_owned(),
+            scopes: String::new(),
             console_client_id: String::new(),
             console_client_secret_file: PathBuf::new(),
             console_url: String::new(),
@@ -71,7 +71,7 @@ impl OidcSection {
         !self.issuer.is_empty()
     }
 
-    /// The scopes that a login asks for.
+    /// The scopes in `scopes`.
     #[must_use]
     pub fn scopes(&self) -> Vec<String> {
         items(&self.scopes).map(str::to_owned).collect()

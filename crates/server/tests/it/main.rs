@@ -58,6 +58,7 @@ mod search;
 mod selection_jobs;
 mod selectors;
 mod shards;
+mod single_sign_on;
 mod sleep;
 mod sparse_pages;
 mod standalone;

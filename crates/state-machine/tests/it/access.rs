@@ -255,3 +255,15 @@ fn s14_the_hash_of_a_password_is_not_shown() {
     let shown = format!("{:?}", Access { password: "$argon2id$secret".into(), ..entry("user:ann", 0) });
     assert!(shown.contains("has_password: true") && !shown.contains("secret"), "{shown}");
 }
+
+#[test]
+fn a_role_can_have_the_name_of_an_issuers_group_from_level_10_on() {
+    let mut driver = started(1);
+    let group = entry("role:/shop/org:Domain%20Users", 0);
+    assert!(invalid(put(&mut driver, group.clone())).contains("feature level 10"));
+    assert_eq!(driver.one(CommandKind::RaiseLevel(RaiseLevel { level: 10 })), Reply::Done);
+    assert_eq!(put(&mut driver, group), Reply::Done);
+    for name in ["role:a b", "role:a*", "role:a,b"] {
+        assert!(invalid(put(&mut driver, entry(name, 0))).contains("%20"), "{name}");
+    }
+}

@@ -63,10 +63,10 @@ impl SenderKey {
 
 /// Notes in new messages who sends them.
 pub(crate) async fn write(call: &Call, messages: &mut [Message]) -> Result<(), ApiError> {
-    let Some(name) = &call.caller else { return Ok(()) };
+    let Some(name) = call.caller.as_deref().map(phalanx_client::subject::name) else { return Ok(()) };
     let key = key(&call.state).await?;
     for message in messages {
-        message.headers.insert(headers::SENDER.to_owned(), name.clone().into());
+        message.headers.insert(headers::SENDER.to_owned(), name.to_owned().into());
         if let Some(key) = &key {
             key.prove(name, message);
         }

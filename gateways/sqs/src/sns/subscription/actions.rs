@@ -88,8 +88,9 @@ fn require_owner(
     subscription: &Subscription,
     operation: &'static str,
 ) -> Result<(), ApiError> {
-    let is_own =
-        subscription.subscriber == call.caller && call.may(AccessAction::Receive, &topic.client, &topic.name);
+    let is_own = subscription.subscriber.as_deref()
+        == call.caller.as_deref().map(phalanx_client::subject::name)
+        && call.may(AccessAction::Receive, &topic.client, &topic.name);
     let action = if is_own { AccessAction::Receive } else { AccessAction::Manage };
     call.require(action, &topic.client, &topic.name, operation)
 }

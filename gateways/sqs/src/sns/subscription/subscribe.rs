@@ -92,7 +92,7 @@ pub(super) async fn read(
         topic: topic.name.clone(),
         protocol,
         endpoint,
-        subscriber: call.caller.clone(),
+        subscriber: call.caller.as_deref().map(|caller| phalanx_client::subject::name(caller).to_owned()),
         base_url: call.base_url.clone(),
         is_pending,
         created_ms: unix_ms(SystemTime::now()),

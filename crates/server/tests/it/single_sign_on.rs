@@ -1,0 +1,213 @@
+//! Nodes with a small OpenID Connect issuer on loopback: its tokens bring roles, its keys rotate, and it fails.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use axum::routing::get;
+use axum::{Json, Router};
+use http::StatusCode;
+use parking_lot::Mutex;
+use phalanx_client::{Access, AccessAction, AccessRule, Client, ConditionKind, Error, QueueSettings};
+use phalanx_local_cluster::signer::{Signer, unsigned};
+use serde_json::{Value, json};
+use tokio::net::TcpListener;
+use tokio::time::Instant;
+
+use crate::access::{PASSWORD, denied, rule, user, with_access_rules};
+use crate::support::{SOON, TestCluster, eventually};
+
+struct LoopbackIssuer {
+    url: String,
+    served: Arc<Mutex<ServedKeys>>,
+}
+
+#[derive(Default)]
+struct ServedKeys {
+    /// `None`: the issuer is down.
+    key_set: Option<Value>,
+    fetch_count: u64,
+}
+
+impl LoopbackIssuer {
+    /// It is down until it has published keys.
+    async fn start() -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let document = json!({
+            "issuer": url,
+            "authorization_endpoint": format!("{url}/authorize"),
+            "jwks_uri": format!("{url}/keys"),
+            "response_types_supported": ["code"],
+            "subject_types_supported": ["public"],
+            "id_token_signing_alg_values_supported": ["ES256"],
+        });
+        let served = Arc::new(Mutex::new(ServedKeys::default()));
+        let shared = Arc::clone(&served);
+        let keys = move || {
+            let mut served = shared.lock();
+            served.fetch_count += 1;
+            std::future::ready(served.key_set.clone().map(Json).ok_or(StatusCode::SERVICE_UNAVAILABLE))
+        };
+        let discovery = move || std::future::ready(Json(document.clone()));
+        let router: Router = Router::new()
+            .route("/.well-known/openid-configuration", get(discovery))
+            .route("/keys", get(keys));
+        tokio::spawn(async move { axum::serve(listener, router).await });
+        Self { url, served }
+    }
+
+    fn publish(&self, signers: &[&Signer]) {
+        // Keycloak lists a key for encryption too.
+        let mut keys =
+            vec![json!({ "kty": "RSA", "use": "enc", "alg": "RSA-OAEP", "n": "AQAB", "e": "AQAB" })];
+        for signer in signers {
+            keys.push(serde_json::from_str::<Value>(&signer.keys()).unwrap()["keys"][0].take());
+        }
+        self.served.lock().key_set = Some(json!({ "keys": keys }));
+    }
+
+    fn claims(&self, groups: &[&str]) -> Value {
+        let end = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() + 3_600;
+        json!({ "iss": self.url, "aud": "phalanx", "sub": "ann", "exp": end, "groups": groups })
+    }
+
+    fn cluster(&self, nodes: u64, dir: &Path) -> TestCluster {
+        let mut cluster = with_access_rules(TestCluster::new(nodes), nodes, dir, "");
+        for id in 1..=nodes {
+            let oidc = &mut cluster.config_mut(id).access.oidc;
+            oidc.issuer.clone_from(&self.url);
+            oidc.refresh_seconds = 3_600;
+        }
+        cluster
+    }
+}
+
+/// Starts the nodes, and returns an administrator. `role:dev` may use the queue `q`, and `role:guest` must not.
+async fn start(cluster: &mut TestCluster) -> Client {
+    cluster.start_all().await;
+    let root = user(cluster, 1, "administrator", PASSWORD).await.unwrap();
+    root.admin().create_queue("q", QueueSettings::default()).await.unwrap();
+    for (name, deny) in [("role:dev", false), ("role:guest", true)] {
+        let rules = vec![AccessRule { deny, ..rule(&[AccessAction::Send, AccessAction::Receive], "q") }];
+        root.admin()
+            .put_access(Access { name: name.into(), rules, ..Access::default() }, None)
+            .await
+            .unwrap();
+    }
+    root
+}
+
+async fn send(client: &Client, token: String) -> Result<(), Error> {
+    client.with_token(move || token.clone()).send("q", ["one"]).await.map(drop)
+}
+
+async fn wait_for_outage(root: &Client, is_expected: bool) {
+    eventually("the health shows the issuer's state", async || {
+        let conditions = root.admin().report_of(1).await.ok()?.conditions;
+        let is_reported = conditions.iter().any(|one| one.kind == ConditionKind::IssuerUnreachable);
+        (is_reported == is_expected).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_valid_token_has_its_own_roles_through_every_node() {
+    let (dir, issuer) = (tempfile::tempdir().unwrap(), LoopbackIssuer::start().await);
+    let (signer, in_file) = (Signer::new("a"), Signer::new("file"));
+    issuer.publish(&[&signer]);
+    let mut cluster = issuer.cluster(3, dir.path());
+    let file = dir.path().join("keys.json");
+    std::fs::write(&file, in_file.keys()).unwrap();
+    cluster.config_mut(1).access.token_keys = file;
+    let root = start(&mut cluster).await;
+    let good = issuer.claims(&["dev"]);
+    for node in 1..=3 {
+        let client = user(&cluster, node, "administrator", PASSWORD).await.unwrap();
+        send(&client, signer.sign(&good)).await.unwrap();
+        denied(send(&client, signer.sign(&issuer.claims(&[]))).await, "token:ann may not");
+        denied(send(&client, signer.sign(&issuer.claims(&["dev", "guest"]))).await, "token:ann may not");
+    }
+    let token = signer.sign(&good);
+    let check = root.with_token(move || token.clone()).admin().check_access(None, &[]).await.unwrap();
+    assert_eq!(check.subject, "token:ann role:dev");
+
+    let with = |claim: &str, value: Value| {
+        let mut claims = good.clone();
+        claims[claim] = value;
+        claims
+    };
+    let of_another_issuer = with("iss", json!("https://id.example"));
+    for (token, why) in [
+        (signer.sign(&with("exp", json!(1_000))), "expired"),
+        (signer.sign(&with("aud", json!("other"))), "audience"),
+        (signer.sign(&of_another_issuer), "not valid"),
+        (format!("{}.", unsigned(&json!({ "alg": "none" }), &good)), "no signed token"),
+        (format!("{}.", unsigned(&json!({ "alg": "HS256" }), &good)), "signed by nobody"),
+        (Signer::new("a").sign(&good), "signed by nobody"),
+        // The file's keys prove names as before, but neither tokens of the issuer nor roles.
+        (in_file.sign(&good), "signed by nobody"),
+        (in_file.sign(&of_another_issuer), "token:ann may not"),
+        (in_file.token("ann role:dev", 3_600), "without spaces"),
+    ] {
+        denied(send(&root, token).await, why);
+    }
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_key_works_at_once_and_a_withdrawn_one_ends_its_sessions() {
+    let (dir, issuer) = (tempfile::tempdir().unwrap(), LoopbackIssuer::start().await);
+    let [old, new, unknown] = ["old", "new", "unknown"].map(Signer::new);
+    issuer.publish(&[&old]);
+    let began_at = Instant::now();
+    let mut cluster = issuer.cluster(1, dir.path());
+    let root = start(&mut cluster).await;
+    let claims = issuer.claims(&["dev"]);
+    let token = old.sign(&claims);
+    let login = cluster.node(1).gateway_access().log_in("", &token, None).await.unwrap().unwrap();
+    assert_eq!(login.name, "token:ann role:dev");
+    let ann = root.with_token(move || token.clone());
+    let mut consumer = ann.consumer("q").open().await.unwrap();
+
+    issuer.publish(&[&old, &new]);
+    send(&root, new.sign(&claims)).await.unwrap();
+    consumer.next().await.expect("open").unwrap().ack().await.unwrap();
+    assert!(!login.revoked.is_cancelled());
+
+    issuer.publish(&[&new]);
+    for outcome in futures::future::join_all((0..50).map(|_| send(&root, unknown.sign(&claims)))).await {
+        denied(outcome, "signed by nobody");
+    }
+    let fetch_count = issuer.served.lock().fetch_count;
+    assert!(fetch_count <= began_at.elapsed().as_secs() + 1, "{fetch_count} fetches");
+    assert!(login.revoked.is_cancelled());
+    let ended = tokio::time::timeout(SOON, consumer.next()).await.expect("it ends");
+    denied(ended.expect("it says why"), "signed");
+    denied(send(&root, old.sign(&claims)).await, "signed by nobody");
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_issuer_that_is_down_stops_no_start_ends_no_session_and_lets_nobody_in() {
+    let (dir, issuer) = (tempfile::tempdir().unwrap(), LoopbackIssuer::start().await);
+    let (signer, claims) = (Signer::new("a"), issuer.claims(&["dev"]));
+    let mut cluster = issuer.cluster(1, dir.path());
+    cluster.config_mut(1).access.oidc.refresh_seconds = 1;
+    let root = start(&mut cluster).await;
+    let gateway = cluster.node(1).gateway_access();
+    wait_for_outage(&root, true).await;
+    assert!(gateway.log_in("", &signer.sign(&claims), None).await.is_err());
+
+    issuer.publish(&[&signer]);
+    wait_for_outage(&root, false).await;
+    let login = gateway.log_in("", &signer.sign(&claims), None).await.unwrap().unwrap();
+
+    issuer.served.lock().key_set = None;
+    wait_for_outage(&root, true).await;
+    assert!(!login.revoked.is_cancelled());
+    send(&root, signer.sign(&claims)).await.unwrap();
+    denied(send(&root, Signer::new("a").sign(&claims)).await, "signed by nobody");
+    assert!(gateway.log_in("", &Signer::new("b").sign(&claims), None).await.is_err());
+    cluster.stop_all().await;
+}
