@@ -1,4 +1,4 @@
-//! Nodes with a small OpenID Connect issuer on loopback: its tokens bring roles, its keys rotate, and it fails.
+//! Nodes with an OpenID Connect issuer on loopback: its tokens bring roles, its keys rotate, and it fails.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -83,7 +83,7 @@ impl LoopbackIssuer {
     }
 }
 
-/// Starts the nodes, and returns an administrator. `role:dev` may use the queue `q`, and `role:guest` must not.
+/// Starts the nodes, and returns an administrator. `role:dev` may use `q`, and `role:guest` must not.
 async fn start(cluster: &mut TestCluster) -> Client {
     cluster.start_all().await;
     let root = user(cluster, 1, "administrator", PASSWORD).await.unwrap();

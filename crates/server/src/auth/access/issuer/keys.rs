@@ -63,7 +63,7 @@ impl IssuerKeys {
         self.last_fetch.borrow().failure.clone()
     }
 
-    /// Waits for a fetch that begins after this call, since an earlier one can miss a new key. Returns whether
+    /// Waits for a fetch that begins after this call, as an earlier one can miss a new key. Returns whether
     /// it has succeeded in time.
     pub(super) async fn refresh(&self) -> bool {
         let asked_at = Some(Instant::now());
