@@ -1,0 +1,209 @@
+"""The audit file, `access export` and masked secrets, with real clients. Run it with `.ci/run audit`."""
+
+import json
+import ssl
+import subprocess
+import threading
+from base64 import b64encode
+from contextlib import closing
+from http.client import HTTPConnection, HTTPSConnection
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import pytest
+from botocore.exceptions import ClientError
+from confluent_kafka.admin import AclBinding, AdminClient
+from google.api_core.exceptions import InvalidArgument
+from phalanx import Invalid
+from phalanx_harness import ADMINISTRATOR, PASSWORD, TIMEOUT_S, Login, free_ports
+from protocols import GATEWAYS, PROTOCOLS, GatewayCluster, Kafka, PubSub, Sqs
+
+#: Every secret of these tests begins with it.
+SECRET = "s3cret"
+OBSERVER = Login("observer", PASSWORD)
+PUSH = "projects/default/subscriptions/push"
+
+pytestmark = pytest.mark.filterwarnings("ignore:.*BlockingConnection:DeprecationWarning")
+
+
+class Hook(BaseHTTPRequestHandler):
+    def do_POST(self):
+        self.rfile.read(int(self.headers["Content-Length"]))
+        self.send_response(204)
+        self.end_headers()
+
+
+@pytest.fixture(scope="module")
+def hook():
+    with ThreadingHTTPServer(("127.0.0.1", 0), Hook) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        yield f"127.0.0.1:{server.server_port}"
+        server.shutdown()
+
+
+class AuditedCluster(GatewayCluster):
+    def __init__(self, binary, hook):
+        keys = {"sqs": f"http_hosts = '{hook}'", "pubsub": f"push_hosts = '{hook}'"}
+        super().__init__(binary, keys, nodes=(1,), shards=1, audit_file=True, console="audit")
+        own = [self.client_ports, self.peer_ports, self.admin_ports, self.console_ports, self._ports]
+        taken = {port for ports in own for port in ports.values()}
+        self.management_port = min(set(free_ports(len(taken) + 1)) - taken)
+        self._keys["amqp"] = f"management_listen = '127.0.0.1:{self.management_port}'"
+
+    def lines(self, **wanted):
+        lines = map(json.loads, self._audit.read_text().split("\n")[:-1])
+        return [line for line in lines if wanted.items() <= line.items()]
+
+    def text(self, *words, login=None):
+        """Standard output and standard error of a command with its default output."""
+        options = {"env": self.environment(login), "capture_output": True, "text": True, "timeout": TIMEOUT_S}
+        ran = subprocess.run([self.binary, *words], **options)
+        assert ran.returncode == 0, ran.stderr
+        return ran.stdout, ran.stderr
+
+    def put(self, path, body):
+        """A request to RabbitMQ's management API."""
+        tls = ssl.create_default_context(cafile=self.authority)
+        login = b64encode(":".join(ADMINISTRATOR).encode()).decode()
+        headers = {"Authorization": f"Basic {login}", "Content-Type": "application/json"}
+        with closing(HTTPSConnection("127.0.0.1", self.management_port, context=tls)) as connection:
+            connection.request("PUT", f"/api/{path}", json.dumps(body), headers)
+            response = connection.getresponse()
+            assert response.status < 300, response.read()
+
+    def key(self, user):
+        key = self.ask("access", "key", f"user:{user}")
+        return Login(key["id"], key["secret"])
+
+    def pubsub(self, user):
+        return PubSub(self, self.ask("access", "key", f"user:{user}", "--google", self.address("pubsub")))
+
+
+@pytest.fixture(scope="module")
+def nodes(phalanx, hook):
+    with AuditedCluster(phalanx, hook) as cluster:
+        cluster.create_user(OBSERVER.name, [("allow", "observe", "*")])
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def topic(nodes, hook):
+    """Makes a push subscription, and a topic of SNS whose endpoints differ only in their tokens."""
+    nodes.put("global-parameters/vault", {"value": SECRET})
+    with nodes.pubsub("administrator") as google, Sqs(nodes, nodes.key("administrator")) as aws:
+        news = google.publisher.create_topic(name="projects/default/topics/news").name
+        config = {"push_endpoint": f"http://ann:{SECRET}@{hook}/push?token={SECRET}"}
+        google.subscriber.create_subscription(name=PUSH, topic=news, push_config=config)
+        arn = aws.sns.create_topic(Name="alerts")["TopicArn"]
+        for number in range(2):
+            aws.sns.subscribe(TopicArn=arn, Protocol="http", Endpoint=f"http://{hook}/sns?token={SECRET}{number}")
+        return arn
+
+
+@pytest.mark.parametrize(("protocol", "kind"), list(zip(GATEWAYS, PROTOCOLS)))
+def test_a_client_has_a_login_and_all_its_lines_have_its_address(nodes, protocol, kind):
+    who = f"user:{kind.name}"
+    with kind(nodes, kind.create_user(nodes)) as client:
+        client.create()
+        for _ in range(5):
+            client.send(["one"])
+        nodes.ask("access", "deny", who, "send", "*")
+        with pytest.raises(Exception):  # noqa: B017 (each client has its own)
+            client.send(["two"])
+    # A period may end between two requests.
+    assert len(nodes.lines(who=who, action="logged in", protocol=protocol)) in (1, 2)
+    assert nodes.lines(who=who, outcome="refused")
+    assert [line for line in nodes.lines(who=who) if not line.get("address", "").startswith("127.")] == []
+
+
+def test_a_login_to_the_console_has_a_line(nodes):
+    with closing(HTTPConnection("127.0.0.1", nodes.console_ports[1])) as connection:
+        headers = {"Sec-Fetch-Site": "same-origin", "Content-Type": "application/x-www-form-urlencoded"}
+        connection.request("POST", "/sign-in", f"user={OBSERVER.name}&password={PASSWORD}", headers)
+        assert connection.getresponse().getheader("Set-Cookie")
+    (line,) = nodes.lines(who="user:observer", action="logged in", protocol="console")
+    assert line["address"].startswith("127.")
+
+
+def test_the_file_says_what_a_change_changed(nodes):
+    nodes.ask("access", "allow", "user:ann", "send", "pay*")
+    nodes.ask("access", "limit", "user:ann", "--calls", "5")
+    nodes.ask("access", "delete", "user:ann")
+    for length in (1, 2):
+        nodes.put("policies/%2F/short", {"pattern": "^short", "definition": {"max-length": length}})
+    assert [line["detail"] for line in nodes.lines(action="change", object="user:ann", result="ok")] == [
+        "+allow send pay* in default",
+        "calls: none -> 5",
+        "-allow send pay* in default, calls: 5 -> none",
+    ]
+    after, before = nodes.lines(action="change", call="amqp/policy.put")[-1]["detail"].split("; was ")
+    assert '"max-length":2' in after and '"max-length":1' in before
+
+
+def test_an_export_of_access_brings_back_what_gateways_made(nodes):
+    nodes.put("users/carl", {"password": PASSWORD, "tags": "administrator"})
+    # The expressions are stored in parts, of which one ends in a star.
+    nodes.put("permissions/%2F/carl", {"configure": "a*" * 150, "write": '^"x', "read": ".*"})
+    with Kafka(nodes, nodes.key("administrator")) as kafka:
+        admin = AdminClient(kafka.settings)
+        acl = AclBinding("TOPIC", "clicks", "LITERAL", "User:kay", "*", "READ", "ALLOW")
+        admin.create_acls([acl])[acl].result(TIMEOUT_S)
+    before = nodes.ask("access", "list")
+    toml, notes = nodes.text("access", "export")
+    assert "passwords" in notes
+    for file in (toml, json.dumps(nodes.ask("access", "export"))):
+        assert nodes.ask("access", "apply", "-f", "-", "--prune", "-N", "other", stdin=file) == []
+    assert "cut off" in nodes.run("access", "apply", "-f", "-", stdin=toml[: len(toml) // 2]).stderr
+    for user in ("user:carl", "user:kay"):
+        nodes.ask("access", "delete", user)
+    nodes.ask("access", "apply", "-f", "-", stdin=toml)
+    nodes.set_password("carl", PASSWORD)
+    assert nodes.ask("access", "list") == before
+
+
+def test_an_observer_reads_no_secret(nodes, topic):
+    seen = [nodes.text("export", "--with-secrets", login=OBSERVER), nodes.lines(), nodes.ask("audit")]
+    for command in ("queue info /push", "object info pubsub.subscription push", "object list sqs.subscription"):
+        seen.append(nodes.ask(*command.split(), login=OBSERVER))
+    with nodes.pubsub(OBSERVER.name) as google, Sqs(nodes, nodes.key(OBSERVER.name)) as aws:
+        seen.append(google.subscriber.get_subscription(subscription=PUSH))
+        seen.append(list(google.subscriber.list_subscriptions(project="projects/default")))
+        seen.append(aws.sns.list_subscriptions_by_topic(TopicArn=topic))
+    with nodes.native_client(OBSERVER) as client:
+        seen.append([one.annotations for one in client.admin.list_subscriptions("")])
+        seen.append([record.value for record in client.records.list("~gateway.amqp")])
+    assert [one for one in seen if SECRET in str(one)] == []
+
+
+def test_a_masked_export_keeps_the_stored_secrets_and_is_never_stored(nodes, topic):
+    whole, _ = nodes.text("export", "--with-secrets")
+    masked, notes = nodes.text("export")
+    assert whole.count(SECRET) == 4 and SECRET not in masked + notes and "--with-secrets" in notes
+    for file in (whole, masked):
+        assert nodes.ask("apply", "-f", "-", "--prune", stdin=file)["steps"] == []
+    assert nodes.ask("export", login=OBSERVER)["sqs"] == nodes.ask("export")["sqs"]
+    for path in ("/push?", "/sns?"):
+        refused = nodes.run("apply", "-f", "-", "--prune", "--yes", stdin=masked.replace(path, "/other?"))
+        assert refused.returncode == 1 and "--with-secrets" in refused.stderr
+    edited = nodes.ask("export")
+    next(one for one in edited["pubsub"]["subscription"] if one["name"] == "push")["ackDeadlineSeconds"] = 99
+    edited["sqs"]["subscription"][0]["Attributes"] = {"RawMessageDelivery": "true"}
+    steps = nodes.ask("apply", "-f", "-", stdin=json.dumps(edited))["steps"]
+    assert [step["action"] for step in steps] == ["update"] * 2 and SECRET not in str(steps)
+    assert nodes.text("export", "--with-secrets")[0].count(SECRET) == 4
+
+
+def test_what_an_observer_has_read_can_be_written_back(nodes, topic, hook):
+    with nodes.pubsub(OBSERVER.name) as reader, nodes.pubsub("administrator") as writer:
+        read = reader.subscriber.get_subscription(subscription=PUSH)
+        writer.subscriber.modify_push_config(subscription=PUSH, push_config=read.push_config)
+        with nodes.native_client(OBSERVER) as observer, nodes.native_client() as manager:
+            row = observer.admin.get_subscription("", "push")
+            manager.admin.update_subscription("", "push", row.settings, annotations=row.annotations)
+            moved = {key: value.replace(b"/push?", b"/other?") for key, value in row.annotations.items()}
+            with pytest.raises(Invalid):
+                manager.admin.update_subscription("", "push", row.settings, annotations=moved)
+        assert writer.subscriber.get_subscription(subscription=PUSH).push_config.push_endpoint.count(SECRET) == 2
+        with pytest.raises(InvalidArgument):
+            writer.subscriber.create_subscription(name=f"{PUSH}2", topic=read.topic, push_config=read.push_config)
+    with Sqs(nodes, nodes.key("administrator")) as aws, pytest.raises(ClientError, match="InvalidParameter"):
+        aws.sns.subscribe(TopicArn=topic, Protocol="http", Endpoint=f"http://{hook}/sns?token=****")
