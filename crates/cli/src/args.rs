@@ -11,6 +11,7 @@ mod every_option;
 #[cfg(test)]
 mod golden;
 mod import;
+mod login;
 mod message;
 mod object;
 mod policy;
@@ -41,6 +42,7 @@ pub use cluster::{
 };
 pub use dev::{DevArgs, Preset, url_host};
 pub use import::ImportCommand;
+pub use login::LoginArgs;
 pub use message::{ConsumeArgs, ReceiveArgs, ReplyArgs, RequestArgs, SendArgs, SubscribeArgs};
 pub use object::{
     ConnectionCommand, ExchangeCommand, ExportArgs, FindArgs, GroupCommand, ObjectChangeArgs, ObjectCommand,
@@ -227,6 +229,10 @@ pub enum Command {
     /// Save clusters under names, and choose the one to use.
     #[command(subcommand, alias = "contexts")]
     Context(ContextCommand),
+    /// Log in to the cluster of a context with single sign-on.
+    Login(LoginArgs),
+    /// End that login, and delete its tokens.
+    Logout,
     /// Print a completion script for a shell.
     #[command(alias = "completion")]
     Completions {

@@ -17,6 +17,7 @@ use tonic::transport::{Certificate, ClientTlsConfig, Identity};
 use crate::absence::WhenAbsent;
 use crate::args::CommonArgs;
 use crate::files::{self, path_error};
+use crate::saved_login::LoginFolder;
 use crate::terminal::output::Failure;
 
 /// Default time limit of one request, seconds.
@@ -105,6 +106,11 @@ impl Login {
 
     fn is_empty(&self) -> bool {
         *self == Self::default()
+    }
+
+    /// Whether there are credentials. They win over those of `phalanx login`.
+    pub fn names_caller(&self) -> bool {
+        self.user.is_some() || self.token_file.is_some()
     }
 
     /// Reads the credentials.
@@ -217,6 +223,8 @@ pub struct ClusterConnection {
     pub tls: TlsFiles,
     /// How the user logs in.
     pub login: Login,
+    /// Where `phalanx login` keeps the tokens of the context; `None` without a context.
+    pub saved_login: Option<LoginFolder>,
 }
 
 impl ClusterConnection {
@@ -225,7 +233,12 @@ impl ClusterConnection {
     /// # Errors
     /// If the context does not exist, or a file cannot be read.
     pub fn of(common: &CommonArgs) -> Result<Self, Failure> {
-        Self::resolve(common, |name| env::var(name).ok().filter(|value| !value.is_empty()), Contexts::load)
+        let variable = |name: &str| env::var(name).ok().filter(|value| !value.is_empty());
+        let mut found = Self::resolve(common, variable, Contexts::load)?;
+        if let Some(name) = &found.context {
+            found.saved_login = Some(LoginFolder::new(name, &found.servers, found.tls.ca.as_deref())?);
+        }
+        Ok(found)
     }
 
     fn resolve(
@@ -274,6 +287,7 @@ impl ClusterConnection {
             when_absent,
             tls,
             login,
+            saved_login: None,
         })
     }
 }

@@ -13,6 +13,7 @@ mod files;
 mod gateway_data;
 mod object_kinds;
 mod resources;
+mod saved_login;
 mod settings;
 mod terminal;
 mod usage;
@@ -48,6 +49,7 @@ fn main() -> ExitCode {
     let common = cli.common.clone();
     let explain = |failure| runtime.block_on(command::topic::partitioned::explain(failure, &common));
     let outcome = runtime.block_on(run(cli)).map_err(explain);
+    saved_login::finish_refresh();
     // A read of standard input may block forever. The process does not wait for it.
     runtime.shutdown_background();
     match outcome {
@@ -123,6 +125,8 @@ async fn run(cli: Cli) -> Outcome {
         Command::Console(args) => command::console::run(args, &common).await,
         Command::Bench(args) => command::bench::run(args, &common).await,
         Command::Context(context) => command::context::run(context, &common),
+        Command::Login(args) => command::login::login(args, &common).await,
+        Command::Logout => command::login::logout(&common).await,
         Command::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Cli::command(), "phalanx", &mut script);

@@ -7,8 +7,9 @@
 //! | `changes/` | what changes something: a form that says what will happen, and the function that does it |
 //! | `html/` | what pages are made of: frame, charts, message bodies, numbers and times |
 //!
-//! Invariants: a `GET` changes nothing. Every call is made in the name of the person who asks. What users
-//! wrote reaches a page only as escaped text. Every address in a page is relative.
+//! Invariants: a `GET` changes nothing but a session. Every call of a page is made in the name of the person
+//! who asks. What users wrote reaches a page only as escaped text. Every address in a page is relative,
+//! except those of single sign-on.
 //!
 //! This crate knows the public API, and nothing of the server behind it. It knows no protocol either:
 //! gateways describe their objects, and `objects.rs` asks them.
@@ -41,6 +42,7 @@ use crate::queue_labels::QueueLabels;
 use crate::web::notices::Notices;
 use crate::web::session::Sessions;
 pub use crate::web::session::{KeyAnnouncer, SignIn};
+pub use crate::web::sign_on::SingleSignOn;
 
 /// A browser opens six connections. A form has at most one message body, which takes three times its size.
 const LIMITS: HttpLimits = HttpLimits { connections: 512, body_bytes: 4 << 20, body_copies: 3 };
@@ -64,6 +66,8 @@ pub struct ConsoleOptions {
     pub protocols: Protocols,
     /// Where requests and pages count.
     pub memory: MemoryShare,
+    /// The issuer at which people may sign in. It goes with [`SignIn::Accounts`].
+    pub single_sign_on: Option<SingleSignOn>,
 }
 
 /// The console of one cluster. Clones share sessions and jobs.

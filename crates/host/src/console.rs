@@ -3,10 +3,11 @@
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 
-use phalanx_console::{Console, ConsoleOptions, SignIn};
+use phalanx_console::{Console, ConsoleOptions, SignIn, SingleSignOn};
 use phalanx_gateway::{Callers, Listener};
+use phalanx_oidc::login::{FlowError, LoginClient};
 use phalanx_server::RunningNode;
-use phalanx_server::config::ConsoleSection;
+use phalanx_server::config::{ConsoleSection, OidcSection};
 
 use crate::directory::NodeDirectory;
 use crate::node::local_client;
@@ -59,7 +60,10 @@ impl Services {
         let mut options = ConsoleOptions::default();
         options.cluster_name.clone_from(&section.name);
         // Two port forwards to the same port of different clusters or nodes share the cookies of `localhost`.
-        options.instance = format!("{:x}-{}", node.state().identity.plan.cluster.lo, node.state().node());
+        let cluster = format!("{:x}", node.state().identity.plan.cluster.lo);
+        options.instance = format!("{cluster}-{}", node.state().node());
+        options.single_sign_on =
+            single_sign_on(&config.access.oidc, &cluster).map_err(|error| Error::of("access.oidc", error))?;
         let as_peer = config.peers.iter().filter(|peer| peer.id == config.node.id).map(|peer| &peer.client);
         let mut addresses = std::iter::once(&config.client.advertise).chain(as_peer);
         options
@@ -69,6 +73,18 @@ impl Services {
         self.serve_console(options, sign_in, listener(bound, section.has_tls()));
         Ok(())
     }
+}
+
+fn single_sign_on(oidc: &OidcSection, cluster: &str) -> Result<Option<SingleSignOn>, FlowError> {
+    if oidc.console_client_id.is_empty() {
+        return Ok(None);
+    }
+    let ca = Some(oidc.ca.as_path()).filter(|path| !path.as_os_str().is_empty());
+    let mut client = LoginClient::new(&oidc.issuer, ca, &oidc.console_client_id, &oidc.scopes())?;
+    if !oidc.console_client_secret_file.as_os_str().is_empty() {
+        client = client.with_secret_file(&oidc.console_client_secret_file)?;
+    }
+    Ok(Some(SingleSignOn::new(client, &oidc.console_url, cluster)))
 }
 
 /// Binds the customary address, or any free port on loopback if that is taken.

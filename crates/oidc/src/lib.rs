@@ -5,6 +5,7 @@
 mod discovery;
 mod error;
 mod http;
+pub mod login;
 
 pub use discovery::{IssuerEndpoints, IssuerMetadata};
 pub use error::IssuerError;

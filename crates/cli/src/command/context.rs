@@ -62,6 +62,7 @@ pub fn run(command: ContextCommand, common: &CommonArgs) -> Outcome {
         }
         ContextCommand::Remove { name } => {
             contexts.get(&name)?;
+            crate::saved_login::forget(&name)?;
             contexts.contexts.remove(&name);
             contexts.current.take_if(|current| *current == name);
             format!("context {name} is deleted")

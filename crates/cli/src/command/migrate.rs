@@ -4,7 +4,8 @@ use std::env;
 use std::ffi::OsString;
 use std::io::ErrorKind;
 use std::os::unix::process::CommandExt as _;
-use std::process::Command;
+use std::path::Path;
+use std::process::{Command, Stdio};
 
 use clap::{CommandFactory as _, Parser as _};
 
@@ -26,11 +27,13 @@ pub fn run(words: &[OsString]) -> Outcome {
     let binary = env::current_exe().map_err(|error| Failure::new(format!("cannot find myself: {error}")))?;
     let beside = binary.with_file_name(PROGRAM);
     let mut command = Command::new(if beside.is_file() { beside } else { PROGRAM.into() });
-    command.args(own).env("PHALANX_BINARY", binary);
+    command.args(own).env("PHALANX_BINARY", &binary);
     if matches!(common.output, OutputFormat::Json) {
         command.arg("--output=json");
     }
-    pass_connection(&mut command, ClusterConnection::of(&common)?);
+    let mut connection = ClusterConnection::of(&common)?;
+    use_saved_login(&mut connection, &binary)?;
+    pass_connection(&mut command, connection);
     // Not a child process: signals, and a kill, must reach the program.
     let error = command.exec();
     Err(Failure::new(match error.kind() {
@@ -59,6 +62,25 @@ fn split_shared_options(words: &[OsString]) -> (Vec<OsString>, Vec<OsString>) {
         }
     }
     (shared, own)
+}
+
+/// The program reads its token file before each call. A child keeps that fresh until the program ends.
+fn use_saved_login(connection: &mut ClusterConnection, binary: &Path) -> Outcome {
+    let Some(folder) = &connection.saved_login else { return Ok(()) };
+    if connection.login.names_caller() || folder.fresh_token()?.is_none() {
+        return Ok(());
+    }
+    let mut refresher = Command::new(binary);
+    refresher.arg("login").arg(format!("--context={}", folder.context));
+    refresher.arg(format!("--refresh-for={}", std::process::id()));
+    if let Some(ca) = &connection.tls.ca {
+        refresher.arg("--ca").arg(ca);
+    }
+    // In a group of its own, so that the program still has a token while it winds down after Ctrl-C.
+    refresher.process_group(0).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    refresher.spawn().map(drop)?;
+    connection.login.token_file = Some(folder.token_file());
+    Ok(())
 }
 
 fn pass_connection(command: &mut Command, connection: ClusterConnection) {

@@ -11,6 +11,7 @@ pub mod demo;
 pub mod dev;
 pub mod export;
 pub mod import;
+pub mod login;
 pub mod man;
 pub mod migrate;
 pub mod namespace;
@@ -90,7 +91,10 @@ pub fn client_builder(destination: &ClusterConnection) -> Result<ClientBuilder, 
         // If the file cannot be read at the moment, the token is empty, and the cluster answers that it is
         // wrong.
         Some(Credentials::Token(file)) => builder.token(move || read_secret(&file).unwrap_or_default()),
-        None => builder,
+        None => match destination.saved_login.clone() {
+            Some(folder) if folder.activate()? => builder.token(move || folder.token()),
+            _ => builder,
+        },
     })
 }
 

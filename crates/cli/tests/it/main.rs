@@ -23,9 +23,12 @@ mod golden;
 mod guards;
 mod health;
 mod holds;
+#[path = "../../../oidc/tests/issuer/mod.rs"]
+mod issuer;
 mod kill;
 mod ledger;
 mod load;
+mod login;
 mod membership;
 mod message_files;
 mod offsets;

@@ -12,11 +12,13 @@ pub mod request;
 mod routes;
 pub mod session;
 mod sign_in;
+pub mod sign_on;
 pub mod viewer;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use http::{Method, Request, Response, StatusCode};
 
 use crate::ConsoleState;
@@ -28,6 +30,7 @@ use request::PageRequest;
 pub async fn respond(console: &Arc<ConsoleState>, request: Request<Bytes>) -> Response<Bytes> {
     let mut response = route(console, &request).await;
     reply::add_security_headers(response.headers_mut());
+    reply::add_transport_security(request.headers(), console.options.is_tls, response.headers_mut());
     response
 }
 
@@ -43,9 +46,13 @@ async fn route(console: &Arc<ConsoleState>, request: &Request<Bytes>) -> Respons
     let is_post = request.method() == Method::POST;
     let query = request.uri().query().unwrap_or_default();
     let params = Params::parse(query, if is_post { request.body() } else { b"" });
-    match page {
-        "sign-in" => return sign_in::sign_in(console, request, &params).await,
-        "sign-out" if is_post => return sign_in::sign_out(console, request),
+    match (page, &console.sessions.sign_on) {
+        ("sign-in", _) => return sign_in::sign_in(console, request, &params).await,
+        ("sign-out", _) if is_post => return sign_in::sign_out(console, request).boxed().await,
+        (sign_on::BEGIN_PAGE, Some(sessions)) => {
+            return sessions.begin(console, request, params.text("next")).boxed().await;
+        }
+        (sign_on::CALLBACK_PAGE, Some(sessions)) => return sessions.finish(console, request).boxed().await,
         _ => {}
     }
     let Some(viewer) = console.sessions.viewer(request).await else {

@@ -1,7 +1,7 @@
 //! What a page function returns, and the HTTP responses that are made of it.
 
 use bytes::Bytes;
-use http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE, LOCATION};
+use http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE, LOCATION, STRICT_TRANSPORT_SECURITY};
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use maud::Markup;
 
@@ -17,6 +17,9 @@ const SECURITY_HEADERS: [(&str, &str); 4] = [
     ("referrer-policy", "same-origin"),
     ("cross-origin-resource-policy", "same-origin"),
 ];
+
+/// One year. Other hosts below the console's name are not ours to decide on.
+const TRANSPORT_SECURITY: &str = "max-age=31536000";
 
 pub enum Reply {
     Page(Page),
@@ -80,6 +83,16 @@ pub fn add_security_headers(headers: &mut HeaderMap) {
         headers.insert(name, HeaderValue::from_static(value));
     }
     headers.entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
+}
+
+/// Tells a browser that came with TLS never to come without (RFC 6797).
+pub fn add_transport_security(request: &HeaderMap, is_tls: bool, response: &mut HeaderMap) {
+    let text = |name: &str| request.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    // It would hold for all ports, so one port forward would break every other page on `localhost`.
+    let is_localhost = text("host").split(':').next() == Some("localhost");
+    if (is_tls || text("x-forwarded-proto") == "https") && !is_localhost {
+        response.insert(STRICT_TRANSPORT_SECURITY, HeaderValue::from_static(TRANSPORT_SECURITY));
+    }
 }
 
 fn response(status: StatusCode, content_type: &'static str, body: Bytes) -> Response<Bytes> {

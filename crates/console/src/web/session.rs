@@ -1,10 +1,11 @@
-//! Who has signed in. Sessions live in the memory of this process alone.
+//! Who has signed in. Sessions live in the memory of this process alone, except those of single sign-on.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use http::{HeaderMap, Request, header};
 use parking_lot::Mutex;
 use phalanx_client::Client;
@@ -12,16 +13,17 @@ use phalanx_gateway::{Caller, Callers, Credentials, LoginError, LoginOrigin};
 use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
 
+use super::sign_on::SignOnSessions;
 use super::viewer::Viewer;
 use crate::ConsoleOptions;
 
 /// Longest life of a session.
-const SESSION_LIFE: Duration = Duration::from_secs(12 * 60 * 60);
+pub const SESSION_LIFE: Duration = Duration::from_secs(12 * 60 * 60);
 /// A token is checked again after this time: the key that signed it may have been removed.
-const RECHECK_AFTER: Duration = Duration::from_secs(60);
+pub const RECHECK_AFTER: Duration = Duration::from_secs(60);
 /// Sessions of all people together, and of one. The oldest makes room.
-const SESSIONS_MAX: usize = 1_024;
-const SESSIONS_PER_NAME_MAX: usize = 16;
+pub const SESSIONS_MAX: usize = 1_024;
+pub const SESSIONS_PER_NAME_MAX: usize = 16;
 
 /// Gets each new key that opens the console, to show it to the person who started it.
 pub type KeyAnnouncer = Box<dyn Fn(&str) + Send + Sync>;
@@ -50,6 +52,7 @@ struct Session {
 
 pub struct Sessions {
     pub sign_in: SignIn,
+    pub sign_on: Option<SignOnSessions>,
     /// The viewer of all requests, where nobody signs in.
     everybody: Option<Arc<Viewer>>,
     cookie_name: String,
@@ -60,13 +63,17 @@ pub struct Sessions {
 impl Sessions {
     pub fn new(sign_in: SignIn, options: &ConsoleOptions) -> Self {
         let (mut everybody, mut key) = (None, None);
+        let mut sign_on = None;
         match &sign_in {
             SignIn::Open(client) => everybody = Some(Viewer::new(Caller::default(), client.clone())),
             SignIn::OneTimeKey(_, announce) => key = Some(new_key(announce)),
-            SignIn::Accounts(_) => {}
+            SignIn::Accounts(callers) => {
+                sign_on =
+                    options.single_sign_on.clone().map(|issuer| SignOnSessions::new(issuer, callers.clone()));
+            }
         }
         let cookie_name = format!("phalanx-{}", options.instance);
-        Self { sign_in, everybody, cookie_name, key: Mutex::new(key), by_cookie: Mutex::default() }
+        Self { sign_in, sign_on, everybody, cookie_name, key: Mutex::new(key), by_cookie: Mutex::default() }
     }
 
     pub fn is_open(&self) -> bool {
@@ -78,6 +85,13 @@ impl Sessions {
         if self.is_open() {
             return self.everybody.clone();
         }
+        match self.local_viewer(request).await {
+            None => self.sign_on.as_ref()?.viewer(request).boxed().await,
+            found => found,
+        }
+    }
+
+    async fn local_viewer(&self, request: &Request<Bytes>) -> Option<Arc<Viewer>> {
         let (hash, viewer, token) = {
             let sessions = self.by_cookie.lock();
             let (hash, session) =
@@ -155,16 +169,19 @@ impl Sessions {
         format!("{}={secret}; HttpOnly; SameSite=Lax", self.cookie_name)
     }
 
-    /// Behind nested prefixes, a browser sends several cookies of our name.
     fn cookies(&self, headers: &HeaderMap) -> impl Iterator<Item = SecretHash> {
-        let lines =
-            headers.get_all(header::COOKIE).iter().flat_map(|line| line.as_bytes().split(|b| *b == b';'));
-        let pairs = lines.filter_map(|pair| str::from_utf8(pair).ok()?.trim().split_once('='));
-        pairs.filter(|(name, _)| *name == self.cookie_name).map(|(_, secret)| hash(secret))
+        cookie_values(headers, &self.cookie_name).into_iter().map(hash)
     }
 }
 
-fn origin(request: &Request<Bytes>) -> LoginOrigin {
+/// Behind nested prefixes, a browser sends several cookies of one name.
+pub fn cookie_values<'a>(headers: &'a HeaderMap, wanted: &str) -> Vec<&'a str> {
+    let lines = headers.get_all(header::COOKIE).iter().flat_map(|line| line.as_bytes().split(|b| *b == b';'));
+    let pairs = lines.filter_map(|pair| str::from_utf8(pair).ok()?.trim().split_once('='));
+    pairs.filter(|(name, _)| *name == wanted).map(|(_, value)| value).collect()
+}
+
+pub fn origin(request: &Request<Bytes>) -> LoginOrigin {
     LoginOrigin::of_request("console", request.extensions())
 }
 
@@ -175,10 +192,10 @@ fn new_key(announce: &KeyAnnouncer) -> SecretHash {
 }
 
 /// 256 bits of a cryptographic generator.
-fn new_secret() -> String {
+pub fn new_secret() -> String {
     format!("{:032x}{:032x}", rand::random::<u128>(), rand::random::<u128>())
 }
 
-fn hash(secret: &str) -> SecretHash {
+pub fn hash(secret: &str) -> SecretHash {
     Sha256::digest(secret).into()
 }

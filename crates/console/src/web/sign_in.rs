@@ -12,6 +12,7 @@ use super::reply;
 use super::session::SignIn;
 use crate::ConsoleState;
 use crate::html::frame;
+use crate::html::text::Visible;
 use crate::html::widgets::{Tone, banner};
 
 /// Every refusal has it, so that it does not tell which users exist.
@@ -59,12 +60,17 @@ pub async fn sign_in(console: &ConsoleState, request: &Request<Bytes>, params: &
     }
 }
 
-pub fn sign_out(console: &ConsoleState, request: &Request<Bytes>) -> Response<Bytes> {
-    with_cookie(console, request, reply::redirect("overview"), &console.sessions.close(request.headers()))
+pub async fn sign_out(console: &ConsoleState, request: &Request<Bytes>) -> Response<Bytes> {
+    let cookie = console.sessions.close(request.headers());
+    let page = match &console.sessions.sign_on {
+        Some(sign_on) => sign_on.sign_out(console, request).await,
+        None => None,
+    };
+    with_cookie(console, request, page.unwrap_or_else(|| reply::redirect("overview")), &cookie)
 }
 
 /// `next` comes from the browser. It must not lead to another site.
-fn own_address(next: &str) -> String {
+pub fn own_address(next: &str) -> String {
     let (page, query) = next.split_once('?').unwrap_or((next, ""));
     let is_page = !page.is_empty() && page.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-');
     let link = Link::to(if is_page { page } else { "overview" });
@@ -83,15 +89,16 @@ fn with_cookie(
     let is_https =
         console.options.is_tls || origin.is_some_and(|origin| origin.as_bytes().starts_with(b"https:"));
     if let Ok(cookie) = HeaderValue::try_from(format!("{cookie}{}", if is_https { "; Secure" } else { "" })) {
-        response.headers_mut().insert(header::SET_COOKIE, cookie);
+        response.headers_mut().append(header::SET_COOKIE, cookie);
     }
     response
 }
 
-fn form(console: &ConsoleState, next: &str, user: &str, problem: Option<&str>) -> Response<Bytes> {
+pub fn form(console: &ConsoleState, next: &str, user: &str, problem: Option<&str>) -> Response<Bytes> {
     let content = html! {
         h1 { "Sign in" }
-        @if let Some(problem) = problem { (banner(Tone::Warning, html! { (problem) }, html! {})) }
+        @if let Some(problem) = problem { (banner(Tone::Warning, html! { (Visible(problem)) }, html! {})) }
+        @if let Some(sign_on) = &console.sessions.sign_on { (sign_on.button(next)) }
         form.card.form method="post" action=(Link::to("sign-in").with("next", next)) {
             @if let SignIn::Accounts(_) = console.sessions.sign_in { (account_fields(user)) } @else {
                 p {

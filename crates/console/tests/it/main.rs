@@ -9,9 +9,12 @@ mod dead_letters;
 mod ferry;
 mod guards;
 mod hostile;
+#[path = "../../../oidc/tests/issuer/mod.rs"]
+mod issuer;
 mod jobs;
 mod messages;
 mod objects;
 mod queues;
 mod sign_in;
+mod sign_on;
 mod visitor;
