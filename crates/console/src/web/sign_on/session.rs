@@ -61,12 +61,13 @@ impl SignOnSession {
     pub async fn viewer(self: &Arc<Self>, origin: LoginOrigin) -> Option<Arc<Viewer>> {
         let token = self.valid_token().await?;
         let last = self.accepted.lock().clone();
-        if let Some(last) = &last {
+        // What has become of an older token does not count: its key may have been rotated out.
+        if let Some(last) = last.as_ref().filter(|last| last.token == token) {
             if last.caller.revoked.is_cancelled() {
                 self.end().await;
                 return None;
             }
-            if last.token == token && last.checked_at.elapsed() < RECHECK_AFTER {
+            if last.checked_at.elapsed() < RECHECK_AFTER && !last.viewer.revoked.is_cancelled() {
                 return Some(Arc::clone(&last.viewer));
             }
         }
@@ -77,9 +78,11 @@ impl SignOnSession {
                 self.end().await;
                 None
             }
-            Err(_) => {
-                last.filter(|last| last.caller.expires_at > Some(Instant::now())).map(|last| last.viewer)
-            }
+            Err(_) => last
+                .filter(|last| {
+                    !last.caller.revoked.is_cancelled() && last.caller.expires_at > Some(Instant::now())
+                })
+                .map(|last| last.viewer),
         }
     }
 
@@ -107,7 +110,9 @@ impl SignOnSession {
     fn accept(&self, token: String, caller: Caller) -> Arc<Viewer> {
         let mut accepted = self.accepted.lock();
         // The name has the roles. Neither jobs nor what was read may outlast those.
-        if let Some(outdated) = accepted.take_if(|last| last.caller.name != caller.name) {
+        if let Some(outdated) =
+            accepted.take_if(|last| last.caller.name != caller.name || last.viewer.revoked.is_cancelled())
+        {
             outdated.viewer.revoked.cancel();
         }
         let viewer = match accepted.take() {
