@@ -14,6 +14,8 @@ class SingleSignOnCluster(SecuredCluster):
     def __init__(self, binary: Path, keycloak: Keycloak) -> None:
         super().__init__(binary, console="company")
         self._sections += f"[access.oidc]\nissuer = '{keycloak.issuer}'\nrefresh_seconds = 5\n"
+        self._sections += "console_client_id = 'console'\ncli_client_id = 'cli'\n"
+        self._sections += f"console_client_secret_file = '{self.directory / 'password_file'}'\n"
         # No node listens yet, so the ports that the harness has chosen still look free.
         chosen = [self.client_ports, self.peer_ports, self.admin_ports, self.console_ports, self.second_ports]
         taken = {port for ports in chosen for port in ports.values()}
