@@ -119,7 +119,8 @@ pub use admin::{
     Subscription, SubscriptionSettings, Topic, TopicInfo, TopicSettings, Topology, Upgrade,
 };
 pub use admin::{
-    AccessCheck, AccessDecision, AccessQuestion, AuditEntry, AuditPage, AuditQuery, NodeResources,
+    AccessCheck, AccessDecision, AccessQuestion, AccessWarning, AuditEntry, AuditPage, AuditQuery,
+    NodeResources,
 };
 pub use admin::{Books, BooksPage, BooksQuery, EndCount};
 pub use admin::{CriticalDomain, NodeReport};

@@ -87,6 +87,16 @@ impl Directory for NodeDirectory {
         self.access.allows(caller, action, &target, operation)
     }
 
+    fn denies(&self, caller: &str, action: AccessAction, resource: Resource<'_>) -> bool {
+        let (action, target) = question_of(action, resource);
+        self.access.denies(caller, action, &target)
+    }
+
+    fn allows_only_namesake(&self, caller: &str, action: AccessAction, resource: Resource<'_>) -> bool {
+        let (action, target) = question_of(action, resource);
+        self.access.allows_only_namesake(caller, action, &target)
+    }
+
     fn notes(&self, caller: &str, namespace: &str) -> Vec<String> {
         self.access.notes(caller, namespace)
     }
@@ -128,6 +138,12 @@ impl Directory for NodeDirectory {
     }
 }
 
+/// Reads a permission of RabbitMQ for `Check`, with the code that its gateway uses.
+pub(crate) fn read_permission(notes: &[String], action: Action, name: &str) -> Option<bool> {
+    let is_asked = |known: &AccessAction| question_of(*known, Resource::Cluster).0 == action;
+    phalanx_gateway_amqp091::permission_allows(notes, AccessAction::ALL.into_iter().find(is_asked)?, name)
+}
+
 fn question_of(action: AccessAction, resource: Resource<'_>) -> (Action, Target<'_>) {
     let target = match resource {
         Resource::Cluster => Target::Cluster,
@@ -139,6 +155,7 @@ fn question_of(action: AccessAction, resource: Resource<'_>) -> (Action, Target<
         AccessAction::Receive => (Action::Receive, target),
         AccessAction::Browse => (Action::Browse, target),
         AccessAction::Manage => (Action::Manage, target),
+        AccessAction::Subscribe => (Action::Subscribe, target),
         AccessAction::Observe => (Action::Observe, target),
         _ => (Action::Manage, Target::Cluster),
     }

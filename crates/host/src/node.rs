@@ -62,6 +62,7 @@ async fn run_until_stopped(config: Config, options: ProcessOptions) -> Result<()
     };
     let mut platform =
         Platform::production(&config, Arc::new(on_fatal)).map_err(|error| Error::with_causes(&error))?;
+    platform.access.read_permissions_with(crate::directory::read_permission);
     platform.span_sink = traces.clone().map(|traces| traces as Arc<dyn SpanSink>);
     let (start_grace, mut early_request) = (kubernetes::start_grace(&config), None);
     let given_up = async {

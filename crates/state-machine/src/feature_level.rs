@@ -103,6 +103,8 @@ pub fn is_deferral_normal(queue: &str, level: u32) -> bool {
 
 /// Queues count why their messages end, and shards keep these books when a queue is deleted.
 pub const BOOKS_LEVEL: u32 = 10;
+/// Access rules know the names that clients use and the action `subscribe`, and denials bind administrators.
+pub const OBJECT_RULES_LEVEL: u32 = 10;
 /// The name of a role can have the punctuation of an issuer's groups and scopes, such as `/` and `:`.
 pub const ROLE_PUNCTUATION_LEVEL: u32 = 10;
 /// A restore brings back policies and access entries, and these keep their access keys.

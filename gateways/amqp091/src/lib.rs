@@ -43,3 +43,4 @@ pub use config::Settings;
 pub use error::{ReplyCode, ReplyError};
 pub use gateway::AmqpGateway;
 pub use management::{ImportProblem, ImportReport, import_definitions};
+pub use users::permission_allows;

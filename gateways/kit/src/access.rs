@@ -240,6 +240,37 @@ impl Callers {
         caller.name.as_ref().map_or_else(|| self.anonymous(), |name| self.named_from(name, caller.address))
     }
 
+    /// Whether a rule denies the caller this action, as opposed to no rule allowing it.
+    #[must_use]
+    pub fn denies(&self, caller: &Caller, action: AccessAction, resource: Resource<'_>) -> bool {
+        let caller = &*caller.current();
+        caller.name.as_ref().is_some_and(|name| self.directory().denies(name, action, resource))
+    }
+
+    /// As [`Self::allows`], for an object that may be no queue or topic of the cluster. A rule for the SNS
+    /// topic `logs` must not open the exchange `logs.topic`.
+    #[must_use]
+    pub fn allows_literally(
+        &self,
+        caller: &Caller,
+        action: AccessAction,
+        resource: Resource<'_>,
+        operation: Option<&'static str>,
+    ) -> bool {
+        let current = &*caller.current();
+        if !current
+            .name
+            .as_ref()
+            .is_some_and(|name| self.directory().allows_only_namesake(name, action, resource))
+        {
+            return self.allows(caller, action, resource, operation);
+        }
+        if let Some(operation) = operation {
+            self.directory().record_refusal(current, action, resource, operation);
+        }
+        false
+    }
+
     /// Whether the caller may do this. With an `operation`, the audit log records it like a call.
     #[must_use]
     pub fn allows(

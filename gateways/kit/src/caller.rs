@@ -121,6 +121,14 @@ pub trait Directory: Send + Sync + 'static {
         _detail: String,
     ) {
     }
+    /// Whether a rule denies the caller this action, as opposed to no rule allowing it.
+    fn denies(&self, _name: &str, _action: AccessAction, _resource: Resource<'_>) -> bool {
+        false
+    }
+    /// Whether the rules allow this only for an object that another gateway would store under this name.
+    fn allows_only_namesake(&self, _name: &str, _action: AccessAction, _resource: Resource<'_>) -> bool {
+        false
+    }
     /// The names with [`RESERVED_PREFIX`] for which the entry `name` has a rule in a namespace. In such
     /// notes a gateway keeps permissions that rules cannot say: see [`Caller::vouched`].
     fn notes(&self, _name: &str, _namespace: &str) -> Vec<String> {

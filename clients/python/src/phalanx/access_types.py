@@ -17,6 +17,7 @@ _ACTIONS = {
     "manage": pb.ACCESS_ACTION_MANAGE,
     "observe": pb.ACCESS_ACTION_OBSERVE,
     "cluster": pb.ACCESS_ACTION_CLUSTER,
+    "subscribe": pb.ACCESS_ACTION_SUBSCRIBE,
 }
 
 
@@ -60,7 +61,8 @@ class AccessRule:
 class AccessQuestion:
     """Whether an action is allowed somewhere."""
 
-    #: ``send``, ``receive``, ``browse``, ``manage``, ``observe``, or ``cluster``, which needs no names.
+    #: ``send``, ``receive``, ``browse``, ``manage``, ``observe``, ``subscribe``, or ``cluster``, which needs
+    #: no names.
     action: str
     #: Empty: ``default``, whatever the client's namespace is. ``observe`` without any name asks about the
     #: status of the cluster.
@@ -83,18 +85,29 @@ class AccessDecision:
     """The answer to one :class:`AccessQuestion`."""
 
     is_allowed: bool
-    #: The configuration of the nodes allows this caller everything, so no rule decides.
+    #: The configuration of the nodes allows this caller all that no rule denies.
     is_administrator: bool
     #: The first rule that allows it, or the first that denies it; `None`: there is no such rule.
     rule: Optional[AccessRule]
     #: The user or role that has the rule.
     entry: str
+    #: No rule allows it, but a permission that holds only for RabbitMQ's clients does.
+    is_by_permission: bool = False
+    #: Where clients will meet another answer, as texts for people.
+    remarks: Tuple[str, ...] = field(default=(), compare=False)
 
     @classmethod
     def from_wire(cls, decision: pb.AccessDecision) -> AccessDecision:
         """From the protobuf form."""
         rule = AccessRule.from_wire(decision.rule) if decision.HasField("rule") else None
-        return cls(decision.is_allowed, decision.is_administrator, rule, decision.entry)
+        return cls(
+            is_allowed=decision.is_allowed,
+            is_administrator=decision.is_administrator,
+            rule=rule,
+            entry=decision.entry,
+            is_by_permission=decision.is_by_permission,
+            remarks=tuple(decision.remarks),
+        )
 
 
 @dataclass(frozen=True)

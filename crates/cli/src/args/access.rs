@@ -20,6 +20,8 @@ pub enum ActionArg {
     Observe,
     /// Administer the cluster: nodes, backups, access.
     Cluster,
+    /// Attach subscriptions to topics.
+    Subscribe,
     /// All of the above except `cluster`.
     All,
 }
@@ -39,11 +41,12 @@ pub struct RuleArgs {
     /// Who the rule is for: user:NAME, cert:URI, token:SUBJECT or role:NAME.
     pub name: String,
     /// Actions, comma-separated: send, receive, browse (read messages without taking them), manage (create,
-    /// change, purge, delete), observe (settings and counts), all (of these), or cluster (nodes, backups,
-    /// access).
+    /// change, purge, delete), observe (settings and counts), subscribe (attach subscriptions to a topic),
+    /// all (of these), or cluster (nodes, backups, access).
     #[arg(value_parser = parse_actions)]
     pub actions: Actions,
-    /// Queue or topic that the rule covers. A `*` at the end matches all names that begin like this.
+    /// Queue or topic that the rule covers, as its clients call it. A `*` at the end matches all names that
+    /// begin like this.
     #[arg(default_value = "*")]
     pub queue: String,
     /// Cover all namespaces, not only that of --namespace.
@@ -82,8 +85,8 @@ pub struct LimitArgs {
 /// Arguments of `access check`.
 #[derive(Debug, Args)]
 pub struct AccessCheckArgs {
-    /// Actions, comma-separated: send, receive, browse, manage, observe, all (of these), or cluster. Without
-    /// them, only print who you are.
+    /// Actions, comma-separated: send, receive, browse, manage, observe, all (of these), subscribe, or
+    /// cluster. Without them, only print who you are.
     #[arg(value_parser = parse_actions)]
     pub actions: Option<Actions>,
     /// Queue or topic; it need not exist. Without it: the namespace as a whole, as for policies.

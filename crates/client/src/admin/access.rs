@@ -4,7 +4,7 @@ use std::fmt;
 
 use phalanx_proto::v1;
 
-use super::Admin;
+use super::{AccessQuestion, Admin};
 use crate::call::Idempotency;
 use crate::client::access_client;
 use crate::error::Error;
@@ -28,10 +28,13 @@ pub enum AccessAction {
     /// Administer the cluster: nodes, backups and access. Only valid in a rule for all names of all
     /// namespaces.
     Cluster,
+    /// Attach a subscription to a topic. `Manage` includes it, and so do `Receive` and `Browse` together. In
+    /// a rule, it needs feature level 10.
+    Subscribe,
 }
 
 impl AccessAction {
-    /// All actions.
+    /// All actions but [`Self::Subscribe`]. Allowing or denying them allows or denies that, too.
     pub const ALL: [Self; 6] =
         [Self::Send, Self::Receive, Self::Browse, Self::Manage, Self::Observe, Self::Cluster];
 
@@ -43,6 +46,7 @@ impl AccessAction {
             Self::Manage => v1::AccessAction::Manage,
             Self::Observe => v1::AccessAction::Observe,
             Self::Cluster => v1::AccessAction::Cluster,
+            Self::Subscribe => v1::AccessAction::Subscribe,
         }
     }
 }
@@ -89,7 +93,12 @@ impl AccessRule {
 
     pub(super) fn from_wire(rule: v1::AccessRule) -> Self {
         // Actions that only newer versions know are left out.
-        let known = |action| AccessAction::ALL.into_iter().find(|known| known.to_wire() == action);
+        let known = |action| {
+            AccessAction::ALL
+                .into_iter()
+                .chain([AccessAction::Subscribe])
+                .find(|known| known.to_wire() == action)
+        };
         let actions = rule.actions().filter_map(known).collect();
         let v1::AccessRule { deny, namespace, queue, is_prefix, .. } = rule;
         let names = if is_prefix { AccessNames::Beginning(queue) } else { AccessNames::Exactly(queue) };
@@ -183,9 +192,18 @@ impl Admin {
         let Quota { connections, calls, bytes_per_second, unacked, queues, bytes } = quota;
         let quota = Some(v1::Quota { connections, calls, bytes_per_second, unacked, queues, bytes });
         let idempotency = if version == 0 { Idempotency::NotIdempotent } else { Idempotency::Idempotent };
+        if rules.iter().any(|rule| rule.actions.contains(&AccessAction::Subscribe)) {
+            // An older node refuses this question, whereas it would store the rule without the action.
+            let questions = [AccessQuestion::new(AccessAction::Subscribe, "", "")];
+            Box::pin(self.check_access(None, &questions)).await?;
+        }
         let rules = rules.into_iter().map(AccessRule::into_wire).collect();
         let access = Some(v1::Access { name, version, rules, roles, has_password, quota });
-        let request = v1::PutAccessRequest { access, password: password.unwrap_or_default().to_owned() };
+        let request = v1::PutAccessRequest {
+            access,
+            password: password.unwrap_or_default().to_owned(),
+            knows_subscribe: true,
+        };
         let answer = self.client.shared.call(self.to_any_node(idempotency), |target, _| {
             let request = request.clone();
             async move { access_client(&target).put_access(request).await }
@@ -244,7 +262,7 @@ impl Admin {
     /// None specific to this call.
     pub async fn access_list(&self) -> Result<Vec<Access>, Error> {
         let mut all = Vec::new();
-        let mut request = v1::ListAccessRequest { page_size: limits::PAGE_SIZE, page_token: String::new() };
+        let mut request = v1::ListAccessRequest { page_size: limits::PAGE_SIZE, ..Default::default() };
         loop {
             let answer = self.client.shared.call(self.to_any_node(Idempotency::ReadOnly), |target, _| {
                 let request = request.clone();

@@ -49,15 +49,59 @@ pub struct AccessCheck {
 pub struct AccessDecision {
     /// Whether it is allowed.
     pub is_allowed: bool,
-    /// The configuration of the nodes allows this caller everything, so no rule decides.
+    /// The configuration of the nodes allows this caller all that no rule denies.
     pub is_administrator: bool,
     /// The first rule that allows it, or the first that denies it. `None`: there is no such rule.
     pub rule: Option<AccessRule>,
     /// The user or role that has the rule.
     pub entry: String,
+    /// No rule allows it, but a permission that holds only for RabbitMQ's clients does.
+    pub is_by_permission: bool,
+    /// Where clients will meet another answer, as texts for people.
+    pub remarks: Vec<String>,
+}
+
+/// A rule that does not have the effect that it reads as.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AccessWarning {
+    /// The user or role that has the rule.
+    pub entry: String,
+    /// The rule.
+    pub rule: AccessRule,
+    /// What the rule does, and what to write instead.
+    pub text: String,
+    /// The text says what will change when the feature level is raised.
+    pub awaits_upgrade: bool,
 }
 
 impl Admin {
+    /// Compares all rules with the objects that exist now. Nodes of older versions find nothing.
+    ///
+    /// # Errors
+    /// [`Error::Denied`] unless the caller may administer the cluster.
+    pub async fn access_warnings(&self) -> Result<Vec<AccessWarning>, Error> {
+        let mut all = Vec::new();
+        let mut request = v1::ListAccessRequest { with_warnings: true, ..Default::default() };
+        loop {
+            let answer = self.client.shared.call(self.to_any_node(Idempotency::ReadOnly), |target, _| {
+                let request = request.clone();
+                async move { access_client(&target).list_access(request).await }
+            });
+            let page = answer.await?;
+            all.extend(page.warnings.into_iter().map(|warning| AccessWarning {
+                entry: warning.entry,
+                rule: AccessRule::from_wire(warning.rule.unwrap_or_default()),
+                text: warning.text,
+                awaits_upgrade: warning.awaits_upgrade,
+            }));
+            if page.next_page_token.is_empty() {
+                return Ok(all);
+            }
+            request.page_token = page.next_page_token;
+        }
+    }
+
     /// Says whether `subject` may do what the questions name, and which rule decides. `None`: the caller. Up
     /// to 1,000 questions. Without any, it only says who calls, which needs no right and checks a password.
     /// For that, make the client with [`build`](crate::ClientBuilder::build): `connect` needs some right in
@@ -99,6 +143,8 @@ impl Admin {
             is_administrator: decision.is_administrator,
             rule: decision.rule.map(AccessRule::from_wire),
             entry: decision.entry,
+            is_by_permission: decision.is_by_permission,
+            remarks: decision.remarks,
         });
         Ok(AccessCheck { subject, is_enforced, decisions: decisions.collect() })
     }

@@ -35,7 +35,7 @@ mod topics;
 mod types;
 
 pub use access::{Access, AccessAction, AccessKey, AccessNames, AccessRule, Quota};
-pub use access_check::{AccessCheck, AccessDecision, AccessQuestion};
+pub use access_check::{AccessCheck, AccessDecision, AccessQuestion, AccessWarning};
 pub use annotations::Annotations;
 pub use audit::{AuditEntry, AuditPage, AuditQuery};
 pub use backoff::{Backoff, Growth};

@@ -8,7 +8,7 @@ use phalanx_formats::parse;
 use super::{Confirmation, Done, check_name_field, name_field, seen_field, text_field};
 use crate::html::command::ShellCommand;
 use crate::html::widgets::{name, options};
-use crate::pages::access::{QUOTAS, describe_rule, rule_names, subject_name};
+use crate::pages::access::{QUOTAS, describe_rule, rule_names, rule_warnings, subject_name};
 use crate::web::error::{PageError, PageResult};
 use crate::web::params::Choice;
 use crate::web::permissions::{ACTIONS, action_name};
@@ -41,9 +41,12 @@ pub async fn add_rule(request: &PageRequest) -> PageResult<Done> {
     let mut entry = found.unwrap_or_else(|| Access { name: subject.clone(), ..Access::default() });
     let notice = html! { (name(&subject)) " has the rule: " (describe_rule(&rule)) "." };
     if !entry.rules.contains(&rule) {
-        entry.rules.push(rule);
+        entry.rules.push(rule.clone());
         request.admin.put_access(entry, None).await?;
     }
+    // The rule is stored, whether or not it can be checked.
+    let warnings = request.admin.access_warnings().await.unwrap_or_default();
+    let notice = html! { (notice) (rule_warnings(&warnings, &subject, &rule)) };
     Ok(Done::new(notice, request.link("access")))
 }
 

@@ -1,7 +1,9 @@
 //! Users, roles and quotas, and the answer to "may this user do that, and by which rule?".
 
 use maud::{Markup, html};
-use phalanx_client::{Access, AccessAction, AccessCheck, AccessNames, AccessQuestion, AccessRule, Quota};
+use phalanx_client::{
+    Access, AccessAction, AccessCheck, AccessNames, AccessQuestion, AccessRule, AccessWarning, Quota,
+};
 
 use crate::html::text::{Visible, counted, thousands};
 use crate::html::widgets::{
@@ -16,13 +18,14 @@ use crate::web::request::PageRequest;
 const ENTRIES_PER_PAGE: usize = 50;
 
 /// What people ask about, and the action of the rules that decides it.
-const QUESTIONS: [Choice<AccessAction>; 9] = [
+const QUESTIONS: [Choice<AccessAction>; 10] = [
     ("purge", "purge", AccessAction::Manage),
     ("change", "create or change", AccessAction::Manage),
     ("delete", "delete", AccessAction::Manage),
     ("move", "move or redrive messages of", AccessAction::Manage),
     ("send", "send to", AccessAction::Send),
     ("receive", "receive from", AccessAction::Receive),
+    ("subscribe", "subscribe to", AccessAction::Subscribe),
     ("browse", "read the messages of", AccessAction::Browse),
     ("observe", "see the numbers of", AccessAction::Observe),
     ("cluster", "administer the cluster", AccessAction::Cluster),
@@ -45,6 +48,7 @@ pub async fn show(request: &PageRequest) -> PageResult {
         tokio::join!(request.admin.check_access(None, &[]), Permissions::read(request, ""));
     let missing = permissions.lacks(AccessAction::Cluster);
     let entries = if missing.is_none() { Some(request.admin.access_list().await?) } else { None };
+    let warnings = if missing.is_none() { request.admin.access_warnings().await? } else { Vec::new() };
     let answer =
         if request.params.get("to").is_some() { Some(answer(request, me.as_ref().ok()).await) } else { None };
     let content = html! {
@@ -66,7 +70,7 @@ pub async fn show(request: &PageRequest) -> PageResult {
             (question_form(request, me.as_ref().map_or("", |me| &me.subject)))
             @if let Some(answer) = answer { (answer.unwrap_or_else(|error| error.banner())) }
         }
-        @if let Some(entries) = entries { (entry_card(request, &entries)?) }
+        @if let Some(entries) = entries { (entry_card(request, &entries, &warnings)?) }
         @else {
             p.quiet {
                 "The list of users and roles, and questions about others, need the right " code { "cluster" }
@@ -104,6 +108,12 @@ pub fn describe_rule(rule: &AccessRule) -> Markup {
             }
         }
     }
+}
+
+/// Why this rule of `entry` does not have the effect that it reads as, if it does not.
+pub fn rule_warnings(warnings: &[AccessWarning], entry: &str, rule: &AccessRule) -> Markup {
+    let own = warnings.iter().filter(|warning| warning.entry == entry && warning.rule == *rule);
+    html! { @for warning in own { br; b { "Warning: " } (Visible(&warning.text)) "." } }
 }
 
 fn question_form(request: &PageRequest, me: &str) -> Markup {
@@ -144,21 +154,26 @@ async fn answer(request: &PageRequest, me: Option<&AccessCheck>) -> PageResult<M
         @match &decision.rule {
             Some(rule) => { "This rule of " (name(&decision.entry)) " decides: " (describe_rule(rule)) "." }
             None if !check.is_enforced => "No rules are enforced.",
-            None if decision.is_administrator => "The nodes' configuration names them an administrator.",
+            None if decision.is_by_permission => "Their permission of RabbitMQ decides.",
+            None if decision.is_administrator && decision.is_allowed => {
+                "The nodes' configuration names them an administrator."
+            }
             None => { "No rule of theirs or of their roles allows " (action_name(action)) " there." }
         }
+        @for remark in &decision.remarks { br; "Note: " (Visible(remark)) "." }
     };
     Ok(html! {
         div #answer { (banner(if decision.is_allowed { Tone::Well } else { Tone::Bad }, text, html! {})) }
     })
 }
 
-fn entry_card(request: &PageRequest, entries: &[Access]) -> PageResult<Markup> {
+fn entry_card(request: &PageRequest, entries: &[Access], warnings: &[AccessWarning]) -> PageResult<Markup> {
     let offset = request.params.number("offset")?.unwrap_or(0);
     let shown = entries.iter().skip(usize::try_from(offset).unwrap_or(usize::MAX)).take(ENTRIES_PER_PAGE);
     let (previous, next) =
         offset_links(&request.here(), "offset", offset, ENTRIES_PER_PAGE as u64, entries.len() as u64);
     let head = html! { (columns(&["Name", "Roles", "Rules", "Quotas"])) th { span.unseen { "Actions" } } };
+    let rows = html! { @for entry in shown { (row(request, entry, warnings)) } };
     let content = html! {
         @if entries.is_empty() {
             (empty(
@@ -166,7 +181,7 @@ fn entry_card(request: &PageRequest, entries: &[Access]) -> PageResult<Markup> {
                 Some(request.command("access allow").argument("user:ann").argument("send")),
             ))
         } @else {
-            (table("Users and roles", "", head, html! { @for entry in shown { (row(request, entry)) } }))
+            (table("Users and roles", "", head, rows))
         }
         @if previous.is_some() || next.is_some() {
             (pager(html! { (counted(entries.len() as u64, "name")) }, previous, next))
@@ -175,7 +190,7 @@ fn entry_card(request: &PageRequest, entries: &[Access]) -> PageResult<Markup> {
     Ok(card("Users, roles and quotas", html! {}, content))
 }
 
-fn row(request: &PageRequest, entry: &Access) -> Markup {
+fn row(request: &PageRequest, entry: &Access, warnings: &[AccessWarning]) -> Markup {
     let mut quota = entry.quota;
     let limits = QUOTAS.map(|(_, label, field)| (label, *field(&mut quota)));
     let remove = request.link_to("remove-rule", &entry.name).with("version", entry.version);
@@ -189,6 +204,7 @@ fn row(request: &PageRequest, entry: &Access) -> Markup {
                         (describe_rule(rule)) " " small {
                             a href=(remove.clone().with("rule", index)) { "Remove …" }
                         }
+                        (rule_warnings(warnings, &entry.name, rule))
                     }
                 }
             }

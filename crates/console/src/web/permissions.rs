@@ -6,11 +6,12 @@ use super::params::Choice;
 use super::request::{PageRequest, part};
 
 /// All actions of access rules, by the names that the command line has for them.
-pub const ACTIONS: [Choice<AccessAction>; 6] = [
+pub const ACTIONS: [Choice<AccessAction>; 7] = [
     ("observe", "observe: see settings and counts", AccessAction::Observe),
     ("browse", "browse: read messages without taking them", AccessAction::Browse),
     ("send", "send and publish", AccessAction::Send),
     ("receive", "receive and settle", AccessAction::Receive),
+    ("subscribe", "subscribe: attach subscriptions to a topic", AccessAction::Subscribe),
     ("manage", "manage: create, change, purge, delete", AccessAction::Manage),
     ("cluster", "cluster: nodes, backups, access", AccessAction::Cluster),
 ];
@@ -31,12 +32,15 @@ pub struct Permissions {
 impl Permissions {
     /// An empty `name` asks about the whole namespace. If the cluster cannot tell, everything is offered.
     pub async fn read(request: &PageRequest, name: &str) -> Self {
-        let questions = ACTIONS.map(|choice| AccessQuestion::new(choice.2, request.namespace(), name));
+        // Older nodes would refuse a question about `subscribe`.
+        let questions =
+            AccessAction::ALL.map(|action| AccessQuestion::new(action, request.namespace(), name));
         let Ok(check) = part(request.admin.check_access(None, &questions)).await else {
             return Self::default();
         };
-        let denied = ACTIONS.iter().zip(check.decisions).filter(|(_, decision)| !decision.is_allowed);
-        Self { denied: denied.map(|(choice, _)| choice.2).collect() }
+        let denied =
+            AccessAction::ALL.into_iter().zip(check.decisions).filter(|(_, decision)| !decision.is_allowed);
+        Self { denied: denied.map(|(action, _)| action).collect() }
     }
 
     pub fn lacks(&self, action: AccessAction) -> MissingRight {

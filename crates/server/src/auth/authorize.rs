@@ -19,6 +19,8 @@ pub enum Action {
     Browse,
     /// Create, change, delete, purge queues.
     Manage,
+    /// Attach a subscription to a topic.
+    Subscribe,
     /// Look at settings, depths, topology.
     Observe,
     /// Read the records of a namespace.
@@ -189,8 +191,8 @@ pub const GET_TOPIC: Rule = Rule::new("/phalanx.v1.Topics/GetTopic", Action::Obs
 /// `Topics.ListTopics`.
 pub const LIST_TOPICS: Rule =
     Rule::new("/phalanx.v1.Topics/ListTopics", Action::Observe, TargetKind::Namespace);
-/// `Topics.CreateSubscription`: checked for the topic. Here and below, a standalone subscription is checked
-/// for itself, and for its topic only when it is created or gets other conditions.
+/// `Topics.CreateSubscription`: checked for the topic. Here and below, that of a mere subscriber is checked
+/// for itself. So is a standalone one, and for its topic only when it is created or gets other conditions.
 pub const CREATE_SUBSCRIPTION: Rule =
     Rule::new("/phalanx.v1.Topics/CreateSubscription", Action::Manage, TargetKind::Queue);
 /// `Topics.UpdateSubscription`: checked for the topic.

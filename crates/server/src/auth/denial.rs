@@ -51,6 +51,7 @@ pub fn to_status(principal: &Principal, denied: &Denied, target: &Target<'_>) ->
         Action::Receive => "receive from",
         Action::Browse => "look into",
         Action::Manage => "administrate",
+        Action::Subscribe => "subscribe to",
         Action::Observe => "see",
         Action::ReadRecords => "read the records of",
         Action::Identify => "sign in to",

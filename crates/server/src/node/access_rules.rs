@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::auth::access::{AccessControl, rules_digest, table_digest};
+use crate::auth::access::{AccessControl, rules_digest};
 use crate::replica::{CATALOG, Replica};
 use crate::routing::catalog_reader;
 use crate::routing::node_state::NodeState;
@@ -13,12 +13,10 @@ const CATCH_UP_PAUSE: Duration = Duration::from_millis(200);
 /// Longest wait for an answer of the catalog.
 const CATCH_UP_DEADLINE: Duration = Duration::from_secs(2);
 
-/// Loads the rules again whenever they change, until the node stops. `loaded_digest` is that of the current
-/// rules.
-pub(super) async fn follow(access: Arc<AccessControl>, catalog: Arc<Replica>, mut loaded_digest: u64) {
-    while catalog.wait_until(|machine| (table_digest(machine) != loaded_digest).then_some(())).await.is_some()
-    {
-        loaded_digest = access.load_rules(&catalog.group);
+/// Loads the rules again whenever they or the names of objects change, until the node stops.
+pub(super) async fn follow(access: Arc<AccessControl>, catalog: Arc<Replica>) {
+    while catalog.wait_until(|machine| access.is_behind(machine).then_some(())).await.is_some() {
+        access.load_rules(&catalog.group);
     }
 }
 

@@ -208,12 +208,8 @@ impl NodeRuntime {
         let local_calls = LocalCalls::new(routes.for_gateways(&limits), ending.clone());
         let draining = Arc::clone(&local_calls);
         // The rules must be there before the first client is accepted.
-        let loaded_digest = state.access.load_rules(&state.catalog().group);
-        self.spawn(access_rules::follow(
-            Arc::clone(&state.access),
-            Arc::clone(state.catalog()),
-            loaded_digest,
-        ));
+        state.access.load_rules(&state.catalog().group);
+        self.spawn(access_rules::follow(Arc::clone(&state.access), Arc::clone(state.catalog())));
         self.spawn(access_rules::catch_up(Arc::clone(state)));
         if state.config.access.oidc.is_enabled() {
             self.spawn(Arc::clone(&state.access).follow_issuer(state.stop.clone()));

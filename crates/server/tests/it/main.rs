@@ -4,6 +4,7 @@
 mod access;
 mod access_check;
 mod access_keys;
+mod access_names;
 mod annotations;
 mod answers;
 mod api_golden;

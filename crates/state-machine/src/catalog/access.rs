@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use super::namespace::{Namespace, counts_in_quota, quota_bytes};
 use super::{Catalog, QueueEntry, names};
 use crate::command::{Access, AccessRule, DeleteAccess, Quota, RevokeAccessKeys};
-use crate::feature_level::{COMMON_ROLE_LEVEL, ROLE_PUNCTUATION_LEVEL};
+use crate::feature_level::{COMMON_ROLE_LEVEL, OBJECT_RULES_LEVEL, ROLE_PUNCTUATION_LEVEL};
 use crate::ids::QueueUid;
 use crate::limits::{ACCESS_MAX, ACCESS_ROLES_MAX, ACCESS_RULES_MAX, COMMON_ROLE, PASSWORD_HASH_BYTES_MAX};
 use crate::reply::{Rejection, Reply};
@@ -104,7 +104,7 @@ fn check_rule(rule: &AccessRule) -> Result<(), String> {
     if !rule.queue.is_empty() || !rule.is_prefix {
         names::check("the queue of a rule", &rule.queue)?;
     }
-    if rule.actions == 0 || rule.actions & !AccessRule::ALL != 0 {
+    if rule.actions == 0 || rule.actions & !(AccessRule::ALL | AccessRule::SUBSCRIBE) != 0 {
         return Err(format!("a rule with no actions, or with unknown ones: {}", rule.actions));
     }
     if rule.actions & AccessRule::CLUSTER != 0 && !rule.covers_everything() {
@@ -146,6 +146,16 @@ impl Catalog {
 
     fn find_access(&self, name: &str) -> Option<(QueueUid, &Access)> {
         self.access.iter().find(|(_, known)| known.name == name).map(|(uid, known)| (*uid, known))
+    }
+
+    /// Replicas of the releases refuse an action that they do not know, so all must.
+    fn check_actions(&self, access: &Access) -> Result<(), String> {
+        if access.names_subscribe() && self.level() < OBJECT_RULES_LEVEL {
+            return Err(format!(
+                "`subscribe` needs feature level {OBJECT_RULES_LEVEL}: first run `phalanx cluster upgrade`"
+            ));
+        }
+        Ok(())
     }
 
     /// Checks that the roles of an entry exist.
@@ -221,6 +231,7 @@ impl Catalog {
                 "{COMMON_ROLE} needs feature level {COMMON_ROLE_LEVEL}: first run `phalanx cluster upgrade`"
             )));
         }
+        self.check_actions(command).map_err(Rejection::Invalid)?;
         check_access(command).and_then(|()| self.check_roles(command)).map_err(Rejection::Invalid)?;
         check_role_name(&command.name, self.level()).map_err(Rejection::Invalid)?;
         if self.cluster.is_none() {
@@ -260,6 +271,7 @@ impl Catalog {
         let is_role = |name: &String| name.starts_with(ROLE_PREFIX) && names.contains(name.as_str());
         for access in &new {
             let refused = |why: &str| format!("{:?} of the backup: {why}", access.name);
+            self.check_actions(access).map_err(|why| refused(&why))?;
             check_access(access).map_err(|why| refused(&why))?;
             check_role_name(&access.name, self.level()).map_err(|why| refused(&why))?;
             if !access.roles.iter().all(is_role) {

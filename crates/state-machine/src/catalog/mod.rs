@@ -11,6 +11,7 @@ mod annotations;
 mod arrivals;
 mod bindings;
 mod bootstrap;
+pub mod client_names;
 mod confirm_queue;
 mod create_queue;
 mod dead_letter;
@@ -294,6 +295,8 @@ pub struct Catalog {
     /// Follows from `queues`, like its digest.
     namesakes: BTreeSet<QueueUid>,
     namesakes_digest: u64,
+    /// Follows from `queues`.
+    name_digests: client_names::NameDigests,
     /// Follows from `queues`.
     standalone: standalone::StandaloneIndex,
     /// Sum of the hashes of all rows. Follows from the rows.

@@ -301,7 +301,9 @@ impl Catalog {
             catalog.dead_letter_names.extend(entry.followed_name());
             if let Some(before) = catalog.queues.get(&entry.uid) {
                 catalog.standalone.remove(before);
+                catalog.name_digests.toggle(before);
             }
+            catalog.name_digests.toggle(&entry);
             catalog.standalone.insert(&entry);
             if entry.is_namesake() && catalog.namesakes.insert(entry.uid) {
                 catalog.namesakes_digest ^= RowId::Queue(entry.uid).hash(&[]);
@@ -330,6 +332,7 @@ impl Catalog {
             catalog.pending.remove(&uid);
             catalog.migrating.remove(&uid);
             catalog.standalone.remove(&entry);
+            catalog.name_digests.toggle(&entry);
             if catalog.namesakes.remove(&uid) {
                 catalog.namesakes_digest ^= RowId::Queue(uid).hash(&[]);
             }

@@ -32,6 +32,12 @@ pub struct Access {
 }
 
 impl Access {
+    /// Whether one of its rules has [`AccessRule::SUBSCRIBE`].
+    #[must_use]
+    pub fn names_subscribe(&self) -> bool {
+        self.rules.iter().any(|rule| rule.actions & AccessRule::SUBSCRIBE != 0)
+    }
+
     /// Whether nodes of the first feature level know such an entry.
     #[must_use]
     pub fn is_known_at_level_1(&self) -> bool {
@@ -105,7 +111,9 @@ impl AccessRule {
     pub const OBSERVE: u32 = 16;
     /// Administrate the cluster, access included. A rule with this action must be about everything.
     pub const CLUSTER: u32 = 32;
-    /// All actions.
+    /// Attach a subscription to a topic. Needs feature level 10.
+    pub const SUBSCRIBE: u32 = 64;
+    /// All actions but [`Self::SUBSCRIBE`], which they imply.
     pub const ALL: u32 = 63;
 
     /// Whether it is about all queues of all namespaces.

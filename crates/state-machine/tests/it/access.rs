@@ -110,7 +110,7 @@ fn what_cannot_be_is_refused_with_a_reason() {
         (Access { password: "$argon2id$".into(), ..entry("cert:ann", 0) }, "only a user has a password"),
         (role, "a role has no roles"),
         (with(rule(0, "orders")), "no actions"),
-        (with(rule(64, "orders")), "unknown"),
+        (with(rule(128, "orders")), "unknown"),
         (with(rule(AccessRule::SEND, "")), "empty"),
         (with(rule(AccessRule::CLUSTER, "orders")), "all of it"),
     ] {
@@ -266,4 +266,14 @@ fn a_role_can_have_the_name_of_an_issuers_group_from_level_10_on() {
     for name in ["role:a b", "role:a*", "role:a,b"] {
         assert!(invalid(put(&mut driver, entry(name, 0))).contains("%20"), "{name}");
     }
+}
+
+#[test]
+fn subscribe_is_refused_while_an_older_replica_would_refuse_it() {
+    let mut driver = started(1);
+    let access = Access { rules: vec![rule(AccessRule::SUBSCRIBE, "news")], ..entry("user:ann", 0) };
+    driver.one(CommandKind::RaiseLevel(RaiseLevel { level: 9 }));
+    assert!(invalid(put(&mut driver, access.clone())).contains("phalanx cluster upgrade"));
+    driver.one(CommandKind::RaiseLevel(RaiseLevel { level: 10 }));
+    assert_eq!(put(&mut driver, access), Reply::Done);
 }

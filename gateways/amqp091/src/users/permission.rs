@@ -58,6 +58,16 @@ impl Permission {
     }
 }
 
+/// Whether the permission in the notes of an access entry allows an action on a queue or exchange. `None`:
+/// they hold no permission, or RabbitMQ has no such action.
+#[must_use]
+pub fn permission_allows(notes: &[String], action: AccessAction, name: &str) -> Option<bool> {
+    if action != AccessAction::Observe && PERMISSIONS.iter().all(|(_, known)| *known != action) {
+        return None;
+    }
+    Some(WrittenPermission::from_notes(notes)?.compile().ok()?.allows(action, name))
+}
+
 fn note_head(number: usize, count: usize) -> String {
     format!("{NOTE_PREFIX}{number}/{count} ")
 }

@@ -86,6 +86,7 @@ pub(super) fn name_of(action: AccessAction) -> &'static str {
         AccessAction::Manage => "manage",
         AccessAction::Observe => "observe",
         AccessAction::Cluster => "cluster",
+        AccessAction::Subscribe => "subscribe",
         _ => "something newer",
     }
 }
@@ -145,6 +146,9 @@ pub async fn run(command: AccessCommand, common: &CommonArgs) -> Outcome {
     };
     let access = update(&admin, &name, password.as_deref(), &mut change).await?;
     warn_if_weak(&name, password.as_deref());
+    if !access.rules.is_empty() || !access.roles.is_empty() {
+        warn_of_rules(&admin, |entry| entry == name || access.roles.iter().any(|role| role == entry)).await;
+    }
     let access = AccessJson::from(access);
     show(common.output, &access, || text(&access))
 }
@@ -204,9 +208,15 @@ pub(super) fn actions_of(args: &[ActionArg]) -> Vec<AccessAction> {
         ActionArg::Manage => action == AccessAction::Manage,
         ActionArg::Observe => action == AccessAction::Observe,
         ActionArg::Cluster => action == AccessAction::Cluster,
-        ActionArg::All => action != AccessAction::Cluster,
+        ActionArg::Subscribe => action == AccessAction::Subscribe,
+        // The others imply `subscribe`. Without it, older nodes and clients can read the rule.
+        ActionArg::All => !matches!(action, AccessAction::Cluster | AccessAction::Subscribe),
     };
-    AccessAction::ALL.into_iter().filter(|action| args.iter().any(|arg| is_named(*action, arg))).collect()
+    AccessAction::ALL
+        .into_iter()
+        .chain([AccessAction::Subscribe])
+        .filter(|action| args.iter().any(|arg| is_named(*action, arg)))
+        .collect()
 }
 
 fn rules(deny: bool, args: &RuleArgs, common: &CommonArgs) -> Result<Vec<AccessRule>, Failure> {
@@ -269,7 +279,12 @@ fn build_limits(args: LimitArgs) -> AccessChange {
 }
 
 fn build_revocation(args: &RuleArgs, common: &CommonArgs) -> Result<AccessChange, Failure> {
-    let rules = rules(false, args, common)?;
+    let mut rules = rules(false, args, common)?;
+    if args.actions.0.contains(&ActionArg::All)
+        && let Some(about_queues) = rules.first_mut()
+    {
+        about_queues.actions.push(AccessAction::Subscribe);
+    }
     Ok(Box::new(move |access| {
         for rule in &rules {
             let same =
@@ -288,6 +303,26 @@ pub(super) fn warn_if_weak(name: &str, password: Option<&str>) {
     }
 }
 
+/// Says which rules of the chosen entries do not have the effect that they read as.
+pub(super) async fn warn_of_rules(admin: &Admin, is_chosen: impl Fn(&str) -> bool) {
+    if admin.check_access(None, &[]).await.is_ok_and(|check| !check.is_enforced) {
+        output::note("warning: no rule has an effect until the nodes have `access.enabled = true`");
+    }
+    match admin.access_warnings().await {
+        Ok(warnings) => {
+            for warning in warnings.into_iter().filter(|warning| is_chosen(&warning.entry)) {
+                let rule = RuleJson::from(warning.rule).text();
+                output::note(&format!("warning: {} has `{rule}`: {}", warning.entry, warning.text));
+            }
+        }
+        Err(Error::Denied { .. }) => output::note(
+            "warning: you may no longer change rules; another administrator can, or user:administrator",
+        ),
+        // The change is made, so the command must not fail.
+        Err(error) => output::note(&format!("warning: the rules could not be checked: {error}")),
+    }
+}
+
 fn password(file: Option<&Path>) -> Result<String, Failure> {
     if let Some(file) = file {
         return read_secret(file);
@@ -299,6 +334,9 @@ fn password(file: Option<&Path>) -> Result<String, Failure> {
 
 async fn list(admin: &Admin, common: &CommonArgs) -> Outcome {
     let rows: Vec<AccessJson> = admin.access_list().await?.into_iter().map(AccessJson::from).collect();
+    if rows.iter().any(|row| !row.rules.is_empty()) {
+        warn_of_rules(admin, |_| true).await;
+    }
     show(common.output, &rows, || {
         if rows.is_empty() {
             return "no rules; `phalanx access allow user:NAME send,receive QUEUE` makes one".to_owned();

@@ -47,6 +47,10 @@ pub(super) async fn run(admin: &Admin, args: &AccessApplyArgs, common: &CommonAr
                 Failure { message: format!("{}: {} ({progress})", step.name, failure.message), ..failure }
             })?;
         }
+        if steps.iter().filter_map(|step| step.wanted.as_ref()).any(|wanted| !wanted.access.rules.is_empty())
+        {
+            super::access::warn_of_rules(admin, |entry| steps.iter().any(|step| step.name == entry)).await;
+        }
     }
     show(common.output, &steps, || {
         if steps.is_empty() {

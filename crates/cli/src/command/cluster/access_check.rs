@@ -8,7 +8,7 @@ use crate::absence;
 use crate::args::{AccessCheckArgs, CommonArgs};
 use crate::command::client_builder;
 use crate::context::ClusterConnection;
-use crate::terminal::output::{EXIT_FAILED, Failure, Outcome, show};
+use crate::terminal::output::{EXIT_FAILED, Failure, Outcome, note, show};
 
 /// The answer, as `--output json` shows it.
 #[derive(Serialize)]
@@ -29,6 +29,12 @@ struct DecisionJson {
     rule: Option<RuleJson>,
     /// The user or role that has the rule.
     entry: Option<String>,
+    /// Only a permission of RabbitMQ allows it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    by_permission: bool,
+    /// Where clients will meet another answer.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    remarks: Vec<String>,
 }
 
 /// Runs `phalanx access check`.
@@ -47,6 +53,9 @@ pub async fn run(args: AccessCheckArgs, common: &CommonArgs) -> Outcome {
     let decisions = questions.into_iter().zip(check.decisions).map(decision_json).collect();
     let json = CheckJson { subject: check.subject, enforced: check.is_enforced, decisions };
     show(common.output, &json, || text(&json))?;
+    for decision in &json.decisions {
+        decision.remarks.iter().for_each(|remark| note(&format!("note on {}: {remark}", decision.action)));
+    }
     if json.decisions.iter().all(|decision| decision.allowed) {
         Ok(())
     } else {
@@ -64,6 +73,8 @@ fn decision_json((question, decision): (AccessQuestion, AccessDecision)) -> Deci
         administrator: decision.is_administrator,
         rule: decision.rule.map(RuleJson::from),
         entry: Some(decision.entry).filter(|entry| !entry.is_empty()),
+        by_permission: decision.is_by_permission,
+        remarks: decision.remarks,
     }
 }
 
@@ -83,7 +94,8 @@ fn text(check: &CheckJson) -> String {
         };
         let why = match decision.rule.as_ref().zip(decision.entry.as_ref()) {
             Some((rule, entry)) => format!("{entry} has `{}`", rule.text()),
-            None if decision.administrator => "is an administrator".to_owned(),
+            None if decision.by_permission => "has a permission of RabbitMQ".to_owned(),
+            None if decision.administrator && decision.allowed => "is an administrator".to_owned(),
             None => "no rule allows it".to_owned(),
         };
         format!("{} {}: {what} ({why})", if decision.allowed { "yes," } else { "no, " }, check.subject)

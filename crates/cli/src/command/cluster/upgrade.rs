@@ -3,13 +3,14 @@
 use std::io::{IsTerminal as _, stdin};
 use std::time::Duration;
 
-use phalanx_client::{Client, NodeReport, Upgrade};
+use phalanx_client::{Client, Error, NodeReport, Upgrade};
 use phalanx_formats::escape::escape_line;
 use phalanx_gateway::upgrade::LevelStep;
 use phalanx_host::PROTOCOLS;
 use phalanx_operator::cluster::ClusterView;
 use serde::Serialize;
 
+use super::access::RuleJson;
 use super::node_list;
 use crate::args::CommonArgs;
 use crate::command::connect;
@@ -18,6 +19,8 @@ use crate::terminal::output::{Failure, Outcome, is_attended, note, show};
 
 /// Longest time for reading the objects of all namespaces.
 const PREVIEW_WAIT_MAX: Duration = Duration::from_secs(120);
+/// From this level on, access rules cover more objects and callers.
+const OBJECT_RULES_LEVEL: u32 = 10;
 /// What a level changes for programs that use none of its features.
 const GENERAL_CHANGES: &[(u32, &str)] = &[
     (3, "a delivery counts as an attempt only if it is known to have begun"),
@@ -25,6 +28,7 @@ const GENERAL_CHANGES: &[(u32, &str)] = &[
     (9, "RabbitMQ: length limits count only ready messages, and quorum queues mix their priorities"),
     (10, "remembered ids and group states are bounded by their queue's size and the nodes' memory"),
     (10, "a subscription's backlog keeps its time to live, and also expires without consumers"),
+    (10, "access rules also cover what clients call by their names, and denials bind administrators"),
     (10, "SQS, Service Bus, IBM MQ: messages for a deleted target move on to a new one of its name"),
     (10, "Kafka: read_uncommitted also gets open and aborted records; reading settings needs a permission"),
     (10, "RabbitMQ: `released` counts as a delivery; a deduplication id counts while its message waits"),
@@ -122,7 +126,31 @@ impl UpgradeJson {
         Ok(json)
     }
 
+    async fn add_rules(&mut self, client: &Client) {
+        match client.admin().access_warnings().await {
+            Ok(warnings) => {
+                for warning in warnings.into_iter().filter(|warning| warning.awaits_upgrade) {
+                    self.objects.push(UpgradedObjectJson {
+                        protocol: "access",
+                        namespace: warning.rule.namespace.clone().unwrap_or_else(|| "*".to_owned()),
+                        object: warning.entry,
+                        text: format!("`{}`: {}", RuleJson::from(warning.rule).text(), warning.text),
+                        dormant: false,
+                        blocking: false,
+                    });
+                }
+            }
+            Err(Error::Denied { .. }) => {
+                self.gaps.push("access rules: reading them needs `cluster`".to_owned())
+            }
+            Err(error) => self.gaps.push(format!("access rules: {error}")),
+        }
+    }
+
     async fn add_objects(&mut self, client: &Client, step: LevelStep) {
+        if step.reaches(OBJECT_RULES_LEVEL) {
+            self.add_rules(client).await;
+        }
         let namespaces = client.admin().list_namespaces().await.unwrap_or_else(|error| {
             self.gaps.push(format!("namespaces: {error}"));
             Vec::new()

@@ -49,6 +49,12 @@ pub(super) enum RequestTarget<'a> {
         namespace: &'a str,
         name: &'a str,
     },
+    /// The subscription `topic/name`.
+    Subscription {
+        namespace: &'a str,
+        topic: &'a str,
+        name: &'a str,
+    },
     /// A queue or topic. `field` is the name of the field that errors about `name` blame.
     Queue {
         namespace: &'a str,
@@ -67,12 +73,12 @@ pub(super) fn topic<'a>(namespace: &'a str, name: &'a str) -> RequestTarget<'a> 
     RequestTarget::Queue { namespace, name, field: "topic" }
 }
 
-/// The target of a request about a subscription: its topic, or without one the subscription itself.
+/// The target of a request about a subscription.
 pub(super) fn subscription<'a>(namespace: &'a str, topic_name: &'a str, name: &'a str) -> RequestTarget<'a> {
     if topic_name.is_empty() {
         RequestTarget::Standalone { namespace, name }
     } else {
-        topic(namespace, topic_name)
+        RequestTarget::Subscription { namespace, topic: topic_name, name }
     }
 }
 
@@ -130,6 +136,19 @@ impl AdminApi {
                 full_name = format!("/{name}");
                 (namespace, Target::Queue { namespace, name: &full_name })
             }
+            RequestTarget::Subscription { namespace, topic, name } => {
+                let namespace = convert::namespace(namespace)?;
+                full_name = format!("{topic}/{name}");
+                let own = Target::Queue { namespace, name: &full_name };
+                let topic = Target::Queue { namespace, name: topic };
+                let is_own = self.state.access.is_decided_by_subscription(
+                    caller.principal.subject(),
+                    rule.action,
+                    &topic,
+                    &own,
+                );
+                (namespace, if is_own { own } else { topic })
+            }
             RequestTarget::Cluster => ("", Target::Cluster),
             RequestTarget::Namespace(namespace) => {
                 let namespace = convert::namespace(namespace)?;
@@ -145,6 +164,9 @@ impl AdminApi {
         self.state.access.audit.begin_entry((caller, rule), &target, describe);
         if let RequestTarget::Queue { name, field, .. } = asked {
             convert::queue_name(field, name)?;
+        }
+        if let RequestTarget::Subscription { topic, .. } = asked {
+            convert::queue_name("topic", topic)?;
         }
         Ok(namespace.to_owned())
     }
@@ -171,6 +193,18 @@ impl<Q> AdminCall<'_, Q> {
     /// `PERMISSION_DENIED`.
     pub(super) fn admit_also(&self, action: Action, namespace: &str, name: &str) -> Result<(), Status> {
         self.state.admit(&self.caller, &Rule { action, ..*self.rule }, &Target::Queue { namespace, name })
+    }
+
+    /// Managing a topic includes subscribing to it, unless a rule denies that.
+    ///
+    /// # Errors
+    /// `PERMISSION_DENIED`.
+    pub(super) fn check_subscribing_not_denied(&self, topic: &str) -> Result<(), Status> {
+        let target = Target::Queue { namespace: &self.namespace, name: topic };
+        if self.state.access.denies(self.caller.principal.subject(), Action::Subscribe, &target) {
+            return self.admit_also(Action::Subscribe, &self.namespace, topic);
+        }
+        Ok(())
     }
 
     /// All nodes must know the settings, and a caller that sets a target for dead letters or forwarding must

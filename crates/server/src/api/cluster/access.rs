@@ -9,6 +9,7 @@ use phalanx_raft::RaftOptions;
 use phalanx_state_machine::command::{
     Access, AccessRule, CommandKind, DeleteAccess, Quota, RevokeAccessKeys,
 };
+use phalanx_state_machine::feature_level::OBJECT_RULES_LEVEL;
 use phalanx_state_machine::ids::NodeId;
 use phalanx_state_machine::machine::Machine;
 use phalanx_state_machine::reply::Reply;
@@ -47,6 +48,10 @@ impl AccessControl for AdminApi {
         if let Some(access) = &call.request.access {
             call.state.access.audit.record_access_change(&call.caller, rule, &access.name);
         }
+        if call.request.access.as_ref().is_some_and(names_subscribe) {
+            // An older leader would store the rule without the action.
+            catalog_reader::check_supported(call.state, OBJECT_RULES_LEVEL, "the action `subscribe`")?;
+        }
         call.at_catalog(CallKind::Write, async |replica| {
             wait_founded(&replica, call.deadline).await?;
             let command = put_command(&call, &replica).await?;
@@ -75,12 +80,16 @@ impl AccessControl for AdminApi {
         request: Request<v1::ListAccessRequest>,
     ) -> Result<Response<v1::ListAccessResponse>, Status> {
         let call = self.admit(request, &authorize::LIST_ACCESS, |_| RequestTarget::Cluster)?;
-        let v1::ListAccessRequest { page_size, page_token } = &call.request;
+        let v1::ListAccessRequest { page_size, page_token, with_warnings } = &call.request;
         call.read_catalog(|replica| {
-            Ok(replica.group.read(|machine| {
+            let mut page = replica.group.read(|machine| {
                 let all = machine.catalog_state().into_iter().flat_map(|catalog| catalog.access());
                 first_page(all.filter(|access| access.name > *page_token).collect(), *page_size)
-            }))
+            });
+            if *with_warnings {
+                add_warnings(call.state, &mut page);
+            }
+            Ok(page)
         })
         .await
     }
@@ -183,15 +192,21 @@ async fn put_command(
     call: &AdminCall<'_, v1::PutAccessRequest>,
     replica: &Replica,
 ) -> Result<CommandKind, Status> {
-    let v1::PutAccessRequest { access, password } = call.request.clone();
+    let v1::PutAccessRequest { access, password, knows_subscribe } = call.request.clone();
     let access = access.unwrap_or_default();
     // If the hash is kept, it must be that of the version which is replaced.
     catalog_reader::linearize(replica, time_left(call.deadline)).await?;
     let current = replica.group.read(|machine| {
         let mut known = machine.catalog_state()?.access();
-        known.find(|known| known.name == access.name).map(|known| known.password.clone())
+        known
+            .find(|known| known.name == access.name)
+            .map(|known| (known.password.clone(), known.names_subscribe()))
     });
-    let hashed = current.unwrap_or_default();
+    let (hashed, had_subscribe) = current.unwrap_or_default();
+    if had_subscribe && !knows_subscribe && !names_subscribe(&access) {
+        let why = "the entry has rules about `subscribe`, which this client would drop: use a newer one";
+        return Err(status::invalid("knows_subscribe", why));
+    }
     let control = &call.state.access;
     let password = if password.is_empty() {
         if access.has_password { hashed } else { String::new() }
@@ -258,7 +273,39 @@ fn first_page(mut entries: Vec<&Access>, size: u32) -> v1::ListAccessResponse {
         bytes += one.encoded_len();
         access.push(one);
     }
-    v1::ListAccessResponse { access, next_page_token }
+    v1::ListAccessResponse { access, next_page_token, warnings: Vec::new() }
+}
+
+/// Adds the warnings about the entries of a page, and ends it early if it gets too large.
+fn add_warnings(state: &NodeState, page: &mut v1::ListAccessResponse) {
+    let catalog = &state.catalog().group;
+    state.access.load_rules(catalog);
+    let aliases = |namespace: &str, name: &str| {
+        catalog.read(|machine| machine.catalog_state()?.alias_target(namespace, name))
+    };
+    let mut bytes = 0;
+    for entry in std::mem::take(&mut page.access) {
+        if bytes >= PAGE_BYTES_MAX {
+            page.next_page_token = page.access.last().map(|last| last.name.clone()).unwrap_or_default();
+            return;
+        }
+        for found in state.access.warnings(&entry.name, &aliases) {
+            let warning = v1::AccessWarning {
+                entry: entry.name.clone(),
+                rule: Some(rule_to_proto(&found.rule)),
+                text: found.text,
+                awaits_upgrade: found.awaits_upgrade,
+            };
+            bytes += warning.encoded_len();
+            page.warnings.push(warning);
+        }
+        bytes += entry.encoded_len();
+        page.access.push(entry);
+    }
+}
+
+fn names_subscribe(access: &v1::Access) -> bool {
+    access.rules.iter().any(|rule| rule.actions().any(|action| action == v1::AccessAction::Subscribe))
 }
 
 fn quota_from_proto(quota: v1::Quota) -> Quota {
@@ -272,19 +319,20 @@ fn quota_to_proto(quota: Quota) -> v1::Quota {
 }
 
 /// Every action, with its bit in the catalog.
-const ACTIONS: [(v1::AccessAction, u32); 6] = [
+const ACTIONS: [(v1::AccessAction, u32); 7] = [
     (v1::AccessAction::Send, AccessRule::SEND),
     (v1::AccessAction::Receive, AccessRule::RECEIVE),
     (v1::AccessAction::Browse, AccessRule::BROWSE),
     (v1::AccessAction::Manage, AccessRule::MANAGE),
     (v1::AccessAction::Observe, AccessRule::OBSERVE),
     (v1::AccessAction::Cluster, AccessRule::CLUSTER),
+    (v1::AccessAction::Subscribe, AccessRule::SUBSCRIBE),
 ];
 
 fn rule_from_proto(rule: v1::AccessRule) -> Result<AccessRule, Status> {
     let mut actions = 0;
-    for action in rule.actions() {
-        let known = ACTIONS.iter().find(|(known, _)| *known == action);
+    for action in &rule.actions {
+        let known = ACTIONS.iter().find(|(known, _)| i32::from(*known) == *action);
         let (_, bit) =
             known.ok_or_else(|| status::invalid("access.rules.actions", "names an unknown action"))?;
         actions |= bit;

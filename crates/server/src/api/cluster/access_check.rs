@@ -11,6 +11,8 @@ use crate::{convert, status};
 
 /// Questions of one call. Each walks the rules of its subject.
 const QUESTIONS_MAX: usize = 1_000;
+/// Matching the expressions of a permission is slow, and everybody may ask about its own.
+const OWN_PERMISSION_QUESTIONS_MAX: usize = 8;
 /// The rights of others show which names are worth impersonating.
 const CHECK_ANOTHER: Rule = Rule { action: Action::Manage, ..authorize::CHECK };
 
@@ -28,12 +30,23 @@ pub(super) fn answer(call: &AdminCall<'_, v1::CheckRequest>) -> Result<v1::Check
         return Err(status::invalid("questions", format!("are more than {QUESTIONS_MAX}")));
     }
     let is_enforced = access.is_enabled();
+    let catalog = &call.state.catalog().group;
+    // An object that was just created must be found by its name.
+    access.load_rules(catalog);
+    let aliases = |namespace: &str, name: &str| {
+        let records = Target::Namespace(namespace);
+        call.state.authorizer.authorize(&call.caller.principal, Action::ReadRecords, &records).ok()?;
+        catalog.read(|machine| machine.catalog_state()?.alias_target(namespace, name))
+    };
     let decide = |question| {
         let (action, target) = question_from_proto(question)?;
         if !is_enforced {
             return Ok(v1::AccessDecision { is_allowed: true, ..v1::AccessDecision::default() });
         }
-        let decision = access.decide(subject, action, &target);
+        let mut decision = access.decide(subject, action, &target, &aliases);
+        if subject != own_name || questions.len() <= OWN_PERMISSION_QUESTIONS_MAX {
+            access.add_permission(&mut decision, subject, action, &target, subject == own_name);
+        }
         if !decision.is_allowed {
             access.check_rules_are_current()?;
         }
@@ -55,6 +68,7 @@ fn question_from_proto(question: &v1::AccessQuestion) -> Result<(Action, Target<
         v1::AccessAction::Send => Action::Send,
         v1::AccessAction::Receive => Action::Receive,
         v1::AccessAction::Browse => Action::Browse,
+        v1::AccessAction::Subscribe => Action::Subscribe,
         v1::AccessAction::Manage => Action::Manage,
         v1::AccessAction::Unspecified => {
             return Err(status::invalid("questions.action", "names an unknown action"));
@@ -69,7 +83,15 @@ fn question_from_proto(question: &v1::AccessQuestion) -> Result<(Action, Target<
     Ok((action, target))
 }
 
-fn decision_to_proto(Decision { is_allowed, is_administrator, rule }: Decision) -> v1::AccessDecision {
+fn decision_to_proto(decision: Decision) -> v1::AccessDecision {
+    let Decision { is_allowed, is_administrator, rule, is_by_permission, remarks } = decision;
     let (entry, rule) = rule.map(|(entry, rule)| (entry, rule_to_proto(&rule))).unzip();
-    v1::AccessDecision { is_allowed, is_administrator, rule, entry: entry.unwrap_or_default() }
+    v1::AccessDecision {
+        is_allowed,
+        is_administrator,
+        rule,
+        entry: entry.unwrap_or_default(),
+        is_by_permission,
+        remarks,
+    }
 }

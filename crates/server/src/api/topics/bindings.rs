@@ -28,6 +28,7 @@ impl Bindings for AdminApi {
         let call =
             self.admit(request, &authorize::CREATE_BINDING, |asked| topic(&asked.namespace, &asked.topic))?;
         let asked = &call.request;
+        call.check_subscribing_not_denied(&asked.topic)?;
         call.admit_send_to(&asked.target)?;
         convert::queue_name("target", &asked.target)?;
         let name = full_name(&asked.topic, &asked.name)?;

@@ -9,7 +9,7 @@ use tonic::Status;
 
 use crate::api::admin_call::AdminCall;
 use crate::api::page::{cut_page, page_size};
-use crate::auth::authorize::{Action, Target};
+use crate::auth::authorize::Action;
 use crate::convert::topics::subscription_to_proto;
 use crate::replica::Replica;
 use crate::routing::{catalog_reader, router};
@@ -24,31 +24,17 @@ pub(super) fn admit_source(
     let asked = &call.request;
     let Some(source) = &asked.source else {
         convert::queue_name("topic", &asked.topic)?;
+        call.check_subscribing_not_denied(&asked.topic)?;
         return Ok(v1::TopicName { namespace: String::new(), name: asked.topic.clone() });
     };
     if !asked.topic.is_empty() {
         return Err(status::invalid("topic", "must be empty if there is a source"));
     }
     let namespace = if source.namespace.is_empty() { &call.namespace } else { &source.namespace };
-    admit_subscriber(call, convert::namespace(namespace)?, &source.name)?;
+    call.admit_also(Action::Subscribe, convert::namespace(namespace)?, &source.name)?;
     convert::queue_name("source.name", &source.name)?;
     catalog_reader::check_supported(call.state, STANDALONE_LEVEL, "a standalone subscription")?;
     Ok(v1::TopicName { namespace: namespace.clone(), name: source.name.clone() })
-}
-
-/// Subscribing takes `receive` on the topic, which gives no power over other subscribers. It also takes
-/// `browse`, because a subscription can replay the log. Who manages the topic needs neither.
-fn admit_subscriber(
-    call: &AdminCall<'_, v1::CreateSubscriptionRequest>,
-    namespace: &str,
-    name: &str,
-) -> Result<(), Status> {
-    let topic = Target::Queue { namespace, name };
-    if call.state.authorizer.authorize(&call.caller.principal, Action::Manage, &topic).is_ok() {
-        return call.admit_also(Action::Manage, namespace, name);
-    }
-    call.admit_also(Action::Receive, namespace, name)?;
-    call.admit_also(Action::Browse, namespace, name)
 }
 
 /// Who manages the topic decides which of its messages a subscription gets. Ties the update to the row that

@@ -1,86 +1,236 @@
-//! Finds the rule behind a decision, for `Check`.
+//! Answers `Check`: finds the object that a name stands for, and the rule behind the decision.
 //!
 //! Invariant: whether something is allowed comes from [`AccessTable::allows`], as for the calls themselves.
-//! This file only names a rule.
 
 use std::sync::Arc;
 
+use phalanx_state_machine::catalog::client_names::{NameForm, stored_paths};
 use phalanx_state_machine::command::AccessRule;
 
 use super::AccessControl;
-use super::table::{AccessTable, QUEUE_ACTIONS, bit_of};
+use super::naming::RuledName;
+use super::table::{AccessTable, RuledActions, bit_of};
+use super::warnings::{AliasLookup, about_address, about_alias, describe};
 use crate::auth::authorize::{Action, Target};
+
+/// Whether the permission in a caller's notes allows an action on a name. `None`: they hold no permission.
+pub type PermissionReader = fn(&[String], Action, &str) -> Option<bool>;
 
 /// Whether a caller may do something, and why.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Decision {
     /// The caller may do it.
     pub is_allowed: bool,
-    /// The configuration allows this caller everything.
+    /// The configuration allows this caller all that no rule denies.
     pub is_administrator: bool,
     /// The first rule that allows or denies it, after the name of the user or role that has the rule.
     pub rule: Option<(String, AccessRule)>,
+    /// Only a permission allows it, which holds in one gateway.
+    pub is_by_permission: bool,
+    /// Where clients will meet another answer.
+    pub remarks: Vec<String>,
 }
 
 impl AccessControl {
-    /// Decides whether the caller `name` may do `action` to `target`.
-    #[must_use]
-    pub fn decide(&self, name: &str, action: Action, target: &Target<'_>) -> Decision {
-        let table = Arc::clone(&self.table.read());
-        let decision = table.decide(name, action, target);
-        if self.is_administrator(name) {
-            return Decision { is_administrator: true, rule: None, ..decision };
+    /// Lets `Check` read permissions as their gateway does, also on a node that does not run it.
+    pub fn read_permissions_with(&self, reader: PermissionReader) {
+        self.permission_reader.get_or_init(|| reader);
+    }
+
+    /// Decides whether the caller `name` may do `action` to `target`, which may be named as clients name it.
+    pub(crate) fn decide(
+        &self,
+        name: &str,
+        action: Action,
+        target: &Target<'_>,
+        aliases: AliasLookup<'_>,
+    ) -> Decision {
+        let table = self.current_table();
+        let decision = match *target {
+            Target::Queue { namespace, name: typed } => {
+                let aliased = aliases(namespace, typed);
+                let mut decision =
+                    table.decide_by_name(name, action, namespace, aliased.as_deref().unwrap_or(typed));
+                decision.remarks.extend(aliased.as_deref().map(about_alias));
+                decision
+            }
+            Target::Cluster | Target::Namespace(_) => table.decide(name, action, target),
+        };
+        Decision { is_administrator: self.is_administrator(name), ..decision }
+    }
+
+    /// Adds what the caller's permission means. It holds for no call of the API, so for a caller that asks
+    /// about itself (`is_own`), it is only a remark.
+    pub(crate) fn add_permission(
+        &self,
+        decision: &mut Decision,
+        name: &str,
+        action: Action,
+        target: &Target<'_>,
+        is_own: bool,
+    ) {
+        let Target::Queue { namespace, name: object } = *target else { return };
+        let table = self.current_table();
+        let notes: Vec<String> = table.notes(name, namespace).map(str::to_owned).collect();
+        let remark = match self.permission_reader.get().and_then(|read| read(&notes, action, object)) {
+            Some(true) if !decision.is_allowed && table.allows_vouched(name, action, target) => {
+                if !is_own {
+                    decision.is_allowed = true;
+                    decision.is_by_permission = true;
+                    decision.rule = None;
+                }
+                "a permission allows this to RabbitMQ's clients, and to no others"
+            }
+            Some(false) if decision.is_allowed => {
+                "with a password imported from RabbitMQ: no, the permission lacks it"
+            }
+            _ => return,
+        };
+        decision.remarks.push(remark.to_owned());
+    }
+
+    /// Whether a rule denies the caller this action, as opposed to no rule allowing it.
+    pub(crate) fn denies(&self, name: &str, action: Action, target: &Target<'_>) -> bool {
+        self.is_enabled && self.table.read().denies(name, action, target)
+    }
+
+    /// Whether a call about a subscription is checked for the subscription (`own`), and not for its topic. So
+    /// a subscriber manages its own subscriptions, and a denial under either name wins.
+    pub(crate) fn is_decided_by_subscription(
+        &self,
+        name: &str,
+        action: Action,
+        topic: &Target<'_>,
+        own: &Target<'_>,
+    ) -> bool {
+        let table = self.table.read();
+        if !self.is_enabled || !table.has_object_rules || table.denies(name, action, topic) {
+            return false;
         }
-        decision
+        table.denies(name, action, own)
+            || !table.allows(name, action, topic)
+                && table.allows(name, Action::Subscribe, topic)
+                && table.allows(name, action, own)
+    }
+
+    pub(super) fn current_table(&self) -> Arc<AccessTable> {
+        Arc::clone(&self.table.read())
     }
 }
 
 impl AccessTable {
+    /// Decides about the first of the objects with this name, and remarks on those that differ.
+    pub(super) fn decide_by_name(
+        &self,
+        name: &str,
+        action: Action,
+        namespace: &str,
+        typed: &str,
+    ) -> Decision {
+        let on = |action, stored: &str| self.decide(name, action, &Target::Queue { namespace, name: stored });
+        let mut objects = self.objects_called(namespace, typed);
+        if objects.is_empty() {
+            objects.push(typed.to_owned());
+            let possible = NameForm::ALL
+                .into_iter()
+                .filter(|form| has_action(*form, action))
+                .map(|form| form.stored_name(typed));
+            objects.extend(possible.filter(|stored| on(action, stored).rule.is_some()));
+        }
+        let is_partition = |stored: &str| NameForm::parse(stored) == Some((NameForm::Partition, typed));
+        if action == Action::Receive && is_partition(&objects[0]) {
+            objects.push(NameForm::Group.stored_name(typed));
+        }
+        // Clients use all partitions of a topic, so one that is closed decides.
+        let mut partitions =
+            objects.iter().filter(|stored| is_partition(&objects[0]) && is_partition(stored));
+        let first = partitions.find(|stored| !on(action, stored).is_allowed).unwrap_or(&objects[0]);
+        let mut decision = on(action, first);
+        let word = |is_allowed| if is_allowed { "yes" } else { "no" };
+        for stored in objects.iter().filter(|stored| !(is_partition(first) && is_partition(stored))) {
+            if on(action, stored).is_allowed != decision.is_allowed {
+                decision.remarks.push(format!("for {}: {}", describe(stored), word(!decision.is_allowed)));
+            }
+        }
+        decision.remarks.dedup();
+        if action == Action::Receive
+            && is_partition(first)
+            && on(Action::Browse, first).is_allowed != decision.is_allowed
+        {
+            decision
+                .remarks
+                .push(format!("for Kafka's consumers, which need `browse`: {}", word(!decision.is_allowed)));
+        }
+        if self.objects.read().marks(namespace, first).is_none() {
+            decision.remarks.extend(about_address(typed));
+            // The remark has a stored name, which not everybody may see.
+            if self.allows(name, Action::Observe, &Target::Namespace(namespace)) {
+                decision.remarks.extend(self.about_jms(namespace, typed));
+            }
+        }
+        decision
+    }
+
+    /// The stored names of the rows that have this name for some client, in the order in which they claim it.
+    fn objects_called(&self, namespace: &str, typed: &str) -> Vec<String> {
+        let objects = self.objects.read();
+        let mut found = Vec::from_iter(objects.marks(namespace, typed).map(|_| typed.to_owned()));
+        found.extend(objects.renamed(namespace, typed).map(|row| row.stored.clone()));
+        let [as_written, in_lower_case] = stored_paths(typed);
+        found.extend(objects.marks(namespace, &as_written).map(|_| as_written));
+        found.extend(
+            objects.marks(namespace, &in_lower_case).filter(|marks| marks.is_entity).map(|_| in_lower_case),
+        );
+        found
+    }
+
     fn decide(&self, name: &str, action: Action, target: &Target<'_>) -> Decision {
         let is_allowed = self.allows(name, action, target);
-        let entries = self.entries_of(name);
-        let rules = entries.iter().flat_map(|own| own.rules.iter().map(|rule| (&own.entry, rule)));
-        let mut about = rules.filter(|(_, rule)| is_about(self, rule, action, target));
-        let bits = |deny: bool| {
-            about.clone().filter(|(_, rule)| rule.deny == deny).fold(0, |bits, (_, rule)| bits | rule.actions)
+        let ruled = self.name_of(target);
+        let actions = self.actions(name, action, target, ruled.as_ref());
+        let granting = |actions: RuledActions| {
+            let left = actions.allowed & !actions.denied;
+            match (target, action) {
+                (Target::Cluster, Action::Observe) => left & (AccessRule::CLUSTER | AccessRule::OBSERVE),
+                (Target::Cluster, _) => left & AccessRule::CLUSTER,
+                (Target::Namespace(_), Action::Observe) => left,
+                _ => actions.granting(action, ruled.as_ref().and_then(RuledName::form)),
+            }
         };
-        let sufficient = sufficient_bits(action, target);
         let deciding = if is_allowed {
-            sufficient & !bits(true)
+            granting(actions)
         } else {
             // Denying an action that the caller does not have takes nothing away, unless it is the one asked.
-            let asked = if *target == Target::Cluster && action != Action::Observe {
-                sufficient
-            } else {
-                bit_of(action)
+            let asked = match action {
+                Action::Subscribe => AccessRule::SUBSCRIBE | AccessRule::RECEIVE | AccessRule::BROWSE,
+                _ if *target == Target::Cluster && action != Action::Observe => AccessRule::CLUSTER,
+                _ => bit_of(action),
             };
-            asked | sufficient & bits(false)
+            asked | granting(RuledActions { denied: 0, ..actions })
         };
-        let rule = about.find(|(_, rule)| rule.deny != is_allowed && rule.actions & deciding != 0);
-        let rule = rule.map(|(entry, rule)| (entry.clone(), rule.clone()));
-        Decision { is_allowed, is_administrator: false, rule }
+        let entries = self.binding_entries(name);
+        let mut rules = entries.iter().flat_map(|own| own.rules.iter().map(move |rule| (own, rule)));
+        let found = rules.find(|(own, rule)| {
+            rule.deny != is_allowed
+                && rule.actions & deciding != 0
+                && self.counts(own, rule, action, target, ruled.as_ref())
+        });
+        // What allows an administrator everything is no rule of an entry.
+        let rule = found
+            .filter(|(own, _)| !own.entry.is_empty())
+            .map(|(own, rule)| (own.entry.clone(), rule.clone()));
+        Decision { is_allowed, rule, ..Decision::default() }
     }
 }
 
-/// The actions of which any one allows `action`.
-fn sufficient_bits(action: Action, target: &Target<'_>) -> u32 {
-    match (target, action) {
-        (Target::Cluster, Action::Observe) => AccessRule::CLUSTER | AccessRule::OBSERVE,
-        (Target::Cluster, _) => AccessRule::CLUSTER,
-        (Target::Namespace(_), Action::Observe) => AccessRule::ALL,
-        (Target::Queue { .. }, Action::Observe) => QUEUE_ACTIONS.into_iter().fold(0, |bits, bit| bits | bit),
-        _ => bit_of(action),
-    }
-}
-
-/// Whether a rule counts for a target, whatever its actions are.
-fn is_about(table: &AccessTable, rule: &AccessRule, action: Action, target: &Target<'_>) -> bool {
-    match *target {
-        Target::Cluster => rule.covers_everything(),
-        Target::Queue { namespace, name } => table.applies_to(rule, namespace, name),
-        Target::Namespace(namespace) if !rule.namespace.is_empty() && rule.namespace != namespace => false,
-        Target::Namespace(_) if action == Action::Observe => !rule.deny,
-        Target::Namespace(_) => rule.deny || rule.queue.is_empty() && rule.is_prefix,
+/// Whether clients ever do this to such an object.
+fn has_action(form: NameForm, action: Action) -> bool {
+    match form {
+        NameForm::Group => matches!(action, Action::Receive | Action::Manage | Action::Observe),
+        NameForm::TransactionalId => matches!(action, Action::Send | Action::Observe),
+        NameForm::Snapshot | NameForm::Subscription => !matches!(action, Action::Send | Action::Subscribe),
+        NameForm::TopicString => matches!(action, Action::Send | Action::Receive | Action::Subscribe),
+        NameForm::Partition | NameForm::SnsTopic => true,
     }
 }
 

@@ -141,6 +141,21 @@ impl GatewayAccess {
         self.0.audit.record_change(&audited_caller(name, address), &rule, target, detail);
     }
 
+    /// Whether a rule denies the caller `name` this action, as opposed to no rule allowing it.
+    #[must_use]
+    pub fn denies(&self, name: &str, action: Action, target: &Target<'_>) -> bool {
+        self.0.denies(name.strip_prefix(VOUCHED_PREFIX).unwrap_or(name), action, target)
+    }
+
+    /// Whether the rules allow this only for an object that another gateway would store under this name.
+    #[must_use]
+    pub fn allows_only_namesake(&self, name: &str, action: Action, target: &Target<'_>) -> bool {
+        let table = self.0.table.read();
+        self.0.is_enabled
+            && !table.allows_literally(name, action, target)
+            && table.allows(name, action, target)
+    }
+
     /// The reserved names for which the entry `name` has a rule in a namespace.
     #[must_use]
     pub fn notes(&self, name: &str, namespace: &str) -> Vec<String> {

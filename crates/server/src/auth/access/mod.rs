@@ -9,6 +9,11 @@ mod gateway;
 mod guessing;
 mod issuer;
 mod keys;
+mod loading;
+#[cfg(test)]
+mod model_tests;
+mod naming;
+mod object_index;
 mod password;
 mod quota;
 mod revocation;
@@ -18,12 +23,13 @@ mod tests;
 mod token;
 mod token_roles;
 mod vouched;
+mod warnings;
 mod weak_password;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -32,10 +38,8 @@ use http::HeaderMap;
 use http::header::AUTHORIZATION;
 use parking_lot::{Mutex, RwLock};
 use phalanx_proto::subject;
-use phalanx_raft::{Executor, Group};
-use phalanx_state_machine::catalog::Catalog;
+use phalanx_raft::Executor;
 use phalanx_state_machine::command::Quota;
-use phalanx_state_machine::machine::Machine;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -46,7 +50,7 @@ use crate::auth::authorize::{Action, Authorizer, Denied, Principal, Target};
 use crate::config::AccessSection;
 use crate::status;
 
-pub use decision::Decision;
+pub use decision::{Decision, PermissionReader};
 pub(crate) use gateway::GATEWAY;
 pub use gateway::{GatewayAccess, Login};
 use guessing::PasswordAttempt;
@@ -54,6 +58,7 @@ use issuer::{TokenFailure, TokenSigners};
 use keys::ClusterSecret;
 pub(crate) use keys::is_caller;
 pub use keys::{AccessKey, AccessKeys};
+pub use loading::{rules_digest, table_digest};
 use password::Passwords;
 pub use password::{PASSWORD_BYTES_MAX, PASSWORD_BYTES_MIN};
 pub(crate) use phalanx_state_machine::limits::GATEWAY_PREFIX;
@@ -148,9 +153,12 @@ pub struct AccessControl {
     is_current: AtomicBool,
     /// Digest of the rules in `table`.
     digest: AtomicU64,
+    /// The [`table_digest`] of the catalog when it was last read.
+    table_digest: AtomicU64,
     table: RwLock<Arc<AccessTable>>,
     /// Held from reading the catalog until `table` is replaced, so that older rules never replace newer ones.
     load_lock: Mutex<()>,
+    permission_reader: OnceLock<PermissionReader>,
     changes: watch::Sender<u64>,
     /// The audit log.
     pub audit: Arc<Audit>,
@@ -214,8 +222,10 @@ impl AccessControl {
             revocations: Revocations::default(),
             is_current: AtomicBool::new(false),
             digest: AtomicU64::new(0),
+            table_digest: AtomicU64::new(0),
             table,
             load_lock,
+            permission_reader: OnceLock::new(),
             changes,
             audit,
         })
@@ -403,40 +413,6 @@ impl AccessControl {
     pub(crate) fn loaded_digest(&self) -> u64 {
         self.digest.load(Ordering::Acquire)
     }
-
-    /// Loads the rules from this node's replica of the catalog, and returns its [`table_digest`].
-    pub fn load_rules(&self, catalog: &Group) -> u64 {
-        let _learning = self.load_lock.lock();
-        let (digest, loaded, table) = catalog.read(|machine| {
-            let catalog = machine.catalog_state();
-            let entries = catalog.iter().flat_map(|catalog| catalog.access());
-            let mut table = AccessTable::new(entries, &self.administrators);
-            if self.cluster_secret.is_some() {
-                table.set_key_generations(catalog.iter().flat_map(|catalog| catalog.key_generations()));
-            }
-            for entry in catalog.iter().flat_map(|catalog| catalog.namesakes()) {
-                table.add_namesake(&entry.namespace, &entry.name);
-            }
-            (rules_digest(machine), table_digest(machine), table)
-        });
-        self.accounts.retain(|name| table.quota(name).is_some());
-        *self.table.write() = Arc::new(table);
-        self.revoke_lost_proofs();
-        self.changes.send_modify(|version| *version += 1);
-        // Last, because the catalog's leader takes the digest as the sign that the change is in force here.
-        self.digest.store(digest, Ordering::Release);
-        loaded
-    }
-}
-
-/// Digest of the access rules in the catalog.
-pub fn rules_digest(machine: &Machine) -> u64 {
-    machine.catalog_state().map_or(0, Catalog::access_digest)
-}
-
-/// Digest of all that the table is made from. Nodes compare only [`rules_digest`], which older ones have too.
-pub fn table_digest(machine: &Machine) -> u64 {
-    rules_digest(machine) ^ machine.catalog_state().map_or(0, Catalog::namesakes_digest)
 }
 
 impl Authorizer for AccessControl {

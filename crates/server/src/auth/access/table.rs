@@ -1,21 +1,21 @@
-//! Decides by the access rules of the catalog. All functions are pure, so nodes with the same rules decide
-//! the same.
+//! Decides by the access rules of the catalog. Nodes with the same catalog decide the same.
 //!
 //! A rule is about one name, or about all names with a prefix. Names are compared letter by letter: no
-//! character is a wildcard. A rule also covers its names in every [`scope`].
+//! character is a wildcard. `naming.rs` says which names an object has.
 
+use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use phalanx_proto::scope;
+use parking_lot::RwLock;
+use phalanx_state_machine::catalog::client_names::NameForm;
 use phalanx_state_machine::command::{Access, AccessRule, Quota};
 use phalanx_state_machine::limits::COMMON_ROLE;
-use phalanx_state_machine::limits::OWN_DEAD_LETTER_SUFFIX;
-use phalanx_state_machine::parts::Part;
 
-use super::GATEWAY_PREFIX;
 use super::gateway::GATEWAY;
-use super::keys;
+use super::naming::{RuledName, is_in};
+use super::object_index::ObjectIndex;
+use super::{ADMINISTRATOR, GATEWAY_PREFIX, keys};
 use crate::auth::authorize::{Action, Target};
 
 type Rules = Arc<EntryRules>;
@@ -41,12 +41,52 @@ pub struct AccessTable {
     /// Names of the entries that have access keys, by the ids of the keys.
     key_owners: HashMap<String, String>,
     /// By namespace, the names that only look like that of a queue's own dead-letter queue.
-    namesakes: HashMap<String, BTreeSet<String>>,
+    pub(super) namesakes: HashMap<String, BTreeSet<String>>,
+    /// Objects change far more often than rules, so each table hands them on to the next.
+    pub(super) objects: Arc<RwLock<ObjectIndex>>,
+    /// All nodes know the names that clients use, and that denials bind administrators.
+    pub(super) has_object_rules: bool,
+    /// The digest of all that it was made from, except `objects`. `None` before the catalog is read.
+    pub(super) source_digest: Option<u64>,
+}
+
+/// The actions that the rules about one target allow and deny, as bits.
+#[derive(Clone, Copy, Default)]
+pub(super) struct RuledActions {
+    pub(super) allowed: u32,
+    pub(super) denied: u32,
+}
+
+impl RuledActions {
+    /// Whether they allow an action on an object whose name has this form. A denial wins.
+    pub(super) fn permit(self, action: Action, form: Option<NameForm>) -> bool {
+        self.denied & bit_of(action) == 0 && self.granting(action, form) != 0
+    }
+
+    /// The allowed actions that include `action`.
+    pub(super) fn granting(self, action: Action, form: Option<NameForm>) -> u32 {
+        let if_all = |bits: u32| if self.allowed & !self.denied & bits == bits { bits } else { 0 };
+        match action {
+            // A caller that may use a queue must be able to find it.
+            Action::Observe => self.allowed & !self.denied & !AccessRule::CLUSTER,
+            Action::Subscribe => {
+                // A subscription gets all messages of its topic, and can replay the log.
+                let reading = AccessRule::RECEIVE | AccessRule::BROWSE;
+                let own = if self.denied & reading == 0 { if_all(AccessRule::SUBSCRIBE) } else { 0 };
+                let implied = match form {
+                    Some(NameForm::TopicString) => if_all(AccessRule::RECEIVE),
+                    Some(NameForm::SnsTopic) => if_all(AccessRule::RECEIVE) | if_all(AccessRule::MANAGE),
+                    _ => if_all(reading) | if_all(AccessRule::MANAGE),
+                };
+                own | implied
+            }
+            other => if_all(bit_of(other)),
+        }
+    }
 }
 
 impl AccessTable {
-    /// Makes the table from the catalog's entries. `administrators` may do everything, whatever the entries
-    /// say.
+    /// Makes the table from the catalog's entries. `administrators` may do all that no rule denies them.
     pub fn new<'a>(
         entries: impl Iterator<Item = &'a Access> + Clone,
         administrators: &BTreeSet<String>,
@@ -75,7 +115,7 @@ impl AccessTable {
         let everything = AccessRule { actions: AccessRule::ALL, is_prefix: true, ..AccessRule::default() };
         let everything: Rules = Arc::new(EntryRules { entry: String::new(), rules: vec![everything] });
         for administrator in administrators {
-            table.rules.insert(administrator.clone(), vec![Arc::clone(&everything)]);
+            table.rules.entry(administrator.clone()).or_default().insert(0, Arc::clone(&everything));
         }
         table
     }
@@ -100,24 +140,38 @@ impl AccessTable {
         self.namesakes.entry(namespace.to_owned()).or_default().insert(name.to_owned());
     }
 
-    pub(super) fn applies_to(&self, rule: &AccessRule, namespace: &str, name: &str) -> bool {
-        let is_namesake = || self.namesakes.get(namespace).is_some_and(|names| names.contains(name));
-        // A namesake is not known as one before it is created.
-        let name = Part::parse(name)
-            .filter(|_| rule.queue != name && !is_namesake())
-            .map_or(name, |part| part.whole);
-        let fits = |name: &str| {
-            name.strip_prefix(&rule.queue).is_some_and(|rest| {
-                rule.is_prefix || rest.is_empty() || rest == OWN_DEAD_LETTER_SUFFIX && !is_namesake()
-            })
-        };
-        (rule.namespace.is_empty() || rule.namespace == namespace)
-            && (fits(name) || scope::strip(name).is_some_and(|plain| fits(&plain)))
+    /// Whether the caller `name` may do `action` to `target`. Calls, gateways and `Check` all end here.
+    pub fn allows(&self, name: &str, action: Action, target: &Target<'_>) -> bool {
+        self.allows_named(name, action, target, self.name_of(target).as_ref())
     }
 
-    /// Whether the caller `name` may do `action` to `target`.
-    pub fn allows(&self, name: &str, action: Action, target: &Target<'_>) -> bool {
-        if action == Action::Identify {
+    /// As [`Self::allows`], for a protocol that stores all under the names that its clients use. Its exchange
+    /// `logs.topic` has no row, and must not pass for the SNS topic `logs` that is yet to be created.
+    pub(super) fn allows_literally(&self, name: &str, action: Action, target: &Target<'_>) -> bool {
+        let mut ruled = self.name_of(target);
+        if let Some(ruled) = &mut ruled {
+            ruled.may_be_created = false;
+        }
+        self.allows_named(name, action, target, ruled.as_ref())
+    }
+
+    /// Whether a rule denies the caller this very action, as opposed to no rule allowing it.
+    pub(super) fn denies(&self, name: &str, action: Action, target: &Target<'_>) -> bool {
+        let bit = if *target == Target::Cluster { AccessRule::CLUSTER } else { bit_of(action) };
+        self.actions(name, action, target, self.name_of(target).as_ref()).denied & bit != 0
+    }
+
+    fn allows_named(
+        &self,
+        name: &str,
+        action: Action,
+        target: &Target<'_>,
+        ruled: Option<&RuledName<'_>>,
+    ) -> bool {
+        // No rule can lock everybody out: whoever runs the nodes can give this user a password.
+        if action == Action::Identify
+            || name == ADMINISTRATOR && *target == Target::Cluster && is_administrator(&self.entries_of(name))
+        {
             return true;
         }
         if name == GATEWAY {
@@ -128,49 +182,81 @@ impl AccessTable {
         if is_reserved && action != Action::Observe && !self.allows(name, Action::Manage, &Target::Cluster) {
             return false;
         }
-        let rules = self.entries_of(name);
-        let rules = || rules.iter().flat_map(|entry| &entry.rules);
-        match target {
-            Target::Queue { namespace, name } => {
-                let about: Vec<&AccessRule> =
-                    rules().filter(|rule| self.applies_to(rule, namespace, name)).collect();
-                match action {
-                    // A caller that may use a queue must be able to find it.
-                    Action::Observe => {
-                        !has_rule(&about, true, AccessRule::OBSERVE)
-                            && QUEUE_ACTIONS.into_iter().any(|bit| is_allowed(&about, bit))
-                    }
-                    other => is_allowed(&about, bit_of(other)),
-                }
+        let actions = self.actions(name, action, target, ruled);
+        let left = actions.allowed & !actions.denied;
+        match (target, action) {
+            (Target::Cluster, Action::Observe) => left & (AccessRule::CLUSTER | AccessRule::OBSERVE) != 0,
+            (Target::Cluster, _) => left & AccessRule::CLUSTER != 0,
+            (Target::Namespace(_), Action::Observe | Action::ReadRecords) => {
+                left != 0 && actions.denied & AccessRule::OBSERVE == 0
             }
-            // The queues in a list are checked one by one.
-            Target::Namespace(namespace) if action == Action::Observe => {
-                rules().any(|rule| !rule.deny && (rule.namespace.is_empty() || rule.namespace == *namespace))
-            }
-            // Whoever may do anything in a namespace may read its records, unless a rule hides all of it.
-            Target::Namespace(namespace) if action == Action::ReadRecords => {
-                let about: Vec<&AccessRule> = rules()
-                    .filter(|rule| rule.namespace.is_empty() || rule.namespace == *namespace)
-                    .collect();
-                let whole = about.iter().filter(|rule| rule.deny && rule.queue.is_empty() && rule.is_prefix);
-                let denied = whole.fold(0_u32, |bits, rule| bits | rule.actions);
-                denied & AccessRule::OBSERVE == 0
-                    && about.iter().any(|rule| !rule.deny && rule.actions & !denied != 0)
-            }
-            Target::Namespace(namespace) => {
-                let touches = |rule: &&AccessRule| {
-                    let whole = rule.queue.is_empty() && rule.is_prefix;
-                    (rule.namespace.is_empty() || rule.namespace == *namespace) && (rule.deny || whole)
-                };
-                is_allowed(&rules().filter(touches).collect::<Vec<_>>(), bit_of(action))
-            }
-            Target::Cluster => {
-                let about: Vec<&AccessRule> = rules().filter(|rule| rule.covers_everything()).collect();
-                is_allowed(&about, AccessRule::CLUSTER)
-                    || action == Action::Observe && is_allowed(&about, AccessRule::OBSERVE)
-            }
+            _ => actions.permit(action, ruled.and_then(RuledName::form)),
         }
     }
+
+    pub(super) fn name_of<'a>(&self, target: &Target<'a>) -> Option<RuledName<'a>> {
+        let Target::Queue { namespace, name } = *target else { return None };
+        Some(self.ruled_name(namespace, name))
+    }
+
+    /// Sums up the caller's rules about a target. `ruled` is its [name](Self::name_of).
+    pub(super) fn actions(
+        &self,
+        name: &str,
+        action: Action,
+        target: &Target<'_>,
+        ruled: Option<&RuledName<'_>>,
+    ) -> RuledActions {
+        let mut actions = RuledActions::default();
+        for entry in self.binding_entries(name).iter() {
+            for rule in entry.rules.iter().filter(|rule| self.counts(entry, rule, action, target, ruled)) {
+                if rule.deny {
+                    actions.denied |= rule.actions;
+                } else {
+                    actions.allowed |= rule.actions;
+                }
+            }
+        }
+        actions
+    }
+
+    /// The entries whose rules hold for a caller. The common role leaves administrators out, because Kafka's
+    /// `User:*` is stored there, and would lock them all out at once.
+    pub(super) fn binding_entries(&self, name: &str) -> Cow<'_, [Rules]> {
+        let mut entries = self.entries_of(name);
+        if entries.len() > 1 && is_administrator(&entries) {
+            entries
+                .to_mut()
+                .retain(|own| own.entry.is_empty() || self.has_object_rules && own.entry != COMMON_ROLE);
+        }
+        entries
+    }
+
+    /// Whether a rule counts for a target, whatever its actions are.
+    pub(super) fn counts(
+        &self,
+        entry: &EntryRules,
+        rule: &AccessRule,
+        action: Action,
+        target: &Target<'_>,
+        ruled: Option<&RuledName<'_>>,
+    ) -> bool {
+        let is_for_all = rule.queue.is_empty() && rule.is_prefix;
+        match *target {
+            Target::Cluster => rule.covers_everything(),
+            Target::Queue { .. } => ruled.is_some_and(|name| self.applies_to(entry, rule, name)),
+            Target::Namespace(namespace) if !is_in(rule, namespace) => false,
+            // The queues in a list are checked one by one.
+            Target::Namespace(_) if action == Action::Observe => !rule.deny,
+            // Whoever may do anything in a namespace may read its records, unless a rule hides all of it.
+            Target::Namespace(_) if action == Action::ReadRecords => !rule.deny || is_for_all,
+            Target::Namespace(_) => rule.deny || is_for_all,
+        }
+    }
+}
+
+fn is_administrator(entries: &[Rules]) -> bool {
+    entries.first().is_some_and(|first| first.entry.is_empty())
 }
 
 /// Combines quotas. Each limit is the caller's own if it has one, otherwise the lowest of its roles.
@@ -193,27 +279,15 @@ pub(super) fn combine_quotas<'a>(
     (quota != Quota::default()).then_some(quota)
 }
 
-/// The actions that can be done to a queue.
-pub(super) const QUEUE_ACTIONS: [u32; 5] =
-    [AccessRule::SEND, AccessRule::RECEIVE, AccessRule::BROWSE, AccessRule::MANAGE, AccessRule::OBSERVE];
-
 pub(super) fn bit_of(action: Action) -> u32 {
     match action {
         Action::Send => AccessRule::SEND,
         Action::Receive => AccessRule::RECEIVE,
         Action::Browse => AccessRule::BROWSE,
         Action::Manage => AccessRule::MANAGE,
+        Action::Subscribe => AccessRule::SUBSCRIBE,
         Action::Observe | Action::ReadRecords | Action::Identify => AccessRule::OBSERVE,
     }
-}
-
-fn has_rule(rules: &[&AccessRule], deny: bool, bit: u32) -> bool {
-    rules.iter().any(|rule| rule.deny == deny && rule.actions & bit != 0)
-}
-
-/// Whether the rules allow an action. A rule that denies it wins.
-fn is_allowed(rules: &[&AccessRule], bit: u32) -> bool {
-    has_rule(rules, false, bit) && !has_rule(rules, true, bit)
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use phalanx_proto::subject;
 use phalanx_state_machine::command::AccessRule;
 
 use super::GATEWAY_PREFIX;
-use super::table::{AccessTable, bit_of};
+use super::table::{AccessTable, RuledActions};
 use crate::auth::authorize::{Action, Target};
 
 impl AccessTable {
@@ -21,20 +21,15 @@ impl AccessTable {
 
     /// Where the caller has a note, it may do all that no rule denies. Elsewhere its rules decide.
     pub(super) fn allows_vouched(&self, name: &str, action: Action, target: &Target<'_>) -> bool {
-        let (namespace, queue) = match *target {
-            Target::Namespace(namespace) => (namespace, None),
-            Target::Queue { namespace, name } if !name.starts_with(GATEWAY_PREFIX) => (namespace, Some(name)),
+        let namespace = match *target {
+            Target::Namespace(namespace) => namespace,
+            Target::Queue { namespace, name } if !name.starts_with(GATEWAY_PREFIX) => namespace,
             Target::Queue { .. } | Target::Cluster => return self.allows(name, action, target),
         };
-        // A rule about any name counts for the namespace as a whole.
-        let denies = |rule: &AccessRule| {
-            rule.deny
-                && rule.actions & bit_of(action) != 0
-                && self.applies_to(rule, namespace, queue.unwrap_or(&rule.queue))
-        };
-        let entries = self.entries_of(name);
-        let mut rules = entries.iter().flat_map(|entry| &entry.rules);
-        self.notes(name, namespace).next().is_some() && !rules.any(denies)
+        // As for managing it, a denial of any name counts for the namespace as a whole.
+        let denied = self.actions(name, Action::Manage, target, self.name_of(target).as_ref()).denied;
+        let vouched = RuledActions { allowed: AccessRule::ALL, denied };
+        self.notes(name, namespace).next().is_some() && vouched.permit(action, None)
             || self.allows(name, action, target)
     }
 }

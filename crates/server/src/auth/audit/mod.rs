@@ -225,6 +225,7 @@ impl Audit {
     /// Whether allowed calls of this RPC are recorded.
     fn is_recorded(&self, caller: &Caller, rule: &Rule, target: &Target<'_>) -> bool {
         match rule.action {
+            Action::Subscribe => true,
             Action::Manage => !self.is_step_of_commit(caller, rule, target),
             Action::Browse
                 if [PEEK.path, READ_LOG.path, FETCH.path, READ_LATEST.path].contains(&rule.path) =>

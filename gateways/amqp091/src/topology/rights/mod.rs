@@ -122,7 +122,7 @@ impl Session {
         object: ObjectName<'_>,
         operation: &'static str,
     ) -> Result<()> {
-        if self.host.callers.allows(
+        if self.host.callers.allows_literally(
             self.caller_for(grant),
             action,
             self.resource(object.name),
@@ -152,13 +152,18 @@ impl Session {
     /// Whether to offer the caller something. Doing it has its own check.
     pub(crate) fn may(&self, action: AccessAction, name: &str) -> bool {
         let caller = self.caller_for(self.grant_for(action, name));
-        self.host.callers.allows(caller, action, self.resource(name), None)
+        self.host.callers.allows_literally(caller, action, self.resource(name), None)
     }
 
     /// Whether the caller needs no `configure` to declare what exists.
     pub(super) fn may_redeclare(&self, name: &str) -> bool {
         !self.is_imported
-            && self.host.callers.allows(&self.caller, AccessAction::Observe, self.resource(name), None)
+            && self.host.callers.allows_literally(
+                &self.caller,
+                AccessAction::Observe,
+                self.resource(name),
+                None,
+            )
     }
 
     fn caller_for(&self, grant: Grant) -> &Caller {

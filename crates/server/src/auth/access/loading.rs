@@ -1,0 +1,80 @@
+//! Makes the table of rules from this node's replica of the catalog.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use phalanx_raft::Group;
+use phalanx_state_machine::catalog::Catalog;
+use phalanx_state_machine::feature_level::OBJECT_RULES_LEVEL;
+use phalanx_state_machine::machine::Machine;
+
+use super::AccessControl;
+use super::table::AccessTable;
+
+impl AccessControl {
+    /// Whether the catalog has changed since anybody last loaded it.
+    pub(crate) fn is_behind(&self, machine: &Machine) -> bool {
+        self.table_digest.load(Ordering::Relaxed) != table_digest(machine)
+    }
+
+    /// Loads the rules from this node's replica of the catalog, and returns its [`table_digest`].
+    pub fn load_rules(&self, catalog: &Group) -> u64 {
+        let _learning = self.load_lock.lock();
+        let before = self.current_table();
+        let (loaded, changed_rows, made) = catalog.read(|machine| {
+            let catalog = machine.catalog_state();
+            self.table_digest.store(table_digest(machine), Ordering::Relaxed);
+            let changed_rows =
+                catalog.filter(|_| self.is_enabled).map(|catalog| before.objects.write().follow(catalog));
+            if before.source_digest == Some(source_digest(machine)) {
+                return (table_digest(machine), changed_rows, None);
+            }
+            let entries = catalog.iter().flat_map(|catalog| catalog.access());
+            let mut table = AccessTable::new(entries, &self.administrators);
+            if self.cluster_secret.is_some() {
+                table.set_key_generations(catalog.iter().flat_map(|catalog| catalog.key_generations()));
+            }
+            for entry in catalog.iter().flat_map(|catalog| catalog.namesakes()) {
+                table.add_namesake(&entry.namespace, &entry.name);
+            }
+            table.objects = Arc::clone(&before.objects);
+            table.has_object_rules = has_object_rules(machine);
+            table.source_digest = Some(source_digest(machine));
+            (table_digest(machine), changed_rows, Some((rules_digest(machine), table)))
+        });
+        let Some((digest, table)) = made else {
+            // Every stream checks its rights again, which each temporary queue must not cause.
+            if changed_rows.is_some_and(|rows| before.depends_on(&rows)) {
+                self.changes.send_modify(|version| *version += 1);
+            }
+            return loaded;
+        };
+        self.accounts.retain(|name| table.quota(name).is_some());
+        *self.table.write() = Arc::new(table);
+        self.revoke_lost_proofs();
+        self.changes.send_modify(|version| *version += 1);
+        // Last, because the catalog's leader takes the digest as the sign that the change is in force here.
+        self.digest.store(digest, Ordering::Release);
+        loaded
+    }
+}
+
+/// Digest of the access rules in the catalog.
+pub fn rules_digest(machine: &Machine) -> u64 {
+    machine.catalog_state().map_or(0, Catalog::access_digest)
+}
+
+/// Digest of all that the table is made from. Nodes compare only [`rules_digest`], which older ones have too.
+pub fn table_digest(machine: &Machine) -> u64 {
+    source_digest(machine)
+        .wrapping_add(machine.catalog_state().map_or(0, |catalog| catalog.name_digests().total))
+}
+
+fn source_digest(machine: &Machine) -> u64 {
+    let namesakes = machine.catalog_state().map_or(0, Catalog::namesakes_digest);
+    rules_digest(machine) ^ namesakes ^ u64::from(has_object_rules(machine))
+}
+
+fn has_object_rules(machine: &Machine) -> bool {
+    machine.catalog_state().is_some_and(|catalog| catalog.level() >= OBJECT_RULES_LEVEL)
+}

@@ -1,0 +1,254 @@
+//! Finds the rules that do not have the effect that they read as. The releases have accepted all of them, so
+//! none is refused.
+
+use phalanx_state_machine::catalog::client_names::{
+    JMS_SUBSCRIPTION_PREFIX, KEPT_NAME_BYTES_MIN, NameForm, PLAIN_NAME_BYTES_MAX, stored_paths,
+};
+use phalanx_state_machine::command::{AccessRule, QueueKind};
+use phalanx_state_machine::limits::{COMMON_ROLE, TOPIC_TREE_NAME};
+
+use super::naming::is_in;
+use super::object_index::beginning_with;
+use super::table::{AccessTable, EntryRules};
+use super::{ADMINISTRATOR, AccessControl, GATEWAY_PREFIX};
+
+/// Rows of a namespace that are compared with one rule.
+const ROWS_MAX: usize = 1_000;
+/// Warnings about one rule. One for all namespaces could have some in each.
+const WARNINGS_PER_RULE_MAX: usize = 4;
+
+/// Given a namespace and the name of an alias, returns what rules call its target.
+pub(crate) type AliasLookup<'a> = &'a dyn Fn(&str, &str) -> Option<String>;
+
+/// Why a rule does not do what it reads as, and what to write.
+#[derive(Debug)]
+pub(crate) struct RuleWarning {
+    pub(crate) rule: AccessRule,
+    pub(crate) text: String,
+    /// The rule gets this effect when the feature level is raised.
+    pub(crate) awaits_upgrade: bool,
+}
+
+impl AccessControl {
+    /// The warnings about the rules of one user or role.
+    pub(crate) fn warnings(&self, name: &str, aliases: AliasLookup<'_>) -> Vec<RuleWarning> {
+        let table = self.current_table();
+        let entry_in = |holder: &str| table.rules.get(holder)?.iter().find(|entry| entry.entry == name);
+        let Some(entry) = entry_in(name) else { return Vec::new() };
+        let administrators: Vec<&str> = self
+            .administrators
+            .iter()
+            .map(String::as_str)
+            .filter(|holder| entry_in(holder).is_some())
+            .collect();
+        let namespaces: Vec<String> = table.objects.read().namespaces.keys().cloned().collect();
+        let mut warnings = Vec::new();
+        for rule in &entry.rules {
+            let mut later = Vec::new();
+            let mut now = Vec::from_iter(about_name(rule));
+            if rule.deny && name == COMMON_ROLE {
+                now.push(format!("{COMMON_ROLE} does not include administrators: deny it to each by name"));
+            } else if rule.deny && !administrators.is_empty() {
+                if !table.has_object_rules {
+                    later.push(format!("it also binds the administrator {}", administrators.join(", ")));
+                }
+                now.extend(about_administrators(rule, &administrators));
+            }
+            let is_named = !rule.queue.is_empty();
+            for namespace in namespaces.iter().filter(|namespace| is_named && is_in(rule, namespace)) {
+                if !table.has_object_rules {
+                    later.extend(table.about_upgrade(entry, rule, namespace));
+                }
+                now.extend(table.about_kafka(entry, rule, namespace));
+                if !rule.is_prefix {
+                    now.extend(table.about_namesakes(entry, rule, namespace));
+                    now.extend(table.about_subscriptions(entry, rule, namespace));
+                    now.extend(table.about_jms(namespace, &rule.queue));
+                    now.extend(aliases(namespace, &rule.queue).map(|target| about_alias(&target)));
+                }
+            }
+            let later =
+                later.into_iter().map(|text| (format!("only after `phalanx cluster upgrade`, {text}"), true));
+            let all = later.chain(now.into_iter().map(|text| (text, false))).take(WARNINGS_PER_RULE_MAX);
+            warnings.extend(all.map(|(text, awaits_upgrade)| RuleWarning {
+                rule: rule.clone(),
+                text,
+                awaits_upgrade,
+            }));
+        }
+        warnings
+    }
+}
+
+impl AccessTable {
+    /// The stored name of a subscription of JMS has a digest, and its creator needs no rule for it.
+    pub(super) fn about_jms(&self, namespace: &str, name: &str) -> Option<String> {
+        let objects = self.objects.read();
+        let rows = &objects.namespaces.get(namespace)?.rows;
+        if rows.contains_key(name) {
+            return None;
+        }
+        let label =
+            name.replace(|letter: char| !letter.is_ascii_alphanumeric() && !".:-".contains(letter), "_");
+        beginning_with(rows, JMS_SUBSCRIPTION_PREFIX).take(ROWS_MAX).find_map(|(stored, _)| {
+            let (stem, _) = stored.rsplit_once('.')?;
+            let before = stem.strip_suffix(label.as_str())?;
+            (before == JMS_SUBSCRIPTION_PREFIX || before.ends_with(':')).then(|| {
+                format!(
+                    "rules call this JMS subscription `{stem}.*`; its creator needs only a right on its topic"
+                )
+            })
+        })
+    }
+
+    /// Rows that clients may call as the rule does, with one partition for each Kafka topic.
+    fn rows_called(&self, rule: &AccessRule, namespace: &str) -> Vec<String> {
+        let objects = self.objects.read();
+        let Some(index) = objects.namespaces.get(namespace) else { return Vec::new() };
+        let count = if rule.is_prefix { ROWS_MAX } else { 1 };
+        let mut found = Vec::new();
+        for (name, rows) in beginning_with(&index.renamed, &rule.queue).take(count) {
+            let mut rows: Vec<_> = rows.values().filter(|_| rule.is_prefix || *name == rule.queue).collect();
+            rows.dedup_by_key(|row| row.form);
+            found.extend(rows.into_iter().map(|row| row.stored.clone()));
+        }
+        for path in stored_paths(&rule.queue).iter().filter(|path| **path != rule.queue) {
+            let names = beginning_with(&index.rows, path).take(count).map(|(name, _)| name);
+            found.extend(names.filter(|name| rule.is_prefix || *name == path).cloned());
+        }
+        found.dedup();
+        found
+    }
+
+    fn about_upgrade(&self, entry: &EntryRules, rule: &AccessRule, namespace: &str) -> Option<String> {
+        let rows = self.rows_called(rule, namespace);
+        let stored = rows.iter().find(|stored| {
+            self.applies_after_upgrade(entry, rule, &self.ruled_name(namespace, stored))
+                && rule.actions & !self.actions_like(entry, rule, namespace, stored) != 0
+        })?;
+        Some(format!("it also covers {} in {namespace}; until then, write that name", describe(stored)))
+    }
+
+    fn about_kafka(&self, entry: &EntryRules, rule: &AccessRule, namespace: &str) -> Option<String> {
+        if rule.actions & (AccessRule::RECEIVE | AccessRule::BROWSE) != AccessRule::RECEIVE {
+            return None;
+        }
+        let by_client_name = match rule.queue.strip_suffix('~') {
+            Some(topic) => AccessRule { queue: topic.to_owned(), is_prefix: false, ..rule.clone() },
+            None => rule.clone(),
+        };
+        let rows = self.rows_called(&by_client_name, namespace);
+        let stored = rows.iter().find(|stored| {
+            matches!(NameForm::parse(stored), Some((NameForm::Partition, _)))
+                && self.actions_like(entry, rule, namespace, stored) & AccessRule::BROWSE == 0
+        })?;
+        Some(format!("consumers of {} need `browse`, not `receive`", describe(stored)))
+    }
+
+    fn about_namesakes(&self, entry: &EntryRules, rule: &AccessRule, namespace: &str) -> Option<String> {
+        let rows = self.rows_called(rule, namespace);
+        let is_stored = self.objects.read().marks(namespace, &rule.queue).is_some();
+        if rule.deny {
+            let is_shared = self.has_object_rules && rows.len() + usize::from(is_stored) > 1;
+            let last = describe(rows.last().filter(|_| is_shared)?);
+            return Some(format!("several objects in {namespace} have this name: it also denies {last}"));
+        }
+        let closed = rows.iter().find(|stored| {
+            self.actions_like(entry, rule, namespace, stored) == 0
+                && !self.applies_after_upgrade(entry, rule, &self.ruled_name(namespace, stored))
+        })?;
+        Some(format!("it does not cover {} in {namespace}: for that, write this name", describe(closed)))
+    }
+
+    /// Messages are received from the subscriptions of a topic, which have names of their own.
+    fn about_subscriptions(&self, entry: &EntryRules, rule: &AccessRule, namespace: &str) -> Option<String> {
+        let reading = rule.actions & (AccessRule::RECEIVE | AccessRule::BROWSE);
+        let is_topic = |path: &String| {
+            self.objects.read().marks(namespace, path).is_some_and(|marks| marks.kind == QueueKind::Topic)
+        };
+        let topic = stored_paths(&rule.queue).into_iter().find(is_topic)?;
+        let covered = self.actions_like(entry, rule, namespace, &format!("{topic}/"));
+        (rule.deny && reading & !covered != 0).then(|| {
+            format!(
+                "it does not cover the topic's subscriptions: deny `{topic}/*`, and standalone ones by name"
+            )
+        })
+    }
+
+    /// The actions that the entry allows on a row, or those that it denies if `rule` denies.
+    fn actions_like(&self, entry: &EntryRules, rule: &AccessRule, namespace: &str, stored: &str) -> u32 {
+        let name = self.ruled_name(namespace, stored);
+        let alike = entry
+            .rules
+            .iter()
+            .filter(|other| other.deny == rule.deny && self.applies_to(entry, other, &name));
+        alike.fold(0, |actions, other| actions | other.actions)
+    }
+}
+
+/// An object in a sentence, with the name that only it has in rules.
+pub(super) fn describe(stored: &str) -> String {
+    match NameForm::parse(stored) {
+        Some((form, name)) => format!("the {} `{}`", form.title(), form.rule_name(name)),
+        None => format!("`{stored}`"),
+    }
+}
+
+pub(super) fn about_alias(target: &str) -> String {
+    format!("this is an alias, and only rules for its target count: `{target}`")
+}
+
+/// Clients also have addresses for objects, which rules do not know.
+pub(super) fn about_address(name: &str) -> Option<String> {
+    let last = name.rsplit(['/', ':']).next().unwrap_or_default();
+    let segments: Vec<&str> = name.split('/').collect();
+    let right = match segments[..] {
+        ["projects", _, "topics" | "schemas", _] | ["", "queues" | "exchanges" | "queue" | "exchange", _] => {
+            last.to_owned()
+        }
+        ["projects", _, "subscriptions", _] => NameForm::Subscription.stored_name(last),
+        ["projects", _, "snapshots", _] => NameForm::Snapshot.stored_name(last),
+        ["topic:", "", ..] => NameForm::TopicString.stored_name(&segments[2..].join("/")),
+        ["sb:" | "amqp:" | "amqps:", "", _, ..] => segments[3..].join("/"),
+        _ if name.starts_with("arn:") || name.contains("://") => last.to_owned(),
+        _ if name.len() > PLAIN_NAME_BYTES_MAX => {
+            let kept = &name[..name.floor_char_boundary(KEPT_NAME_BYTES_MIN)];
+            return Some(format!("SNS and Pub/Sub shorten so long a name: for them, write `{kept}*`"));
+        }
+        _ => return None,
+    };
+    Some(format!("rules do not know addresses: write `{right}`, in the namespace of the object"))
+}
+
+fn about_name(rule: &AccessRule) -> Option<String> {
+    let name = rule.queue.as_str();
+    if name.starts_with(GATEWAY_PREFIX) {
+        let is_idle = !rule.deny && rule.actions != AccessRule::OBSERVE;
+        return is_idle.then(|| "what gateways keep for themselves also needs `cluster`".to_owned());
+    }
+    if rule.namespace.contains('*') {
+        return Some("a namespace has no wildcards: name one, or use --all-namespaces".to_owned());
+    }
+    if name.contains('*') || name.starts_with('^') || name.ends_with(['#', '$']) || name.contains("/+") {
+        let start = name.trim_start_matches('^').split(['*', '#', '$', '+']).next().unwrap_or_default();
+        return Some(format!("the only wildcard is a `*` at the end, as in `{start}*`"));
+    }
+    if rule.deny && (name == TOPIC_TREE_NAME || name.starts_with(JMS_SUBSCRIPTION_PREFIX)) {
+        return Some("JMS clients still publish, and use their own subscriptions: deny `topic:*`".to_owned());
+    }
+    if rule.deny && name == "amq.default" {
+        return Some("for RabbitMQ's default exchange, rules name the queues".to_owned());
+    }
+    about_address(name)
+}
+
+fn about_administrators(rule: &AccessRule, administrators: &[&str]) -> Option<String> {
+    if rule.actions & AccessRule::CLUSTER == 0 {
+        return None;
+    }
+    Some(if administrators.contains(&ADMINISTRATOR) {
+        format!("{ADMINISTRATOR} keeps `cluster`: to shut it out, change or unset `access.password_file`")
+    } else {
+        format!("only another administrator can undo this, such as {ADMINISTRATOR} (`access.password_file`)")
+    })
+}

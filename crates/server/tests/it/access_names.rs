@@ -1,0 +1,73 @@
+//! Rules by the names that clients use, on a node that runs no gateway; their warnings; and `subscribe`.
+
+use phalanx_client::AccessAction::{Browse, Manage, Observe, Receive, Subscribe};
+use phalanx_client::{
+    Access, AccessAction, AccessNames, AccessQuestion, AccessRule, Admin, Annotations, QueueSettings,
+    SubscriptionSettings, TopicSettings,
+};
+
+use crate::access::{PASSWORD, denied, rule, user, with_access_rules};
+use crate::support::TestCluster;
+
+fn exactly(deny: bool, actions: &[AccessAction], name: &str) -> AccessRule {
+    AccessRule { deny, names: AccessNames::Exactly(name.into()), ..rule(actions, "") }
+}
+
+async fn set_rules(root: &Admin, rules: Vec<AccessRule>) {
+    let known = root.access_list().await.unwrap().pop().unwrap_or_default();
+    root.put_access(Access { name: "user:ann".into(), rules, ..known }, Some(PASSWORD)).await.unwrap();
+}
+
+async fn assert_sees_payroll(ann: &Admin, typed: &str, expected: bool) {
+    let check = ann.check_access(None, &[AccessQuestion::new(Observe, "", typed)]).await.unwrap();
+    assert_eq!(check.decisions[0].is_allowed, expected);
+    assert_eq!(ann.list_subscriptions("payroll~0").await.is_ok(), expected);
+}
+
+async fn assert_warns(root: &Admin, part: &str) {
+    let warnings = root.access_warnings().await.unwrap();
+    assert!(warnings.iter().any(|warning| warning.text.contains(part)), "{part}: {warnings:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rule_has_the_effect_that_it_reads_as_or_a_warning() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut cluster = with_access_rules(TestCluster::new(1), 1, dir.path(), "");
+    cluster.start_all().await;
+    let root = user(&cluster, 1, "administrator", PASSWORD).await.unwrap().admin();
+    let marks = Annotations::from([("kafka.topic-id".to_owned(), "1".into())]);
+    root.create_topic_with("payroll~0", TopicSettings::default(), marks).await.unwrap();
+    root.create_topic("news", TopicSettings::default()).await.unwrap();
+
+    set_rules(&root, vec![rule(&[Browse], ""), exactly(true, &[Browse], "payroll")]).await;
+    let ann = user(&cluster, 1, "ann", PASSWORD).await.unwrap().admin();
+    assert_sees_payroll(&ann, "payroll", false).await;
+    set_rules(&root, vec![exactly(false, &[Browse], "payroll")]).await;
+    assert_sees_payroll(&ann, "payroll", true).await;
+    assert!(root.access_warnings().await.unwrap().is_empty());
+    root.create_queue("payroll", QueueSettings::default()).await.unwrap();
+    assert_sees_payroll(&ann, "payroll~0", false).await;
+    assert_warns(&root, "`payroll~*`").await;
+
+    let misleading = [
+        ("payroll", "need `browse`"),
+        ("news", "`news/*`"),
+        ("a.*.b", "`a.*`"),
+        ("projects/shop/subscriptions/billing", "`/billing`"),
+        ("arn:aws:sqs:us-east-1:000000000000:jobs", "`jobs`"),
+    ];
+    set_rules(&root, misleading.map(|(name, _)| exactly(true, &[Receive], name)).to_vec()).await;
+    for (_, advice) in misleading {
+        assert_warns(&root, advice).await;
+    }
+
+    let settings = SubscriptionSettings::default;
+    root.create_subscription("news", "theirs", settings()).await.unwrap();
+    set_rules(&root, vec![exactly(false, &[Subscribe], "news"), rule(&[Manage], "news/ann")]).await;
+    ann.create_subscription("news", "ann-1", settings()).await.unwrap();
+    denied(ann.delete_subscription("news", "theirs").await, "may not");
+    ann.delete_subscription("news", "ann-1").await.unwrap();
+    set_rules(&root, vec![rule(&[Manage], ""), exactly(true, &[Subscribe], "news")]).await;
+    denied(ann.create_subscription("news", "ann-2", settings()).await, "subscribe to");
+    cluster.stop_all().await;
+}
