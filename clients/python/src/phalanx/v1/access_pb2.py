@@ -14,15 +14,15 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17phalanx/v1/access.proto\x12\nphalanx.v1\"z\n\nAccessRule\x12\x0c\n\x04\x64\x65ny\x18\x01 \x01(\x08\x12)\n\x07\x61\x63tions\x18\x02 \x03(\x0e\x32\x18.phalanx.v1.AccessAction\x12\x11\n\tnamespace\x18\x03 \x01(\t\x12\r\n\x05queue\x18\x04 \x01(\t\x12\x11\n\tis_prefix\x18\x05 \x01(\x08\"\x95\x01\n\x06\x41\x63\x63\x65ss\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\x04\x12%\n\x05rules\x18\x03 \x03(\x0b\x32\x16.phalanx.v1.AccessRule\x12\r\n\x05roles\x18\x04 \x03(\t\x12\x14\n\x0chas_password\x18\x05 \x01(\x08\x12 \n\x05quota\x18\x06 \x01(\x0b\x32\x11.phalanx.v1.Quota\"u\n\x05Quota\x12\x13\n\x0b\x63onnections\x18\x01 \x01(\x04\x12\r\n\x05\x63\x61lls\x18\x02 \x01(\x04\x12\x18\n\x10\x62ytes_per_second\x18\x03 \x01(\x04\x12\x0f\n\x07unacked\x18\x04 \x01(\x04\x12\x0e\n\x06queues\x18\x05 \x01(\x04\x12\r\n\x05\x62ytes\x18\x06 \x01(\x04\"H\n\x10PutAccessRequest\x12\"\n\x06\x61\x63\x63\x65ss\x18\x01 \x01(\x0b\x32\x12.phalanx.v1.Access\x12\x10\n\x08password\x18\x02 \x01(\t\"\x13\n\x11PutAccessResponse\"#\n\x13\x44\x65leteAccessRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x16\n\x14\x44\x65leteAccessResponse\":\n\x11ListAccessRequest\x12\x11\n\tpage_size\x18\x01 \x01(\r\x12\x12\n\npage_token\x18\x02 \x01(\t\"Q\n\x12ListAccessResponse\x12\"\n\x06\x61\x63\x63\x65ss\x18\x01 \x03(\x0b\x32\x12.phalanx.v1.Access\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\"&\n\x16\x43reateAccessKeyRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"5\n\x17\x43reateAccessKeyResponse\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0e\n\x06secret\x18\x02 \x01(\t\"\'\n\x17RevokeAccessKeysRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x1a\n\x18RevokeAccessKeysResponse\"N\n\x0c\x43heckRequest\x12\x0f\n\x07subject\x18\x01 \x01(\t\x12-\n\tquestions\x18\x02 \x03(\x0b\x32\x1a.phalanx.v1.AccessQuestion\"\\\n\x0e\x41\x63\x63\x65ssQuestion\x12(\n\x06\x61\x63tion\x18\x01 \x01(\x0e\x32\x18.phalanx.v1.AccessAction\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\r\n\x05queue\x18\x03 \x01(\t\"d\n\rCheckResponse\x12\x0f\n\x07subject\x18\x01 \x01(\t\x12\x13\n\x0bis_enforced\x18\x02 \x01(\x08\x12-\n\tdecisions\x18\x03 \x03(\x0b\x32\x1a.phalanx.v1.AccessDecision\"s\n\x0e\x41\x63\x63\x65ssDecision\x12\x12\n\nis_allowed\x18\x01 \x01(\x08\x12\x18\n\x10is_administrator\x18\x02 \x01(\x08\x12$\n\x04rule\x18\x03 \x01(\x0b\x32\x16.phalanx.v1.AccessRule\x12\r\n\x05\x65ntry\x18\x04 \x01(\t\"f\n\x10ReadAuditRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07subject\x18\x03 \x01(\t\x12\x11\n\tbefore_us\x18\x04 \x01(\x04\x12\r\n\x05limit\x18\x05 \x01(\r\"d\n\x11ReadAuditResponse\x12\'\n\x07\x65ntries\x18\x01 \x03(\x0b\x32\x16.phalanx.v1.AuditEntry\x12\x14\n\x0csilent_nodes\x18\x02 \x03(\x04\x12\x10\n\x08has_more\x18\x03 \x01(\x08\"\xaa\x01\n\nAuditEntry\x12\r\n\x05\x61t_us\x18\x01 \x01(\x04\x12\x0c\n\x04node\x18\x02 \x01(\x04\x12\x0f\n\x07subject\x18\x03 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x04 \x01(\t\x12\x0c\n\x04\x63\x61ll\x18\x05 \x01(\t\x12\x11\n\tnamespace\x18\x06 \x01(\t\x12\x0c\n\x04name\x18\x07 \x01(\t\x12\x0e\n\x06\x64\x65tail\x18\x08 \x01(\t\x12\x0f\n\x07outcome\x18\t \x01(\t\x12\r\n\x05\x63ount\x18\n \x01(\x04*\xca\x01\n\x0c\x41\x63\x63\x65ssAction\x12\x1d\n\x19\x41\x43\x43\x45SS_ACTION_UNSPECIFIED\x10\x00\x12\x16\n\x12\x41\x43\x43\x45SS_ACTION_SEND\x10\x01\x12\x19\n\x15\x41\x43\x43\x45SS_ACTION_RECEIVE\x10\x02\x12\x18\n\x14\x41\x43\x43\x45SS_ACTION_BROWSE\x10\x03\x12\x18\n\x14\x41\x43\x43\x45SS_ACTION_MANAGE\x10\x04\x12\x19\n\x15\x41\x43\x43\x45SS_ACTION_OBSERVE\x10\x05\x12\x19\n\x15\x41\x43\x43\x45SS_ACTION_CLUSTER\x10\x06\x32\xbc\x04\n\rAccessControl\x12H\n\tPutAccess\x12\x1c.phalanx.v1.PutAccessRequest\x1a\x1d.phalanx.v1.PutAccessResponse\x12Q\n\x0c\x44\x65leteAccess\x12\x1f.phalanx.v1.DeleteAccessRequest\x1a .phalanx.v1.DeleteAccessResponse\x12K\n\nListAccess\x12\x1d.phalanx.v1.ListAccessRequest\x1a\x1e.phalanx.v1.ListAccessResponse\x12Z\n\x0f\x43reateAccessKey\x12\".phalanx.v1.CreateAccessKeyRequest\x1a#.phalanx.v1.CreateAccessKeyResponse\x12]\n\x10RevokeAccessKeys\x12#.phalanx.v1.RevokeAccessKeysRequest\x1a$.phalanx.v1.RevokeAccessKeysResponse\x12<\n\x05\x43heck\x12\x18.phalanx.v1.CheckRequest\x1a\x19.phalanx.v1.CheckResponse\x12H\n\tReadAudit\x12\x1c.phalanx.v1.ReadAuditRequest\x1a\x1d.phalanx.v1.ReadAuditResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17phalanx/v1/access.proto\x12\nphalanx.v1\"z\n\nAccessRule\x12\x0c\n\x04\x64\x65ny\x18\x01 \x01(\x08\x12)\n\x07\x61\x63tions\x18\x02 \x03(\x0e\x32\x18.phalanx.v1.AccessAction\x12\x11\n\tnamespace\x18\x03 \x01(\t\x12\r\n\x05queue\x18\x04 \x01(\t\x12\x11\n\tis_prefix\x18\x05 \x01(\x08\"\x95\x01\n\x06\x41\x63\x63\x65ss\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\x04\x12%\n\x05rules\x18\x03 \x03(\x0b\x32\x16.phalanx.v1.AccessRule\x12\r\n\x05roles\x18\x04 \x03(\t\x12\x14\n\x0chas_password\x18\x05 \x01(\x08\x12 \n\x05quota\x18\x06 \x01(\x0b\x32\x11.phalanx.v1.Quota\"u\n\x05Quota\x12\x13\n\x0b\x63onnections\x18\x01 \x01(\x04\x12\r\n\x05\x63\x61lls\x18\x02 \x01(\x04\x12\x18\n\x10\x62ytes_per_second\x18\x03 \x01(\x04\x12\x0f\n\x07unacked\x18\x04 \x01(\x04\x12\x0e\n\x06queues\x18\x05 \x01(\x04\x12\r\n\x05\x62ytes\x18\x06 \x01(\x04\"a\n\x10PutAccessRequest\x12\"\n\x06\x61\x63\x63\x65ss\x18\x01 \x01(\x0b\x32\x12.phalanx.v1.Access\x12\x10\n\x08password\x18\x02 \x01(\t\x12\x17\n\x0fknows_subscribe\x18\x03 \x01(\x08\"\x13\n\x11PutAccessResponse\"#\n\x13\x44\x65leteAccessRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x16\n\x14\x44\x65leteAccessResponse\"Q\n\x11ListAccessRequest\x12\x11\n\tpage_size\x18\x01 \x01(\r\x12\x12\n\npage_token\x18\x02 \x01(\t\x12\x15\n\rwith_warnings\x18\x03 \x01(\x08\"~\n\x12ListAccessResponse\x12\"\n\x06\x61\x63\x63\x65ss\x18\x01 \x03(\x0b\x32\x12.phalanx.v1.Access\x12\x17\n\x0fnext_page_token\x18\x02 \x01(\t\x12+\n\x08warnings\x18\x03 \x03(\x0b\x32\x19.phalanx.v1.AccessWarning\"j\n\rAccessWarning\x12\r\n\x05\x65ntry\x18\x01 \x01(\t\x12$\n\x04rule\x18\x02 \x01(\x0b\x32\x16.phalanx.v1.AccessRule\x12\x0c\n\x04text\x18\x03 \x01(\t\x12\x16\n\x0e\x61waits_upgrade\x18\x04 \x01(\x08\"&\n\x16\x43reateAccessKeyRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"5\n\x17\x43reateAccessKeyResponse\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0e\n\x06secret\x18\x02 \x01(\t\"\'\n\x17RevokeAccessKeysRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x1a\n\x18RevokeAccessKeysResponse\"N\n\x0c\x43heckRequest\x12\x0f\n\x07subject\x18\x01 \x01(\t\x12-\n\tquestions\x18\x02 \x03(\x0b\x32\x1a.phalanx.v1.AccessQuestion\"\\\n\x0e\x41\x63\x63\x65ssQuestion\x12(\n\x06\x61\x63tion\x18\x01 \x01(\x0e\x32\x18.phalanx.v1.AccessAction\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\r\n\x05queue\x18\x03 \x01(\t\"d\n\rCheckResponse\x12\x0f\n\x07subject\x18\x01 \x01(\t\x12\x13\n\x0bis_enforced\x18\x02 \x01(\x08\x12-\n\tdecisions\x18\x03 \x03(\x0b\x32\x1a.phalanx.v1.AccessDecision\"\x9e\x01\n\x0e\x41\x63\x63\x65ssDecision\x12\x12\n\nis_allowed\x18\x01 \x01(\x08\x12\x18\n\x10is_administrator\x18\x02 \x01(\x08\x12$\n\x04rule\x18\x03 \x01(\x0b\x32\x16.phalanx.v1.AccessRule\x12\r\n\x05\x65ntry\x18\x04 \x01(\t\x12\x18\n\x10is_by_permission\x18\x05 \x01(\x08\x12\x0f\n\x07remarks\x18\x06 \x03(\t\"f\n\x10ReadAuditRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07subject\x18\x03 \x01(\t\x12\x11\n\tbefore_us\x18\x04 \x01(\x04\x12\r\n\x05limit\x18\x05 \x01(\r\"d\n\x11ReadAuditResponse\x12\'\n\x07\x65ntries\x18\x01 \x03(\x0b\x32\x16.phalanx.v1.AuditEntry\x12\x14\n\x0csilent_nodes\x18\x02 \x03(\x04\x12\x10\n\x08has_more\x18\x03 \x01(\x08\"\xaa\x01\n\nAuditEntry\x12\r\n\x05\x61t_us\x18\x01 \x01(\x04\x12\x0c\n\x04node\x18\x02 \x01(\x04\x12\x0f\n\x07subject\x18\x03 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x04 \x01(\t\x12\x0c\n\x04\x63\x61ll\x18\x05 \x01(\t\x12\x11\n\tnamespace\x18\x06 \x01(\t\x12\x0c\n\x04name\x18\x07 \x01(\t\x12\x0e\n\x06\x64\x65tail\x18\x08 \x01(\t\x12\x0f\n\x07outcome\x18\t \x01(\t\x12\r\n\x05\x63ount\x18\n \x01(\x04*\xe7\x01\n\x0c\x41\x63\x63\x65ssAction\x12\x1d\n\x19\x41\x43\x43\x45SS_ACTION_UNSPECIFIED\x10\x00\x12\x16\n\x12\x41\x43\x43\x45SS_ACTION_SEND\x10\x01\x12\x19\n\x15\x41\x43\x43\x45SS_ACTION_RECEIVE\x10\x02\x12\x18\n\x14\x41\x43\x43\x45SS_ACTION_BROWSE\x10\x03\x12\x18\n\x14\x41\x43\x43\x45SS_ACTION_MANAGE\x10\x04\x12\x19\n\x15\x41\x43\x43\x45SS_ACTION_OBSERVE\x10\x05\x12\x19\n\x15\x41\x43\x43\x45SS_ACTION_CLUSTER\x10\x06\x12\x1b\n\x17\x41\x43\x43\x45SS_ACTION_SUBSCRIBE\x10\x07\x32\xbc\x04\n\rAccessControl\x12H\n\tPutAccess\x12\x1c.phalanx.v1.PutAccessRequest\x1a\x1d.phalanx.v1.PutAccessResponse\x12Q\n\x0c\x44\x65leteAccess\x12\x1f.phalanx.v1.DeleteAccessRequest\x1a .phalanx.v1.DeleteAccessResponse\x12K\n\nListAccess\x12\x1d.phalanx.v1.ListAccessRequest\x1a\x1e.phalanx.v1.ListAccessResponse\x12Z\n\x0f\x43reateAccessKey\x12\".phalanx.v1.CreateAccessKeyRequest\x1a#.phalanx.v1.CreateAccessKeyResponse\x12]\n\x10RevokeAccessKeys\x12#.phalanx.v1.RevokeAccessKeysRequest\x1a$.phalanx.v1.RevokeAccessKeysResponse\x12<\n\x05\x43heck\x12\x18.phalanx.v1.CheckRequest\x1a\x19.phalanx.v1.CheckResponse\x12H\n\tReadAudit\x12\x1c.phalanx.v1.ReadAuditRequest\x1a\x1d.phalanx.v1.ReadAuditResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'phalanx.v1.access_pb2', _globals)
 if _descriptor._USE_C_DESCRIPTORS == False:
   DESCRIPTOR._options = None
-  _globals['_ACCESSACTION']._serialized_start=1670
-  _globals['_ACCESSACTION']._serialized_end=1872
+  _globals['_ACCESSACTION']._serialized_start=1915
+  _globals['_ACCESSACTION']._serialized_end=2146
   _globals['_ACCESSRULE']._serialized_start=39
   _globals['_ACCESSRULE']._serialized_end=161
   _globals['_ACCESS']._serialized_start=164
@@ -30,39 +30,41 @@ if _descriptor._USE_C_DESCRIPTORS == False:
   _globals['_QUOTA']._serialized_start=315
   _globals['_QUOTA']._serialized_end=432
   _globals['_PUTACCESSREQUEST']._serialized_start=434
-  _globals['_PUTACCESSREQUEST']._serialized_end=506
-  _globals['_PUTACCESSRESPONSE']._serialized_start=508
-  _globals['_PUTACCESSRESPONSE']._serialized_end=527
-  _globals['_DELETEACCESSREQUEST']._serialized_start=529
-  _globals['_DELETEACCESSREQUEST']._serialized_end=564
-  _globals['_DELETEACCESSRESPONSE']._serialized_start=566
-  _globals['_DELETEACCESSRESPONSE']._serialized_end=588
-  _globals['_LISTACCESSREQUEST']._serialized_start=590
-  _globals['_LISTACCESSREQUEST']._serialized_end=648
-  _globals['_LISTACCESSRESPONSE']._serialized_start=650
-  _globals['_LISTACCESSRESPONSE']._serialized_end=731
-  _globals['_CREATEACCESSKEYREQUEST']._serialized_start=733
-  _globals['_CREATEACCESSKEYREQUEST']._serialized_end=771
-  _globals['_CREATEACCESSKEYRESPONSE']._serialized_start=773
-  _globals['_CREATEACCESSKEYRESPONSE']._serialized_end=826
-  _globals['_REVOKEACCESSKEYSREQUEST']._serialized_start=828
-  _globals['_REVOKEACCESSKEYSREQUEST']._serialized_end=867
-  _globals['_REVOKEACCESSKEYSRESPONSE']._serialized_start=869
-  _globals['_REVOKEACCESSKEYSRESPONSE']._serialized_end=895
-  _globals['_CHECKREQUEST']._serialized_start=897
-  _globals['_CHECKREQUEST']._serialized_end=975
-  _globals['_ACCESSQUESTION']._serialized_start=977
-  _globals['_ACCESSQUESTION']._serialized_end=1069
-  _globals['_CHECKRESPONSE']._serialized_start=1071
-  _globals['_CHECKRESPONSE']._serialized_end=1171
-  _globals['_ACCESSDECISION']._serialized_start=1173
-  _globals['_ACCESSDECISION']._serialized_end=1288
-  _globals['_READAUDITREQUEST']._serialized_start=1290
-  _globals['_READAUDITREQUEST']._serialized_end=1392
-  _globals['_READAUDITRESPONSE']._serialized_start=1394
-  _globals['_READAUDITRESPONSE']._serialized_end=1494
-  _globals['_AUDITENTRY']._serialized_start=1497
-  _globals['_AUDITENTRY']._serialized_end=1667
-  _globals['_ACCESSCONTROL']._serialized_start=1875
-  _globals['_ACCESSCONTROL']._serialized_end=2447
+  _globals['_PUTACCESSREQUEST']._serialized_end=531
+  _globals['_PUTACCESSRESPONSE']._serialized_start=533
+  _globals['_PUTACCESSRESPONSE']._serialized_end=552
+  _globals['_DELETEACCESSREQUEST']._serialized_start=554
+  _globals['_DELETEACCESSREQUEST']._serialized_end=589
+  _globals['_DELETEACCESSRESPONSE']._serialized_start=591
+  _globals['_DELETEACCESSRESPONSE']._serialized_end=613
+  _globals['_LISTACCESSREQUEST']._serialized_start=615
+  _globals['_LISTACCESSREQUEST']._serialized_end=696
+  _globals['_LISTACCESSRESPONSE']._serialized_start=698
+  _globals['_LISTACCESSRESPONSE']._serialized_end=824
+  _globals['_ACCESSWARNING']._serialized_start=826
+  _globals['_ACCESSWARNING']._serialized_end=932
+  _globals['_CREATEACCESSKEYREQUEST']._serialized_start=934
+  _globals['_CREATEACCESSKEYREQUEST']._serialized_end=972
+  _globals['_CREATEACCESSKEYRESPONSE']._serialized_start=974
+  _globals['_CREATEACCESSKEYRESPONSE']._serialized_end=1027
+  _globals['_REVOKEACCESSKEYSREQUEST']._serialized_start=1029
+  _globals['_REVOKEACCESSKEYSREQUEST']._serialized_end=1068
+  _globals['_REVOKEACCESSKEYSRESPONSE']._serialized_start=1070
+  _globals['_REVOKEACCESSKEYSRESPONSE']._serialized_end=1096
+  _globals['_CHECKREQUEST']._serialized_start=1098
+  _globals['_CHECKREQUEST']._serialized_end=1176
+  _globals['_ACCESSQUESTION']._serialized_start=1178
+  _globals['_ACCESSQUESTION']._serialized_end=1270
+  _globals['_CHECKRESPONSE']._serialized_start=1272
+  _globals['_CHECKRESPONSE']._serialized_end=1372
+  _globals['_ACCESSDECISION']._serialized_start=1375
+  _globals['_ACCESSDECISION']._serialized_end=1533
+  _globals['_READAUDITREQUEST']._serialized_start=1535
+  _globals['_READAUDITREQUEST']._serialized_end=1637
+  _globals['_READAUDITRESPONSE']._serialized_start=1639
+  _globals['_READAUDITRESPONSE']._serialized_end=1739
+  _globals['_AUDITENTRY']._serialized_start=1742
+  _globals['_AUDITENTRY']._serialized_end=1912
+  _globals['_ACCESSCONTROL']._serialized_start=2149
+  _globals['_ACCESSCONTROL']._serialized_end=2721
 # @@protoc_insertion_point(module_scope)

@@ -15,6 +15,7 @@ class AccessAction(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     ACCESS_ACTION_MANAGE: _ClassVar[AccessAction]
     ACCESS_ACTION_OBSERVE: _ClassVar[AccessAction]
     ACCESS_ACTION_CLUSTER: _ClassVar[AccessAction]
+    ACCESS_ACTION_SUBSCRIBE: _ClassVar[AccessAction]
 ACCESS_ACTION_UNSPECIFIED: AccessAction
 ACCESS_ACTION_SEND: AccessAction
 ACCESS_ACTION_RECEIVE: AccessAction
@@ -22,6 +23,7 @@ ACCESS_ACTION_BROWSE: AccessAction
 ACCESS_ACTION_MANAGE: AccessAction
 ACCESS_ACTION_OBSERVE: AccessAction
 ACCESS_ACTION_CLUSTER: AccessAction
+ACCESS_ACTION_SUBSCRIBE: AccessAction
 
 class AccessRule(_message.Message):
     __slots__ = ("deny", "actions", "namespace", "queue", "is_prefix")
@@ -70,12 +72,14 @@ class Quota(_message.Message):
     def __init__(self, connections: _Optional[int] = ..., calls: _Optional[int] = ..., bytes_per_second: _Optional[int] = ..., unacked: _Optional[int] = ..., queues: _Optional[int] = ..., bytes: _Optional[int] = ...) -> None: ...
 
 class PutAccessRequest(_message.Message):
-    __slots__ = ("access", "password")
+    __slots__ = ("access", "password", "knows_subscribe")
     ACCESS_FIELD_NUMBER: _ClassVar[int]
     PASSWORD_FIELD_NUMBER: _ClassVar[int]
+    KNOWS_SUBSCRIBE_FIELD_NUMBER: _ClassVar[int]
     access: Access
     password: str
-    def __init__(self, access: _Optional[_Union[Access, _Mapping]] = ..., password: _Optional[str] = ...) -> None: ...
+    knows_subscribe: bool
+    def __init__(self, access: _Optional[_Union[Access, _Mapping]] = ..., password: _Optional[str] = ..., knows_subscribe: bool = ...) -> None: ...
 
 class PutAccessResponse(_message.Message):
     __slots__ = ()
@@ -92,20 +96,36 @@ class DeleteAccessResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class ListAccessRequest(_message.Message):
-    __slots__ = ("page_size", "page_token")
+    __slots__ = ("page_size", "page_token", "with_warnings")
     PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    WITH_WARNINGS_FIELD_NUMBER: _ClassVar[int]
     page_size: int
     page_token: str
-    def __init__(self, page_size: _Optional[int] = ..., page_token: _Optional[str] = ...) -> None: ...
+    with_warnings: bool
+    def __init__(self, page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., with_warnings: bool = ...) -> None: ...
 
 class ListAccessResponse(_message.Message):
-    __slots__ = ("access", "next_page_token")
+    __slots__ = ("access", "next_page_token", "warnings")
     ACCESS_FIELD_NUMBER: _ClassVar[int]
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     access: _containers.RepeatedCompositeFieldContainer[Access]
     next_page_token: str
-    def __init__(self, access: _Optional[_Iterable[_Union[Access, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
+    warnings: _containers.RepeatedCompositeFieldContainer[AccessWarning]
+    def __init__(self, access: _Optional[_Iterable[_Union[Access, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., warnings: _Optional[_Iterable[_Union[AccessWarning, _Mapping]]] = ...) -> None: ...
+
+class AccessWarning(_message.Message):
+    __slots__ = ("entry", "rule", "text", "awaits_upgrade")
+    ENTRY_FIELD_NUMBER: _ClassVar[int]
+    RULE_FIELD_NUMBER: _ClassVar[int]
+    TEXT_FIELD_NUMBER: _ClassVar[int]
+    AWAITS_UPGRADE_FIELD_NUMBER: _ClassVar[int]
+    entry: str
+    rule: AccessRule
+    text: str
+    awaits_upgrade: bool
+    def __init__(self, entry: _Optional[str] = ..., rule: _Optional[_Union[AccessRule, _Mapping]] = ..., text: _Optional[str] = ..., awaits_upgrade: bool = ...) -> None: ...
 
 class CreateAccessKeyRequest(_message.Message):
     __slots__ = ("name",)
@@ -160,16 +180,20 @@ class CheckResponse(_message.Message):
     def __init__(self, subject: _Optional[str] = ..., is_enforced: bool = ..., decisions: _Optional[_Iterable[_Union[AccessDecision, _Mapping]]] = ...) -> None: ...
 
 class AccessDecision(_message.Message):
-    __slots__ = ("is_allowed", "is_administrator", "rule", "entry")
+    __slots__ = ("is_allowed", "is_administrator", "rule", "entry", "is_by_permission", "remarks")
     IS_ALLOWED_FIELD_NUMBER: _ClassVar[int]
     IS_ADMINISTRATOR_FIELD_NUMBER: _ClassVar[int]
     RULE_FIELD_NUMBER: _ClassVar[int]
     ENTRY_FIELD_NUMBER: _ClassVar[int]
+    IS_BY_PERMISSION_FIELD_NUMBER: _ClassVar[int]
+    REMARKS_FIELD_NUMBER: _ClassVar[int]
     is_allowed: bool
     is_administrator: bool
     rule: AccessRule
     entry: str
-    def __init__(self, is_allowed: bool = ..., is_administrator: bool = ..., rule: _Optional[_Union[AccessRule, _Mapping]] = ..., entry: _Optional[str] = ...) -> None: ...
+    is_by_permission: bool
+    remarks: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, is_allowed: bool = ..., is_administrator: bool = ..., rule: _Optional[_Union[AccessRule, _Mapping]] = ..., entry: _Optional[str] = ..., is_by_permission: bool = ..., remarks: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ReadAuditRequest(_message.Message):
     __slots__ = ("namespace", "name", "subject", "before_us", "limit")
