@@ -6,10 +6,12 @@
 //! | [`Poster`] | posts to an HTTP endpoint, with an adaptive window | a [`PushProtocol`] |
 //! | [`Mover`] | moves to other queues, and isolates a rejected message | a [`Move`] for each message |
 //! | [`RelayMemory`] | counts a message before it is fetched | a pool |
+//! | [`RelayFailures`] | tells all nodes why deliveries fail | the outcome of each attempt |
 //!
 //! Invariant: a message is acknowledged only when its target has it, or its protocol gives it up. So a relay
 //! may stop at any point: what it holds returns to its queue, in order.
 
+mod failures;
 mod memory;
 mod moving;
 mod posting;
@@ -18,6 +20,7 @@ mod tasks;
 #[cfg(test)]
 mod tests;
 
+pub use failures::{FailureReasons, RelayFailures};
 pub use memory::RelayMemory;
 pub use moving::{Method, Move, Mover, Outgoing, Progress, SendReport, send_copies};
 pub use posting::{PostOptions, Poster, PushProtocol, Request, RequestBody, Verdict};
