@@ -3,6 +3,7 @@
 //! An endpoint believes the `email` of a token, and the caller chooses where the token goes. So only the
 //! operator hands these names out.
 
+use phalanx_client::subject;
 use phalanx_gateway::config::{ConfigError, require, split_pairs};
 use tonic::Status;
 
@@ -22,11 +23,10 @@ pub(crate) fn check_accounts(accounts: &str) -> Result<(), ConfigError> {
 
 pub(super) fn require_account(state: &State, caller: Option<&str>, email: &str) -> Result<(), Status> {
     let accounts = &state.settings.push_accounts;
-    let is_caller = |listed: &str| listed == ANY_CALLER || Some(listed) == caller;
-    let is_listed = split_pairs(accounts).any(|(account, listed)| account == email && is_caller(listed));
+    let is_listed = split_pairs(accounts).any(|(account, listed)| account == email && covers(listed, caller));
     let is_open = state.node.is_dev && accounts.is_empty() && !state.callers.directory().is_proof_required();
     if !is_listed && !is_open {
-        let entry = format!("{email}={}", caller.unwrap_or(ANY_CALLER));
+        let entry = format!("{email}={}", caller.map_or(ANY_CALLER, subject::name));
         return Err(Status::permission_denied(format!("Tokens for {email} need {entry} in {ACCOUNTS_KEY}.")));
     }
     if state.settings.public_url.is_empty() {
@@ -35,4 +35,24 @@ pub(super) fn require_account(state: &State, caller: Option<&str>, email: &str) 
         ));
     }
     Ok(())
+}
+
+/// Whether an entry names the caller, or a role that its token has brought.
+fn covers(listed: &str, caller: Option<&str>) -> bool {
+    listed == ANY_CALLER
+        || caller.is_some_and(|caller| {
+            subject::name(caller) == listed || subject::roles(caller).any(|role| role == listed)
+        })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_covers_a_token_by_its_name_or_its_role() {
+        for (listed, expected) in [("token:ann", true), ("role:dev", true), ("role:ops", false)] {
+            assert_eq!(covers(listed, Some("token:ann role:dev")), expected, "{listed}");
+        }
+    }
 }

@@ -1,4 +1,4 @@
-//! Says why a push subscription delivers nothing. It follows from stored facts, so no relay has to report.
+//! Says why a push subscription delivers nothing.
 
 use phalanx_client::AccessAction;
 use phalanx_gateway::Resource;
@@ -15,7 +15,7 @@ pub(crate) async fn state_of(state: &State, subscription: &Subscription) -> i32 
     })
 }
 
-/// What keeps this node from pushing until somebody acts. An endpoint that fails is no obstacle.
+/// What keeps this node from pushing until somebody acts, or else why the endpoint takes nothing.
 pub(crate) async fn obstacle(state: &State, subscription: &Subscription) -> Option<String> {
     let Subscription { name, namespace, queue, push_id, resource, .. } = subscription;
     if resource.detached || resource.push_config.as_ref()?.push_endpoint.is_empty() {
@@ -38,5 +38,14 @@ pub(crate) async fn obstacle(state: &State, subscription: &Subscription) -> Opti
     {
         return Some(format!("{caller} has set its push config, and lacks `receive` for {queue}."));
     }
-    registration.authorize(state).err().map(|status| status.message().to_owned())
+    if let Err(status) = registration.authorize(state) {
+        return Some(status.message().to_owned());
+    }
+    state.push.failures.read().await.ok()?.get(push_id).cloned()
+}
+
+/// Who has set the push config.
+pub(crate) fn author(state: &State, subscription: &Subscription) -> Option<String> {
+    let registration = state.push.registrations.read().by_id.get(&subscription.push_id).cloned()?;
+    if registration.name(state) == subscription.name { registration.caller } else { None }
 }

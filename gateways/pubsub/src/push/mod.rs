@@ -15,11 +15,11 @@ use std::sync::Arc;
 
 use phalanx_gateway::metrics::{IntCounterVec, IntGauge};
 use phalanx_gateway::push::AllowedHosts;
-use phalanx_gateway::relay::{Poster, RelayMemory, Relays};
+use phalanx_gateway::relay::{Poster, RelayFailures, RelayMemory, Relays};
 use phalanx_gateway::{GatewayContext, RecordMirror};
 
 pub(crate) use accounts::check_accounts;
-pub(crate) use health::{obstacle, state_of};
+pub(crate) use health::{author, obstacle, state_of};
 use registration::Registrations;
 pub(crate) use registration::{check, is_unregistered, register, unregister};
 use relay::PushRelay;
@@ -34,6 +34,8 @@ const LEVEL: u32 = 9;
 pub(crate) struct Push {
     poster: Poster,
     registrations: RecordMirror<Registrations>,
+    /// By the ids of registrations.
+    failures: RelayFailures,
     keys: token::Keys,
     attempts: IntCounterVec,
     consumers: IntGauge,
@@ -52,6 +54,7 @@ impl Push {
                 registration::KIND,
                 Registrations::default(),
             ),
+            failures: RelayFailures::new(callers, "pubsub"),
             keys: token::Keys::new(callers.own()),
             attempts: metrics.counters(
                 "phalanx_pubsub_pushes_total",
@@ -68,7 +71,12 @@ impl Push {
 pub(crate) async fn run(state: Arc<State>) {
     let follow = async {
         state.level.wait_for(LEVEL).await;
-        tokio::join!(state.push.registrations.follow(), supervise(&state));
+        tokio::join!(
+            state.push.registrations.follow(),
+            supervise(&state),
+            state.push.failures.run(),
+            Box::pin(registration::adopt_earlier(&state))
+        );
     };
     state.shutdown.run_until_cancelled(follow).await;
 }

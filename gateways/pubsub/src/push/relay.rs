@@ -80,6 +80,10 @@ impl Relay for PushRelay {
 
     async fn run(&mut self, stop: &CancellationToken) -> Result<(), Interruption> {
         let State { callers, push, .. } = &*self.state;
+        // The gateway may have adopted it since the last run.
+        if let Some(current) = push.registrations.read().by_id.get(&self.id) {
+            self.registration.clone_from(current);
+        }
         // A gateway that may not call the endpoint leaves the work to the others.
         let endpoint = self.registration.authorize(&self.state)?;
         let Some(found) = stop.run_until_cancelled(self.subscription()).await else { return Ok(()) };
@@ -142,7 +146,11 @@ impl PushProtocol for PushRelay {
             Err(error) => ("no-response", Some(error)),
         };
         self.state.push.attempts.with_label_values(&[label]).inc();
-        let Some(error) = error else { return Ok(Verdict::Accepted) };
+        let Some(error) = error else {
+            self.state.push.failures.note_delivery(&self.id);
+            return Ok(Verdict::Accepted);
+        };
+        self.state.push.failures.note_failure(&self.id, &error);
         static LOG_LIMIT: LogLimit = LogLimit::new();
         if LOG_LIMIT.admit().is_some() {
             tracing::warn!(subscription = %self.name, %error, "a push has failed");

@@ -28,8 +28,11 @@ pub(crate) async fn entries(view: &ProjectView<'_>, selection: Selection<'_>) ->
             match Subscription::new(&view.call.state, &name, &row) {
                 Ok(subscription) => {
                     let obstacle = push::obstacle(&view.call.state, &subscription).await;
-                    entry.object.trouble =
-                        obstacle.map(|why| Trouble::new(Harm::Stalled, format!("cannot push: {why}")));
+                    entry.object.trouble = obstacle.map(|why| {
+                        Trouble::new(Harm::Stalled, format!("cannot push: {}", why.trim_end_matches('.')))
+                    });
+                    let author = push::author(&view.call.state, &subscription);
+                    entry.facts.extend(author.map(|name| Field::new("push_config_set_by", name)));
                     let resource = subscription.resource;
                     add_delivery(view, &resource, &mut entry);
                     if selection.query.is_none() {

@@ -37,6 +37,7 @@ class Endpoint(ThreadingHTTPServer):
         self.url = f"http://127.0.0.1:{self.server_port}/hook"
         self.requested = {key: [] for key in KEYS}
         self.tokens = set()
+        self.status = 204
         self.resume = threading.Event()
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
@@ -56,7 +57,7 @@ class Handler(BaseHTTPRequestHandler):
         numbers.append(number)
         if number == 10:
             self.server.resume.wait(TIMEOUT_S)
-        self.send_response_only(503 if number == 15 and numbers.count(number) == 1 else 204)
+        self.send_response_only(503 if number == 15 and numbers.count(number) == 1 else self.server.status)
         self.end_headers()
 
 
@@ -149,3 +150,16 @@ def test_pushing_outlives_the_author_of_its_config(nodes, deployer, endpoint):
     assert successor.subscriber.get_subscription(subscription=path).state.name == "ACTIVE"
     successor.subscriber.modify_push_config(request={"subscription": path, "push_config": {}})
     wait_until("no node pushes", lambda: nodes.metric_sum(CONSUMERS) == 0)
+
+
+def test_a_subscription_says_that_its_endpoint_fails_until_it_recovers(nodes, deployer, endpoint):
+    def state():
+        return deployer.subscriber.get_subscription(subscription=subscription_path("mail")).state.name
+
+    endpoint.status = 500
+    deployer.publish("mail", b"1", ordering_key=KEYS[0])
+    wait_until("the state shows the failure", lambda: state() == "RESOURCE_ERROR")
+    wait_until("the check has the reason", lambda: "cannot push" in nodes.run("check", "queues").stdout)
+    assert "token:deploy" in nodes.run("object", "info", "pubsub.subscription", "mail").stdout
+    endpoint.status = 204
+    wait_until("it has recovered", lambda: state() == "ACTIVE")

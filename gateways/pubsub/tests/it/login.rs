@@ -95,3 +95,22 @@ async fn a_token_holds_only_with_its_own_key_until_it_expires_or_the_key_is_revo
     assert_eq!(stream.end().await.code(), Code::Unauthenticated);
     assert_eq!(log_in(&mut pubsub, &good).await.unwrap_err().code(), Code::Unauthenticated);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_earlier_push_config_outlives_its_author_unless_that_has_lost_the_right() {
+    const KIND: &str = "~gateway.secret.pubsub.push";
+    let open = PubSub::start().await;
+    let records = open.native.records();
+    let mut stored: Value =
+        serde_json::from_str(include_str!("../stored/push-9.jsonl").lines().next().unwrap()).unwrap();
+    for caller in ["user:ann", "user:gone"] {
+        stored["caller"] = json!(caller);
+        records.put(KIND, caller, stored.to_string(), None).await.unwrap();
+    }
+    let _secured = PubSub::on_node(&open.native, Settings::default(), Keys(CancellationToken::new())).await;
+    tokio::time::sleep(std::time::Duration::from_secs(30)).await;
+    for (caller, expected) in [("user:ann", json!(true)), ("user:gone", Value::Null)] {
+        let record = records.get(KIND, caller).await.unwrap().unwrap();
+        assert_eq!(serde_json::from_slice::<Value>(&record.value).unwrap()["outlives_caller"], expected);
+    }
+}
