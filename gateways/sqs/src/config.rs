@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 /// The account of the namespace `default`.
 pub const DEFAULT_ACCOUNT: &str = "000000000000";
 pub(crate) const HTTP_HOSTS_KEY: &str = "gateway.sqs.http_hosts";
+const CALLER_ACCOUNTS_KEY: &str = "gateway.sqs.caller_accounts";
 /// Digits of an account.
 const ACCOUNT_DIGITS: usize = 12;
 
@@ -28,6 +29,8 @@ pub struct Settings {
     pub public_url: String,
     /// Which account stands for which namespace.
     pub accounts: Accounts,
+    /// The accounts of callers, `user:shop=123456789012,...`. Without access rules it has the ids of keys.
+    pub caller_accounts: String,
     /// The hosts that subscriptions of SNS may call, between commas.
     pub http_hosts: String,
     /// The same, as it was read.
@@ -54,6 +57,7 @@ impl Default for Settings {
             region: "us-east-1".to_owned(),
             public_url: String::new(),
             accounts: Accounts::default(),
+            caller_accounts: String::new(),
             http_hosts: String::new(),
             allowed_hosts: AllowedHosts::default(),
             is_dev: false,
@@ -78,7 +82,24 @@ impl Settings {
         })?;
         require_origin("gateway.sqs.public_url", &self.public_url)?;
         AllowedHosts::parse(HTTP_HOSTS_KEY, &self.http_hosts, node)?;
-        self.accounts.check()
+        self.accounts.check()?;
+        let mut callers = BTreeSet::new();
+        for (caller, account) in split_pairs(&self.caller_accounts) {
+            let is_caller = caller.contains(':') && !caller.starts_with("role:");
+            require(is_caller || !node.is_access_enabled, CALLER_ACCOUNTS_KEY, || {
+                format!("{CALLER_ACCOUNTS_KEY} has {caller:?}, must be like user:shop=123456789012")
+            })?;
+            let is_valid = self.accounts.namespace(account).is_some() && callers.insert(caller);
+            require(is_valid, CALLER_ACCOUNTS_KEY, || {
+                format!("{CALLER_ACCOUNTS_KEY} must give {caller:?} one account of gateway.sqs.accounts")
+            })?;
+        }
+        Ok(())
+    }
+
+    /// The account that the operator has given to a caller or a key.
+    pub(crate) fn listed_account(&self, caller: &str) -> Option<&str> {
+        split_pairs(&self.caller_accounts).find(|(listed, _)| *listed == caller).map(|(_, account)| account)
     }
 
     /// The account of a call that names none. In `phalanx dev` it is one that is listed for `default`.

@@ -79,7 +79,7 @@ impl SqsGateway {
             sender_key: SenderKeyCache::default(),
             level: FeatureLevel::new(callers.own()),
             publisher: Publisher::new(settings.memory.pool("calls", None), shutdown.clone()),
-            sns: sns::SnsState::new(callers.own(), &settings, shutdown.clone()),
+            sns: sns::SnsState::new(&callers, &settings, shutdown.clone()),
             settings,
             callers,
             cache: QueueCache::default(),

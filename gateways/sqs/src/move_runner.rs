@@ -12,8 +12,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use phalanx_client::{Client, Error, Record, Selection, SelectionAction, SelectionJob};
+use phalanx_client::headers::dead_letter;
+use phalanx_client::{Client, Error, MessageState, Record, Selection, SelectionAction, SelectionProgress};
 use phalanx_gateway::metrics::GaugeGuard;
+use phalanx_gateway::quote::{filter_name, filter_string};
 use serde::{Deserialize, Serialize};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
@@ -22,7 +24,7 @@ use crate::gateway::State;
 use crate::queue::move_task::{self, MoveTask, Status, now_ms};
 use crate::queue::store;
 use crate::wire::ApiError;
-use crate::wire::errors::QUEUE_DOES_NOT_EXIST;
+use crate::wire::errors::{ACCESS_DENIED, QUEUE_DOES_NOT_EXIST};
 
 /// Only gateways and administrators of the cluster can write this kind, so the caller in it is true.
 pub(crate) const RECORD_KIND: &str = "~gateway.sqs.move-task";
@@ -44,6 +46,9 @@ pub(crate) struct MoveOrder {
     pub(crate) end_sequence: u64,
     /// New with each write: writing the same value would pass for a repetition, and claim nothing.
     pub(crate) claim_id: String,
+    /// Where the caller could move messages at the start. They still go there when it has lost its rights.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) allowed_targets: Vec<String>,
 }
 
 /// A task that this node has claimed.
@@ -52,6 +57,7 @@ struct Runner {
     caller_client: Client,
     order: MoveOrder,
     record_version: u64,
+    claimed_at: Instant,
 }
 
 /// Runs a task in the background, unless its record has another version by now (0: there is none).
@@ -63,7 +69,7 @@ pub(crate) async fn claim(
     permit: OwnedSemaphorePermit,
 ) -> Result<(), Error> {
     let caller_client = state.client_of(order.caller.as_deref()).in_namespace(own_client.namespace());
-    let mut runner = Runner { own_client, caller_client, order, record_version };
+    let mut runner = Runner { own_client, caller_client, order, record_version, claimed_at: Instant::now() };
     match runner.renew_claim().await {
         Err(Error::VersionMismatch { .. }) => return Ok(()),
         outcome => outcome?,
@@ -116,38 +122,78 @@ impl Runner {
 
     /// Moves messages until the task is no longer active.
     async fn move_all(&mut self) -> Result<(), ApiError> {
-        let Some(before) = self.running_task().await? else { return Ok(()) };
-        let mut job = self.start_job(before.rate).await?;
-        let (mut moved, mut without_source, mut noted_at) = (before.moved, 0, Instant::now());
-        while let Some(progress) = job.next().await? {
-            (moved, without_source) = (before.moved + progress.done, progress.homeless);
-            if noted_at.elapsed() >= NOTE_INTERVAL {
-                noted_at = Instant::now();
-                self.renew_claim().await?;
-                self.note(|task| task.moved = moved).await?;
-                if self.running_task().await?.is_none() {
-                    return Ok(());
-                }
+        let Some(mut task) = self.running_task().await? else { return Ok(()) };
+        let action = self.order.target.clone().map_or(SelectionAction::MoveBack, SelectionAction::Move);
+        let client = self.caller_client.clone();
+        let failure = match self.run_job(&client, Selection::default(), action, &mut task).await {
+            Ok(None) => return Ok(()),
+            Ok(Some(progress)) => (progress.homeless > 0).then_some("CouldNotDetermineMessageSource"),
+            Err(error) if error.error == ACCESS_DENIED && !self.order.allowed_targets.is_empty() => {
+                let Some(left_count) = Box::pin(self.move_allowed(&mut task)).await? else { return Ok(()) };
+                (left_count > 0).then_some(ACCESS_DENIED.code)
             }
-        }
-        let finish = |task: &mut MoveTask| {
-            (task.moved, task.status) = (moved, Status::Completed);
-            if without_source > 0 {
-                fail(task, "CouldNotDetermineMessageSource");
+            Err(error) => return Err(error),
+        };
+        let finish = |stored: &mut MoveTask| {
+            (stored.moved, stored.status) = (task.moved, Status::Completed);
+            if let Some(reason) = failure {
+                fail(stored, reason);
             }
         };
         self.note(finish).await
     }
 
-    async fn start_job(&self, rate: Option<u32>) -> Result<SelectionJob, Error> {
-        let action = self.order.target.clone().map_or(SelectionAction::MoveBack, SelectionAction::Move);
-        let admin = self.caller_client.admin();
-        let job = admin.run_on_selection(&self.order.source, Selection::default(), action).await?;
-        let job = job.before_sequence(self.order.end_sequence);
-        Ok(match rate {
-            Some(rate) => job.rate(rate),
-            None => job,
-        })
+    /// Goes on in the gateway's name. Senders can forge the origin of a dead letter, so each job names its
+    /// target. Returns how many messages are for other queues; `None`: the task is no longer active.
+    async fn move_allowed(&mut self, task: &mut MoveTask) -> Result<Option<u64>, ApiError> {
+        let client = self.own_client.clone();
+        let is_back = self.order.target.is_none();
+        for target in self.order.allowed_targets.clone() {
+            let from_there = format!("{} = {}", filter_name(dead_letter::QUEUE), filter_string(&target));
+            let filter = if is_back { from_there } else { String::new() };
+            let selection = Selection { filter, ..Selection::default() };
+            match self.run_job(&client, selection, SelectionAction::Move(target), task).await {
+                Ok(None) => return Ok(None),
+                Err(error) if !is_back || error.error != QUEUE_DOES_NOT_EXIST => return Err(error),
+                _ => {}
+            }
+        }
+        if !is_back {
+            return Ok(Some(0));
+        }
+        let ready = Selection { state: Some(MessageState::Ready), ..Selection::default() };
+        let job = client.admin().run_on_selection(&self.order.source, ready, SelectionAction::Count).await?;
+        Ok(Some(job.before_sequence(self.order.end_sequence).finish().await?.chosen))
+    }
+
+    /// Adds what it moves to `task`. `None`: the task is no longer active.
+    async fn run_job(
+        &mut self,
+        client: &Client,
+        selection: Selection,
+        action: SelectionAction,
+        task: &mut MoveTask,
+    ) -> Result<Option<SelectionProgress>, ApiError> {
+        let job = client.admin().run_on_selection(&self.order.source, selection, action).await?;
+        let mut job = job.before_sequence(self.order.end_sequence);
+        if let Some(rate) = task.rate {
+            job = job.rate(rate);
+        }
+        let moved_before = task.moved;
+        let mut last = SelectionProgress::default();
+        while let Some(progress) = job.next().await? {
+            last = progress;
+            let moved = moved_before + progress.done;
+            task.moved = moved;
+            if self.claimed_at.elapsed() >= NOTE_INTERVAL {
+                self.renew_claim().await?;
+                self.note(|stored| stored.moved = moved).await?;
+                if self.running_task().await?.is_none() {
+                    return Ok(None);
+                }
+            }
+        }
+        Ok(Some(last))
     }
 
     /// The task, if it is to go on. Confirms a cancellation.
@@ -162,6 +208,7 @@ impl Runner {
     }
 
     async fn renew_claim(&mut self) -> Result<(), Error> {
+        self.claimed_at = Instant::now();
         self.order.claim_id = self.own_client.random_id().to_string();
         let value = serde_json::to_vec(&self.order).expect("texts and numbers become JSON");
         let (records, version) = (self.own_client.records(), Some(self.record_version));
@@ -184,4 +231,17 @@ impl Runner {
 
 fn fail(task: &mut MoveTask, reason: &str) {
     (task.status, task.failure) = (Status::Failed, Some(reason.to_owned()));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn orders_keep_their_stored_form() {
+        for line in include_str!("../tests/stored/move-orders.jsonl").lines() {
+            let order: MoveOrder = serde_json::from_str(line).unwrap();
+            assert_eq!(serde_json::to_string(&order).unwrap(), line);
+        }
+    }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use phalanx_client::{Error, Queue};
+use phalanx_client::{AccessAction, Error, Queue};
 use phalanx_gateway::message_ids::uuid;
 use serde_json::{Value, json};
 
@@ -16,11 +16,14 @@ use crate::call::{Answer, Call, QueueAddress};
 use crate::move_runner::{self, MoveOrder};
 use crate::queue::move_task::{self, MoveTask, Status, now_ms};
 use crate::queue::{Arn, StoredQueue, name, store};
+use crate::region::naming::plain;
 use crate::wire::Input;
 use crate::wire::errors::{ApiError, INVALID_PARAMETER_VALUE, OVER_LIMIT, RESOURCE_NOT_FOUND};
 
 /// Most messages per second that a caller may ask for.
 const RATE_MAX: i64 = 500;
+/// Queues that the record of a task names. It has room for so many of the longest names.
+const ALLOWED_TARGETS_MAX: usize = 400;
 
 pub(super) async fn start(call: &Call, mut input: Input) -> Result<Answer, ApiError> {
     let source_arn = input.required("SourceArn")?;
@@ -32,6 +35,7 @@ pub(super) async fn start(call: &Call, mut input: Input) -> Result<Answer, ApiEr
         None => None,
     };
     check_is_dead_letter_queue(call, &source).await?;
+    let allowed_targets = Box::pin(allowed_targets(call, &source, target.as_deref())).await?;
     let permit = Arc::clone(&call.state.move_tasks).try_acquire_owned();
     let permit = permit.map_err(|_| OVER_LIMIT.with("This node runs too many move tasks."))?;
     let task = MoveTask {
@@ -70,6 +74,7 @@ pub(super) async fn start(call: &Call, mut input: Input) -> Result<Answer, ApiEr
         target,
         end_sequence: stored.info.next_sequence,
         claim_id: String::new(),
+        allowed_targets,
     };
     move_runner::claim(&call.state, call.own_client(&source), order, 0, permit).await?;
     Ok(json!({ "TaskHandle": encode_handle(&task.id, &source_arn) }).into())
@@ -161,6 +166,28 @@ async fn check_destination(call: &Call, source: &QueueAddress, arn: &str) -> Res
         return Err(INVALID_PARAMETER_VALUE.with("The destination must be of the same type as the source."));
     }
     Ok(target.name)
+}
+
+/// The queues to which the caller may move the messages now: `target`, or those whose dead letters they are.
+async fn allowed_targets(
+    call: &Call,
+    source: &QueueAddress,
+    target: Option<&str>,
+) -> Result<Vec<String>, ApiError> {
+    if call.caller.is_none() || !call.may(AccessAction::Manage, &source.client, &source.name) {
+        return Ok(Vec::new());
+    }
+    let mut names = match target {
+        Some(target) => vec![target.to_owned()],
+        None => {
+            let leads_here = |queue: &Queue| queue.settings.dead_letter.as_ref() == Some(&source.name);
+            let page = Page::read(&mut Input::new(json!({ "MaxResults": ALLOWED_TARGETS_MAX }))?)?;
+            listing::list(&call.own_client(source), page, leads_here).await?.0
+        }
+    };
+    // Another name may be that of a subscription, which needs the right to its topic.
+    names.retain(|one| name::is_valid(&plain(one)) && call.may(AccessAction::Send, &source.client, one));
+    Ok(names)
 }
 
 async fn check_is_dead_letter_queue(call: &Call, source: &QueueAddress) -> Result<(), ApiError> {

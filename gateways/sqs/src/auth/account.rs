@@ -15,13 +15,18 @@ use crate::gateway::State;
 /// In the Query protocol, this SDK drops the path of its endpoint (aws/aws-sdk-java-v2#3387).
 const JAVA_SDK: &str = "aws-sdk-java/2.";
 
-/// The account that begins the path, the id of an access key that nobody checks, or the only account in which
-/// the caller has permissions.
+/// The account that begins the path, the one that is listed for the caller, the id of an access key that
+/// nobody checks, or the only account in which the caller has permissions.
 pub(crate) fn find<'a>(state: &'a State, identity: &'a Identity, head: &'a Parts) -> Option<&'a str> {
     let in_path = head.uri.path().split('/').find(|segment| !segment.is_empty());
     let key = identity.key_id.as_deref().filter(|_| identity.name.is_none());
     let is_known = |account: &&str| is_account(account) && state.settings.namespace(account).is_some();
-    in_path.filter(is_known).or(key.filter(is_known)).or_else(|| of_caller(state, identity.name.as_deref()?))
+    let listed = identity.name.as_deref().or(key).and_then(|caller| state.settings.listed_account(caller));
+    in_path
+        .filter(is_known)
+        .or(listed)
+        .or(key.filter(is_known))
+        .or_else(|| of_caller(state, identity.name.as_deref()?))
 }
 
 /// Whether the client may have been given an account that its request does not show.
@@ -40,7 +45,7 @@ pub(crate) fn warn_if_ambiguous(call: &Call, action: &str) {
         ACCOUNT.call_once(|| {
             tracing::warn!(
                 "an SNS client for Java 2.x acts in the default account, whatever its endpoint says: only \
-                 its key can name another"
+                 its key or gateway.sqs.caller_accounts can name another"
             );
         });
     }

@@ -78,7 +78,7 @@ impl Catalog for SqsCatalog {
     }
 
     fn reports_trouble(&self, kind: &str) -> bool {
-        kind == TOPIC
+        matches!(kind, TOPIC | SUBSCRIPTION)
     }
 
     fn entries<'a>(&'a self, viewer: &'a Viewer, selection: Selection<'a>) -> Answer<'a, Vec<Entry>> {

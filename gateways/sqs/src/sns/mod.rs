@@ -20,7 +20,8 @@ pub(crate) mod topic;
 use std::collections::BTreeMap;
 
 use phalanx_client::{Annotations, Client};
-use phalanx_gateway::relay::{Poster, RelayMemory};
+use phalanx_gateway::Callers;
+use phalanx_gateway::relay::{Poster, RelayFailures, RelayMemory};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -70,6 +71,8 @@ pub(crate) struct SnsState {
     binding_forms: bindings::FormCache,
     pub(crate) signer: signing::Signer,
     poster: Poster,
+    /// By the ids of subscriptions.
+    failures: RelayFailures,
     /// For messages on their way to queues. Endpoints that hang cannot take it.
     move_memory: RelayMemory,
     /// One for each subscription.
@@ -79,13 +82,14 @@ pub(crate) struct SnsState {
 }
 
 impl SnsState {
-    pub(crate) fn new(own_client: Client, settings: &Settings, shutdown: CancellationToken) -> Self {
+    pub(crate) fn new(callers: &Callers, settings: &Settings, shutdown: CancellationToken) -> Self {
         let pool = |name| settings.memory.pool(name, None);
         let hosts = settings.allowed_hosts.clone();
         Self {
             topics: topic::cache::TopicCache::default(),
             binding_forms: bindings::FormCache::default(),
-            signer: signing::Signer::new(own_client),
+            signer: signing::Signer::new(callers.own()),
+            failures: RelayFailures::new(callers, "sns"),
             poster: Poster::new(hosts, RelayMemory::new(pool("pushes")), pool("push_requests"), shutdown),
             move_memory: RelayMemory::new(pool("moves")),
             relays: TaskTracker::new(),

@@ -173,3 +173,28 @@ def test_a_move_task_needs_its_callers_right_to_send(nodes, endpoint, owner):
     mover.start_message_move_task(**source, DestinationArn=queue_arn("mover-alive"))
     assert wait_until("the task has ended", ended_task)["FailureReason"] == "AccessDenied"
     assert owner.receive_message(QueueUrl="mover-dead")["Messages"][0]["Body"] == "stays"
+
+
+@pytest.mark.parametrize("user", ["named", "back"])
+def test_a_move_task_outlasts_its_caller_and_follows_no_forged_origin(nodes, endpoint, owner, user):
+    mover = connect(endpoint, key=create_user(nodes, user, [("allow", "send,manage", "{}")]))
+    dead, alive, closed = f"{user}-dead", f"{user}-alive", f"closed-to-{user}"
+    source = {"SourceArn": queue_arn(dead)}
+    policy = json.dumps({"deadLetterTargetArn": source["SourceArn"], "maxReceiveCount": 1})
+    owner.create_queue(QueueName=dead)
+    for queue in [alive, closed]:
+        owner.create_queue(QueueName=queue, Attributes={"RedrivePolicy": policy})
+    for origin in [alive] * 8 + [closed]:
+        nodes.ask("send", dead, "m", "--header", f"phalanx-dead-letter-queue={origin}")
+
+    def ended_task():
+        (task,) = owner.list_message_move_tasks(**source)["Results"]
+        return task["Status"] != "RUNNING" and task
+
+    target = {"DestinationArn": queue_arn(alive)} if user == "named" else {}
+    mover.start_message_move_task(**source, **target, MaxNumberOfMessagesPerSecond=1)
+    nodes.ask("access", "delete", f"user:{user}")
+    task = wait_until("the task has ended", ended_task)
+    expected = (9, None) if target else (8, "AccessDenied")
+    assert (task["ApproximateNumberOfMessagesMoved"], task.get("FailureReason")) == expected
+    assert "Messages" not in owner.receive_message(QueueUrl=closed)

@@ -21,6 +21,17 @@ def test_a_user_acts_in_the_only_account_in_which_it_has_rules(phalanx):
         assert other.create_topic(Name="orders")["TopicArn"].endswith(":000000000000:orders")
 
 
+def test_the_operator_gives_an_account_to_a_user_of_two_or_to_a_key(phalanx):
+    listed = GATEWAY["gateway_config"] + "\ncaller_accounts = '{}=" + SHOP + "'"
+    with SecuredCluster(phalanx, gateway="sqs", gateway_config=listed.format("user:both")) as nodes:
+        java = connect(endpoint_of(nodes, 1), "sns", nodes.create_user("both"), **JAVA)
+        nodes.ask("access", "allow", "user:both", "manage", "*", "--namespace", "shop")
+        assert java.create_topic(Name="orders")["TopicArn"] == ORDERS
+    with Cluster(phalanx, nodes=(1,), shards=1, gateway="sqs", gateway_config=listed.format("AKIASHOP")) as nodes:
+        java = connect(endpoint_of(nodes, 1), "sns", ("AKIASHOP", "test"), **JAVA)
+        assert java.create_topic(Name="orders")["TopicArn"] == ORDERS
+
+
 def test_the_key_names_the_account_and_the_log_names_a_second_topic(phalanx):
     with Cluster(phalanx, nodes=(1,), shards=1, **GATEWAY) as nodes:
         endpoint = endpoint_of(nodes, 1)

@@ -100,3 +100,28 @@ async fn mistakes_and_missing_rights_are_refused_also_by_a_dry_run() {
         assert!(matches!(observer.apply(kind, name, json!({})).await, Err(ObjectError::Denied(_))));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_subscription_says_that_its_queue_is_missing_or_full() {
+    let fixture = Fixture::start().await;
+    let handle = gateway(&fixture.client);
+    let operator = Operator::of(&handle);
+    operator.apply("topic", "orders", json!({})).await.unwrap();
+    operator.apply("subscription", "orders/billing", json!({})).await.unwrap();
+    let trouble = async || {
+        tokio::time::sleep(std::time::Duration::from_secs(60)).await;
+        operator.describe("subscription", "orders/billing").await.unwrap().object.trouble
+    };
+    assert!(trouble().await.unwrap().text.contains("does not exist"));
+    let settings = QueueSettings { length_max: Some(1), ..QueueSettings::default() };
+    fixture.client.admin().create_queue("billing", settings).await.unwrap();
+    fixture.client.send("billing", ["first"]).await.unwrap();
+    assert_eq!(trouble().await, None);
+
+    let publish = "Action=Publish&Version=2010-03-31&TopicArn=arn:aws:sns:us-east-1:000000000000:orders";
+    fixture.query("/", &format!("{publish}&Message=m")).await;
+    assert!(trouble().await.unwrap().text.contains("is full"));
+    assert_eq!(operator.names(Query::new("subscription").with_only_trouble(true)).await, ["orders/billing"]);
+    fixture.ok("PurgeQueue", json!({ "QueueUrl": "billing" })).await;
+    assert_eq!(trouble().await, None);
+}

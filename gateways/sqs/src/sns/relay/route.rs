@@ -151,7 +151,15 @@ impl<'a> Route<'a> {
     }
 
     pub(super) fn count(&self, outcome: Outcome, count: usize) {
+        if outcome == Outcome::Delivered {
+            self.relay.state.sns.failures.note_delivery(&self.subscription.id);
+        }
         self.relay.state.metrics.count_notifications(self.subscription.protocol.name(), outcome, count);
+    }
+
+    /// Lets the subscription's object say why a message has not reached the endpoint.
+    pub(super) fn note_failure(&self, why: &dyn Display) {
+        self.relay.state.sns.failures.note_failure(&self.subscription.id, why);
     }
 
     /// Counts and logs a message that neither the endpoint nor a dead-letter queue takes.

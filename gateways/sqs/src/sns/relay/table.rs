@@ -31,8 +31,10 @@ pub(super) struct RelayTable {
 pub(crate) async fn run_all(state: Arc<State>) {
     let follow_all = async {
         state.level.wait_for(RELAY_LEVEL).await;
-        join_all(state.settings.accounts.namespaces().into_iter().map(|namespace| follow(&state, namespace)))
-            .await
+        let following = join_all(
+            state.settings.accounts.namespaces().into_iter().map(|namespace| follow(&state, namespace)),
+        );
+        tokio::join!(following, state.sns.failures.run());
     };
     state.shutdown.run_until_cancelled(follow_all).await;
     state.sns.relays.close();

@@ -86,6 +86,7 @@ impl PushProtocol for HttpRoute<'_> {
             Ok(status) => PushError::Status(status),
             Err(error) => error,
         };
+        self.route.note_failure(&error);
         if let Some(delay) = open.retry_delay.filter(|_| is_retried(&error)) {
             self.route.count(Outcome::Retried, 1);
             return Ok(Verdict::Retry(delay));

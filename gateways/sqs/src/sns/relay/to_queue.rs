@@ -91,6 +91,7 @@ async fn dead_letter(
     error: Error,
 ) -> Result<Option<Move<Addressed>>, Interruption> {
     let Addressed { mut notification, target, outcome } = rejected.context;
+    route.note_failure(&error);
     let why = match target.explain(route, &notification, error).await {
         Error::Invalid { message } => message,
         other => return Err(other.into()),
@@ -108,7 +109,7 @@ async fn dead_letter(
 
 impl Addressed {
     fn into_move(self, route: &Route<'_>, delivery: Delivery) -> Result<Move<Self>, Interruption> {
-        self.target.require_room(route)?;
+        self.target.require_room(route).inspect_err(|error| route.note_failure(error))?;
         let is_atomic = self.target.takes_transactions(route);
         let method = if is_atomic { Method::Transaction } else { Method::Send };
         let copies = vec![self.target.copy(&self.notification, is_atomic)];

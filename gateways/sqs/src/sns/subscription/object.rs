@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use phalanx_client::{AccessAction, Annotations, FEEDS_ANNOTATION};
-use phalanx_gateway::catalog_objects::{Entry, FileForm, Selection, Viewer};
-use phalanx_gateway::objects::{Edge, Field, Object, ObjectError, Owner, Role, Stored, Value};
+use phalanx_gateway::catalog_objects::{Entry, FileForm, Selection, Viewer, unless_missing};
+use phalanx_gateway::objects::{Edge, Field, Harm, Object, ObjectError, Owner, Role, Stored, Trouble, Value};
 use phalanx_gateway::push::{has_mask, mask_url, without_password};
 
 use super::attributes::FILTER_POLICY;
@@ -13,6 +13,7 @@ use super::store::Store;
 use super::subscribe::{NAME_ID_CHARS, key_of, queue_identity};
 use super::{Protocol, Subscription, all};
 use crate::call::Call;
+use crate::config::HTTP_HOSTS_KEY;
 use crate::objects::{DEAD_LETTER_QUEUE, SUBSCRIPTION, TOPIC};
 use crate::queue::Arn;
 use crate::sns::topic::naming::{NAMES_BYTES_MAX, SHORT_NAME_CHARS, TOPIC_SUFFIX, stored_name};
@@ -58,7 +59,11 @@ pub(crate) async fn entries(
             let masked = masked_label(call, &one);
             let shown = if one.shows_tokens(call, &topic) { label(call, &one) } else { masked.clone() };
             if named.is_none_or(|(_, own)| own == shown || own == masked || own == one.name) {
-                entries.push(entry(call, viewer, &topic.arn, &one, shown));
+                let why = Box::pin(obstacle(call, &one)).await?;
+                let mut found = entry(call, viewer, &topic.arn, &one, shown);
+                found.object.trouble =
+                    why.map(|why| Trouble::new(Harm::Stalled, format!("cannot deliver: {why}")));
+                entries.push(found);
             }
         }
     }
@@ -124,6 +129,25 @@ async fn candidates(
         Some(found) if store.has_backlog(&found).await? => Ok(vec![found]),
         _ => bindings::list(call, topic).await,
     }
+}
+
+/// Why messages do not reach the endpoint. SNS has no attribute for that.
+async fn obstacle(call: &Call, subscription: &Subscription) -> Result<Option<String>, ObjectError> {
+    let state = &call.state;
+    if let Some(Arn { account, resource, .. }) = subscription.queue() {
+        let Some(namespace) = state.settings.namespace(&account) else {
+            return Ok(Some(format!("gateway.sqs.accounts lacks {account}")));
+        };
+        let admin = state.callers.own().in_namespace(namespace).admin();
+        if unless_missing(admin.kind_of(&resource).await)?.is_none() {
+            return Ok(Some(format!("the queue {resource} does not exist")));
+        }
+    } else if subscription.protocol != Protocol::Sqs
+        && state.sns.poster.pusher().endpoint(&subscription.endpoint).is_err()
+    {
+        return Ok(Some(format!("its host is not in {HTTP_HOSTS_KEY}")));
+    }
+    Ok(state.sns.failures.read().await?.get(&subscription.id).cloned())
 }
 
 fn local_name(call: &Call, queue: Option<Arn>) -> Option<String> {
