@@ -1,8 +1,10 @@
 //! Leads each question to the virtual host and the kind that it is about.
 
 use phalanx_gateway::objects::{
-    Change, Definition, Detail, Export, Inputs, Object, ObjectError, ObjectId, Outcome, Page, Query,
+    Change, Definition, Detail, Export, Harm, Inputs, Object, ObjectError, ObjectId, Outcome, Page, Query,
+    Trouble,
 };
+use phalanx_gateway::relay::FailureReasons;
 use phalanx_gateway::test_message::SEND;
 use phalanx_gateway::{Answer, Caller, Connections, ObjectSource};
 
@@ -24,14 +26,21 @@ impl ObjectSource for AmqpObjects {
             return self.connections.list(caller, query);
         }
         Box::pin(async move {
-            // What is wrong with a queue is in its native condition.
-            let is_never_troubled = query.only_trouble && query.kind != POLICY;
+            let is_relayed = matches!(query.kind.as_str(), QUEUE | EXCHANGE);
+            let is_never_troubled = query.only_trouble && query.kind != POLICY && !is_relayed;
             if is_never_troubled || (query.parent.is_some() && query.kind != BINDING) {
                 return Ok(Page::default());
             }
             let mut objects = Vec::new();
             for session in self.sessions(caller, query.namespace.as_deref()).await? {
-                let found = objects_in(&session, query).await?;
+                let failures =
+                    if is_relayed { session.relay_failures().await? } else { FailureReasons::default() };
+                // What else is wrong with a queue is in its native condition.
+                if query.only_trouble && is_relayed && failures.is_empty() {
+                    continue;
+                }
+                let mut found = objects_in(&session, query).await?;
+                found.iter_mut().for_each(|object| add_failure(object, &failures));
                 objects.extend(found.into_iter().filter(|object| query.matches(object)));
             }
             Ok(query.page(objects))
@@ -44,7 +53,7 @@ impl ObjectSource for AmqpObjects {
         }
         Box::pin(async move {
             let session = &self.session_of(caller, id).await?;
-            match id.kind.as_str() {
+            let mut detail = match id.kind.as_str() {
                 VHOST => hosts::describe(session, id),
                 POLICY | OPERATOR_POLICY => policies::describe(session, id).await,
                 EXCHANGE => exchanges::describe(session, id).await,
@@ -54,7 +63,10 @@ impl ObjectSource for AmqpObjects {
                     let found = queues::of_dead_letters(session).await?.into_iter().find(|one| one.id == *id);
                     found.map(Detail::new).ok_or_else(|| ObjectError::not_found(id))
                 }
-            }
+            }?;
+            let failures = session.relay_failures().await?;
+            add_failure(&mut detail.object, &failures);
+            Ok(detail)
         })
     }
 
@@ -170,6 +182,13 @@ async fn objects_in(session: &Session, query: &Query) -> Result<Vec<Object>> {
         EXCHANGE => exchanges::list(session, query).await,
         BINDING => bindings::list(session).await,
         kind => policies::list(session, kind).await,
+    }
+}
+
+fn add_failure(object: &mut Object, failures: &FailureReasons) {
+    if let Some(reason) = failures.get(&format!("{}/{}", object.id.kind, object.id.name)) {
+        let what = if object.id.kind == QUEUE { "dead letters" } else { "delayed messages" };
+        object.trouble = Some(Trouble::new(Harm::Stalled, format!("cannot pass on its {what}: {reason}")));
     }
 }
 

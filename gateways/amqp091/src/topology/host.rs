@@ -8,7 +8,7 @@ use phalanx_client::Client;
 use phalanx_gateway::Callers;
 use phalanx_gateway::FeatureLevel;
 use phalanx_gateway::publish::{UNROUTED_TOPIC, UnroutedBooks};
-use phalanx_gateway::relay::RelayMemory;
+use phalanx_gateway::relay::{RelayFailures, RelayMemory};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -33,6 +33,8 @@ pub(super) struct VirtualHost {
     pub(super) permissions: CompiledPermissions,
     pub(super) router: Router,
     pub(super) dead_letter_routes: Arc<DeadLetterRoutes>,
+    /// By `queue/NAME` for dead letters, and by `exchange/NAME` for delayed messages.
+    pub(super) failures: RelayFailures,
     pub(super) delay_queue: DelayQueue,
     pub(super) unrouted: Arc<UnroutedBooks>,
     pub(super) level: Arc<FeatureLevel>,
@@ -70,6 +72,10 @@ impl VirtualHost {
         );
         let host = Arc::new(Self {
             name: name.to_owned(),
+            failures: RelayFailures::new(
+                &callers,
+                &format!("amqp/{}", namespace_of(name).replace(' ', "%20")),
+            ),
             callers,
             client,
             records,
@@ -100,6 +106,8 @@ impl VirtualHost {
                     .run_until_cancelled_owned(dead_letters::forward_all(Arc::clone(self), memory.clone())),
             );
             self.spawn(shutdown.clone().run_until_cancelled_owned(Sweeper::new(Arc::clone(self)).run()));
+            let host = Arc::clone(self);
+            self.spawn(shutdown.clone().run_until_cancelled_owned(async move { host.failures.run().await }));
         });
     }
 

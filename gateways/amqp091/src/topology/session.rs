@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use phalanx_client::Client;
 use phalanx_gateway::publish::{Sender, UnroutedBooks};
+use phalanx_gateway::relay::FailureReasons;
 use phalanx_gateway::{Caller, FeatureLevel};
 
 use super::RefusedMessages;
@@ -81,6 +82,11 @@ impl Session {
 
     pub(crate) fn policies(&self) -> Policies<'_> {
         Policies::new(self)
+    }
+
+    /// Why dead letters and delayed messages are not forwarded, by `queue/NAME` and `exchange/NAME`.
+    pub(crate) async fn relay_failures(&self) -> Result<FailureReasons> {
+        Ok(self.host.failures.read().await?)
     }
 
     /// Publishes in the caller's name.

@@ -8,8 +8,8 @@ use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use phalanx_client::headers::amqp091::{SERVED, TRAIL};
-use phalanx_client::headers::dead_letter::HISTORY;
+use phalanx_client::headers::amqp091::{EXCHANGE, SERVED, TRAIL};
+use phalanx_client::headers::dead_letter::{HISTORY, QUEUE};
 use phalanx_client::headers::deduplication::{KEEP_RECENT, SOURCE, WHILE_QUEUED};
 use phalanx_client::{AccessAction, Delivery, EndReason, Error, HeaderChanges, Id, Message, SettleItem};
 use phalanx_gateway::relay::{
@@ -72,6 +72,8 @@ struct Forwarder<'a> {
     consumer: Id,
     /// Letters of this turn that wait for a target, however long that takes.
     waiting: Vec<Delivery>,
+    /// The objects of which this turn has messages, and no failure so far.
+    unfailed: HashSet<String>,
     served: &'a mut ServedTargets,
 }
 
@@ -94,6 +96,7 @@ impl Relay for TransitRelay {
             transit,
             consumer: mover.consumer_id(),
             waiting: Vec::new(),
+            unfailed: HashSet::new(),
             served: &mut self.served,
         };
         let outcome = stop.run_until_cancelled(forwarder.consume(&mut mover, stop)).await;
@@ -109,6 +112,7 @@ impl Forwarder<'_> {
             let mut missing = HashSet::new();
             let mut moves = VecDeque::new();
             let mut copy_count = 0;
+            self.unfailed = deliveries.iter().map(|delivery| self.object_of(delivery)).collect();
             for delivery in deliveries {
                 match self.route(delivery.message(), &mut missing).await {
                     Ok(Routing::To(copies)) => {
@@ -136,7 +140,10 @@ impl Forwarder<'_> {
                         let next = self.to_move(delivery, Vec::new(), EndReason::Cycle).await;
                         moves.push_back(next);
                     }
-                    Ok(Routing::Later) => self.waiting.push(delivery),
+                    Ok(Routing::Later) => {
+                        self.note_failure(&delivery, "the dead-letter exchange leads to no queue");
+                        self.waiting.push(delivery);
+                    }
                     Err(error) => self.keep(delivery, &error, true, None).await,
                 }
                 if copy_count >= ROUTED_COPIES_MAX {
@@ -146,8 +153,25 @@ impl Forwarder<'_> {
             }
             self.forward(mover, &mut moves).await?;
             self.postpone().await?;
+            for object in &self.unfailed {
+                self.host.failures.note_delivery(object);
+            }
         }
         Ok(())
+    }
+
+    /// The object that tells operators when this message is stuck.
+    fn object_of(&self, delivery: &Delivery) -> String {
+        let (kind, header) =
+            if self.transit.queue == DELAY_QUEUE { ("exchange", EXCHANGE) } else { ("queue", QUEUE) };
+        let name = delivery.message().headers.get(header).and_then(|name| str::from_utf8(name).ok());
+        format!("{kind}/{}", name.unwrap_or_default())
+    }
+
+    fn note_failure(&mut self, delivery: &Delivery, reason: &str) {
+        let object = self.object_of(delivery);
+        self.unfailed.remove(&object);
+        self.host.failures.note_failure(&object, &reason);
     }
 
     /// `missing` has the queues that were not found since the message arrived.
@@ -198,8 +222,9 @@ impl Forwarder<'_> {
             message = message.header(KEEP_RECENT, self.transit.queue.to_owned());
         }
         let mut copies = Vec::new();
+        let is_checked = route.delay.is_some() && route.queues.iter().all(|name| rule.allows(name));
         if let Some(delay) =
-            Delay::take_from(self.host, &mut route, rule.declared_by.as_deref(), false).await?
+            Delay::take_from(self.host, &mut route, rule.declared_by.as_deref(), is_checked).await?
         {
             let message = delay.waiting(message.clone());
             copies.push(Outgoing { namespace: None, queue: DELAY_QUEUE.into(), message });
@@ -251,9 +276,9 @@ impl Forwarder<'_> {
             && !self.is_at_least_once(source, missing).await.unwrap_or(false)
     }
 
-    /// A dead letter goes only where the caller who declared its queue could send it.
+    /// A dead letter goes only where the caller who declared its queue can send, or once could.
     fn authorize(&self, rule: &DeadLetterRoute, target: &str) -> Result<()> {
-        let Some(name) = &rule.declared_by else { return Ok(()) };
+        let Some(name) = rule.declared_by.as_ref().filter(|_| !rule.allows(target)) else { return Ok(()) };
         let resource = Resource::Name { namespace: self.host.client.namespace(), name: target };
         if self.host.callers.allows(
             &publisher_to(self.host, name, &rule.exchange),
@@ -385,6 +410,7 @@ impl Forwarder<'_> {
         may_wait: bool,
         note: Option<HeaderChanges>,
     ) {
+        self.note_failure(&delivery, &error.to_string());
         let attempt = delivery.attempt();
         static LOG_LIMIT: LogLimit = LogLimit::new();
         if attempt == ATTEMPTS_MAX || (attempt == 1 && LOG_LIMIT.admit().is_some()) {

@@ -5,6 +5,7 @@
 
 mod due_duplicates;
 mod forwarder;
+mod grants;
 mod history;
 mod leaving;
 mod refused;
@@ -22,6 +23,7 @@ use super::DELAY_QUEUE;
 use super::host::VirtualHost;
 use super::records::KIND;
 use forwarder::TransitRelay;
+pub(super) use grants::store_grants;
 pub(crate) use leaving::{LEAVING_WAIT, wait_for_dead_letters};
 pub(crate) use refused::RefusedMessages;
 pub(super) use renewals::Renewals;

@@ -74,6 +74,7 @@ impl DeadLetterRoutes {
             exchange: exchange.to_owned(),
             routing_key: declared.dead_letter_key().map(str::to_owned),
             declared_by,
+            allowed: Vec::new(),
             queue_uid: queue.uid,
             earlier,
         };

@@ -12,6 +12,7 @@ use super::{DeclaredQueue, Lookup, QueueStatus, Queues, is_client_queue, within_
 use crate::codec::FieldTable;
 use crate::error::{ReplyCode, ReplyError};
 use crate::topology::arguments;
+use crate::topology::dead_letters::store_grants;
 use crate::topology::dormant::ZERO_LIMITS_LEVEL;
 use crate::topology::errors::{Result, access_refused, precondition_failed};
 use crate::topology::keys::{self, Place};
@@ -225,7 +226,8 @@ impl Queues<'_> {
             .name
             .clone()
             .filter(|_| declared.own_dead_letter_exchange().is_some());
-        host.dead_letter_routes.put(queue, &declared, declared_by).await
+        host.dead_letter_routes.put(queue, &declared, declared_by).await?;
+        Box::pin(store_grants(host, vec![queue.name.clone()], None)).await
     }
 
     /// A dead-letter exchange takes messages out of the queue, and publishes them.

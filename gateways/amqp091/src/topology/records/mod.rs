@@ -94,6 +94,9 @@ pub(super) struct DeadLetterRoute {
     /// The caller who must be allowed to send to the targets. `None`: the route is of somebody who could send
     /// to every queue.
     pub(super) declared_by: Option<String>,
+    /// The hashed names of the targets that were checked, and no longer depend on that caller.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) allowed: Vec<u64>,
     /// Dead letters name their queue by this.
     #[serde(default)]
     pub(super) queue_uid: u64,
@@ -173,6 +176,7 @@ mod tests {
         let files = [
             include_str!("../../../tests/golden/records.txt"),
             include_str!("../../../tests/golden/records-10.txt"),
+            include_str!("../../../tests/golden/records-10-grants.txt"),
         ];
         for line in files.into_iter().flat_map(str::lines) {
             let (key, value) = line.split_once(' ').unwrap();

@@ -1,6 +1,6 @@
 //! The records of one virtual host, with the indexes that routing needs. Pure.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use phalanx_client::Record;
@@ -45,6 +45,8 @@ pub(in crate::topology) struct Table {
     pub(in crate::topology) policies: PolicySet,
     /// The transit queues that dead letters may have gone to.
     pub(in crate::topology) transit_indexes: HashSet<u8>,
+    /// Exchange and queue of each dead-letter route that names its declarer.
+    declared_routes: BTreeSet<(String, String)>,
 }
 
 impl Table {
@@ -89,7 +91,12 @@ impl Table {
             Entry::Policy(policy) => self.policies.insert(policy),
             Entry::GlobalParameter { name, value } => drop(self.global_parameters.insert(name, value)),
             Entry::DeletionProtection { .. } => {}
-            Entry::DeadLetterRoute(route) => drop(self.transit_indexes.insert(transit_index(&route.queue))),
+            Entry::DeadLetterRoute(route) => {
+                self.transit_indexes.insert(transit_index(&route.queue));
+                if route.declared_by.is_some() {
+                    self.declared_routes.insert((route.exchange, route.queue));
+                }
+            }
         }
         self.entries.insert(key, Arc::new(StoredEntry { version, entry }));
     }
@@ -120,6 +127,13 @@ impl Table {
         let mut bindings = self.bindings_to(&Destination::Exchange(name.to_owned()));
         bindings.extend(keys.filter_map(|key| self.entries.get(key).cloned()));
         bindings
+    }
+
+    /// The queues whose dead-letter routes name their declarers, and lead to this exchange or to any.
+    pub(in crate::topology) fn queues_with_declarer(&self, exchange: Option<&str>) -> Vec<String> {
+        let routes = self.declared_routes.range((exchange.unwrap_or_default().to_owned(), String::new())..);
+        let routes = routes.take_while(|(own, _)| exchange.is_none_or(|wanted| wanted == own));
+        routes.map(|(_, queue)| queue.clone()).collect()
     }
 
     pub(in crate::topology) fn dead_letter_route(&self, queue: &str) -> Option<&DeadLetterRoute> {
@@ -153,7 +167,10 @@ impl RecordTable for Table {
             Entry::Binding(binding) => self.remove_binding(key, binding),
             Entry::Policy(policy) => self.policies.remove(policy),
             Entry::GlobalParameter { name, .. } => drop(self.global_parameters.remove(name)),
-            Entry::DeadLetterRoute(_) | Entry::DeletionProtection { .. } => {}
+            Entry::DeadLetterRoute(route) => {
+                self.declared_routes.remove(&(route.exchange.clone(), route.queue.clone()));
+            }
+            Entry::DeletionProtection { .. } => {}
         }
     }
 }

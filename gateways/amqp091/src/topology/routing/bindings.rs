@@ -6,6 +6,7 @@ use super::Matching;
 use super::consistent_hash::check_weight;
 use super::headers::check_match_argument;
 use crate::codec::{FieldTable, SHORT_STRING_BYTES_MAX};
+use crate::topology::dead_letters::store_grants;
 use crate::topology::errors::{Result, precondition_failed};
 use crate::topology::records::{Binding, Destination, Entry, Exchange, created_ms};
 use crate::topology::sweep::Inventory;
@@ -40,6 +41,10 @@ impl<'a> Bindings<'a> {
             Destination::Exchange(name) => self.session.exchanges().check(name).await?,
         }
         check_fits(&binding, &exchange)?;
+        let bound = match &binding.destination {
+            Destination::Queue(name) => Some(name.clone()),
+            Destination::Exchange(_) => None,
+        };
         let entry = Entry::Binding(binding);
         loop {
             let stored = records.read().entries.get(&entry.key()).cloned();
@@ -54,6 +59,8 @@ impl<'a> Bindings<'a> {
                 break;
             }
         }
+        let dead_lettering = records.read().queues_with_declarer(Some(source));
+        Box::pin(store_grants(&self.session.host, dead_lettering, bound.as_deref())).await?;
         records.wait_until_effective().await;
         Ok(())
     }

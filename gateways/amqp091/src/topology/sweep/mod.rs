@@ -7,7 +7,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::dead_letters::Renewals;
+use super::dead_letters::{Renewals, store_grants};
 use super::errors::Result;
 use super::host::VirtualHost;
 use super::records::Entry;
@@ -66,6 +66,9 @@ impl Sweeper {
         let queue_count = queues.len();
         host.policy_applier.apply(queues).await?;
         self.renewals.finish(host).await?;
+        // Routes of earlier releases, rights that came later, and queues behind further exchanges.
+        let dead_lettering = host.records.read().queues_with_declarer(None);
+        Box::pin(store_grants(host, dead_lettering, None)).await?;
         Ok(queue_count)
     }
 }
