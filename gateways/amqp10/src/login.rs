@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use phalanx_amqp10_wire::{Error, Open, condition};
 use phalanx_client::AccessAction;
-use phalanx_gateway::config::require_namespace;
+use phalanx_gateway::config::{require_namespace, split_pairs};
 use phalanx_gateway::{Caller, Credentials, Gateway as _, LoginError, LoginOrigin, Peer, Resource};
 use phalanx_gateway_amqp10_kit::hosts;
 use phalanx_gateway_amqp10_kit::port::forced;
 use phalanx_gateway_amqp10_kit::rabbitmq::Login;
 use phalanx_gateway_amqp10_kit::service_bus_jms::BusNamespace;
 
-use crate::{Amqp10Gateway, Scope, Settings, State, rabbitmq};
+use crate::{Amqp10Gateway, Scope, State, rabbitmq};
 
 const FEATURE_LEVEL_MIN: u32 = 9;
 /// The caller of `allow_anonymous`.
@@ -32,7 +32,7 @@ pub(crate) async fn admit(
     let is_imported = login.is_imported;
     let namespace = match &service_bus {
         Some(bus) => bus.name(),
-        None => namespace_of(&state.settings, open.hostname.as_deref().unwrap_or_default()),
+        None => namespace_of(state, &login.caller, open.hostname.as_deref().unwrap_or_default()),
     };
     if require_namespace("hostname", namespace).is_err() {
         return Err(Error::new(condition::INVALID_FIELD, "What follows 'vhost:' is no name of a namespace."));
@@ -82,13 +82,29 @@ async fn log_in_without_sasl(state: &State, peer: &Peer) -> Result<Caller, Error
     })
 }
 
-fn namespace_of<'a>(settings: &'a Settings, hostname: &'a str) -> &'a str {
+fn namespace_of<'a>(state: &'a State, caller: &Caller, hostname: &'a str) -> &'a str {
     match hostname.strip_prefix("vhost:") {
         // As for clients of AMQP 0-9-1.
         Some("/" | "") => "default",
         Some(name) => name,
-        None => hosts::namespace_of(&settings.hosts, hostname).unwrap_or(&settings.namespace),
+        None => {
+            hosts::namespace_of(&state.settings.hosts, hostname).unwrap_or_else(|| home_of(state, caller))
+        }
     }
+}
+
+/// The namespace of a connection that names none. Only a caller whom the usual one would refuse gets another,
+/// so no program's queues move.
+fn home_of<'a>(state: &'a State, caller: &Caller) -> &'a str {
+    let usual = state.settings.namespace.as_str();
+    let is_open =
+        |name: &str| state.callers.allows(caller, AccessAction::Observe, Resource::Namespace(name), None);
+    if is_open(usual) {
+        return usual;
+    }
+    let mut open = split_pairs(&state.settings.hosts).map(|(_, name)| name).filter(|name| is_open(name));
+    let first = open.next().unwrap_or(usual);
+    if open.all(|name| name == first) { first } else { usual }
 }
 
 fn may_connect(scope: &Scope, operation: Option<&'static str>) -> bool {

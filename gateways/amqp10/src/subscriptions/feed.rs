@@ -19,7 +19,7 @@ use phalanx_gateway_amqp10_kit::connection::Link;
 use phalanx_gateway_amqp10_kit::sql::split_options;
 use phalanx_gateway_amqp10_kit::topics::{self, TREE};
 
-use super::stored::Annotation;
+use super::stored::{Annotation, digest};
 use super::{Request, catalog};
 use crate::nodes::{end_on_withdrawal, require_while_attached};
 use crate::{Error, Scope, State};
@@ -30,6 +30,11 @@ const FEED_LEVEL: u32 = 10;
 const FEED_SUFFIX: &str = ".feed";
 /// After an error, the search for missing feeds starts over.
 const SEARCH_PAUSE: Duration = Duration::from_secs(10);
+/// Stored. The record has a line with the [`claim_of`] each subscription that the first search left waiting.
+const CLAIMS_KIND: &str = "~gateway.amqp10.feeds";
+const CLAIMS_KEY: &str = "waiting";
+/// So many fit into the record. Further ones get their feeds when their subscribers attach.
+const CLAIMS_MAX: usize = 2_500;
 
 /// Creates or updates the feed, if the subscription needs one, and returns it.
 pub(super) async fn ensure(
@@ -91,20 +96,33 @@ pub(crate) async fn create_missing(state: Arc<State>) {
 }
 
 /// `false`: a creator lacks the right. A subscription that fails does not hold up the others.
+///
+/// Whoever manages a subscription can write any creator into its annotation. So under access rules, only the
+/// annotations count that the cluster's first search has found.
 async fn search(state: &State) -> Result<bool, Error> {
     let own = state.callers.own();
     let namespaces = own.admin().list_namespaces().await?;
-    let (mut is_complete, mut failure) = (true, None);
+    let has_rules = state.callers.directory().is_proof_required();
+    let record = if has_rules { own.records().get(CLAIMS_KIND, CLAIMS_KEY).await? } else { None };
+    let trusted = record.map(|record| String::from_utf8_lossy(&record.value).into_owned());
+    let mut waiting: Vec<String> = Vec::new();
+    let mut failure = None;
     for namespace in namespaces {
         let admin = own.in_namespace(namespace.as_str()).admin();
         let mut token = String::new();
         loop {
             let page = admin.standalone_subscriptions_page(None, PAGE_SIZE, &token).await?;
             for found in page.items {
+                let Some(claim) = claim_of(&namespace, &found) else { continue };
+                if trusted.as_ref().is_some_and(|claims| !claims.contains(claim.as_str())) {
+                    continue;
+                }
                 match Box::pin(create_for_creator(state, &namespace, &found)).await {
-                    Ok(is_done) => is_complete &= is_done,
+                    Ok(true) => continue,
+                    Ok(false) => {}
                     Err(error) => failure = Some(error),
                 }
+                waiting.push(claim);
             }
             token = page.next_page_token;
             if token.is_empty() {
@@ -112,7 +130,22 @@ async fn search(state: &State) -> Result<bool, Error> {
             }
         }
     }
-    failure.map_or(Ok(is_complete), Err)
+    if has_rules && trusted.is_none() {
+        waiting.truncate(CLAIMS_MAX);
+        let claims = waiting.join("\n") + "\n";
+        match own.records().put(CLAIMS_KIND, CLAIMS_KEY, claims, Some(0)).await {
+            Ok(_) | Err(phalanx_client::Error::VersionMismatch { .. }) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    failure.map_or(Ok(waiting.is_empty()), Err)
+}
+
+/// Stands for who has subscribed to what, according to the annotation.
+fn claim_of(namespace: &str, found: &StandaloneSubscription) -> Option<String> {
+    let row = &found.subscription.base;
+    let stored = Annotation::read(&row.annotations)?;
+    Some(digest(&[namespace, row.name.as_str(), stored.creator.as_str(), stored.definition.topic.as_str()]))
 }
 
 /// `false`: the subscription needs a feed, but its creator lacks the right to the entity.

@@ -146,7 +146,7 @@ fn client_mark(scope: &Scope) -> String {
 }
 
 /// 96 bits, so that nobody finds a second name for another user's subscription.
-fn digest(parts: &[&str]) -> String {
+pub(super) fn digest(parts: &[&str]) -> String {
     let mut context = Context::new(&SHA256);
     for part in parts {
         context.update(&(part.len() as u64).to_be_bytes());

@@ -30,6 +30,23 @@ impl Directory for OneCaller {
     }
 }
 
+/// Lets everybody connect to these namespaces.
+struct InNamespaces(&'static [&'static str]);
+
+impl Directory for InNamespaces {
+    fn access_key(&self, _: &str) -> Option<AccessKey> {
+        None
+    }
+
+    fn is_proof_required(&self) -> bool {
+        true
+    }
+
+    fn allows(&self, _: &str, _: AccessAction, resource: Resource<'_>, _: Option<&'static str>) -> bool {
+        matches!(resource, Resource::Namespace(name) if self.0.contains(&name))
+    }
+}
+
 /// Whether the server's open frame says that the connection is established.
 async fn is_admitted(client: &mut RawClient) -> bool {
     client.socket.write_all(&AMQP_HEADER).await.unwrap();
@@ -112,4 +129,16 @@ async fn a_client_with_the_protocol_of_ibm_mq_is_closed_at_once() {
     client.socket.write_all(b"TSH \x00\x00\x01\x0c").await.unwrap();
     assert_eq!(client.socket.read_to_end(&mut Vec::new()).await.unwrap(), 0);
     assert!(started.elapsed() < Duration::from_secs(10));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_caller_who_names_no_namespace_gets_the_only_one_in_which_it_has_rights() {
+    for (rules, expected) in [(InNamespaces(&["shop"]), true), (InNamespaces(&["shop", "bank"]), false)] {
+        let mut settings = Settings::default();
+        settings.allow_anonymous = true;
+        settings.hosts = "QM2=shop,mq2.test=shop,QM3=bank".to_owned();
+        let fixture = Fixture::start_with(settings, rules).await;
+        let mut client = RawClient::new(fixture.gateway.socket(Peer::default()));
+        assert_eq!(is_admitted(&mut client).await, expected);
+    }
 }

@@ -132,6 +132,7 @@ async fn a_durable_subscriber_keeps_its_backlog_under_another_user_that_has_a_ru
 #[tokio::test(start_paused = true)]
 async fn an_older_subscription_is_fed_without_an_attach_once_its_creator_has_the_right() {
     let (fixture, rules) = start().await;
+    tokio::time::sleep(Duration::from_secs(5)).await;
     let (ann, bob) = (&mut connect(&fixture, "cert:ann").await, &mut connect(&fixture, "cert:bob").await);
     let link = ann.attach(durable("away", "news/Events")).await.unwrap();
     suspend(ann, link).await;
@@ -141,6 +142,17 @@ async fn an_older_subscription_is_fed_without_an_attach_once_its_creator_has_the
     let admin = fixture.native.admin();
     admin.extended().create_topic("news/events", "", Extended::default(), mark).await.unwrap();
     let attached = bob.attach(durable("attached", "news/Events")).await.unwrap();
+
+    // After the cluster's first search, an annotation may be forged.
+    let _restarted = GatewayHandle::start::<Amqp10Gateway>(
+        &fixture.native,
+        Settings::default(),
+        NewsRules(rules.subscribe()),
+    );
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    fixture.native.send("news/events", ["not fed"]).await.unwrap();
+    // An earlier release has not searched.
+    fixture.native.records().delete("~gateway.amqp10.feeds", "waiting", None).await.unwrap();
 
     let directory = NewsRules(rules.subscribe());
     let _upgraded = GatewayHandle::start::<Amqp10Gateway>(&fixture.native, Settings::default(), directory);
