@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use phalanx_client::Client;
 use phalanx_gateway::metrics::Metrics;
-use phalanx_gateway::relay::RelayMemory;
+use phalanx_gateway::relay::{RelayFailures, RelayMemory};
 use phalanx_gateway::{
     Callers, Connections, FeatureLevel, Gateway as _, IncomingClients, MemoryPool, ObjectSource,
 };
@@ -55,6 +55,8 @@ pub(crate) struct GatewayState {
     pub(crate) opened_memory: MemoryPool,
     /// For the dead letters of share groups.
     pub(crate) move_memory: RelayMemory,
+    /// By the ids of share groups.
+    pub(crate) dead_letter_failures: RelayFailures,
     pub(crate) metrics: KafkaMetrics,
     pub(crate) shutdown: CancellationToken,
 }
@@ -84,6 +86,7 @@ impl KafkaGateway {
             opener: BatchOpener::new(&settings.memory),
             coordinator: CoordinatorSlot::default(),
             move_memory: RelayMemory::new(settings.memory.pool("moves", None)),
+            dead_letter_failures: RelayFailures::new(&callers, "kafka"),
             request_memory: pool("requests", settings.memory_bytes),
             response_memory: pool("responses", settings.memory_bytes / 2),
             opened_memory: pool("opened", settings.memory_bytes / 2),

@@ -7,8 +7,10 @@ use std::sync::Arc;
 use phalanx_client::AccessAction;
 use phalanx_formats::format::listed;
 use phalanx_gateway::objects::{
-    Action, Detail, Field, Object, ObjectError, ObjectId, Outcome, Page, Query, Stored, Table, Value,
+    Action, Detail, Field, Harm, Object, ObjectError, ObjectId, Outcome, Page, Query, Stored, Table, Trouble,
+    Value,
 };
+use phalanx_gateway::relay::FailureReasons;
 use tokio::time::Instant;
 
 use super::group_lag::GroupLag;
@@ -45,13 +47,14 @@ pub(super) async fn list(session: &Session, query: &Query) -> Result<Page, Objec
         let has_it = |topic: &KafkaTopic| topic.log_names().any(|log| log == stored.name());
         groups.retain(|group| topics.topics_of(group).iter().any(|one| has_it(&one.topic)));
     }
+    let failures = dead_letter_failures(session, &groups, deadline).await;
     topics.read(gateway, &groups, deadline).await;
     let history = coordinator.history.lock();
     let mut unmeasured_count = 0;
     let mut page = query.page(groups.iter().map(|group| {
         let lag = GroupLag::new(session, group, &topics, &history);
         unmeasured_count += u64::from(!lag.is_measured);
-        object(session, &lag)
+        object(session, &lag, &failures)
     }));
     if query.only_trouble && unmeasured_count > 0 {
         page.gaps.push(format!("the lag of {} is unknown", counted(unmeasured_count, GROUP.title)));
@@ -66,6 +69,7 @@ pub(super) async fn describe(session: &Session, id: &ObjectId) -> Result<Detail,
     let (coordinator, group) = find(session, id).await?;
     let deadline = Instant::now() + FIGURES_WAIT_MAX;
     let mut topics = ConsumedTopics::find(&session.gateway, slice::from_ref(&group), deadline).await;
+    let failures = dead_letter_failures(session, slice::from_ref(&group), deadline).await;
     topics.read(&session.gateway, slice::from_ref(&group), deadline).await;
     let history = coordinator.history.lock();
     let lag = GroupLag::new(session, &group, &topics, &history);
@@ -74,7 +78,7 @@ pub(super) async fn describe(session: &Session, id: &ObjectId) -> Result<Detail,
         (_, true) => "consumer",
         _ => "classic",
     };
-    let mut detail = Detail::new(object(session, &lag))
+    let mut detail = Detail::new(object(session, &lag, &failures))
         .with_fact("group_protocol", protocol)
         .with_fact("protocol_type", Value::text_or_empty(&group.described.protocol_type))
         .with_fact("assignor", Value::text_or_empty(&group.described.protocol))
@@ -157,7 +161,20 @@ fn topic_names<'a>(lag: &GroupLag<'a>) -> BTreeSet<&'a str> {
     lag.partitions.iter().map(|one| one.topic.name.as_str()).collect()
 }
 
-fn object(session: &Session, lag: &GroupLag<'_>) -> Object {
+/// The rest of a group is shown also while the catalog cannot be read.
+async fn dead_letter_failures(
+    session: &Session,
+    groups: &[GroupSnapshot],
+    deadline: Instant,
+) -> FailureReasons {
+    if !groups.iter().any(|group| group.is_share_group) {
+        return FailureReasons::default();
+    }
+    let read = tokio::time::timeout_at(deadline, session.gateway.dead_letter_failures.read()).await;
+    read.ok().and_then(Result::ok).unwrap_or_default()
+}
+
+fn object(session: &Session, lag: &GroupLag<'_>, failures: &FailureReasons) -> Object {
     let names = topic_names(lag);
     let mut topics = listed(names.iter().take(NAMED_TOPICS_MAX));
     if names.len() > NAMED_TOPICS_MAX {
@@ -171,7 +188,10 @@ fn object(session: &Session, lag: &GroupLag<'_>) -> Object {
         .with_field("lag_trend", lag.total().map_or(Value::Unknown, |_| Value::Trend(lag.trend())));
     object.stored =
         lag.partitions.iter().map(|one| Stored::Topic(one.topic.log_name(one.partition))).collect();
-    object.trouble = lag.trouble(Instant::now());
+    object.trouble = match failures.get(&*lag.group.id) {
+        Some(reason) => Some(Trouble::new(Harm::Stalled, format!("cannot write dead letters to {reason}"))),
+        None => lag.trouble(Instant::now()),
+    };
     object
 }
 

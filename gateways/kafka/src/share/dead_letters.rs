@@ -92,7 +92,8 @@ pub(super) async fn relay(gateway: &GatewayState, coordinator: &Coordinator) {
     while coordinator.list_share_groups().is_empty() {
         sleep(RETRY_PAUSE).await;
     }
-    keep_running(DeadLetterRelay { gateway, coordinator }, CancellationToken::new()).await;
+    let relaying = keep_running(DeadLetterRelay { gateway, coordinator }, CancellationToken::new());
+    tokio::join!(relaying, gateway.dead_letter_failures.run());
 }
 
 impl Relay for DeadLetterRelay<'_> {
@@ -141,7 +142,7 @@ impl DeadLetterRelay<'_> {
             return letters.unread.into_iter().for_each(discard);
         };
         if let Err(refusal) = in_time(self.write(mover, &group, id, &topic, &mut letters)).await {
-            warn(&group, &topic, &refusal);
+            warn(self.gateway, &group, &topic, &refusal);
             for letter in letters.moves.into_iter().map(|one| one.delivery).chain(letters.unread) {
                 drop(letter.nack(Duration::ZERO));
             }
@@ -201,10 +202,13 @@ impl DeadLetterRelay<'_> {
             }
             bytes = 0;
             while let Some(progress) = mover.advance(moves).await? {
-                let Progress::Rejected(letter, mut report) = progress else { continue };
+                let Progress::Rejected(letter, mut report) = progress else {
+                    self.gateway.dead_letter_failures.note_delivery(group);
+                    continue;
+                };
                 drop(letter.delivery.nack(Duration::ZERO));
                 match report.errors.remove(0) {
-                    error @ Error::Invalid { .. } => warn(group, target_name, &error.into()),
+                    error @ Error::Invalid { .. } => warn(self.gateway, group, target_name, &error.into()),
                     error => return Err(error.into()),
                 }
             }
@@ -291,7 +295,8 @@ fn header<'a>(letter: &'a Delivery, name: &str) -> &'a str {
     letter.message().headers.get(name).and_then(|value| str::from_utf8(value).ok()).unwrap_or_default()
 }
 
-fn warn(group: &str, topic: &str, refusal: &Refusal) {
+fn warn(gateway: &GatewayState, group: &str, topic: &str, refusal: &Refusal) {
+    gateway.dead_letter_failures.note_failure(group, &format_args!("{topic}: {}", reason(refusal)));
     static LOG_LIMIT: LogLimit = LogLimit::new();
     if let Some(silent) = LOG_LIMIT.admit() {
         tracing::warn!(group, topic, reason = reason(refusal), silent, "dead letters of a share group wait");

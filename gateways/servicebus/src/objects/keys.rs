@@ -1,5 +1,8 @@
 //! Authorization rules in files. Keys are never written, but a file may give them.
 
+use phalanx_client::AccessAction;
+use phalanx_gateway::Resource;
+use phalanx_gateway::objects::{Harm, Trouble};
 use serde_json::{Value, json};
 
 use crate::admin::authorization_rules;
@@ -44,4 +47,22 @@ pub(super) async fn from_spec(
         ]));
     }
     Ok(Some(authorization_rules::read(&description)?).filter(|rules| *rules != before))
+}
+
+/// A key is a credential that its author knows, so it ends with that caller.
+pub(super) async fn trouble(scope: &Scope, entity: &Entity) -> Result<Option<Trouble>, Error> {
+    let directory = scope.state.callers.directory();
+    if !directory.is_proof_required() || !directory.is_current() {
+        return Ok(None);
+    }
+    let rules = entity::authorization_rules(scope, entity).await?;
+    let resource = Resource::Name { namespace: &scope.namespace, name: &entity.name };
+    Ok(rules.iter().find_map(|rule| {
+        let why = match &rule.grantor {
+            Some(name) if directory.allows(name, AccessAction::Observe, resource, None) => return None,
+            Some(name) => format!("{name} has set them, and has no right here any more"),
+            None => "they were set without access rules".to_owned(),
+        };
+        Some(Trouble::new(Harm::Stalled, format!("refuses the keys of {}: {why}", rule.key_name)))
+    }))
 }

@@ -78,6 +78,10 @@ impl Catalog for EntityCatalog {
         &["servicebus."]
     }
 
+    fn reports_trouble(&self, kind: &str) -> bool {
+        matches!(kind, QUEUE | TOPIC) && self.0.callers.directory().is_proof_required()
+    }
+
     fn overlay_count(&self, kind: &str) -> usize {
         if kind == TOPIC { 1 } else { 2 }
     }
@@ -97,6 +101,7 @@ impl Catalog for EntityCatalog {
             for entity in found {
                 let mut entry = entry_of(viewer, &entity);
                 entry.object.aliases.extend(url.map(str::to_owned));
+                entry.object.trouble = Box::pin(keys::trouble(&scope, &entity)).await?;
                 if selection.query.is_none() {
                     definition::add_spec(&scope, &entity, &mut entry, selection.name.is_none()).await?;
                 }

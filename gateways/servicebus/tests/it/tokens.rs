@@ -12,7 +12,8 @@ use phalanx_amqp10_wire::{
 };
 use phalanx_client::{AccessAction, QueueSettings, TopicSettings};
 use phalanx_gateway::{AccessKey, Caller, Directory, LoginError, Peer, Resource};
-use phalanx_gateway_servicebus::Settings;
+use phalanx_gateway_servicebus::{ServiceBusGateway, Settings};
+use phalanx_gateway_testkit::{GatewayHandle, Operator};
 use ring::hmac;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -65,6 +66,23 @@ impl Directory for OneManager {
     fn allows(&self, name: &str, action: AccessAction, _: Resource<'_>, audit: Option<&'static str>) -> bool {
         self.0.lock().unwrap().extend(audit.map(|operation| format!("{name} {operation}")));
         name == "user:ann" || action != AccessAction::Manage
+    }
+}
+
+/// Only this user is left. Its name is the id of its key.
+struct LastUser(&'static str);
+
+impl Directory for LastUser {
+    fn access_key(&self, id: &str) -> Option<AccessKey> {
+        Some(AccessKey { name: id.into(), secret: "secret".into(), revoked: CancellationToken::new() })
+    }
+
+    fn is_proof_required(&self) -> bool {
+        true
+    }
+
+    fn allows(&self, name: &str, _: AccessAction, _: Resource<'_>, _: Option<&'static str>) -> bool {
+        name == self.0
     }
 }
 
@@ -361,4 +379,20 @@ async fn a_setting_keeps_the_administration_api_for_those_who_may_manage() {
             assert_eq!(fixture.gateway.http(target, &[ann.as_str()], "").await.status, 200, "{target}");
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_entity_says_that_its_keys_have_ended_with_their_author() {
+    let fixture = Fixture::start_with(Settings::default(), LastUser("user:bob")).await;
+    let keys = format!(
+        "<AuthorizationRules><AuthorizationRule><Rights><AccessRights>Listen</AccessRights></Rights>\
+         <KeyName>listen</KeyName><PrimaryKey>{ENTITY_KEY}</PrimaryKey></AuthorizationRule>\
+         </AuthorizationRules>"
+    );
+    let header = format!("authorization: {}", signed("user:bob", "secret", "localhost", 100));
+    assert!(fixture.gateway.http("PUT /jobs", &[&header], &entry("Queue", &keys)).await.status < 300);
+    let later =
+        GatewayHandle::start::<ServiceBusGateway>(&fixture.native, Settings::default(), LastUser("user:ann"));
+    let shown = Operator::observer(&later).describe("queue", "jobs").await.unwrap();
+    assert!(shown.object.trouble.unwrap().text.contains("keys of listen: user:bob"));
 }

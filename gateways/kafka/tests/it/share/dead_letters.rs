@@ -98,3 +98,15 @@ async fn too_many_waiting_dead_letters_stop_their_partition_and_none_is_dropped(
     assert_eq!(letters(&mut client, "dlq.t").await.len(), 200);
     assert_eq!(a.fetch().await, [(200, 200, 1)]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_group_says_why_its_dead_letters_wait() {
+    let (fixture, mut client, mut a) = start(1).await;
+    configure(&mut client, "errors.deadletterqueue.topic.name", "dlq.t").await;
+    a.fetch().await;
+    assert_eq!(a.ack(0, 0, &[REJECT]).await, ErrorCode::None);
+    pass_seconds(60).await;
+    let id = phalanx_gateway::objects::ObjectId::new("kafka", "consumer-group", "default", "g");
+    let shown = fixture.gateway.source().describe(&phalanx_gateway::Caller::default(), &id).await.unwrap();
+    assert!(shown.object.trouble.unwrap().text.contains("cannot write dead letters to dlq.t"));
+}
