@@ -178,6 +178,33 @@ async fn exchanges_give_no_right_that_the_rules_deny() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dead_letters_outlast_their_declarer_and_reach_no_queue_that_was_closed_to_it() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut gateway = Gateway::start(dir.path(), "").await;
+    gateway.run(AS_ROOT, "access password user:ann", ANN).ok();
+    gateway.run(AS_ROOT, "access allow user:ann manage,send,receive ann*", "").ok();
+    gateway.expect(
+        AS_ANN,
+        r#"201 PUT exchanges/%2F/ann {"type":"fanout"}
+        201 PUT queues/%2F/ann.work {"arguments":{"x-dead-letter-exchange":"ann","x-message-ttl":1}}
+        201 PUT queues/%2F/ann.dead
+        201 POST bindings/%2F/e/ann/q/ann.dead"#,
+    );
+    gateway.expect(AS_ROOT, "201 PUT queues/%2F/pay\n201 POST bindings/%2F/e/ann/q/pay");
+    gateway.expect(AS_ROOT, "204 DELETE users/ann");
+    gateway.run(AS_ROOT, "send ann.work m", "").ok();
+    wait_until(|| gateway.depth("%2F/ann.dead") == 1);
+    let shown = || gateway.run(AS_ROOT, "object info amqp.queue ann.work", "").ok();
+    wait_until(|| shown().contains("may not send to 'pay'"));
+    wait_until(|| gateway.run(AS_ROOT, "check", "").ok().contains("ann.work cannot pass on"));
+    assert_eq!(gateway.depth("%2F/pay"), 0);
+
+    gateway.expect(AS_ROOT, "201 POST bindings/%2F/e/ann/q/pay");
+    wait_until(|| gateway.depth("%2F/pay") == 1 && !shown().contains("cannot pass on"));
+    gateway.cluster.stop().await.expect("it stops");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn imported_bindings_and_dead_letter_exchanges_survive_a_restore() {
     let dirs = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
     let expiring =

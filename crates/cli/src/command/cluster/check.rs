@@ -102,19 +102,25 @@ async fn run_check(args: CheckArgs, common: &CommonArgs) -> Result<Finding, Fail
         Some(CheckCommand::Queues(args)) => {
             Ok(super::check_queues::check_queues(&client.await?, &args).await?)
         }
-        Some(CheckCommand::Cluster { lag_warning }) => check_region(lag_warning, common).await,
-        None => check_region(u64::MAX, common).await,
+        Some(CheckCommand::Cluster { lag_warning }) => check_region(Some(lag_warning), common).await,
+        None => check_region(None, common).await,
     }
 }
 
-/// Checks the cluster or the standby region to which the server belongs.
-async fn check_region(lag_warning: u64, common: &CommonArgs) -> Result<Finding, Failure> {
-    let admin = tokio::select! {
+/// Checks the cluster or the standby region to which the server belongs. Plain `check` has no
+/// `lag_warning`, and also asks the gateways.
+async fn check_region(lag_warning: Option<u64>, common: &CommonArgs) -> Result<Finding, Failure> {
+    let client = tokio::select! {
         biased;
-        client = connect(common) => client?.admin(),
+        client = connect(common) => client?,
         finding = super::standby::check_own_region(common) => return finding,
     };
-    Ok(check_cluster(&ClusterView::take(&admin).await?, lag_warning))
+    let cluster = ClusterView::take(&client.admin()).await?;
+    let mut finding = check_cluster(&cluster, lag_warning.unwrap_or(u64::MAX));
+    if lag_warning.is_none() && matches!(finding.verdict.status, Severity::Ok) {
+        Box::pin(super::check_queues::note_stalled_objects(&client, &mut finding)).await;
+    }
+    Ok(finding)
 }
 
 fn check_cluster(cluster: &ClusterView, lag_warning: u64) -> Finding {

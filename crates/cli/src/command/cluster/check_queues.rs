@@ -1,9 +1,11 @@
 //! `phalanx check queues`: warns of the queues and consumer groups of a namespace that are in trouble.
 
+use std::time::Duration;
+
 use phalanx_client::{Client, Error, QueueStatsReader};
 use phalanx_formats::escape::escape_line;
 use phalanx_gateway::PART_MARK;
-use phalanx_gateway::objects::{Object, Query, Section, Value};
+use phalanx_gateway::objects::{Harm, Object, Query, Section, Value};
 use phalanx_host::PROTOCOLS;
 use phalanx_operator::books::{DiscardSurvey, discards_of_last_day};
 use phalanx_operator::harm::{Subject, Survey, queues_in_trouble};
@@ -24,6 +26,11 @@ const NAMED_MAX: usize = 5;
 const OBJECTS_MAX: usize = 100_000;
 /// Queues that have numbers while a node is too old to list them.
 const ESTIMATED_QUEUES_MAX: u64 = 500;
+/// Where objects other than consumer groups can be in trouble.
+const SECTIONS: [Section; 5] =
+    [Section::Queues, Section::Topics, Section::Subscriptions, Section::Routing, Section::Other];
+/// How long the check of the cluster waits for gateways.
+const GATEWAYS_WAIT: Duration = Duration::from_secs(2);
 
 /// Finds what is in trouble, the worst first.
 pub(super) async fn check_queues(client: &Client, args: &CheckQueuesArgs) -> Result<Finding, Error> {
@@ -33,7 +40,7 @@ pub(super) async fn check_queues(client: &Client, args: &CheckQueuesArgs) -> Res
         tokio::join!(
             dead_letter_queues(client, PROTOCOLS),
             list(client, &[Section::ConsumerGroups], false),
-            list(client, &[Section::Queues, Section::Topics, Section::Subscriptions, Section::Other], true),
+            list(client, &SECTIONS, true),
         )
     } else {
         // It is critical anyway, and gateways would wait for those shards longer than a monitor does.
@@ -90,6 +97,23 @@ pub(super) async fn check_queues(client: &Client, args: &CheckQueuesArgs) -> Res
         finding.note("only the chosen names were checked".to_owned());
     }
     Ok(finding)
+}
+
+/// Names the first object, of any namespace, whose deliveries fail. The status stays that of the cluster,
+/// because scripts wait for it between the restarts of nodes.
+pub(super) async fn note_stalled_objects(client: &Client, finding: &mut Finding) {
+    let kinds = Kinds::matching(|kind| SECTIONS.contains(&kind.section));
+    let query = Query::new("").with_only_trouble(true);
+    let Ok(mut listing) = tokio::time::timeout(GATEWAYS_WAIT, kinds.list(client, &query, OBJECTS_MAX)).await
+    else {
+        return;
+    };
+    listing.objects.retain(|object| object.trouble.as_ref().is_some_and(|one| one.harm == Harm::Stalled));
+    if let Some(Object { id, trouble: Some(trouble), .. }) = listing.objects.first() {
+        let count = listing.objects.len();
+        let note = format!("stalled objects: {count}; in {}, {} {}", id.namespace, title(id), trouble.text);
+        finding.note(escape_line(&note).replace('|', "\\x7c"));
+    }
 }
 
 async fn read_discards(client: &Client, selector: &QueueSelector<'_>) -> DiscardSurvey {
