@@ -56,6 +56,19 @@ impl Call {
         if self.state.callers.allows(&self.caller, action, resource, Some(self.method)) {
             return Ok(());
         }
+        Err(self.refusal(action, resource))
+    }
+
+    /// A schema is no queue or topic, so `order` must not pass for a future entity `Order` of Service Bus.
+    pub(crate) fn require_schema_manager(&self, schema: Resource<'_>) -> Result<(), Status> {
+        if self.state.callers.allows_literally(&self.caller, AccessAction::Manage, schema, Some(self.method))
+        {
+            return Ok(());
+        }
+        Err(self.refusal(AccessAction::Manage, schema))
+    }
+
+    fn refusal(&self, action: AccessAction, resource: Resource<'_>) -> Status {
         let caller = self.caller.identity().unwrap_or("The caller");
         let action = format!("{action:?}").to_lowercase();
         let target = match resource {
@@ -63,7 +76,7 @@ impl Call {
             Resource::Namespace(namespace) => format!("the namespace {namespace}"),
             Resource::Name { namespace, name } => format!("{name} in the namespace {namespace}"),
         };
-        Err(Status::permission_denied(format!("{caller} lacks the permission `{action}` for {target}.")))
+        Status::permission_denied(format!("{caller} lacks the permission `{action}` for {target}."))
     }
 
     /// `undo` runs unless the response of this unary call is written to its connection.

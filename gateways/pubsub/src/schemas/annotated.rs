@@ -2,7 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use phalanx_client::{AccessAction, Annotations};
+use phalanx_client::Annotations;
 use phalanx_gateway::Resource;
 use tonic::Status;
 
@@ -34,7 +34,7 @@ impl AnnotatedSchema {
 
     /// `None`: the schema has changed since it was read.
     pub(crate) async fn write(&self) -> Result<Option<()>, Status> {
-        self.call.require(AccessAction::Manage, self.access())?;
+        self.call.require_schema_manager(self.access())?;
         if self.annotations.values().map(|value| value.len()).sum::<usize>() > ANNOTATIONS_BYTES_MAX {
             let reason = format!("The policy of a schema has at most {ANNOTATIONS_BYTES_MAX} bytes.");
             return Err(Status::invalid_argument(reason));

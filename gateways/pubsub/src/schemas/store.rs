@@ -98,7 +98,7 @@ impl Store {
     pub(super) fn for_changing(call: &Call, path: &str) -> Result<Self, Status> {
         let name = SchemaName::parse(path)?;
         let namespace = call.namespace(&name.project)?;
-        call.require(AccessAction::Manage, Resource::Name { namespace: &namespace, name: &name.id })?;
+        call.require_schema_manager(Resource::Name { namespace: &namespace, name: &name.id })?;
         Self::new(call, name)
     }
 

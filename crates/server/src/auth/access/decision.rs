@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use phalanx_state_machine::catalog::client_names::{NameForm, stored_paths};
+use phalanx_state_machine::catalog::client_names::{JMS_SUBSCRIPTION_PREFIX, NameForm, stored_paths};
 use phalanx_state_machine::command::AccessRule;
 
 use super::AccessControl;
@@ -164,7 +164,7 @@ impl AccessTable {
         if self.objects.read().marks(namespace, first).is_none() {
             decision.remarks.extend(about_address(typed));
             // The remark has a stored name, which not everybody may see.
-            if self.allows(name, Action::Observe, &Target::Namespace(namespace)) {
+            if on(Action::Observe, JMS_SUBSCRIPTION_PREFIX).is_allowed {
                 decision.remarks.extend(self.about_jms(namespace, typed));
             }
         }
