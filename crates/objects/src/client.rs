@@ -7,7 +7,8 @@ use phalanx_client::{Client, Error};
 use crate::merge::{merge, silence_of};
 use crate::wire::{Question, Reply};
 use crate::{
-    Change, Definition, Detail, Export, Inputs, ObjectError, ObjectId, Outcome, PAGE_OBJECTS_MAX, Page, Query,
+    Change, Definition, Detail, Export, Footprint, Inputs, ObjectError, ObjectId, Outcome, PAGE_OBJECTS_MAX,
+    Page, Query,
 };
 
 /// The objects of all gateways, as far as the caller of a client may see and change them.
@@ -134,6 +135,21 @@ impl Objects {
             Question::Apply { namespace: namespace.to_owned(), definition: definition.clone(), is_dry_run };
         match self.ask(protocol, question).await? {
             Reply::Change(change) => Ok(change),
+            other => Err(failure(other)),
+        }
+    }
+
+    /// What [`Self::apply`] would take and need. An older gateway says [`ObjectError::Invalid`].
+    pub async fn footprint(
+        &self,
+        protocol: &str,
+        namespace: &str,
+        definition: &Definition,
+    ) -> Result<Footprint, ObjectError> {
+        let question =
+            Question::Footprint { namespace: namespace.to_owned(), definition: definition.clone() };
+        match self.ask(protocol, question).await? {
+            Reply::Footprint(footprint) => Ok(footprint),
             other => Err(failure(other)),
         }
     }

@@ -9,7 +9,9 @@ use phalanx_client::gateways::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{Change, Definition, Detail, Export, Inputs, ObjectError, ObjectId, Outcome, Page, Query};
+use crate::{
+    Change, Definition, Detail, Export, Footprint, Inputs, ObjectError, ObjectId, Outcome, Page, Query,
+};
 
 /// A call of [`Objects`](crate::Objects), with its arguments.
 #[derive(Debug, Serialize, Deserialize)]
@@ -21,6 +23,7 @@ pub enum Question {
     Export { namespace: String, skip: usize },
     Apply { namespace: String, definition: Definition, is_dry_run: bool },
     Remove(ObjectId),
+    Footprint { namespace: String, definition: Definition },
 }
 
 /// What one gateway says.
@@ -36,6 +39,8 @@ pub enum Reply {
     Export(ExportPart),
     /// To [`Question::Apply`] and [`Question::Remove`].
     Change(Change),
+    /// To [`Question::Footprint`].
+    Footprint(Footprint),
     /// The kind is local, and only this gateway was asked. It did nothing.
     AskAll,
     /// To any question.
@@ -81,7 +86,7 @@ impl Question {
         match self {
             Self::List(query) => Some(&query.kind),
             Self::Describe(id) | Self::Act { id, .. } | Self::Remove(id) => Some(&id.kind),
-            Self::Apply { definition, .. } => Some(&definition.kind),
+            Self::Apply { definition, .. } | Self::Footprint { definition, .. } => Some(&definition.kind),
             Self::Export { .. } => None,
         }
     }
@@ -98,6 +103,7 @@ impl Question {
             | Self::Describe(_)
             | Self::Export { .. }
             | Self::Act { .. }
+            | Self::Footprint { .. }
             | Self::Apply { .. } => return None,
         };
         let action = format!("{action} {}", self.kind()?);

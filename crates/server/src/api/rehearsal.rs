@@ -22,12 +22,22 @@ use crate::convert::topics::{subscription_settings_from_proto, topic_settings_fr
 use crate::convert::{create_command, settings_from_proto, update_command};
 use crate::status;
 
+/// What a quota counts of a queue or topic of which no more is known.
+pub struct QuotaShare {
+    /// Whether it is a topic.
+    pub is_topic: bool,
+    /// Its sizes and parts. Those of a topic are given as those of a queue.
+    pub settings: v1::QueueSettings,
+}
+
 /// The catalog of one namespace. Each definition is created, or replaces the one of its name.
 pub struct Rehearsal {
     catalog: Catalog,
     namespace: String,
     /// The names of the schedules of each queue, which no catalog has.
     schedules: BTreeMap<String, BTreeSet<String>>,
+    /// The names that [`Self::count`] has counted.
+    counted: BTreeSet<String>,
 }
 
 impl Rehearsal {
@@ -39,8 +49,12 @@ impl Rehearsal {
             replicas: vec![ReplicaRow { replica: group + 1, node: 1, learner: false }],
             ..GroupRow::default()
         };
-        let mut rehearsal =
-            Self { catalog: Catalog::new(), namespace: namespace.to_owned(), schedules: BTreeMap::new() };
+        let mut rehearsal = Self {
+            catalog: Catalog::new(),
+            namespace: namespace.to_owned(),
+            schedules: BTreeMap::new(),
+            counted: BTreeSet::new(),
+        };
         rehearsal.run(&CommandKind::Bootstrap(Bootstrap {
             cluster: Id128 { hi: 0, lo: 1 },
             nodes: vec![NodeRow { node: 1, ..NodeRow::default() }],
@@ -107,6 +121,63 @@ impl Rehearsal {
             ..CreateQueue::default()
         };
         self.put(create, asked.annotations)
+    }
+
+    /// Creates or resizes a queue or topic of a gateway. Only the quota can refuse it.
+    pub fn occupy(&mut self, name: &str, share: QuotaShare) -> Refusal {
+        let namespace = self.namespace.clone();
+        let name = name.to_owned();
+        let settings = settings_from_proto(Some(share.settings));
+        let command = if let Some(row) = self.find(&name) {
+            let QueueSettings { bytes_max, body_bytes_max, .. } = settings;
+            let settings = QueueSettings { bytes_max, body_bytes_max, ..row.settings.clone() };
+            CommandKind::UpdateQueue(UpdateQueue {
+                namespace,
+                name,
+                settings,
+                kind: row.kind,
+                ..UpdateQueue::default()
+            })
+        } else {
+            let kind = if share.is_topic { QueueKind::Topic } else { QueueKind::Queue };
+            CommandKind::CreateQueue(CreateQueue {
+                namespace,
+                name,
+                settings,
+                kind: kind.into(),
+                ..CreateQueue::default()
+            })
+        };
+        self.over_quota(&command)
+    }
+
+    /// Counts something that takes no bytes in the quota, once for each name. A standalone subscription to a
+    /// topic of another namespace stands in for it.
+    pub fn count(&mut self, name: &str) -> Refusal {
+        if self.find(name).is_some() || self.counted.contains(name) {
+            return None;
+        }
+        let topic = format!("stand-in-{}", self.counted.len());
+        let topic_namespace = if self.namespace == "a" { "b" } else { "a" }.to_owned();
+        self.run(&CommandKind::CreateQueue(CreateQueue {
+            kind: QueueKind::Topic.into(),
+            namespace: topic_namespace.clone(),
+            name: topic.clone(),
+            ..CreateQueue::default()
+        }));
+        let subscription = CreateQueue {
+            kind: QueueKind::Subscription.into(),
+            namespace: self.namespace.clone(),
+            name: format!("/{topic}"),
+            topic_namespace,
+            topic,
+            ..CreateQueue::default()
+        };
+        let refusal = self.over_quota(&CommandKind::CreateQueue(subscription));
+        if refusal.is_none() {
+            self.counted.insert(name.to_owned());
+        }
+        refusal
     }
 
     /// Tries a policy.
@@ -179,11 +250,19 @@ impl Rehearsal {
         self.catalog.check_settings_level(settings).err().as_ref().map(text)
     }
 
+    fn over_quota(&mut self, command: &CommandKind) -> Refusal {
+        self.rejection_of(command).filter(|why| matches!(why, Rejection::OverQuota(_))).as_ref().map(text)
+    }
+
     fn run(&mut self, command: &CommandKind) -> Refusal {
+        self.rejection_of(command).as_ref().map(text)
+    }
+
+    fn rejection_of(&mut self, command: &CommandKind) -> Option<Rejection> {
         match self.catalog.apply(0, WallClock::default(), command) {
-            Reply::Rejected(rejection) => Some(text(&rejection)),
+            Reply::Rejected(rejection) => Some(rejection),
             // Only what its shard has confirmed can be the target of a binding.
-            Reply::Queue(row) => self.run(&CommandKind::ConfirmQueue(ConfirmQueue {
+            Reply::Queue(row) => self.rejection_of(&CommandKind::ConfirmQueue(ConfirmQueue {
                 uid: row.uid,
                 version: row.version,
                 dropped: false,
@@ -214,6 +293,20 @@ mod tests {
             let refused = ["a", "b", "b", "c"].map(|name| rehearsal.queue(queue(name, 0)).is_some());
             assert_eq!(refused, [false, false, false, true]);
         }
+    }
+
+    #[test]
+    fn what_gateways_make_counts_once_in_the_quota() {
+        let share = |bytes_max| QuotaShare {
+            is_topic: true,
+            settings: v1::QueueSettings { bytes_max, body_bytes_max: 10, ..Default::default() },
+        };
+        let mut rehearsal = Rehearsal::new("shop", 0);
+        rehearsal.limit(2, 200);
+        let refused = [100, 201, 200].map(|bytes| rehearsal.occupy("t~0", share(bytes)).is_some());
+        assert_eq!(refused, [false, true, false]);
+        let refused = ["/a", "/a", "/b", "/b"].map(|name| rehearsal.count(name).is_some());
+        assert_eq!(refused, [false, false, true, true]);
     }
 
     #[test]

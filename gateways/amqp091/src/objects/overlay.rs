@@ -61,7 +61,7 @@ pub(super) async fn apply(
 }
 
 /// The settings as the cluster would report them if only the gateway had set any.
-async fn implied(
+pub(super) async fn implied(
     session: &Session,
     queue: &Extended<Queue>,
     declared: &DeclaredQueue,

@@ -1,7 +1,7 @@
 //! Policies and operator policies.
 
 use phalanx_gateway::objects::{
-    Change, Definition, Detail, Field, Harm, Object, ObjectError, ObjectId, Table, Trouble, Value,
+    Change, Definition, Detail, Field, Footprint, Harm, Object, ObjectError, ObjectId, Table, Trouble, Value,
 };
 use serde_json::json;
 
@@ -68,6 +68,13 @@ pub(super) async fn apply(session: &Session, wanted: &Definition, is_dry_run: bo
         }
     }
     Ok(change)
+}
+
+pub(super) fn footprint(wanted: &Definition) -> Footprint {
+    let mut footprint = Footprint::default();
+    footprint.resizes_others =
+        wanted.spec.get("definition").is_some_and(|keys| keys.get("max-length-bytes").is_some());
+    footprint
 }
 
 pub(super) async fn remove(session: &Session, id: &ObjectId) -> Result<()> {

@@ -1,10 +1,10 @@
 //! Declared queues. Their counts, consumers and messages are those of the native queue.
 
 use phalanx_client::{Annotations, Extended, Queue};
-use phalanx_gateway::catalog_objects::{OVERLAY_KEY, unless_missing};
+use phalanx_gateway::catalog_objects::{OVERLAY_KEY, Overlay, SettingValues, unless_missing};
 use phalanx_gateway::objects::{
-    Change, Definition, Detail, Edge, Field, Object, ObjectError, ObjectId, Owner, Query, Role, Stored,
-    Table, Value,
+    Change, Definition, Detail, Edge, Field, Footprint, Object, ObjectError, ObjectId, Owner, Query, Role,
+    Stored, Table, Value,
 };
 use serde_json::json;
 
@@ -12,12 +12,21 @@ use super::{
     DEAD_LETTER_QUEUE, QUEUE, Result, arguments_text, bindings, exchange_id, features, id_of, overlay,
     policies, spec,
 };
+use crate::codec::FieldTable;
 use crate::topology::records::KIND;
 use crate::topology::{
     DeclaredQueue, Destination, PolicyTarget, QueueDeclaration, Session, dead_letter_queues,
 };
 
 const QUEUE_TYPE: &str = "x-queue-type";
+
+/// What a definition says of a queue.
+struct QueueInFile {
+    durable: bool,
+    auto_delete: bool,
+    arguments: FieldTable,
+    overlay: Overlay,
+}
 
 pub(crate) fn owner_of(stored: &Stored, annotations: &Annotations) -> Option<Owner> {
     let Stored::Queue(name) = stored else { return None };
@@ -107,36 +116,68 @@ pub(super) async fn definition(
     Ok(spec::write(QUEUE, &queue.name, members).with_stored(Stored::Queue(queue.name.clone())))
 }
 
-pub(super) async fn apply(session: &Session, wanted: &Definition, is_dry_run: bool) -> Result<Change> {
-    let fields = spec::read(wanted, &["type", "durable", "auto_delete", "arguments", OVERLAY_KEY])?;
-    let overlay = overlay::read(&fields)?;
-    let durable = fields.flag("durable")?.unwrap_or(true);
-    let auto_delete = fields.flag("auto_delete")?.unwrap_or(false);
-    let mut arguments = fields.table("arguments")?;
-    let is_quorum_default = session.settings.is_quorum_default && durable && !auto_delete;
-    let named = arguments.get(QUEUE_TYPE).and_then(|kind| kind.as_str()).filter(|kind| *kind != "undefined");
-    match (fields.text("type")?, named) {
-        (Some(kind), Some(named)) if kind != named => {
-            return Err(ObjectError::Invalid(format!("type is {kind}, but {QUEUE_TYPE} is {named}")));
+impl QueueInFile {
+    fn read(session: &Session, wanted: &Definition) -> Result<Self> {
+        let fields = spec::read(wanted, &["type", "durable", "auto_delete", "arguments", OVERLAY_KEY])?;
+        let overlay = overlay::read(&fields)?;
+        let durable = fields.flag("durable")?.unwrap_or(true);
+        let auto_delete = fields.flag("auto_delete")?.unwrap_or(false);
+        let mut arguments = fields.table("arguments")?;
+        let is_quorum_default = session.settings.is_quorum_default && durable && !auto_delete;
+        let named =
+            arguments.get(QUEUE_TYPE).and_then(|kind| kind.as_str()).filter(|kind| *kind != "undefined");
+        match (fields.text("type")?, named) {
+            (Some(kind), Some(named)) if kind != named => {
+                return Err(ObjectError::Invalid(format!("type is {kind}, but {QUEUE_TYPE} is {named}")));
+            }
+            // Clients read back the arguments that they gave, wherever those suffice.
+            (Some(kind), None) if kind != if is_quorum_default { "quorum" } else { "classic" } => {
+                arguments.set(QUEUE_TYPE, kind);
+            }
+            _ => {}
         }
-        // Clients read back the arguments that they gave, wherever those suffice.
-        (Some(kind), None) if kind != if is_quorum_default { "quorum" } else { "classic" } => {
-            arguments.set(QUEUE_TYPE, kind);
-        }
-        _ => {}
+        Ok(Self { durable, auto_delete, arguments, overlay })
     }
-    let declaration = QueueDeclaration { durable, auto_delete, exclusive: false, arguments: &arguments };
+
+    fn declaration(&self) -> QueueDeclaration<'_> {
+        QueueDeclaration {
+            durable: self.durable,
+            auto_delete: self.auto_delete,
+            exclusive: false,
+            arguments: &self.arguments,
+        }
+    }
+}
+
+pub(super) async fn footprint(session: &Session, wanted: &Definition) -> Result<Footprint> {
+    let in_file = QueueInFile::read(session, wanted)?;
+    let queues = session.queues();
+    let current = queues.plan(&wanted.name, in_file.declaration()).await?;
+    let implied = if let Some(queue) = &current
+        && let Some(declared) = DeclaredQueue::of(queue)
+    {
+        overlay::implied(session, queue, &declared).await?
+    } else {
+        SettingValues::of(&queues.planned_settings(&wanted.name, in_file.declaration()).await?)
+    };
+    let stored = Stored::Queue(wanted.name.clone());
+    Ok(Footprint::new(in_file.overlay.planned_rows(stored, implied, current.is_none())))
+}
+
+pub(super) async fn apply(session: &Session, wanted: &Definition, is_dry_run: bool) -> Result<Change> {
+    let in_file = QueueInFile::read(session, wanted)?;
+    let declaration = in_file.declaration();
     let queues = session.queues();
     let Some(queue) = queues.plan(&wanted.name, declaration).await? else {
         if !is_dry_run {
             queues.declare(&wanted.name, declaration).await?;
             let created = session.client().admin().extended().queue_info(&wanted.name).await?.queue();
-            overlay::apply(session, &created, &overlay, false).await?;
+            overlay::apply(session, &created, &in_file.overlay, false).await?;
         }
         return Ok(Change::Created);
     };
-    let mut changed = overlay::apply(session, &queue, &overlay, is_dry_run).await?;
-    if arguments.get("x-dead-letter-exchange").is_some() && queues.is_incomplete(&queue) {
+    let mut changed = overlay::apply(session, &queue, &in_file.overlay, is_dry_run).await?;
+    if in_file.arguments.get("x-dead-letter-exchange").is_some() && queues.is_incomplete(&queue) {
         changed.push("x-dead-letter-exchange".to_owned());
         if !is_dry_run {
             queues.declare(&wanted.name, declaration).await?;

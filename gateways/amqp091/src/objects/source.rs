@@ -1,8 +1,8 @@
 //! Leads each question to the virtual host and the kind that it is about.
 
 use phalanx_gateway::objects::{
-    Change, Definition, Detail, Export, Harm, Inputs, Object, ObjectError, ObjectId, Outcome, Page, Query,
-    Trouble,
+    Change, Definition, Detail, Export, Footprint, Harm, Inputs, Object, ObjectError, ObjectId, Outcome,
+    Page, Query, Trouble,
 };
 use phalanx_gateway::relay::FailureReasons;
 use phalanx_gateway::test_message::SEND;
@@ -139,6 +139,27 @@ impl ObjectSource for AmqpObjects {
                 BINDING => bindings::apply(&session, definition, is_dry_run).await,
                 kind => Err(ObjectError::Invalid(format!("a file cannot define objects of the kind {kind}"))),
             }
+        })
+    }
+
+    fn footprint<'a>(
+        &'a self,
+        caller: &'a Caller,
+        namespace: &'a str,
+        definition: &'a Definition,
+    ) -> Answer<'a, Footprint> {
+        Box::pin(async move {
+            match definition.kind.as_str() {
+                QUEUE => {}
+                POLICY | OPERATOR_POLICY => return Ok(policies::footprint(definition)),
+                _ => return Ok(Footprint::default()),
+            }
+            if let Some(session) = self.sessions(caller, Some(namespace)).await?.pop() {
+                return queues::footprint(&session, definition).await;
+            }
+            let topology = self.gateway.topology();
+            let (session, _planned) = topology.open_planned(caller, host_name(namespace)).await?;
+            queues::footprint(&session, definition).await
         })
     }
 

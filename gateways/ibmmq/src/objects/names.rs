@@ -132,7 +132,12 @@ pub(super) async fn plan<'a>(
     }
     let write =
         async move { Ok(viewer.client.records().put(record_kind(kind), name, value, None).await.map(drop)?) };
-    Ok(Plan::new(changed_keys(current, &wanted), Box::pin(write)))
+    let excludes = if kind == ALIAS {
+        vec![Stored::Queue(name.clone()), Stored::Topic(name.clone())]
+    } else {
+        Vec::new()
+    };
+    Ok(Plan::new(changed_keys(current, &wanted), Box::pin(write)).excluding(excludes))
 }
 
 pub(super) async fn remove(

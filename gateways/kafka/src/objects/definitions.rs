@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use phalanx_client::{AccessAction, Extended, Topic};
 use phalanx_gateway::catalog_objects::{OVERLAY_KEY, Overlay, SettingValues};
-use phalanx_gateway::objects::{Change, Definition, Export, ObjectError, Spec, Stored};
+use phalanx_gateway::objects::{Change, Definition, Export, Footprint, ObjectError, Spec, Stored};
 use serde_json::{Value as Json, json};
 
 use super::TOPIC;
@@ -19,7 +19,7 @@ use crate::connection::Session;
 use crate::error::Refusal;
 use crate::topics::configs::TopicConfigs;
 use crate::topics::known::KNOWN;
-use crate::topics::{KafkaTopic, TOPIC_ID_ANNOTATION};
+use crate::topics::{KafkaTopic, TOPIC_ID_ANNOTATION, partition_name};
 
 const OWN_ANNOTATIONS: &[&str] = &[TOPIC_ID_ANNOTATION];
 
@@ -101,6 +101,30 @@ pub(super) async fn apply(
         }
     }
     Ok(change)
+}
+
+pub(super) async fn footprint(session: &Session, definition: &Definition) -> Result<Footprint, ObjectError> {
+    let name = &definition.name;
+    let mut spec = TopicSpec::parse(&definition.spec)?;
+    let current_count = match session.if_visible(name, session.gateway.topics.read_settled(name).await) {
+        Err(refusal) if refusal.code == ErrorCode::UnknownTopicOrPartition => None,
+        found => Some(found?.partitions),
+    };
+    // No config and no feature level changes the sizes that count in a quota.
+    let implied = SettingValues::of(&TopicConfigs::default().settings(0));
+    let mut footprint = Footprint::default();
+    for partition in 0..spec.partitions.or(current_count).unwrap_or(session.gateway.settings.partitions) {
+        let log = Stored::Topic(partition_name(name, partition));
+        let is_new = current_count.is_none_or(|count| partition >= count);
+        let overlay = spec.overlays.remove(&partition).unwrap_or_default();
+        footprint.rows.extend(overlay.planned_rows(log, implied.clone(), is_new));
+    }
+    // All partitions are created before the first gets its overlay.
+    footprint.rows.sort_by_key(|row| row.may_exist);
+    if current_count.is_none() {
+        footprint.excludes.push(Stored::Topic(name.clone()));
+    }
+    Ok(footprint)
 }
 
 async fn update(

@@ -15,7 +15,8 @@ use std::time::Duration;
 
 use phalanx_formats::format::thousands;
 use phalanx_gateway::objects::{
-    Change, Definition, Detail, Export, Inputs, Kind, ObjectError, ObjectId, Outcome, Page, Query, Section,
+    Change, Definition, Detail, Export, Footprint, Inputs, Kind, ObjectError, ObjectId, Outcome, Page, Query,
+    Section,
 };
 use phalanx_gateway::test_message::SEND;
 use phalanx_gateway::{Answer, Caller, Connections, Gateway as _, ObjectSource};
@@ -132,6 +133,18 @@ impl ObjectSource for KafkaObjects {
                 )));
             };
             definitions::apply(&session, definition, is_dry_run).await
+        })
+    }
+
+    fn footprint<'a>(
+        &'a self,
+        caller: &'a Caller,
+        namespace: &'a str,
+        definition: &'a Definition,
+    ) -> Answer<'a, Footprint> {
+        Box::pin(async move {
+            let Some(session) = self.session(caller, namespace) else { return Ok(Footprint::default()) };
+            definitions::footprint(&session, definition).await
         })
     }
 

@@ -24,7 +24,7 @@ const UNCOMPACTED_MS_MIN: u64 = 10_000;
 
 impl TopicConfigs {
     /// The settings of each partition at this feature level. The gateway itself checks the size of batches.
-    pub(super) fn settings(&self, level: u32) -> Extended<TopicSettings> {
+    pub(crate) fn settings(&self, level: u32) -> Extended<TopicSettings> {
         let mut settings = Extended::from(TopicSettings {
             length_max: Some(LENGTH_MAX),
             body_bytes_max: Some(BATCH_BYTES_MAX as u64),

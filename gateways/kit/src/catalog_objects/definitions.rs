@@ -4,7 +4,7 @@
 use futures::future::try_join_all;
 use phalanx_client::{Annotations, QueueSettings, SubscriptionSettings, TopicSettings};
 use phalanx_formats::settings::{Setting, SettingValues};
-use phalanx_objects::{Change, Definition, Export, ObjectError, Section, Spec, Stored};
+use phalanx_objects::{Change, Definition, Export, Footprint, ObjectError, Section, Spec, Stored};
 
 use super::{
     CONCURRENT_READS_MAX, CatalogObjects, Entry, FileForm, OVERLAY_KEY, Overlay, Selection, Viewer,
@@ -101,6 +101,27 @@ impl CatalogObjects {
             Some(_) if changed.is_empty() => Change::Unchanged,
             Some(_) => Change::Updated(changed),
         })
+    }
+
+    pub(super) async fn planned_footprint(
+        &self,
+        viewer: Viewer,
+        mut definition: Definition,
+    ) -> Result<Footprint, ObjectError> {
+        let mut overlays = self.take_overlays(&mut definition)?.into_iter();
+        let current = self.find(&viewer, &definition.kind, &definition.name).await?;
+        let plan = self.catalog.plan(&viewer, &definition, current.as_ref().map(|entry| &entry.spec)).await?;
+        let mut footprint = Footprint::default();
+        for (stored, implied) in plan.rows {
+            let overlay = overlays.next().unwrap_or_default();
+            footprint.rows.extend(overlay.planned_rows(stored, implied, current.is_none()));
+        }
+        for row in &mut footprint.rows {
+            row.may_exist |= plan.adopts;
+        }
+        footprint.excludes = plan.excludes;
+        footprint.needs = plan.needs;
+        Ok(footprint)
     }
 
     async fn add_overlays(&self, viewer: &Viewer, entry: &mut Entry) -> Result<(), ObjectError> {

@@ -12,8 +12,8 @@ use std::sync::Arc;
 
 pub use phalanx_formats::settings::SettingValues;
 use phalanx_objects::{
-    Action, Change, Definition, Detail, Edge, Export, Field, Inputs, Kind, Object, ObjectError, ObjectId,
-    Outcome, Page, Query, Spec,
+    Action, Change, Definition, Detail, Edge, Export, Field, Footprint, Inputs, Kind, Object, ObjectError,
+    ObjectId, Outcome, Page, Query, Spec, Stored,
 };
 
 use crate::test_message::{SEND, TestMessage};
@@ -113,6 +113,10 @@ pub enum FileForm {
 pub struct Plan<'a> {
     changed: Vec<String>,
     write: Answer<'a, ()>,
+    rows: Vec<(Stored, SettingValues)>,
+    adopts: bool,
+    excludes: Vec<Stored>,
+    needs: Vec<ObjectId>,
 }
 
 /// The [`ObjectSource`] of a [`Catalog`].
@@ -144,7 +148,32 @@ impl<'a> Plan<'a> {
     /// `write` creates or updates. It is dropped in a dry run, and if no key of an object has `changed`.
     #[must_use]
     pub fn new(changed: Vec<String>, write: Answer<'a, ()>) -> Self {
-        Self { changed, write }
+        Self { changed, write, rows: Vec::new(), adopts: false, excludes: Vec::new(), needs: Vec::new() }
+    }
+
+    /// Says what the object consists of, with the sizes that its spec implies, in the order of
+    /// [`Entry::implied`].
+    #[must_use]
+    pub fn storing(self, rows: Vec<(Stored, SettingValues)>) -> Self {
+        Self { rows, ..self }
+    }
+
+    /// Says that a new object takes over the native one that has its name.
+    #[must_use]
+    pub fn adopting(self) -> Self {
+        Self { adopts: true, ..self }
+    }
+
+    /// Sets [`Footprint::excludes`].
+    #[must_use]
+    pub fn excluding(self, excludes: Vec<Stored>) -> Self {
+        Self { excludes, ..self }
+    }
+
+    /// Sets [`Footprint::needs`].
+    #[must_use]
+    pub fn needing(self, needs: Vec<ObjectId>) -> Self {
+        Self { needs, ..self }
     }
 }
 
@@ -244,6 +273,15 @@ impl ObjectSource for CatalogObjects {
         is_dry_run: bool,
     ) -> Answer<'a, Change> {
         Box::pin(self.define(self.viewer(caller, namespace), definition.clone(), is_dry_run))
+    }
+
+    fn footprint<'a>(
+        &'a self,
+        caller: &'a Caller,
+        namespace: &'a str,
+        definition: &'a Definition,
+    ) -> Answer<'a, Footprint> {
+        Box::pin(self.planned_footprint(self.viewer(caller, namespace), definition.clone()))
     }
 
     fn remove<'a>(&'a self, caller: &'a Caller, id: &'a ObjectId) -> Answer<'a, ()> {

@@ -3,7 +3,7 @@
 use phalanx_client::Annotations;
 use phalanx_formats::annotations::DeclaredAnnotations;
 use phalanx_formats::settings::{SETTINGS, Setting, SettingValues, Value};
-use phalanx_objects::{ObjectError, Spec};
+use phalanx_objects::{ObjectError, PlannedRow, Spec, Stored};
 use serde::Deserialize as _;
 use serde::de::DeserializeSeed as _;
 use serde_json::{Value as Json, json};
@@ -97,6 +97,21 @@ impl Overlay {
             annotations.retain(|key, _| is_own(key, own_prefixes));
             annotations.extend(declared.clone().into_iter().filter(|(key, _)| !is_own(key, own_prefixes)));
         }
+    }
+
+    /// The writes of a native object. A new one is created with the `implied` settings and gets the overlay
+    /// afterwards, so both must fit a quota.
+    #[must_use]
+    pub fn planned_rows(&self, stored: Stored, mut implied: SettingValues, is_new: bool) -> Vec<PlannedRow> {
+        let mut rows = Vec::new();
+        if is_new {
+            rows.push(PlannedRow::new(stored.clone(), &implied.to(), false));
+        }
+        if !is_new || !self.settings.is_empty() {
+            self.apply_to(&mut implied, &mut Annotations::new(), &[]);
+            rows.push(PlannedRow::new(stored, &implied.to(), true));
+        }
+        rows
     }
 
     pub(super) fn settings(&self) -> impl Iterator<Item = &'static Setting> {

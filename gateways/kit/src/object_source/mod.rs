@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use futures::future::BoxFuture;
 use phalanx_objects::{
-    Change, Definition, Detail, Export, Inputs, ObjectError, ObjectId, Outcome, Page, Query,
+    Change, Definition, Detail, Export, Footprint, Inputs, ObjectError, ObjectId, Outcome, Page, Query,
 };
 
 use crate::Caller;
@@ -55,6 +55,16 @@ pub trait ObjectSource: Send + Sync {
     ) -> Answer<'a, Change> {
         let refusal = format!("a file cannot define objects of the kind {}", definition.kind);
         Box::pin(std::future::ready(Err(ObjectError::Invalid(refusal))))
+    }
+
+    /// What [`Self::apply`] would take and need, for a definition that has passed its dry run.
+    fn footprint<'a>(
+        &'a self,
+        _caller: &'a Caller,
+        _namespace: &'a str,
+        _definition: &'a Definition,
+    ) -> Answer<'a, Footprint> {
+        Box::pin(std::future::ready(Ok(Footprint::default())))
     }
 
     /// Deletes an object with all its parts.

@@ -132,6 +132,9 @@ async fn dispatch(
         Question::Apply { namespace, definition, is_dry_run } => {
             Reply::Change(source.apply(caller, &namespace, &definition, is_dry_run).await?)
         }
+        Question::Footprint { namespace, definition } => {
+            Reply::Footprint(source.footprint(caller, &namespace, &definition).await?)
+        }
         Question::Remove(id) => source.remove(caller, &id).await.map(|()| Reply::Change(Change::Deleted))?,
     })
 }

@@ -32,6 +32,7 @@ pub(crate) const KINDS: &[Kind] = &[
     Kind::new(SNAPSHOT, "snapshot", "snapshots", Section::Other),
 ];
 
+// Only the gateway knows the namespace of a project, so footprints have the references by path.
 const TOPIC_NEEDS: &[Prerequisite] =
     &[Prerequisite::in_spec(&[SCHEMA], &["schemaSettings", "schema"]).except("projects/")];
 const SUBSCRIPTION_NEEDS: &[Prerequisite] = &[
@@ -224,6 +225,13 @@ impl ProjectView<'_> {
         if !id_or_path.contains('/') {
             *id_or_path = self.path(kind, id_or_path);
         }
+    }
+
+    /// Names an object of any project.
+    pub(crate) fn id_in(&self, project: &str, kind: &str, id: &str) -> Result<ObjectId, Refusal> {
+        let mut object = self.viewer.id(kind, id);
+        object.namespace = self.call.namespace(project)?;
+        Ok(object)
     }
 
     pub(crate) fn object(&self, kind: &str, id: &str) -> Object {

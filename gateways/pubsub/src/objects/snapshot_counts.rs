@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use phalanx_gateway::catalog_objects::CatalogObjects;
 use phalanx_gateway::objects::{
-    Change, Definition, Detail, Export, Field, Inputs, ObjectId, Outcome, Page, Query, Value,
+    Change, Definition, Detail, Export, Field, Footprint, Inputs, ObjectId, Outcome, Page, Query, Value,
 };
 use phalanx_gateway::{Answer, Caller, Callers, ObjectSource};
 use tokio::time::{Instant, timeout_at};
@@ -99,6 +99,15 @@ impl ObjectSource for WithSnapshotCounts {
         is_dry_run: bool,
     ) -> Answer<'a, Change> {
         self.objects.apply(caller, namespace, definition, is_dry_run)
+    }
+
+    fn footprint<'a>(
+        &'a self,
+        caller: &'a Caller,
+        namespace: &'a str,
+        definition: &'a Definition,
+    ) -> Answer<'a, Footprint> {
+        self.objects.footprint(caller, namespace, definition)
     }
 
     fn remove<'a>(&'a self, caller: &'a Caller, id: &'a ObjectId) -> Answer<'a, ()> {

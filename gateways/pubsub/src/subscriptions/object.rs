@@ -2,7 +2,7 @@
 
 use phalanx_client::{AccessAction, ResourceKind, StandaloneSubscription};
 use phalanx_gateway::catalog_objects::{Entry, FileForm, Plan, Selection, SettingValues, changed_keys};
-use phalanx_gateway::objects::{Definition, Edge, Field, Harm, Spec, Trouble};
+use phalanx_gateway::objects::{Definition, Edge, Field, Harm, Spec, Stored, Trouble};
 use phalanx_gateway::push::without_password;
 
 use super::check::{MUTABLE, complete_fields};
@@ -83,6 +83,17 @@ pub(crate) async fn plan<'a>(
         push::check(&view.call, &name, config)?;
     }
     let update_mask = spec::update_mask(&api::Subscription::descriptor(), &changed, MUTABLE)?;
+    let mut needs = Vec::new();
+    if current.is_none() {
+        needs.push(view.id_in(&topic.project, TOPIC, &topic.id)?);
+    }
+    if let Some(policy) = &wanted.dead_letter_policy
+        && let Ok(target) = TopicName::parse(&policy.dead_letter_topic)
+        && (current.is_none() || changed.iter().any(|key| key == "deadLetterPolicy"))
+    {
+        needs.push(view.id_in(&target.project, TOPIC, &target.id)?);
+    }
+    let rows = vec![(Stored::Subscription(queue_of(&name.native())), SettingValues::default())];
     let write = async move {
         if current.is_none() {
             create_subscription(&view.call, wanted).await.map_err(object_error)?;
@@ -92,7 +103,7 @@ pub(crate) async fn plan<'a>(
         }
         spec::store_policy(&view.call, path, policy, current).await
     };
-    Ok(Plan::new(changed, Box::pin(write)))
+    Ok(Plan::new(changed, Box::pin(write)).storing(rows).needing(needs))
 }
 
 fn add_delivery(view: &ProjectView<'_>, resource: &api::Subscription, entry: &mut Entry) {

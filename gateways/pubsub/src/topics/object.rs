@@ -47,6 +47,15 @@ pub(crate) fn plan<'a>(
     }
     let changed = changed_keys(current, &spec_of(&view, topic.clone(), &policy)?);
     let update_mask = spec::update_mask(&api::Topic::descriptor(), &changed, MUTABLE)?;
+    let mut needs = Vec::new();
+    if let Some(settings) = &topic.schema_settings
+        && (current.is_none() || changed.iter().any(|key| key == "schemaSettings"))
+    {
+        let schema = SchemaName::parse(&settings.schema)?;
+        needs.push(view.id_in(&schema.project, SCHEMA, &schema.id)?);
+    }
+    let implied = SettingValues::of(&Extended::from(new_settings(&view.call)));
+    let rows = vec![(Stored::Topic(definition.name.clone()), implied)];
     let write = async move {
         if current.is_none() {
             create_topic(&view.call, topic).await.map_err(object_error)?;
@@ -56,7 +65,7 @@ pub(crate) fn plan<'a>(
         }
         spec::store_policy(&view.call, path, policy, current).await
     };
-    Ok(Plan::new(changed, Box::pin(write)))
+    Ok(Plan::new(changed, Box::pin(write)).storing(rows).needing(needs))
 }
 
 async fn add_spec(view: &ProjectView<'_>, row: &Row, entry: &mut Entry) -> Result<(), Refusal> {

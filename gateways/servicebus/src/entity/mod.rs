@@ -29,7 +29,7 @@ pub(crate) use lookup::{
 };
 pub use properties::Tier;
 pub(crate) use properties::{Properties, Status, written_name};
-pub(crate) use settings::spelled;
+pub(crate) use settings::{planned_rows, spelled};
 pub(crate) use table::PROPERTIES;
 pub(crate) use targets::TargetRules;
 pub(crate) use upgrade::preview_upgrade;

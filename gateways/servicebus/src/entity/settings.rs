@@ -5,6 +5,7 @@ use std::time::Duration;
 use phalanx_client::headers::{amqp10, servicebus};
 use phalanx_client::{DeadLetterReason, Extended, QueueSettings, SubscriptionSettings, TopicSettings};
 use phalanx_gateway::catalog_objects::SettingValues;
+use phalanx_gateway::objects::Stored;
 
 use super::{DEAD_LETTER_SUFFIX, EngineSettings, Entity, EntityKind, Properties, TargetRules, dead_letter};
 
@@ -229,6 +230,21 @@ impl Entity {
         target_rules.write_for_dead_letters(&mut dead_letters.extra);
         vec![own, SettingValues::of(&dead_letters)]
     }
+}
+
+/// An entity with this native name, and then its dead-letter queue, with the sizes that they get.
+pub(crate) fn planned_rows(
+    kind: EntityKind,
+    name: String,
+    properties: &Properties,
+) -> Vec<(Stored, SettingValues)> {
+    let dead_letters = Stored::Queue(format!("{name}{DEAD_LETTER_SUFFIX}"));
+    let own = match EngineSettings::new(kind, properties) {
+        EngineSettings::Topic(topic) => return vec![(Stored::Topic(name), SettingValues::of(&topic))],
+        EngineSettings::Queue(queue) => (Stored::Queue(name), SettingValues::of(&queue)),
+        EngineSettings::Subscription(_) => (Stored::Subscription(name), SettingValues::default()),
+    };
+    vec![own, (dead_letters, SettingValues::of(&dead_letter::new_settings(properties, None)))]
 }
 
 /// A name of the engine as the client has `written` it, unless that was another name.

@@ -61,7 +61,8 @@ pub(super) async fn plan<'a>(
 ) -> Result<Plan<'a>, ObjectError> {
     let mut definition = named(declared)?;
     let (kind, path) = (definition.kind, definition.path.clone());
-    viewer.require(AccessAction::Manage, &native_name(&scope, &path.name).await?)?;
+    let managed = native_name(&scope, &path.name).await?;
+    viewer.require(AccessAction::Manage, &managed)?;
     entity::require_level(&scope).await?;
     let existing = entity::find(&scope, &path).await?;
     if let Some(other) = existing.as_ref().filter(|existing| existing.kind != kind) {
@@ -95,6 +96,15 @@ pub(super) async fn plan<'a>(
         definition.authorization_rules = keys::from_spec(&scope, declared, existing.as_ref()).await?;
         changed.extend(definition.authorization_rules.is_some().then(|| AUTHORIZATION_RULES.to_owned()));
     }
+    let name = match (&existing, &definition.path.subscription) {
+        (Some(existing), _) => existing.name.clone(),
+        (None, Some(own)) => format!("{managed}/{}", own.to_lowercase()),
+        (None, None) => managed,
+    };
+    let mut rows = entity::planned_rows(kind, name, &properties);
+    if existing.as_ref().is_some_and(|existing| !existing.may_have_own_dead_letter_queue()) {
+        rows.truncate(1);
+    }
     let write = async move {
         match existing {
             Some(_) => entity::update(&scope, &definition).await?,
@@ -102,7 +112,7 @@ pub(super) async fn plan<'a>(
         };
         Ok(())
     };
-    Ok(Plan::new(changed, Box::pin(write)))
+    Ok(Plan::new(changed, Box::pin(write)).storing(rows))
 }
 
 /// The name that a queue or topic has in Phalanx, or would get.

@@ -1,5 +1,6 @@
 //! `phalanx apply`: makes namespaces as a file declares them.
 
+mod footprints;
 mod namespace_plan;
 mod native_steps;
 mod object_steps;

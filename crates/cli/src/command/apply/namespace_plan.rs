@@ -205,7 +205,7 @@ impl NamespacePlan {
     ) -> Outcome {
         match answer {
             Ok(Change::Unchanged) => self.native.unchanged += 1,
-            Ok(change) => self.objects.push(ObjectStep { id, definition, change }),
+            Ok(change) => self.objects.push(ObjectStep { id, definition, change, footprint: None }),
             Err(ObjectError::NotServed(why) | ObjectError::Unavailable(why)) => {
                 return Err(Failure::new(format!("{}: {why} (nothing was changed)", title(&id))));
             }
@@ -226,7 +226,7 @@ impl NamespacePlan {
             if !file.covers_kind(protocol.name, &id.kind) {
                 self.native.of_gateways.push(title(&id));
             } else if prune {
-                self.objects.push(ObjectStep { id, definition, change: Change::Deleted });
+                self.objects.push(ObjectStep { id, definition, change: Change::Deleted, footprint: None });
             } else {
                 self.native.unnamed.push(title(&id));
             }

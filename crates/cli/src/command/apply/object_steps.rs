@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use futures::stream::{self, StreamExt as _};
 use indicatif::ProgressBar;
-use phalanx_gateway::objects::{Change, Definition, ObjectError, ObjectId, Objects};
+use phalanx_gateway::objects::{Change, Definition, Footprint, ObjectError, ObjectId, Objects};
 
 use crate::object_kinds::{change_failure, title};
 use crate::terminal::output::{Failure, Outcome};
@@ -17,6 +17,8 @@ pub(super) struct ObjectStep {
     pub(super) id: ObjectId,
     pub(super) definition: Definition,
     pub(super) change: Change,
+    /// `None` for a deletion, and if the gateway is too old to tell.
+    pub(super) footprint: Option<Footprint>,
 }
 
 impl ObjectStep {

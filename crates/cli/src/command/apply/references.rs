@@ -17,6 +17,12 @@ const SNS_TOPIC_SUFFIX: &str = ".topic";
 /// Why steps of `plan`, which is one of `plans`, would be refused.
 pub(super) async fn refusals(plan: &NamespacePlan, plans: &[NamespacePlan]) -> Vec<String> {
     let mut refusals = of_objects(plan).await;
+    for refusal in of_footprints(plan, plans).await {
+        // A plain name is also a prerequisite, for the sake of older gateways.
+        if !refusals.contains(&refusal) {
+            refusals.push(refusal);
+        }
+    }
     refusals.extend(of_neighbours(plan));
     for step in &plan.native.steps {
         let ResourceChange::Create(Resource::Standalone(source, _)) = step else { continue };
@@ -61,6 +67,33 @@ async fn of_objects(plan: &NamespacePlan) -> Vec<String> {
                 }
             }
             refusals.push(format!("{}: {}", title(&step.id), missing(name)));
+        }
+    }
+    refusals
+}
+
+/// Follows the references that only a gateway can resolve, also into other namespaces.
+async fn of_footprints(plan: &NamespacePlan, plans: &[NamespacePlan]) -> Vec<String> {
+    let objects = Objects::new(plan.client.clone());
+    let mut found: BTreeSet<&ObjectId> =
+        plans.iter().flat_map(|one| &one.objects).map(|step| &step.id).collect();
+    let mut refusals = Vec::new();
+    for step in &plan.objects {
+        let Some(footprint) = &step.footprint else { continue };
+        for id in &footprint.needs {
+            let is_native = plans
+                .iter()
+                .any(|one| one.client.namespace() == id.namespace && one.known.contains(&id.name));
+            if is_native
+                || found.contains(id)
+                || !matches!(objects.describe(id).await, Err(ObjectError::NotFound(_)))
+            {
+                found.insert(id);
+                continue;
+            }
+            let is_here = id.namespace == step.id.namespace;
+            let name = if is_here { id.name.clone() } else { format!("{}/{}", id.namespace, id.name) };
+            refusals.push(format!("{}: {}", title(&step.id), missing(&name)));
         }
     }
     refusals

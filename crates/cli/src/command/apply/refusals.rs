@@ -9,7 +9,7 @@ use phalanx_server::api::precheck::{self, Refusal};
 
 use super::namespace_plan::NamespacePlan;
 use super::object_steps::ObjectStep;
-use super::{references, rehearsal};
+use super::{footprints, references, rehearsal};
 use crate::object_kinds::title;
 use crate::resources::{DEAD_LETTER, Resource, ResourceChange, overlay_settings};
 use crate::terminal::output::Outcome;
@@ -19,18 +19,27 @@ const QUESTIONS_MAX: usize = 1_000;
 
 /// Adds to the refusals of each plan.
 pub(super) async fn foresee(plans: &mut [NamespacePlan]) -> Outcome {
+    for plan in plans.iter_mut() {
+        Box::pin(footprints::read(plan)).await?;
+        let clashes = footprints::clashes(plan);
+        plan.refusals.extend(clashes);
+    }
     let mut of_references = Vec::new();
     for plan in plans.iter() {
         of_references.push(Box::pin(references::refusals(plan, plans)).await);
     }
     for (plan, of_references) in plans.iter_mut().zip(of_references) {
         plan.refusals.extend(of_references);
-        let created = plan.objects.iter().filter(|step| !step.is_deletion());
-        let new_words: BTreeSet<String> = created.flat_map(|step| words(&step.id.name)).collect();
-        // Only a gateway knows the names of the queues and topics that it will make, but it derives them from
-        // the name of the object.
-        let may_exist =
-            |name: &str| plan.known.contains(name) || words(name).any(|word| new_words.contains(&word));
+        let rows = plan.objects.iter().flat_map(|step| &step.footprint).flat_map(|one| &one.rows);
+        let planned: BTreeSet<String> = rows.map(|row| row.stored.name().to_owned()).collect();
+        let untold = plan.objects.iter().filter(|step| !step.is_deletion() && step.footprint.is_none());
+        let new_words: BTreeSet<String> = untold.flat_map(|step| words(&step.id.name)).collect();
+        // An older gateway does not tell the names that it will use, but derives them from the object's.
+        let may_exist = |name: &str| {
+            plan.known.contains(name)
+                || planned.contains(name)
+                || words(name).any(|word| new_words.contains(&word))
+        };
         for step in plan.native.steps.iter().filter(|step| !step.is_deletion()) {
             let resource = step.resource();
             let refusal = bad_name(step)
@@ -43,7 +52,8 @@ pub(super) async fn foresee(plans: &mut [NamespacePlan]) -> Outcome {
                 .extend(bad_overlay(step, &may_exist).map(|why| format!("{}: {why}", title(&step.id))));
         }
         foresee_denials(plan).await?;
-        if plan.refusals.is_empty() && !plan.native.steps.is_empty() {
+        let has_rows = !plan.native.steps.is_empty() || !planned.is_empty();
+        if plan.refusals.is_empty() && has_rows {
             let refusals = Box::pin(rehearsal::refusals(plan)).await?;
             plan.refusals.extend(refusals);
         }

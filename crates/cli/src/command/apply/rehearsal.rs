@@ -1,35 +1,79 @@
-//! Runs the native steps on a copy of the namespace, with the code of the cluster's catalog.
+//! Runs the steps on a copy of the namespace, with the code of the cluster's catalog.
+
+use std::collections::BTreeSet;
 
 use phalanx_client::{
     AccessAction, AccessQuestion, Error, QueueSettings, SubscriptionSettings, TopicSettings,
 };
+use phalanx_gateway::objects::{PlannedRow, Stored};
 use phalanx_proto::v1;
 use phalanx_server::api::precheck::Refusal;
-use phalanx_server::api::rehearsal::Rehearsal;
+use phalanx_server::api::rehearsal::{QuotaShare, Rehearsal};
 
 use super::namespace_plan::NamespacePlan;
+use super::object_steps::ObjectStep;
 use super::refusals::refused;
+use crate::object_kinds::title;
 use crate::resources::{DEAD_LETTER, DeclaredPolicy, DeclaredQueue, Resource, ResourceChange};
 
 /// Why the catalog would refuse steps.
 pub(super) async fn refusals(plan: &NamespacePlan) -> Result<Vec<String>, Error> {
     let mut rehearsal = copy_of_namespace(plan).await?;
+    let stages = plan.stages();
+    let mut refusals = try_native(&mut rehearsal, &stages.early);
+    refusals.extend(try_objects(&mut rehearsal, &plan.objects));
+    refusals.extend(try_native(&mut rehearsal, &stages.late));
+    refusals.extend(try_native(&mut rehearsal, &stages.pruned));
+    Ok(refusals)
+}
+
+fn try_objects(rehearsal: &mut Rehearsal, steps: &[ObjectStep]) -> Vec<String> {
+    let mut resized_protocols = BTreeSet::new();
     let mut refusals = Vec::new();
-    for similar_steps in plan.native.steps.chunk_by(ResourceChange::can_run_with) {
+    for step in steps {
+        let Some(footprint) = &step.footprint else { continue };
+        if footprint.resizes_others {
+            resized_protocols.insert(&step.id.protocol);
+        }
+        let knows_size = !resized_protocols.contains(&step.id.protocol);
+        let refusal = footprint.rows.iter().find_map(|row| try_row(rehearsal, row, knows_size));
+        refusals.extend(refusal.map(|why| format!("{}: {why}", title(&step.id))));
+    }
+    refusals
+}
+
+fn try_row(rehearsal: &mut Rehearsal, row: &PlannedRow, knows_size: bool) -> Refusal {
+    if !knows_size || matches!(row.stored, Stored::Subscription(_)) {
+        return rehearsal.count(row.stored.name());
+    }
+    let settings = v1::QueueSettings {
+        bytes_max: row.bytes_max,
+        body_bytes_max: row.body_bytes_max,
+        parts: row.parts,
+        ignore_groups: row.ignore_groups,
+        ..Default::default()
+    };
+    let is_topic = matches!(row.stored, Stored::Topic(_));
+    rehearsal.occupy(row.stored.name(), QuotaShare { is_topic, settings })
+}
+
+fn try_native(rehearsal: &mut Rehearsal, stage: &[ResourceChange]) -> Vec<String> {
+    let mut refusals = Vec::new();
+    for similar_steps in stage.chunk_by(ResourceChange::can_run_with) {
         let mut steps: Vec<&ResourceChange> = similar_steps.iter().collect();
         steps.sort_by_key(|step| step.resource().neighbour().is_some());
         // They may refer to each other, so those that do are tried again when all exist.
         steps.retain(|step| {
             let resource = step.resource();
-            try_step(&mut rehearsal, step).is_some()
+            try_step(rehearsal, step).is_some()
                 || !resource.references().is_empty()
                 || resource.forward_target().is_some()
         });
         for step in steps {
-            refusals.extend(try_step(&mut rehearsal, step).map(|why| refused(step.resource(), &why)));
+            refusals.extend(try_step(rehearsal, step).map(|why| refused(step.resource(), &why)));
         }
     }
-    Ok(refusals)
+    refusals
 }
 
 async fn copy_of_namespace(plan: &NamespacePlan) -> Result<Rehearsal, Error> {
@@ -106,7 +150,7 @@ fn put(rehearsal: &mut Rehearsal, resource: &Resource) -> Refusal {
             annotations,
             ..subscription(one)
         }),
-        Resource::Standalone(source, _) if !source.namespace.is_empty() => None,
+        Resource::Standalone(source, _) if !source.namespace.is_empty() => rehearsal.count(&resource.name()),
         Resource::Standalone(source, one) => rehearsal.subscription(v1::CreateSubscriptionRequest {
             source: Some(v1::TopicName { namespace: String::new(), name: source.topic.clone() }),
             annotations,

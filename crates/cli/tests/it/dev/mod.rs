@@ -1,6 +1,7 @@
 //! `phalanx dev` as a test suite uses it. Real clients try its gateways in `clients/python/tests/fixture`.
 
 mod ending;
+mod footprints;
 mod objects;
 mod starting;
 

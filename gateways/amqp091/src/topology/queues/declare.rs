@@ -101,6 +101,24 @@ impl Queues<'_> {
         Ok(Some(queue))
     }
 
+    /// The settings that a new queue would get under a quota of bytes.
+    pub(crate) async fn planned_settings(
+        self,
+        name: &str,
+        declaration: QueueDeclaration<'_>,
+    ) -> Result<Extended<QueueSettings>> {
+        let records = &self.session.host.records;
+        let mut declared = self.wanted_queue(declaration);
+        records.sync_for(Instant::now()).await?;
+        declared.policy = records.read().policies.definition(name, declared.is_quorum);
+        let mut settings = self.implied_settings(name, &declared).await?;
+        if let Some(share) = settings.extra.ready_bytes_max {
+            settings.bytes_max = Some(share);
+            settings.body_bytes_max = settings.body_bytes_max.min(Some(share));
+        }
+        Ok(settings)
+    }
+
     /// The settings that follow from a declaration and its policies.
     pub(crate) async fn implied_settings(
         self,

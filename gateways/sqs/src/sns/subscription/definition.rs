@@ -1,8 +1,8 @@
 //! Subscriptions in files.
 
 use phalanx_client::AccessAction;
-use phalanx_gateway::catalog_objects::{Plan, Viewer, changed_keys, check_keys};
-use phalanx_gateway::objects::{Definition, ObjectError, Spec};
+use phalanx_gateway::catalog_objects::{Plan, SettingValues, Viewer, changed_keys, check_keys};
+use phalanx_gateway::objects::{Definition, ObjectError, Spec, Stored};
 use phalanx_gateway::push::without_password;
 use serde_json::json;
 
@@ -64,7 +64,10 @@ pub(crate) async fn plan(
     }
     if current.is_none() {
         check_new(&call, &wanted).await?;
-        return Ok(Plan::new(Vec::new(), Box::pin(async move { run(&call, "Subscribe", request).await })));
+        // The real name will end in other random digits.
+        let rows = vec![(Stored::Subscription(wanted.backlog()), SettingValues::default())];
+        let write = async move { run(&call, "Subscribe", request).await };
+        return Ok(Plan::new(Vec::new(), Box::pin(write)).storing(rows));
     }
     let store = Store::of(&call, &topic);
     let Some(stored) = store.get_record(&topic.name, &wanted.id).await? else {

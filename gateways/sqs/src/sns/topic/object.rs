@@ -79,6 +79,7 @@ pub(crate) async fn plan(
     let topic = topic_of_arn(&call, call.arn("sns", &call.account, name)).await?;
     viewer.require(AccessAction::Manage, &topic.name)?;
     let changed = changed_keys(current, &spec(&wanted));
+    let rows = vec![(Stored::Topic(topic.name.clone()), SettingValues::default())];
     let write = async move {
         if find_or_create(&topic, &wanted).await?.annotations != wanted {
             let replace = |annotations: &mut Annotations| {
@@ -92,7 +93,7 @@ pub(crate) async fn plan(
         call.state.sns.topics.forget(&topic);
         Ok(())
     };
-    Ok(Plan::new(changed, Box::pin(write)))
+    Ok(Plan::new(changed, Box::pin(write)).storing(rows).adopting())
 }
 
 /// `None`: no client of SNS can name this topic of Phalanx.
