@@ -49,8 +49,8 @@ impl ClusterSurvey {
     async fn read_anew(request: &PageRequest) -> Arc<Self> {
         let query = Query::new("").with_only_trouble(true).with_limit(PAGE_OBJECTS_MAX);
         let can_be_troubled = |_: &Protocol, kind: &Kind| {
-            use Section::{ConsumerGroups, Other, Queues, Subscriptions, Topics};
-            matches!(kind.section, Queues | Topics | Subscriptions | ConsumerGroups | Other)
+            use Section::{ConsumerGroups, Queues, Subscriptions, Topics};
+            matches!(kind.section, Queues | Topics | Subscriptions | ConsumerGroups) || kind.is_surveyed
         };
         let mut namespaces = BTreeMap::from([(request.namespace().to_owned(), None)]);
         let mut discards = DiscardSurvey::default();

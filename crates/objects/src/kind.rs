@@ -18,6 +18,8 @@ pub struct Kind {
     pub is_local: bool,
     /// `export` writes it, and `apply` makes it.
     pub is_defined: bool,
+    /// Checks of health ask for its troubles, although its section has no messages.
+    pub is_surveyed: bool,
     /// What its definitions refer to.
     pub prerequisites: &'static [Prerequisite],
 }
@@ -31,13 +33,28 @@ impl Kind {
         plural: &'static str,
         section: Section,
     ) -> Self {
-        Self { name, title, plural, section, is_local: false, is_defined: false, prerequisites: &[] }
+        Self {
+            name,
+            title,
+            plural,
+            section,
+            is_local: false,
+            is_defined: false,
+            is_surveyed: false,
+            prerequisites: &[],
+        }
     }
 
     /// Sets [`Self::is_local`].
     #[must_use]
     pub const fn local(self) -> Self {
         Self { is_local: true, ..self }
+    }
+
+    /// Sets [`Self::is_surveyed`].
+    #[must_use]
+    pub const fn surveyed(self) -> Self {
+        Self { is_surveyed: true, ..self }
     }
 
     /// Sets [`Self::prerequisites`].

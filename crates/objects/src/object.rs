@@ -82,13 +82,22 @@ pub struct Trouble {
     pub harm: Harm,
     /// For people, without the name of the object.
     pub text: String,
+    /// A setting lacks its effect, and `harm` only ranks that. Older programs could not read a new [`Harm`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_of_setting: bool,
 }
 
 impl Trouble {
     /// Describes a trouble.
     #[must_use]
     pub fn new(harm: Harm, text: impl Into<String>) -> Self {
-        Self { harm, text: text.into() }
+        Self { harm, text: text.into(), is_of_setting: false }
+    }
+
+    /// Describes a setting that lacks its effect.
+    #[must_use]
+    pub fn of_setting(text: impl Into<String>) -> Self {
+        Self { is_of_setting: true, ..Self::new(Harm::Idle, text) }
     }
 }
 

@@ -82,6 +82,7 @@ pub fn has_no_lag(object: &Object) -> bool {
 
 pub fn harm_state(object: &Object, harm: Harm) -> Markup {
     let word = match harm {
+        _ if object.trouble.as_ref().is_some_and(|trouble| trouble.is_of_setting) => "unmet setting",
         Harm::Idle if has_no_lag(object) => "missed records",
         Harm::Idle => "backlog",
         Harm::Stalled => "stalled",
@@ -102,6 +103,13 @@ fn duration(ms: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_unmet_setting_is_no_backlog() {
+        let trouble = phalanx_gateway::objects::Trouble::of_setting("asks for federation");
+        let policy = Object::new(ObjectId::new("amqp", "policy", "default", "p")).with_trouble(trouble);
+        assert!(harm_state(&policy, Harm::Idle).into_string().contains("unmet setting"));
+    }
 
     #[test]
     fn a_group_without_lag_has_no_backlog() {

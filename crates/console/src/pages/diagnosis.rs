@@ -134,6 +134,7 @@ pub fn of_problem(request: &PageRequest, problem: &Problem) -> Option<Finding> {
 pub fn of_object(request: &PageRequest, object: &Object) -> Option<Finding> {
     let trouble = object.trouble.as_ref()?;
     let state = match trouble.harm {
+        _ if trouble.is_of_setting => "has a setting that is not met",
         Harm::Idle if value::has_no_lag(object) => "has missed records",
         Harm::Idle => "has a backlog",
         Harm::Stalled => "stands still",

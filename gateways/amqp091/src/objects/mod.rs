@@ -40,9 +40,9 @@ const DEAD_LETTER_QUEUE: &str = "dead-letter-queue";
 /// Policies come before queues, so that a queue has its limits from its first moment.
 pub(crate) const KINDS: &[Kind] = &[
     Kind::new(VHOST, "virtual host", "virtual hosts", Section::Other).defined(),
-    Kind::new(POLICY, "policy", "policies", Section::Other).defined(),
+    Kind::new(POLICY, "policy", "policies", Section::Other).defined().surveyed(),
     Kind::new(OPERATOR_POLICY, "operator policy", "operator policies", Section::Other).defined(),
-    Kind::new(EXCHANGE, "exchange", "exchanges", Section::Routing).defined(),
+    Kind::new(EXCHANGE, "exchange", "exchanges", Section::Routing).defined().surveyed(),
     Kind::new(QUEUE, "queue", "queues", Section::Queues).defined(),
     Kind::new(BINDING, "binding", "bindings", Section::Routing).defined().needing(BINDING_NEEDS),
     Kind::new(DEAD_LETTER_QUEUE, "dead-letter queue", "dead-letter queues", Section::Other),

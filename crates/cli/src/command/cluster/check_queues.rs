@@ -26,9 +26,8 @@ const NAMED_MAX: usize = 5;
 const OBJECTS_MAX: usize = 100_000;
 /// Queues that have numbers while a node is too old to list them.
 const ESTIMATED_QUEUES_MAX: u64 = 500;
-/// Where objects other than consumer groups can be in trouble.
-const SECTIONS: [Section; 5] =
-    [Section::Queues, Section::Topics, Section::Subscriptions, Section::Routing, Section::Other];
+/// Where objects can be in trouble, in addition to consumer groups and the surveyed kinds.
+const SECTIONS: [Section; 3] = [Section::Queues, Section::Topics, Section::Subscriptions];
 /// How long the check of the cluster waits for gateways.
 const GATEWAYS_WAIT: Duration = Duration::from_secs(2);
 
@@ -131,7 +130,9 @@ async fn read_discards(client: &Client, selector: &QueueSelector<'_>) -> Discard
 async fn list(client: &Client, sections: &[Section], only_trouble: bool) -> Listing {
     let query = Query::new("").with_namespace(client.namespace()).with_only_trouble(only_trouble);
     let mut listing =
-        Kinds::matching(|kind| sections.contains(&kind.section)).list(client, &query, OBJECTS_MAX).await;
+        Kinds::matching(|kind| sections.contains(&kind.section) || (only_trouble && kind.is_surveyed))
+            .list(client, &query, OBJECTS_MAX)
+            .await;
     listing.gaps.extend(listing.has_more.then(|| format!("a kind has more than {OBJECTS_MAX} objects")));
     listing
 }
