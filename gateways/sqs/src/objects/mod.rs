@@ -162,6 +162,9 @@ impl Catalog for SqsCatalog {
             if is_preview {
                 return Ok(());
             }
+            if object.id.kind == TOPIC {
+                return topic::object::remove(&self.call(viewer)?, &object.id.name).await;
+            }
             run(&self.call(viewer)?, action, json!({ parameter: object.aliases[0] })).await
         })
     }

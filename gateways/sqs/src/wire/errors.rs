@@ -97,6 +97,7 @@ errors! {
 errors! {
     TOPIC_INVALID_PARAMETER: "InvalidParameterException", "InvalidParameter", 400;
     TOPIC_NOT_FOUND: "NotFoundException", "NotFound", 404;
+    INVALID_STATE: "InvalidStateException", "InvalidState", 400;
     TAGGED_RESOURCE_NOT_FOUND: "ResourceNotFoundException", "ResourceNotFound", 404;
     TAG_LIMIT_EXCEEDED: "TagLimitExceededException", "TagLimitExceeded", 400;
     PARAMETER_VALUE_INVALID: "InvalidParameterValueException", "ParameterValueInvalid", 400;

@@ -71,3 +71,62 @@ async fn a_policy_without_its_retention_is_a_trouble_until_it_is_set_again() {
     assert_eq!(set_policy(&fixture, &topic, TWO_DAYS).await, Ok(Some(48)));
     assert!(operator.names(troubled).await.is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_seek_replays_to_a_queue_that_has_forgotten_the_deduplication_id() {
+    let (fixture, topic) = archived_topic().await;
+    fixture.queue("q.fifo", json!({"FifoQueue": "true"})).await;
+    fixture.subscribe(&topic, "q.fifo", &[RAW]).await;
+    fixture.publish(&topic, "again", &[("MessageGroupId", "g"), ("MessageDeduplicationId", "1")]).await;
+    let first = fixture.arrived("q.fifo").await.remove(0);
+    fixture.ok("DeleteMessage", json!({"QueueUrl": "q.fifo", "ReceiptHandle": first["ReceiptHandle"]})).await;
+    tokio::time::sleep(Duration::from_secs(360)).await;
+
+    let admin = fixture.client.admin();
+    let backlog = admin.list_subscriptions(STORED).await.unwrap().remove(0);
+    admin.seek_subscription(STORED, &backlog.name, Place::Earliest).await.unwrap();
+    assert_eq!(bodies(&fixture.arrived("q.fifo").await), ["again"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_an_operator_deletes_a_topic_with_its_archive() {
+    let (fixture, topic) = archived_topic().await;
+    let refusal = fixture.try_sns("DeleteTopic", &[("TopicArn", &topic)], &[]).await.unwrap_err();
+    assert!(refusal.starts_with("InvalidState"), "{refusal}");
+    set_policy(&fixture, &topic, "{}").await.unwrap();
+    fixture.sns("DeleteTopic", &[("TopicArn", &topic)]).await;
+
+    fixture.topic("u.fifo", &[("FifoTopic", "true"), ("ArchivePolicy", TWO_DAYS)]).await;
+    let operator = Operator::of(&gateway(&fixture.client));
+    operator.run("topic", "u.fifo", "delete").await.unwrap();
+    assert!(operator.names(Query::new("topic")).await.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn creating_the_topic_again_starts_an_archive_that_was_only_stored() {
+    let (fixture, _) = archived_topic().await;
+    let admin = fixture.client.admin();
+    admin.update_topic(STORED, TopicSettings::default(), None).await.unwrap();
+    fixture.topic("t.fifo", &[("FifoTopic", "true"), ("ArchivePolicy", TWO_DAYS)]).await;
+    assert_eq!(admin.topic_info(STORED).await.unwrap().topic.settings.retain, Some(Duration::from_hours(48)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_limit_of_size_on_an_archive_is_a_trouble() {
+    let (fixture, _) = archived_topic().await;
+    let small = TopicSettings { retain_bytes: Some(1 << 20), ..TopicSettings::default() };
+    fixture.client.admin().update_topic(STORED, small, None).await.unwrap();
+    let operator = Operator::of(&gateway(&fixture.client));
+    assert_eq!(operator.names(Query::new("topic").with_only_trouble(true)).await, ["t.fifo"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_file_changes_the_archive_and_its_export_has_no_native_setting() {
+    let (fixture, _) = archived_topic().await;
+    let operator = Operator::of(&gateway(&fixture.client));
+    let spec = json!({"Attributes": {"ArchivePolicy": r#"{"MessageRetentionPeriod":3}"#}});
+    operator.apply("topic", "t.fifo", spec).await.unwrap();
+    let settings = fixture.client.admin().topic_info(STORED).await.unwrap().topic.settings;
+    assert_eq!(settings.retain, Some(Duration::from_hours(72)));
+    assert!(!operator.export().await.definitions[0].spec.contains_key("phalanx"));
+}

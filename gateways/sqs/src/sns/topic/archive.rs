@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use phalanx_client::{Annotations, TopicSettings};
-use phalanx_gateway::objects::{Harm, Trouble};
+use phalanx_client::{Annotations, Topic, TopicSettings};
+use phalanx_gateway::objects::Trouble;
 
 use crate::sns::read_attributes;
 use crate::wire::json;
@@ -49,8 +49,25 @@ pub(super) fn follow(before: &Annotations, after: &Annotations, settings: &mut T
 
 /// Version 0.1 has stored the policy without any retention, and an operator can shorten the retention.
 pub(super) fn trouble(annotations: &Annotations, settings: &TopicSettings) -> Option<Trouble> {
-    let text = "keeps its messages for less time than its ArchivePolicy says: set the policy again";
-    (!retains_for(settings, period(annotations)?)).then(|| Trouble::new(Harm::Idle, text))
+    let text = if !retains_for(settings, period(annotations)?) {
+        "keeps its messages for less time than its ArchivePolicy says: set the policy again"
+    } else if settings.retain_bytes < Some(ARCHIVE_BYTES_MAX)
+        || settings.length_max < Some(ARCHIVE_MESSAGES_MAX)
+    {
+        "may drop messages before its ArchivePolicy says: raise retain_bytes and length_max to their highest"
+    } else {
+        return None;
+    };
+    Some(Trouble::of_setting(text))
+}
+
+pub(super) fn has_policy(annotations: &Annotations) -> bool {
+    period(annotations).is_some()
+}
+
+/// Whether the topic has a policy, and retains anything.
+pub(super) fn is_active(topic: &Topic) -> bool {
+    has_policy(&topic.annotations) && retains_for(&topic.settings, Duration::ZERO)
 }
 
 fn retains_for(settings: &TopicSettings, period: Duration) -> bool {

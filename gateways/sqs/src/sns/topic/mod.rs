@@ -25,7 +25,7 @@ use crate::config::is_region;
 use crate::queue::name;
 use crate::region::naming::{plain, region_in};
 use crate::region::{self, RegionalName, Service};
-use crate::wire::errors::{TAG_LIMIT_EXCEEDED, TOPIC_NOT_FOUND};
+use crate::wire::errors::{INVALID_STATE, TAG_LIMIT_EXCEEDED, TOPIC_NOT_FOUND};
 use crate::wire::{ApiError, Input};
 
 /// Name of a topic, characters.
@@ -51,7 +51,9 @@ pub(super) async fn create(call: &Call, mut input: Input) -> Result<Answer, ApiE
     if call.is_account_uncertain {
         warn_of_namesake(call, &topic).await?;
     }
-    let stored = find_or_create(&topic, &annotations).await.map_err(topic_error)?.annotations;
+    let found = find_or_create(&topic, &annotations).await.map_err(topic_error)?;
+    let lacks_archive = archive::has_policy(&annotations) && !archive::is_active(&found);
+    let stored = found.annotations;
     call.state.sns.topics.forget(&topic);
     if !attributes::has_all(read_attributes(&stored), &read_attributes(&annotations), &topic.arn) {
         return Err(invalid("Attributes Reason: Topic already exists with different attributes"));
@@ -59,6 +61,14 @@ pub(super) async fn create(call: &Call, mut input: Input) -> Result<Answer, ApiE
     let stored_tags = tags::read(&stored);
     if tags::read(&annotations).iter().any(|(key, value)| stored_tags.get(key) != Some(value)) {
         return Err(invalid("Tags Reason: Topic already exists with different tags"));
+    }
+    // Version 0.1 has only stored the policy, and many programs set it with no other call than this one.
+    if lacks_archive && call.may(AccessAction::Manage, &topic.client, &topic.name) {
+        Box::pin(edit_with_settings(&topic, |annotations, settings| {
+            archive::follow(&Annotations::new(), annotations, settings);
+            Ok(())
+        }))
+        .await?;
     }
     Ok(json!({ "TopicArn": topic.arn.to_string() }).into())
 }
@@ -135,6 +145,19 @@ async fn find_or_create(topic: &TopicAddress, annotations: &Annotations) -> Resu
 
 pub(super) async fn delete(call: &Call, mut input: Input) -> Result<Answer, ApiError> {
     let topic = topic_address(call, &mut input, "TopicArn").await?;
+    if name::is_fifo(&topic.arn.resource) && call.may(AccessAction::Manage, &topic.client, &topic.name) {
+        match topic.client.admin().topic_info(&topic.name).await {
+            Ok(info) if archive::is_active(&info.topic) => {
+                return Err(INVALID_STATE.with("Invalid state: Cannot delete a topic with an ArchivePolicy"));
+            }
+            Err(error) if !error.is_queue_missing() => return Err(topic_error(error)),
+            _ => {}
+        }
+    }
+    delete_with_archive(call, topic).await
+}
+
+async fn delete_with_archive(call: &Call, topic: TopicAddress) -> Result<Answer, ApiError> {
     let store = Store::of(call, &topic);
     let mut subscriptions = store.list_records(&topic.name).await?;
     subscriptions.retain(|subscription| subscription.deleted_topic.is_none());

@@ -8,7 +8,9 @@ use phalanx_gateway::objects::{Definition, Object, ObjectError, Owner, Role, Spe
 use serde_json::json;
 
 use super::naming::{TOPIC_SUFFIX, stored_name};
-use super::{NAME_ANNOTATION, archive, attributes, edit, find_or_create, new_annotations};
+use super::{
+    NAME_ANNOTATION, archive, attributes, delete_with_archive, edit, find_or_create, new_annotations,
+};
 use crate::actions::tags;
 use crate::call::Call;
 use crate::config::is_region;
@@ -94,6 +96,13 @@ pub(crate) async fn plan(
         Ok(())
     };
     Ok(Plan::new(changed, Box::pin(write)).storing(rows).adopting())
+}
+
+/// An operator has confirmed the loss of all messages, so an archive does not prevent this.
+pub(crate) async fn remove(call: &Call, name: &str) -> Result<(), ObjectError> {
+    let topic = topic_of_arn(call, call.arn("sns", &call.account, name)).await?;
+    Box::pin(delete_with_archive(call, topic)).await?;
+    Ok(())
 }
 
 /// `None`: no client of SNS can name this topic of Phalanx.
