@@ -101,7 +101,7 @@ pub(super) async fn check_queues(client: &Client, args: &CheckQueuesArgs) -> Res
 /// Names the first object, of any namespace, whose deliveries fail. The status stays that of the cluster,
 /// because scripts wait for it between the restarts of nodes.
 pub(super) async fn note_stalled_objects(client: &Client, finding: &mut Finding) {
-    let kinds = Kinds::matching(|kind| SECTIONS.contains(&kind.section));
+    let kinds = Kinds::matching(|kind| SECTIONS.contains(&kind.section) || kind.is_surveyed);
     let query = Query::new("").with_only_trouble(true);
     let Ok(mut listing) = tokio::time::timeout(GATEWAYS_WAIT, kinds.list(client, &query, OBJECTS_MAX)).await
     else {
