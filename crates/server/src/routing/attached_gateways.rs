@@ -72,7 +72,7 @@ impl AttachedGateways {
 
     pub(crate) fn permit(&self, principal: &Principal) -> Result<QuestionPermit, Status> {
         let mut registry = self.0.lock();
-        let own_count = registry.permits.values().filter(|holder| *holder == principal).count();
+        let own_count = registry.permits.values().filter(|holder| holder.name() == principal.name()).count();
         if registry.permits.len() >= QUESTIONS_MAX || own_count >= QUESTIONS_PER_CALLER_MAX {
             return Err(status::overloaded("too many questions to gateways are open", RETRY_AFTER));
         }

@@ -50,7 +50,7 @@ impl CallStream {
         let id = state.last_id;
         let (sender, answer) = oneshot::channel();
         state.unanswered.insert(id, sender);
-        state.next_frame_bytes += call.request.len();
+        state.next_frame_bytes += bytes_of(&call);
         state.next_frame.calls.push(ForwardedCall { id, ..call });
         drop(state);
         self.changed.notify_one();
@@ -114,7 +114,7 @@ impl Drop for PendingCall {
             return;
         }
         match state.next_frame.calls.binary_search_by_key(&self.id, |call| call.id) {
-            Ok(position) => state.next_frame_bytes -= state.next_frame.calls.remove(position).request.len(),
+            Ok(position) => state.next_frame_bytes -= bytes_of(&state.next_frame.calls.remove(position)),
             // Otherwise a receive would go on waiting there, and lease a message to nobody.
             Err(_) => {
                 state.next_frame.cancelled.push(self.id);
@@ -122,4 +122,9 @@ impl Drop for PendingCall {
             }
         }
     }
+}
+
+/// With the roles of a token, the principal can be far longer than the request.
+fn bytes_of(call: &ForwardedCall) -> usize {
+    call.request.len() + call.principal.len()
 }

@@ -70,4 +70,7 @@ async fn a_peer_that_does_not_read_gets_a_bounded_backlog() {
         let calls: Vec<_> = std::iter::from_fn(|| peer.call(bytes)).collect();
         assert_eq!(calls.len(), count);
     }
+    let with_roles = ForwardedCall { principal: "r".repeat(8 * 1024), ..Default::default() };
+    let calls: Vec<_> = std::iter::from_fn(|| Arc::clone(&peer.stream).push(with_roles.clone())).collect();
+    assert_eq!(calls.len(), 129);
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use phalanx_client::limits::RECORD_VALUE_BYTES_MAX;
 use phalanx_client::{Client, Queue, QueueSettings};
 use phalanx_gateway::Election;
 
@@ -14,6 +15,8 @@ use crate::topology::records::{DeadLetterRoute, Entry, RecordStore, created_ms};
 
 /// Deleted queues of one name whose waiting dead letters keep their own route.
 const EARLIER_ROUTES_MAX: usize = 8;
+/// Largest new route with its earlier ones, bytes. The rest of its record is for its allowed targets.
+const NEW_ROUTE_BYTES_MAX: usize = RECORD_VALUE_BYTES_MAX - 8 * 1024;
 /// Size of a transit queue, bytes. Further dead letters wait in the queues that they come from.
 const TRANSIT_BYTES_MAX: u64 = 1 << 30;
 
@@ -78,7 +81,7 @@ impl DeadLetterRoutes {
             queue_uid: queue.uid,
             earlier,
         };
-        self.records.put(&Entry::DeadLetterRoute(route), None).await.map(drop)
+        self.records.put(&Entry::DeadLetterRoute(fit_into_record(route)), None).await.map(drop)
     }
 
     /// Follows a change of policies. Nothing is taken from the queue's arguments, which are in an annotation
@@ -104,5 +107,33 @@ impl DeadLetterRoutes {
     ) -> Result<bool> {
         let transit = self.queues.info(&transit_queue(transit_index(queue))).await?;
         Ok(transit.is_some_and(|info| info.parked > 0 || info.oldest_age.is_some_and(|age| age >= gone_for)))
+    }
+}
+
+/// Each declarer can have kilobytes of roles. The dead letters of a route that is left out take the newest.
+fn fit_into_record(mut route: DeadLetterRoute) -> DeadLetterRoute {
+    while !route.earlier.is_empty()
+        && serde_json::to_vec(&route).is_ok_and(|json| json.len() > NEW_ROUTE_BYTES_MAX)
+    {
+        route.earlier.pop();
+    }
+    route
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_declarers_with_very_many_roles_displace_earlier_routes() {
+        for (name_bytes, kept_count) in [(255_usize, EARLIER_ROUTES_MAX), (12 * 1024, 3)] {
+            let name = "r".repeat(name_bytes);
+            let stored = json!({ "queue": "q", "queue_created_ms": 1, "exchange": "x", "declared_by": name });
+            let mut route: DeadLetterRoute = serde_json::from_value(stored).unwrap();
+            route.earlier = vec![route.clone(); EARLIER_ROUTES_MAX];
+            assert_eq!(fit_into_record(route).earlier.len(), kept_count);
+        }
     }
 }
