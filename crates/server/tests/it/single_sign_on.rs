@@ -8,7 +8,9 @@ use axum::routing::get;
 use axum::{Json, Router};
 use http::StatusCode;
 use parking_lot::Mutex;
-use phalanx_client::{Access, AccessAction, AccessRule, Client, ConditionKind, Error, QueueSettings};
+use phalanx_client::{
+    Access, AccessAction, AccessQuestion, AccessRule, Client, ConditionKind, Error, QueueSettings,
+};
 use phalanx_local_cluster::signer::{Signer, unsigned};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
@@ -131,6 +133,12 @@ async fn each_valid_token_has_its_own_roles_through_every_node() {
     let token = signer.sign(&good);
     let check = root.with_token(move || token.clone()).admin().check_access(None, &[]).await.unwrap();
     assert_eq!(check.subject, "token:ann role:dev");
+    let questions = [AccessQuestion::new(AccessAction::Send, root.namespace(), "q")];
+    for (subject, has_roles) in [("token:ann", false), ("token:ann role:dev", true)] {
+        let check = root.admin().check_access(Some(subject), &questions).await.unwrap();
+        assert_eq!(check.decisions[0].is_allowed, has_roles);
+        assert_eq!(check.decisions[0].remarks.concat().contains("roles of a token"), !has_roles);
+    }
 
     let with = |claim: &str, value: Value| {
         let mut claims = good.clone();

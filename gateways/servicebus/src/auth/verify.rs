@@ -77,6 +77,7 @@ pub(super) async fn signing_rule(
     Ok(entity::authorization_rules(scope, &entity).await?.into_iter().find(|rule| {
         rule.key_name == token.key_name
             && (token.is_signed_with(&rule.primary_key) || token.is_signed_with(&rule.secondary_key))
+            && rule.missing_own_right(scope, &entity.name).is_none()
     }))
 }
 

@@ -6,7 +6,8 @@
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use phalanx_client::Annotations;
+use phalanx_client::{AccessAction, Annotations, subject};
+use phalanx_gateway::Resource;
 use phalanx_gateway::secret::{SecretError, SecretRecord};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use serde::{Deserialize, Serialize};
@@ -35,6 +36,26 @@ pub(crate) enum Right {
     Manage,
 }
 
+impl AuthorizationRule {
+    /// Why the keys must not work on the entity `name`, if they would rest on the roles of a token. Nobody
+    /// tells the cluster when a group is taken away. The grantor keeps its roles, because they can deny.
+    pub(crate) fn missing_own_right(&self, scope: &Scope, name: &str) -> Option<String> {
+        let grantor = self.grantor.as_deref().filter(|grantor| subject::roles(grantor).next().is_some())?;
+        let grantor = subject::name(grantor);
+        let directory = scope.state.callers.directory();
+        let resource = Resource::Name { namespace: &scope.namespace, name };
+        let mut actions = self.rights.iter().map(|right| match right {
+            Right::Send => AccessAction::Send,
+            Right::Listen => AccessAction::Receive,
+            Right::Manage => AccessAction::Manage,
+        });
+        let action = actions.find(|action| !directory.allows(grantor, *action, resource, None))?;
+        Some(format!(
+            "keys outlast the roles of a token, so {grantor} itself needs the right {action:?} on '{name}'"
+        ))
+    }
+}
+
 /// Rules that were copied from another entity or cluster count as none.
 pub(crate) async fn authorization_rules(
     scope: &Scope,
@@ -60,6 +81,9 @@ pub(super) async fn store(
         rule.grantor = earlier.and_then(|earlier| earlier.grantor.clone());
         if rule.grantor.is_none() || earlier != Some(rule) {
             rule.grantor.clone_from(&scope.caller.name);
+            if let Some(why) = rule.missing_own_right(scope, name) {
+                return Err(Error::unauthorized(format!("Unauthorized access: {why}.")));
+            }
         }
     }
     if rules != before {

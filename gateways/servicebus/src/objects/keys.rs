@@ -1,6 +1,6 @@
 //! Authorization rules in files. Keys are never written, but a file may give them.
 
-use phalanx_client::AccessAction;
+use phalanx_client::{AccessAction, subject};
 use phalanx_gateway::Resource;
 use phalanx_gateway::objects::{Harm, Trouble};
 use serde_json::{Value, json};
@@ -59,8 +59,10 @@ pub(super) async fn trouble(scope: &Scope, entity: &Entity) -> Result<Option<Tro
     let resource = Resource::Name { namespace: &scope.namespace, name: &entity.name };
     Ok(rules.iter().find_map(|rule| {
         let why = match &rule.grantor {
-            Some(name) if directory.allows(name, AccessAction::Observe, resource, None) => return None,
-            Some(name) => format!("{name} has set them, and has no right here any more"),
+            Some(name) if directory.allows(name, AccessAction::Observe, resource, None) => {
+                rule.missing_own_right(scope, &entity.name)?
+            }
+            Some(name) => format!("{} has set them, and has no right here any more", subject::name(name)),
             None => "they were set without access rules".to_owned(),
         };
         Some(Trouble::new(Harm::Stalled, format!("refuses the keys of {}: {why}", rule.key_name)))

@@ -1,5 +1,6 @@
 //! What a token or a login opens, and for how long.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
@@ -83,6 +84,27 @@ impl Directory for LastUser {
 
     fn allows(&self, name: &str, _: AccessAction, _: Resource<'_>, _: Option<&'static str>) -> bool {
         name == self.0
+    }
+}
+
+/// Ann's token has a role that allows everything. So does her own entry, while the flag is set.
+struct AnnWithRole(Arc<AtomicBool>);
+
+impl Directory for AnnWithRole {
+    fn access_key(&self, _: &str) -> Option<AccessKey> {
+        None
+    }
+
+    fn is_proof_required(&self) -> bool {
+        true
+    }
+
+    fn log_in<'a>(&'a self, _: &'a str, _: &'a str) -> BoxFuture<'a, Result<Caller, LoginError>> {
+        Box::pin(std::future::ready(Ok(Caller::proven("token:ann role:dev", None))))
+    }
+
+    fn allows(&self, name: &str, _: AccessAction, _: Resource<'_>, _: Option<&'static str>) -> bool {
+        name != "token:ann" || self.0.load(Ordering::Relaxed)
     }
 }
 
@@ -395,4 +417,31 @@ async fn an_entity_says_that_its_keys_have_ended_with_their_author() {
         GatewayHandle::start::<ServiceBusGateway>(&fixture.native, Settings::default(), LastUser("user:ann"));
     let shown = Operator::observer(&later).describe("queue", "jobs").await.unwrap();
     assert!(shown.object.trouble.unwrap().text.contains("keys of listen: user:bob"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_key_of_an_entity_never_rests_on_the_roles_of_a_token() {
+    let has_entry = Arc::new(AtomicBool::new(false));
+    let fixture = Fixture::start_with(Settings::default(), AnnWithRole(Arc::clone(&has_entry))).await;
+    let keys = format!(
+        "<AuthorizationRules><AuthorizationRule><Rights><AccessRights>Send</AccessRights></Rights>\
+         <KeyName>send</KeyName><PrimaryKey>{ENTITY_KEY}</PrimaryKey></AuthorizationRule>\
+         </AuthorizationRules>"
+    );
+    let headers = ["authorization: Bearer a.b.c"];
+    let refused = fixture.gateway.http("PUT /jobs", &headers, &entry("Queue", &keys)).await;
+    assert!(refused.text.contains("token:ann itself needs the right Send"), "{}", refused.text);
+
+    has_entry.store(true, Ordering::Relaxed);
+    assert!(fixture.gateway.http("PUT /jobs", &headers, &entry("Queue", &keys)).await.status < 300);
+    let mut client = fixture.connect().await;
+    let token = signed("send", ENTITY_KEY, "localhost", 3600);
+    assert_eq!(put(&mut client, "jobs", &token).await, 202);
+    let link = client.attach(sender("jobs")).await.unwrap();
+
+    has_entry.store(false, Ordering::Relaxed);
+    assert_eq!(put(&mut client, "jobs", &token).await, 401);
+    assert_eq!(client.detached(link).await.unwrap().condition, condition::UNAUTHORIZED_ACCESS);
+    let shown = Operator::observer(&fixture.gateway).describe("queue", "jobs").await.unwrap();
+    assert!(shown.object.trouble.unwrap().text.contains("token:ann itself needs"));
 }

@@ -196,16 +196,15 @@ impl SignOnSessions {
         if matches!(finished, Err(FlowError::Refused(_))) {
             callers.record_failed_login(None, origin(request));
         }
-        let mut problem = String::new();
         for tokens in finished.map_err(|error| explain(&error))? {
             let checked = callers.log_in(Credentials::Token(&tokens.token), origin(request)).await;
             match checked {
                 Ok(caller) => return Ok(self.open(&caller.user, tokens).await),
-                Err(LoginError::Refused(why)) => problem = why,
+                Err(LoginError::Refused(_)) => {}
                 Err(LoginError::Unavailable(why)) => return Err(sentence(&why)),
             }
         }
-        Err(sentence(&format!("the cluster rejects what the identity provider has issued: {problem}")))
+        Err("The cluster rejects what the identity provider has issued. The node's log says why.".to_owned())
     }
 
     async fn open(&self, owner: &str, tokens: LoginTokens) -> String {

@@ -47,6 +47,9 @@ pub(super) fn answer(call: &AdminCall<'_, v1::CheckRequest>) -> Result<v1::Check
         if subject != own_name || questions.len() <= OWN_PERMISSION_QUESTIONS_MAX {
             access.add_permission(&mut decision, subject, action, &target, subject == own_name);
         }
+        if subject != own_name {
+            decision.remarks.extend(access.remark_on_roles(subject));
+        }
         if !decision.is_allowed {
             access.check_rules_are_current()?;
         }

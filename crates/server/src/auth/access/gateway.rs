@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use phalanx_os::LogLimit;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -63,7 +64,7 @@ impl GatewayAccess {
                     return Ok(Some(Login { name, expires_at, revoked }));
                 }
                 Err(TokenFailure::Unavailable(why)) => return Err(why),
-                Err(TokenFailure::Invalid(_)) => {}
+                Err(TokenFailure::Invalid(why)) => log_refused_token(secret, &why, address),
             }
         }
         let name = format!("user:{user}");
@@ -160,6 +161,18 @@ impl GatewayAccess {
     #[must_use]
     pub fn notes(&self, name: &str, namespace: &str) -> Vec<String> {
         self.0.table.read().notes(name, namespace).map(str::to_owned).collect()
+    }
+}
+
+/// Most protocols tell a client only that its login has failed, which hides a wrong audience or claim.
+fn log_refused_token(secret: &str, why: &str, address: Option<SocketAddr>) {
+    static REFUSALS: LogLimit = LogLimit::new();
+    // Passwords come here too. A JWT has three parts, and begins with a brace and a quote in base64.
+    if secret.starts_with("eyJ")
+        && secret.split('.').count() == 3
+        && let Some(silent) = REFUSALS.admit()
+    {
+        tracing::info!(why, address = address.map(tracing::field::display), silent, "a token is refused");
     }
 }
 

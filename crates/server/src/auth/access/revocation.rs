@@ -52,7 +52,7 @@ impl AccessControl {
 
     /// A token that is cancelled when the entry `name` is deleted; never, if there is none now.
     pub(super) fn deletion_of(&self, name: &str) -> CancellationToken {
-        let proof = Proof::Entry { name: name.to_owned() };
+        let proof = Proof::Entry { name: phalanx_proto::subject::name(name).to_owned() };
         let has_entry = proof.holds_in(&self.table.read());
         if has_entry { self.revocation_of(proof) } else { CancellationToken::new() }
     }

@@ -144,6 +144,14 @@ impl AccessControl {
         self.issuer()?.keys.failure()
     }
 
+    /// A remark for `Check` about another caller, if that is named without the roles that it may have.
+    pub(crate) fn remark_on_roles(&self, name: &str) -> Option<String> {
+        let prefix = self.issuer()?.section.name_prefix.as_str();
+        let is_of_issuer = name.strip_prefix("token:")?.starts_with(prefix);
+        (is_of_issuer && phalanx_proto::subject::roles(name).next().is_none())
+            .then(|| "the roles of a token can change this: ask for 'token:NAME role:GROUP'".to_owned())
+    }
+
     fn issuer(&self) -> Option<&IssuerVerifier> {
         self.tokens.as_ref()?.issuer.as_ref()
     }
