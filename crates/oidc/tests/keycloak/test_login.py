@@ -5,7 +5,8 @@ import shutil
 import subprocess
 
 import pytest
-from phalanx_harness import PASSWORD, TIMEOUT_S, clean_environment, wait_until
+from phalanx_harness import PASSWORD, TIMEOUT_S, wait_until
+from phalanx_harness.cluster import clean_environment
 from playwright.sync_api import sync_playwright
 
 QUEUE = "payslips"
