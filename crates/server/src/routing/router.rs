@@ -73,7 +73,7 @@ pub async fn resolve(
     let (uid, group, settings) = match known {
         Some(known) => known,
         None => {
-            let entry = find_queue_at_leader(state, namespace, queue).await?;
+            let entry = find_new_queue(state, namespace, queue).await?;
             check_has_one_shard(&entry)?;
             (entry.uid, entry.group, entry.settings)
         }
@@ -110,7 +110,19 @@ pub async fn find_queue(state: &NodeState, namespace: &str, queue: &str) -> Resu
     {
         return Ok(entry);
     }
-    find_queue_at_leader(state, namespace, queue).await
+    find_new_queue(state, namespace, queue).await
+}
+
+/// Finds a queue that the local copy lacks. The call was admitted without knowing what kind of object it is.
+/// If that matters to a rule, the caller must come again.
+async fn find_new_queue(state: &NodeState, namespace: &str, queue: &str) -> Result<QueueEntry, Status> {
+    let was_known = find_queue_local(state, namespace, queue).is_some();
+    let entry = find_queue_at_leader(state, namespace, queue).await?;
+    if !was_known && state.access.needs_row(&entry) {
+        let why = format!("this node does not know yet which access rules hold for {queue:?}");
+        return Err(status::retry(Reason::QueueNotReady, why, status::RETRY_LEADER));
+    }
+    Ok(entry)
 }
 
 /// Like [`find_queue`], but always asks the catalog's leader.

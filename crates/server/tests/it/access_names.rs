@@ -61,6 +61,9 @@ async fn a_rule_has_the_effect_that_it_reads_as_or_a_warning() {
         assert_warns(&root, advice).await;
     }
 
+    set_rules(&root, vec![AccessRule { deny: true, ..rule(&[Receive, Browse], "pay") }]).await;
+    assert_warns(&root, "`~kafka.group.pay*`").await;
+
     let settings = SubscriptionSettings::default;
     root.create_subscription("news", "theirs", settings()).await.unwrap();
     set_rules(&root, vec![exactly(false, &[Subscribe], "news"), rule(&[Manage], "news/ann")]).await;

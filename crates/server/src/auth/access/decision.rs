@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use phalanx_state_machine::catalog::client_names::{JMS_SUBSCRIPTION_PREFIX, NameForm, stored_paths};
-use phalanx_state_machine::command::AccessRule;
+use phalanx_state_machine::command::{AccessRule, QueueKind};
 
 use super::AccessControl;
 use super::naming::RuledName;
@@ -103,14 +103,7 @@ impl AccessControl {
         topic: &Target<'_>,
         own: &Target<'_>,
     ) -> bool {
-        let table = self.table.read();
-        if !self.is_enabled || !table.has_object_rules || table.denies(name, action, topic) {
-            return false;
-        }
-        table.denies(name, action, own)
-            || !table.allows(name, action, topic)
-                && table.allows(name, Action::Subscribe, topic)
-                && table.allows(name, action, own)
+        self.is_enabled && self.table.read().is_decided_by_subscription(name, action, topic, own)
     }
 
     pub(super) fn current_table(&self) -> Arc<AccessTable> {
@@ -119,6 +112,22 @@ impl AccessControl {
 }
 
 impl AccessTable {
+    fn is_decided_by_subscription(
+        &self,
+        name: &str,
+        action: Action,
+        topic: &Target<'_>,
+        own: &Target<'_>,
+    ) -> bool {
+        if !self.has_object_rules || self.denies(name, action, topic) {
+            return false;
+        }
+        self.denies(name, action, own)
+            || !self.allows(name, action, topic)
+                && self.allows(name, Action::Subscribe, topic)
+                && self.allows(name, action, own)
+    }
+
     /// Decides about the first of the objects with this name, and remarks on those that differ.
     pub(super) fn decide_by_name(
         &self,
@@ -134,8 +143,18 @@ impl AccessTable {
             let possible = NameForm::ALL
                 .into_iter()
                 .filter(|form| has_action(*form, action))
-                .map(|form| form.stored_name(typed));
+                .map(|form| form.stored_name(typed))
+                .chain(stored_paths(typed));
             objects.extend(possible.filter(|stored| on(action, stored).rule.is_some()));
+        } else {
+            // These have no rows, so only a rule about them shows that they are in use.
+            for form in NameForm::ALL.into_iter().filter(|form| form.kind().is_none()) {
+                let stored = form.stored_name(typed);
+                let rule = on(action, &stored).rule.filter(|_| has_action(form, action));
+                if rule.is_some_and(|(_, rule)| rule.queue.starts_with(&form.stored_name(""))) {
+                    objects.push(stored);
+                }
+            }
         }
         let is_partition = |stored: &str| NameForm::parse(stored) == Some((NameForm::Partition, typed));
         if action == Action::Receive && is_partition(&objects[0]) {
@@ -153,13 +172,10 @@ impl AccessTable {
             }
         }
         decision.remarks.dedup();
-        if action == Action::Receive
-            && is_partition(first)
-            && on(Action::Browse, first).is_allowed != decision.is_allowed
-        {
-            decision
-                .remarks
-                .push(format!("for Kafka's consumers, which need `browse`: {}", word(!decision.is_allowed)));
+        for (what, is_allowed) in self.other_uses(name, action, namespace, first) {
+            if is_allowed != decision.is_allowed {
+                decision.remarks.push(format!("for {what}: {}", word(is_allowed)));
+            }
         }
         if self.objects.read().marks(namespace, first).is_none() {
             decision.remarks.extend(about_address(typed));
@@ -171,11 +187,56 @@ impl AccessTable {
         decision
     }
 
+    /// What else people mean by this action on this object, and whether that is allowed.
+    fn other_uses(
+        &self,
+        name: &str,
+        action: Action,
+        namespace: &str,
+        stored: &str,
+    ) -> Vec<(&'static str, bool)> {
+        let kind_of = |row: &str| self.objects.read().marks(namespace, row).map(|marks| marks.kind);
+        let target = Target::Queue { namespace, name: stored };
+        let may = |action| self.allows(name, action, &target);
+        let form = self.ruled_name(namespace, stored).form();
+        let kind = kind_of(stored);
+        let mut uses = Vec::new();
+        if action == Action::Receive && form == Some(NameForm::Partition) {
+            uses.push(("Kafka's consumers, which need `browse`", may(Action::Browse)));
+        }
+        let is_native_topic = form.is_none() && kind == Some(QueueKind::Topic);
+        if matches!(action, Action::Subscribe | Action::Receive)
+            && (is_native_topic || form == Some(NameForm::TopicString))
+        {
+            // They receive through what they subscribe, which `manage` must not let them.
+            let is_manager = is_native_topic && may(Action::Manage);
+            let is_given = may(Action::Receive) || may(Action::Subscribe) && !is_manager;
+            uses.push(("subscribers of JMS", is_given && !self.denies(name, Action::Subscribe, &target)));
+        }
+        if action == Action::Manage
+            && kind.is_none_or(|kind| kind == QueueKind::Subscription)
+            && let Some((topic, _)) = stored.rsplit_once('/')
+            && kind_of(topic) == Some(QueueKind::Topic)
+        {
+            let topic = Target::Queue { namespace, name: topic };
+            let is_own = self.is_decided_by_subscription(name, action, &topic, &target);
+            let is_allowed = self.allows(name, action, if is_own { &target } else { &topic });
+            uses.push(("creating, changing and deleting it, where the topic's rules count", is_allowed));
+        }
+        if kind.is_none() && form.is_none_or(|form| form.kind().is_some()) {
+            uses.push((
+                "a queue, exchange or schema of just this name",
+                self.allows_literally(name, action, &target),
+            ));
+        }
+        uses
+    }
+
     /// The stored names of the rows that have this name for some client, in the order in which they claim it.
     fn objects_called(&self, namespace: &str, typed: &str) -> Vec<String> {
         let objects = self.objects.read();
         let mut found = Vec::from_iter(objects.marks(namespace, typed).map(|_| typed.to_owned()));
-        found.extend(objects.renamed(namespace, typed).map(|row| row.stored.clone()));
+        found.extend(objects.renamed(namespace, typed).map(|row| row.stored.to_string()));
         let [as_written, in_lower_case] = stored_paths(typed);
         found.extend(objects.marks(namespace, &as_written).map(|_| as_written));
         found.extend(
@@ -213,7 +274,10 @@ impl AccessTable {
         let found = rules.find(|(own, rule)| {
             rule.deny != is_allowed
                 && rule.actions & deciding != 0
-                && self.counts(own, rule, action, target, ruled.as_ref())
+                && (self.counts(own, rule, action, target, ruled.as_ref())
+                    || self.has_object_rules
+                        && actions.allowed & deciding == 0
+                        && ruled.as_ref().is_some_and(|id| id.is_id_under(rule)))
         });
         // What allows an administrator everything is no rule of an entry.
         let rule = found

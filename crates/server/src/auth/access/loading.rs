@@ -4,17 +4,23 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use phalanx_raft::Group;
-use phalanx_state_machine::catalog::Catalog;
+use phalanx_state_machine::catalog::{Catalog, QueueEntry};
 use phalanx_state_machine::feature_level::OBJECT_RULES_LEVEL;
 use phalanx_state_machine::machine::Machine;
 
 use super::AccessControl;
+use super::object_index::IndexedRow;
 use super::table::AccessTable;
 
 impl AccessControl {
     /// Whether the catalog has changed since anybody last loaded it.
     pub(crate) fn is_behind(&self, machine: &Machine) -> bool {
         self.table_digest.load(Ordering::Relaxed) != table_digest(machine)
+    }
+
+    /// Whether a decision about this row may be wrong on a node that does not have it yet.
+    pub(crate) fn needs_row(&self, entry: &QueueEntry) -> bool {
+        self.is_enabled && self.current_table().needs_row(&IndexedRow::of(entry))
     }
 
     /// Loads the rules from this node's replica of the catalog, and returns its [`table_digest`].
@@ -24,8 +30,10 @@ impl AccessControl {
         let (loaded, changed_rows, made) = catalog.read(|machine| {
             let catalog = machine.catalog_state();
             self.table_digest.store(table_digest(machine), Ordering::Relaxed);
-            let changed_rows =
-                catalog.filter(|_| self.is_enabled).map(|catalog| before.objects.write().follow(catalog));
+            let changed_rows = catalog.filter(|_| self.is_enabled).map(|catalog| {
+                let rows_in = |bucket| catalog.queues_in_bucket(bucket).map(IndexedRow::of).collect();
+                before.objects.write().follow(catalog.name_digests(), rows_in)
+            });
             if before.source_digest == Some(source_digest(machine)) {
                 return (table_digest(machine), changed_rows, None);
             }

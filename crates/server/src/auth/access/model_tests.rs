@@ -1,19 +1,24 @@
 //! Random rules against a model that is told the names of each object, and parses none.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use phalanx_state_machine::catalog::client_names::NameMarks;
 use phalanx_state_machine::command::QueueKind::{Queue, Subscription, Topic};
 use phalanx_state_machine::command::{Access, AccessRule, QueueKind};
 use proptest::prelude::*;
 
-use super::ADMINISTRATOR;
 use super::object_index::IndexedRow;
 use super::table::AccessTable;
+use super::{ADMINISTRATOR, AccessControl};
 use crate::auth::authorize::{Action, Target};
+use crate::platform::threads::ThreadExecutor;
 
 const ANN: &str = "user:ann";
 const OPS: &str = "cert:ops";
+/// Its token brings the role that the others were granted.
+const TOKEN: &str = "token:bob role:r";
+const ALL: u32 = AccessRule::ALL & !AccessRule::CLUSTER;
 const ACTIONS: [(Action, u32); 6] = [
     (Action::Send, AccessRule::SEND),
     (Action::Receive, AccessRule::RECEIVE),
@@ -49,6 +54,7 @@ fn rule(deny: bool, actions: u32, name: &str) -> AccessRule {
 fn table(rules: &[AccessRule], objects: &[ModelObject]) -> AccessTable {
     let (own, shared) = rules.split_at(rules.len().div_ceil(2));
     let mut entries = vec![Access { name: "role:r".into(), rules: shared.to_vec(), ..Access::default() }];
+    entries.push(Access { name: "token:bob".into(), rules: own.to_vec(), ..Access::default() });
     for name in [ANN, OPS, ADMINISTRATOR] {
         entries.push(Access {
             name: name.into(),
@@ -89,8 +95,21 @@ fn model(rules: &[AccessRule], objects: &[ModelObject], who: &str, bit: u32, obj
         let is_meant = rule.deny || rule.is_prefix || holder(objects, called).is_none_or(|one| one == stored);
         rule.namespace != "other" && (has(stored) || has(called) && is_meant)
     };
+    let age = |name: &str| objects.iter().position(|object| object.0 == name).unwrap_or(usize::MAX);
+    let spares = |entry: &[AccessRule], rule: &AccessRule| {
+        let is_exact = |own: &AccessRule, name: &str| !own.is_prefix && own.queue == name && covers(own);
+        rule.deny
+            && is_exact(rule, called)
+            && age(called) < age(stored)
+            && !stored.ends_with("~0")
+            && entry.iter().any(|other| !other.deny && is_exact(other, stored))
+    };
     let says = |deny: bool, bit: u32| {
-        rules.iter().any(|rule| rule.deny == deny && rule.actions & bit != 0 && covers(rule))
+        rules.chunks(rules.len().div_ceil(2).max(1)).any(|entry| {
+            entry.iter().any(|rule| {
+                rule.deny == deny && rule.actions & bit != 0 && covers(rule) && !spares(entry, rule)
+            })
+        })
     };
     let may = |bit: u32| !says(true, bit) && (says(false, bit) || who == OPS && bit != AccessRule::SUBSCRIBE);
     let is_given = match bit {
@@ -123,7 +142,7 @@ proptest! {
     fn calls_and_checks_decide_as_the_model_does(
         rules in prop::collection::vec(any_rule(), 0..8),
         objects in prop::sample::subsequence(OBJECTS.to_vec(), 0..=OBJECTS.len()).prop_shuffle(),
-        who in prop::sample::select(vec![ANN, OPS]),
+        who in prop::sample::select(vec![ANN, OPS, TOKEN]),
     ) {
         let table = table(&rules, &objects);
         // The objects of gateways are also asked about before they exist.
@@ -193,4 +212,95 @@ fn a_denial_binds_administrators_and_one_of_them_can_always_undo_it() {
     assert_eq!([manages(OPS), manages(ADMINISTRATOR)], [[false, false], [false, true]]);
     table.has_object_rules = false;
     assert!(table.allows(OPS, Action::Manage, &Target::Cluster), "it must be able to finish the upgrade");
+}
+
+#[test]
+fn a_denial_of_topics_by_prefix_leaves_the_acls_of_groups_and_ids_alone() {
+    for (action, stored) in
+        [(Action::Receive, "~kafka.group.pay-1"), (Action::Send, "~kafka.transaction.pay-1")]
+    {
+        for (allowed, expected) in [(stored, true), ("~kafka.*", true), ("*", true), ("p*", false)] {
+            let table = table(&[rule(false, ALL, allowed), rule(true, ALL, "pay*")], &[]);
+            let decision = table.decide_by_name(ANN, action, "n", stored);
+            assert_eq!(decision.is_allowed, expected, "{allowed} {stored}");
+            assert_ne!(decision.rule.unwrap().1.deny, expected);
+            assert!(!table.allows(ANN, action, &on("pay-1~0")));
+        }
+    }
+}
+
+#[test]
+fn one_rule_serves_a_consumer_whose_group_is_named_like_its_topic() {
+    let rules = [rule(false, AccessRule::RECEIVE | AccessRule::BROWSE, "pay")];
+    let joins = |object| table(&rules, &[object]).allows(ANN, Action::Receive, &on("~kafka.group.pay"));
+    assert!(joins(("pay~0", "pay", Topic)));
+    assert!(!joins(("pay", "pay", Queue)));
+}
+
+#[test]
+fn an_entry_can_deny_a_topic_and_allow_its_subscription_of_the_same_name() {
+    let rules = [rule(true, ALL, "pay"), rule(false, ALL, "/pay"), rule(false, ALL, "other")];
+    let receives = |objects: &[ModelObject]| table(&rules, objects).allows(ANN, Action::Receive, &on("/pay"));
+    let subscription = ("/pay", "pay", Subscription);
+    assert!(receives(&[("pay", "pay", Topic), subscription]));
+    assert!(!receives(&[subscription]));
+    assert!(!receives(&[subscription, ("pay", "pay", Queue)]), "a new queue lifts no denial");
+}
+
+#[test]
+fn a_check_says_where_a_client_meets_another_answer() {
+    for (bit, ruled, action, typed, ending) in [
+        (AccessRule::RECEIVE, "news", Action::Subscribe, "news", "JMS: yes"),
+        (AccessRule::MANAGE, "news", Action::Subscribe, "news", "JMS: no"),
+        (AccessRule::MANAGE, "news", Action::Manage, "news/a", "rules count: yes"),
+        (AccessRule::MANAGE, "news/a", Action::Manage, "news/a", "rules count: no"),
+        (AccessRule::SEND, "t", Action::Send, "t.topic", "this name: no"),
+        (AccessRule::MANAGE, "bonus", Action::Manage, "Bonus", "`bonus`: yes"),
+        (AccessRule::SEND, "~kafka.transaction.*", Action::Send, "news", "transaction.news`: yes"),
+    ] {
+        let table = table(&[rule(false, bit, ruled)], &[("news", "news", Topic)]);
+        let remarks = table.decide_by_name(ANN, action, "n", typed).remarks;
+        assert!(remarks.len() == 1 && remarks[0].ends_with(ending), "{ruled} {typed}: {remarks:?}");
+    }
+}
+
+#[test]
+fn a_node_waits_for_a_new_row_only_if_a_rule_may_call_it_by_another_name() {
+    for (ruled, stored, kind, expected) in [
+        ("Pay", "pay", Queue, true),
+        ("pay", "/pay", Subscription, true),
+        ("~kafka.topic.*", "news", Topic, true),
+        ("pay", "pay", Queue, false),
+        ("pay*", "pay~0", Topic, false),
+        ("*", "/pay", Subscription, false),
+    ] {
+        // An administrator's own rules are not the first of its list.
+        let ops = Access { name: OPS.into(), rules: vec![rule(true, ALL, ruled)], ..Access::default() };
+        let mut table = AccessTable::new([ops].iter(), &BTreeSet::from([OPS.to_owned()]));
+        table.has_object_rules = true;
+        let marks = NameMarks { kind, is_partition: false, is_entity: false };
+        let row = IndexedRow { uid: 1, namespace: "n".into(), name: stored.into(), marks };
+        assert_eq!(table.needs_row(&row), expected, "{ruled} {stored}");
+        assert!(!expected || table.depends_on(&[row]), "{ruled} {stored}");
+    }
+}
+
+#[test]
+fn warnings_name_aliases_subscriptions_of_jms_and_what_an_upgrade_changes() {
+    let access = AccessControl::off(Arc::new(ThreadExecutor::start().unwrap()));
+    let aliases = |_: &str, name: &str| (name == "APP.IN").then(|| "APP.QUEUE".to_owned());
+    let objects = [("pay~0", "pay", Topic), ("/amqp.client:audit.0123", "audit", Subscription)];
+    for (denied, part, awaits_upgrade) in [
+        ("APP.IN", "`APP.QUEUE`", false),
+        ("audit", "`/amqp.client:audit.*`", false),
+        ("pay", "`pay~*`", true),
+        ("clerks", "a Kafka group", true),
+    ] {
+        let mut table = table(&[rule(true, ALL, denied), rule(false, ALL, "~kafka.group.cl*")], &objects);
+        table.has_object_rules = false;
+        *access.table.write() = Arc::new(table);
+        let warnings = access.warnings(ANN, &aliases);
+        assert!(warnings.len() == 1 && warnings[0].text.contains(part), "{denied}: {warnings:?}");
+        assert_eq!(warnings[0].awaits_upgrade, awaits_upgrade, "{denied}");
+    }
 }

@@ -1,7 +1,9 @@
 //! Which objects a rule is about: by their stored names, and by those that clients use (ADR 0088).
 //!
-//! A denial covers every object that a client can reach by the name. It depends on nothing that a caller can
-//! change. An allowance also needs the marks of the row, and an exact one covers a single object.
+//! A denial covers every object that a client can reach by the name, and no new object lifts it from one that
+//! exists. An allowance also needs the marks of the row, and an exact one covers a single object.
+
+use std::borrow::Cow;
 
 use phalanx_proto::scope;
 use phalanx_state_machine::catalog::client_names::{
@@ -28,7 +30,7 @@ pub(super) struct RuledName<'a> {
     /// It only looks like a part, or like a queue's own dead-letter queue.
     is_namesake: bool,
     /// The form of the name, and what clients call it.
-    client: Option<(NameForm, String)>,
+    client: Option<(NameForm, Cow<'a, str>)>,
     /// The stored name of the object that `client` is about: that of its topic, for a subscription.
     owner: &'a str,
     /// Without a row, it counts as the object that a gateway would store under this name.
@@ -40,7 +42,16 @@ impl RuledName<'_> {
         self.client.as_ref().filter(|_| self.owner == self.whole).map(|(form, _)| *form)
     }
 
-    fn is_stored_as(&self, ruled: &str, is_prefix: bool) -> bool {
+    /// Whether this is a Kafka group or transactional id, and the rule denies a prefix of its plain name.
+    pub(super) fn is_id_under(&self, rule: &AccessRule) -> bool {
+        rule.deny
+            && rule.is_prefix
+            && matches!(self.form(), Some(NameForm::Group | NameForm::TransactionalId))
+            && is_in(rule, self.namespace)
+            && self.is_called(&rule.queue, true)
+    }
+
+    pub(super) fn is_stored_as(&self, ruled: &str, is_prefix: bool) -> bool {
         let fits = |name: &str| {
             name.strip_prefix(ruled).is_some_and(|rest| {
                 is_prefix || rest.is_empty() || rest == OWN_DEAD_LETTER_SUFFIX && !self.is_namesake
@@ -63,6 +74,15 @@ impl RuledName<'_> {
             return [false; 2];
         }
         stored_paths(&rule.queue).map(|path| path != rule.queue && self.is_stored_as(&path, rule.is_prefix))
+    }
+
+    /// Whether the rule may be about this row by another name than the stored one.
+    fn may_be_meant(&self, rule: &AccessRule, kind: QueueKind) -> bool {
+        !self.is_stored_as(&rule.queue, rule.is_prefix)
+            && (rule.queue.starts_with(KAFKA_TOPIC_PREFIX)
+                && (kind == QueueKind::Topic || self.form() == Some(NameForm::Partition))
+                || self.is_called(&rule.queue, rule.is_prefix)
+                || self.is_at_path(rule).contains(&true))
     }
 
     fn is_called(&self, ruled: &str, is_prefix: bool) -> bool {
@@ -110,21 +130,47 @@ impl AccessTable {
     pub(super) fn depends_on(&self, rows: &[IndexedRow]) -> bool {
         let depends = |row: &IndexedRow| {
             let name = self.ruled_name(&row.namespace, &row.name);
-            let rules = self.rules.values().filter_map(|entries| entries.first()).flat_map(|own| &own.rules);
-            rules.filter(|rule| !rule.queue.is_empty() && is_in(rule, &row.namespace)).any(|rule| {
-                name.is_stored_as(&rule.queue, false)
-                    || rule.queue.starts_with(KAFKA_TOPIC_PREFIX) && row.marks.kind == QueueKind::Topic
-                    || name.is_called(&rule.queue, rule.is_prefix)
-                    || name.is_at_path(rule).contains(&true)
+            self.rules_in(&row.namespace).any(|rule| {
+                // Under either of its names, it can take an exact rule from a namesake.
+                name.is_stored_as(&rule.queue, false) || name.may_be_meant(rule, row.marks.kind)
             })
         };
         self.has_object_rules && (rows.len() > COMPARED_ROWS_MAX || rows.iter().any(depends))
     }
 
+    /// Whether some rule may hold otherwise for this row than for its mere name.
+    pub(super) fn needs_row(&self, row: &IndexedRow) -> bool {
+        let name = self.ruled_name(&row.namespace, &row.name);
+        self.has_object_rules
+            && self.rules_in(&row.namespace).any(|rule| name.may_be_meant(rule, row.marks.kind))
+    }
+
+    fn rules_in<'a>(&'a self, namespace: &'a str) -> impl Iterator<Item = &'a AccessRule> {
+        let entries =
+            self.rules.iter().filter_map(|(name, entries)| entries.iter().find(|own| own.entry == *name));
+        entries.flat_map(|own| &own.rules).filter(move |rule| is_in(rule, namespace))
+    }
+
     fn applies_by_client_name(&self, entry: &EntryRules, rule: &AccessRule, name: &RuledName<'_>) -> bool {
-        self.applies_by_form(entry, rule, name)
-            || self.applies_by_path(rule, name)
+        (self.applies_by_form(entry, rule, name) || self.applies_by_path(rule, name))
+            && !self.spares(entry, rule, name)
             || self.applies_to_native_topic(rule, name)
+    }
+
+    /// An entry that denies the topic `orders` and allows the subscription `/orders` tells the two apart. The
+    /// denied object must be the older one, or else creating a queue would lift a denial.
+    fn spares(&self, entry: &EntryRules, rule: &AccessRule, name: &RuledName<'_>) -> bool {
+        let allows_it = |other: &AccessRule| {
+            !other.deny && !other.is_prefix && other.queue == name.owner && is_in(other, name.namespace)
+        };
+        rule.deny
+            && !rule.is_prefix
+            && name
+                .client
+                .as_ref()
+                .is_none_or(|(form, _)| form.kind().is_some() && *form != NameForm::Partition)
+            && entry.rules.iter().any(allows_it)
+            && self.objects.read().is_older(name.namespace, &rule.queue, name.owner)
     }
 
     /// Kafka's clients also see the topics that others have made. One of them has all messages of JMS.
@@ -152,10 +198,16 @@ impl AccessTable {
             // A queue named `topic:a` must not lift the denial of the topic string `a`.
             return marks.zip(form.kind()).is_none_or(|(marks, kind)| marks.kind == kind);
         }
+        let is_free = |claiming| !objects.is_taken(name.namespace, &rule.queue, claiming);
+        // Groups are often named like their topic, on which Kafka's clients have no use for `receive`.
+        let is_for_group = form == NameForm::Group && rule.actions & AccessRule::RECEIVE != 0;
         name.owner == name.whole
             && !name.stored.starts_with(JMS_SUBSCRIPTION_PREFIX)
             && marks.map_or(name.may_be_created, |marks| form.fits(marks))
-            && (rule.is_prefix || qualified.is_some() || !objects.is_taken(name.namespace, &rule.queue, form))
+            && (rule.is_prefix
+                || qualified.is_some()
+                || is_free(form)
+                || is_for_group && is_free(NameForm::Partition))
     }
 
     fn applies_by_path(&self, rule: &AccessRule, name: &RuledName<'_>) -> bool {
@@ -180,16 +232,19 @@ pub(super) fn is_in(rule: &AccessRule, namespace: &str) -> bool {
     rule.namespace.is_empty() || rule.namespace == namespace
 }
 
-fn client_name(stored: &str) -> Option<(NameForm, String)> {
-    let unscoped = scope::strip(stored);
-    NameForm::parse(unscoped.as_deref().unwrap_or(stored)).map(|(form, name)| (form, name.to_owned()))
+fn client_name(stored: &str) -> Option<(NameForm, Cow<'_, str>)> {
+    match scope::strip(stored) {
+        Some(unscoped) => NameForm::parse(&unscoped).map(|(form, name)| (form, Cow::Owned(name.to_owned()))),
+        None => NameForm::parse(stored).map(|(form, name)| (form, Cow::Borrowed(name))),
+    }
 }
 
 /// Kafka's ACL for a topic must not reach the group of that name. A literal one is stored as `NAME` and
-/// `NAME~*`, and only a denial of `All` has `receive`.
+/// `NAME~*`. Only a denial of `All` has `receive`, and it also has `browse`, which no group knows.
 fn may_be_topic_acl(entry: &EntryRules, rule: &AccessRule) -> bool {
     if rule.is_prefix {
-        return rule.actions & AccessRule::RECEIVE == 0;
+        return rule.actions & AccessRule::RECEIVE == 0
+            || rule.deny && rule.actions & AccessRule::BROWSE != 0;
     }
     entry.rules.iter().any(|other| {
         other.is_prefix

@@ -1,19 +1,20 @@
 //! A copy of the catalog's names, so that a decision needs no lock of the catalog. Lists are filtered while
 //! that lock is held, and every send is checked.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Bound;
+use std::sync::Arc;
 
 use phalanx_proto::scope;
-use phalanx_state_machine::catalog::client_names::{NameForm, NameMarks};
-use phalanx_state_machine::catalog::{Catalog, QueueEntry};
+use phalanx_state_machine::catalog::QueueEntry;
+use phalanx_state_machine::catalog::client_names::{NameDigests, NameForm, NameMarks};
 use phalanx_state_machine::ids::QueueUid;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct IndexedRow {
     pub(super) uid: QueueUid,
-    pub(super) namespace: String,
-    pub(super) name: String,
+    pub(super) namespace: Arc<str>,
+    pub(super) name: Arc<str>,
     pub(super) marks: NameMarks,
 }
 
@@ -21,30 +22,33 @@ pub(super) struct IndexedRow {
 #[derive(Clone, Debug)]
 pub(super) struct RenamedRow {
     pub(super) form: Option<NameForm>,
-    pub(super) stored: String,
+    pub(super) stored: Arc<str>,
+    uid: QueueUid,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct ObjectIndex {
-    pub(super) namespaces: BTreeMap<String, NamespaceIndex>,
+    pub(super) namespaces: BTreeMap<Arc<str>, NamespaceIndex>,
     /// The digest and the rows of each of the catalog's buckets.
     buckets: BTreeMap<u64, (u64, Vec<IndexedRow>)>,
+    /// All digests of `buckets` in one, as [`NameDigests::total`] is.
+    total: u64,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct NamespaceIndex {
     /// By stored name.
-    pub(super) rows: BTreeMap<String, NameMarks>,
+    pub(super) rows: BTreeMap<Arc<str>, (QueueUid, NameMarks)>,
     /// By the name that clients use. Rows without a form come first, then the oldest.
-    pub(super) renamed: BTreeMap<String, BTreeMap<(bool, QueueUid), RenamedRow>>,
+    pub(super) renamed: BTreeMap<Arc<str>, Vec<RenamedRow>>,
 }
 
 impl IndexedRow {
-    fn of(entry: &QueueEntry) -> Self {
+    pub(super) fn of(entry: &QueueEntry) -> Self {
         Self {
             uid: entry.uid,
-            namespace: entry.namespace.clone(),
-            name: entry.name.clone(),
+            namespace: entry.namespace.as_str().into(),
+            name: entry.name.as_str().into(),
             marks: entry.name_marks(),
         }
     }
@@ -60,49 +64,81 @@ impl IndexedRow {
 }
 
 impl ObjectIndex {
-    /// Catches up with the catalog. Returns the rows that came or went.
-    pub(super) fn follow(&mut self, catalog: &Catalog) -> Vec<IndexedRow> {
-        let digests = &catalog.name_digests().buckets;
-        let is_stale =
-            |bucket: &u64| digests.get(bucket) != self.buckets.get(bucket).map(|(digest, _)| digest);
-        let stale: BTreeSet<u64> =
-            digests.keys().chain(self.buckets.keys()).copied().filter(is_stale).collect();
-        let mut removed: Vec<IndexedRow> = Vec::new();
-        let mut added: Vec<IndexedRow> = Vec::new();
-        for bucket in stale {
+    /// Catches up with the catalog, whose buckets `rows_in` reads. Returns the rows that came or went.
+    pub(super) fn follow(
+        &mut self,
+        digests: &NameDigests,
+        rows_in: impl Fn(u64) -> Vec<IndexedRow>,
+    ) -> Vec<IndexedRow> {
+        let mut changed = Vec::new();
+        for bucket in self.stale_buckets(digests) {
             let (_, before) = self.buckets.remove(&bucket).unwrap_or_default();
-            let now: Vec<IndexedRow> = catalog.queues_in_bucket(bucket).map(IndexedRow::of).collect();
-            added.extend(now.iter().filter(|row| !before.contains(row)).cloned());
-            removed.extend(before.into_iter().filter(|row| !now.contains(row)));
-            if let Some(digest) = digests.get(&bucket) {
-                self.buckets.insert(bucket, (*digest, now));
+            let now = rows_in(bucket);
+            let (mut kept, gone): (Vec<_>, Vec<_>) = before.into_iter().partition(|row| now.contains(row));
+            for row in gone {
+                self.remove(&row);
+                changed.push(row);
+            }
+            let added: Vec<_> = now.into_iter().filter(|row| !kept.contains(row)).collect();
+            for mut row in added {
+                if let Some((shared, _)) = self.namespaces.get_key_value(&row.namespace) {
+                    row.namespace = Arc::clone(shared);
+                }
+                self.insert(&row);
+                changed.push(row.clone());
+                kept.push(row);
+            }
+            if let Some(digest) = digests.buckets.get(&bucket) {
+                kept.shrink_to_fit();
+                self.buckets.insert(bucket, (*digest, kept));
             }
         }
-        // Removals come first, because a new row may have the name of a deleted one.
-        removed.iter().for_each(|row| self.remove(row));
-        added.iter().for_each(|row| self.insert(row));
-        removed.append(&mut added);
-        removed
+        self.total = digests.total;
+        changed
+    }
+
+    /// Most changes are among the newest rows. So the search begins there, and ends when the buckets that it
+    /// has found make up the whole difference.
+    fn stale_buckets(&self, digests: &NameDigests) -> Vec<u64> {
+        let mut own = self.buckets.iter().rev().map(|(bucket, (digest, _))| (*bucket, *digest)).peekable();
+        let mut current = digests.buckets.iter().rev().map(|(bucket, digest)| (*bucket, *digest)).peekable();
+        let mut unexplained = self.total ^ digests.total;
+        let mut stale = Vec::new();
+        while unexplained != 0 {
+            let Some((bucket, _)) = own.peek().copied().max(current.peek().copied()) else { break };
+            let (_, before) = own.next_if(|next| next.0 == bucket).unwrap_or_default();
+            let (_, now) = current.next_if(|next| next.0 == bucket).unwrap_or_default();
+            if before != now {
+                unexplained ^= before ^ now;
+                stale.push(bucket);
+            }
+        }
+        stale
     }
 
     pub(super) fn insert(&mut self, row: &IndexedRow) {
-        let index = self.namespaces.entry(row.namespace.clone()).or_default();
-        index.rows.insert(row.name.clone(), row.marks);
+        let index = self.namespaces.entry(Arc::clone(&row.namespace)).or_default();
+        index.rows.insert(Arc::clone(&row.name), (row.uid, row.marks));
         if let Some((form, name)) = row.client_name() {
-            let renamed = RenamedRow { form, stored: row.name.clone() };
-            index.renamed.entry(name).or_default().insert((form.is_some(), row.uid), renamed);
+            let rows = index.renamed.entry(name.into()).or_insert_with(|| Vec::with_capacity(1));
+            let place =
+                rows.partition_point(|other| (other.form.is_some(), other.uid) < (form.is_some(), row.uid));
+            rows.insert(place, RenamedRow { form, stored: Arc::clone(&row.name), uid: row.uid });
         }
     }
 
     fn remove(&mut self, row: &IndexedRow) {
         let Some(index) = self.namespaces.get_mut(&row.namespace) else { return };
-        index.rows.remove(&row.name);
-        if let Some((form, name)) = row.client_name()
-            && let Some(rows) = index.renamed.get_mut(&name)
+        // A newer row may have taken the name.
+        if index.rows.get(&row.name).is_some_and(|(uid, _)| *uid == row.uid) {
+            index.rows.remove(&row.name);
+        }
+        if let Some((_, name)) = row.client_name()
+            && let Some(rows) = index.renamed.get_mut(name.as_str())
         {
-            rows.remove(&(form.is_some(), row.uid));
+            rows.retain(|other| other.uid != row.uid);
             if rows.is_empty() {
-                index.renamed.remove(&name);
+                index.renamed.remove(name.as_str());
             }
         }
         if index.rows.is_empty() {
@@ -111,13 +147,19 @@ impl ObjectIndex {
     }
 
     pub(super) fn marks(&self, namespace: &str, stored: &str) -> Option<NameMarks> {
-        self.namespaces.get(namespace)?.rows.get(stored).copied()
+        self.namespaces.get(namespace)?.rows.get(stored).map(|(_, marks)| *marks)
+    }
+
+    /// Whether the row `stored` exists, and came before the row `other`, which need not exist yet.
+    pub(super) fn is_older(&self, namespace: &str, stored: &str, other: &str) -> bool {
+        let uid = |name: &str| self.namespaces.get(namespace)?.rows.get(name).map(|(uid, _)| *uid);
+        uid(stored).is_some_and(|own| uid(other).is_none_or(|later| own < later))
     }
 
     /// The rows that clients call `name`, and that are stored under another name.
     pub(super) fn renamed(&self, namespace: &str, name: &str) -> impl Iterator<Item = &RenamedRow> {
         let rows = self.namespaces.get(namespace).and_then(|index| index.renamed.get(name));
-        rows.into_iter().flat_map(BTreeMap::values)
+        rows.into_iter().flatten()
     }
 
     /// Whether `name` stands for an object of another form: the one that is stored under it, else the oldest.
@@ -129,9 +171,49 @@ impl ObjectIndex {
 
 /// The entries whose keys begin with `prefix`.
 pub(super) fn beginning_with<'a, T>(
-    map: &'a BTreeMap<String, T>,
+    map: &'a BTreeMap<Arc<str>, T>,
     prefix: &'a str,
-) -> impl Iterator<Item = (&'a String, &'a T)> {
+) -> impl Iterator<Item = (&'a str, &'a T)> {
     let from = map.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
-    from.take_while(move |(key, _)| key.starts_with(prefix))
+    from.map(|(key, value)| (&**key, value)).take_while(move |(key, _)| key.starts_with(prefix))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use phalanx_state_machine::command::QueueKind;
+
+    use super::*;
+
+    /// Follows a catalog with these subscriptions, two uids to a bucket. Returns how many buckets it read.
+    fn follow(index: &mut ObjectIndex, rows: &[(QueueUid, &str)]) -> u32 {
+        let mut digests = NameDigests::default();
+        for &(uid, _) in rows {
+            digests.total ^= 1_u64 << uid;
+            *digests.buckets.entry(uid / 2).or_default() ^= 1_u64 << uid;
+        }
+        let marks = NameMarks { kind: QueueKind::Subscription, is_partition: false, is_entity: false };
+        let reads = Cell::new(0);
+        index.follow(&digests, |bucket| {
+            reads.set(reads.get() + 1);
+            let inside = rows.iter().filter(|row| row.0 / 2 == bucket);
+            inside
+                .map(|&(uid, name)| IndexedRow { uid, namespace: "n".into(), name: name.into(), marks })
+                .collect()
+        });
+        reads.get()
+    }
+
+    #[test]
+    fn the_copy_reads_only_what_has_changed_and_keeps_a_name_that_is_used_again() {
+        let mut index = ObjectIndex::default();
+        assert_eq!(follow(&mut index, &[(1, "/a"), (2, "/b"), (4, "/c")]), 3);
+        assert_eq!(follow(&mut index, &[(1, "/a"), (2, "/b"), (4, "/c")]), 0);
+        assert_eq!(follow(&mut index, &[(2, "/b"), (4, "/c"), (5, "/a")]), 2);
+        assert!(index.marks("n", "/a").is_some() && index.is_older("n", "/c", "/a"));
+        assert_eq!(index.renamed("n", "a").count(), 1);
+        follow(&mut index, &[]);
+        assert!(index.namespaces.is_empty() && index.buckets.is_empty());
+    }
 }

@@ -208,15 +208,27 @@ impl AccessTable {
         ruled: Option<&RuledName<'_>>,
     ) -> RuledActions {
         let mut actions = RuledActions::default();
+        let mut allowed_as_stored = 0_u32;
+        let mut denied_as_topic = 0_u32;
         for entry in self.binding_entries(name).iter() {
-            for rule in entry.rules.iter().filter(|rule| self.counts(entry, rule, action, target, ruled)) {
-                if rule.deny {
-                    actions.denied |= rule.actions;
-                } else {
+            for rule in &entry.rules {
+                if self.counts(entry, rule, action, target, ruled) {
+                    if rule.deny {
+                        actions.denied |= rule.actions;
+                        continue;
+                    }
                     actions.allowed |= rule.actions;
+                    if ruled.is_some_and(|own| own.is_stored_as(&rule.queue, rule.is_prefix)) {
+                        allowed_as_stored |= rule.actions;
+                    }
+                } else if ruled.is_some_and(|own| own.is_id_under(rule)) {
+                    denied_as_topic |= rule.actions;
                 }
             }
         }
+        // A denial that may be a topic's ACL leaves the ACLs of groups alone. But it wins over plain names,
+        // so that `deny all team-hr*` closes what `allow all team*` opens.
+        actions.allowed &= allowed_as_stored | !denied_as_topic;
         actions
     }
 

@@ -41,7 +41,8 @@ impl AccessControl {
             .map(String::as_str)
             .filter(|holder| entry_in(holder).is_some())
             .collect();
-        let namespaces: Vec<String> = table.objects.read().namespaces.keys().cloned().collect();
+        let namespaces: Vec<String> =
+            table.objects.read().namespaces.keys().map(ToString::to_string).collect();
         let mut warnings = Vec::new();
         for rule in &entry.rules {
             let mut later = Vec::new();
@@ -58,8 +59,10 @@ impl AccessControl {
             for namespace in namespaces.iter().filter(|namespace| is_named && is_in(rule, namespace)) {
                 if !table.has_object_rules {
                     later.extend(table.about_upgrade(entry, rule, namespace));
+                    later.extend(table.about_upgrade_without_row(entry, rule, namespace));
                 }
                 now.extend(table.about_kafka(entry, rule, namespace));
+                now.extend(table.about_groups(entry, rule, namespace));
                 if !rule.is_prefix {
                     now.extend(table.about_namesakes(entry, rule, namespace));
                     now.extend(table.about_subscriptions(entry, rule, namespace));
@@ -108,13 +111,13 @@ impl AccessTable {
         let count = if rule.is_prefix { ROWS_MAX } else { 1 };
         let mut found = Vec::new();
         for (name, rows) in beginning_with(&index.renamed, &rule.queue).take(count) {
-            let mut rows: Vec<_> = rows.values().filter(|_| rule.is_prefix || *name == rule.queue).collect();
+            let mut rows: Vec<_> = rows.iter().filter(|_| rule.is_prefix || name == rule.queue).collect();
             rows.dedup_by_key(|row| row.form);
-            found.extend(rows.into_iter().map(|row| row.stored.clone()));
+            found.extend(rows.into_iter().map(|row| row.stored.to_string()));
         }
         for path in stored_paths(&rule.queue).iter().filter(|path| **path != rule.queue) {
             let names = beginning_with(&index.rows, path).take(count).map(|(name, _)| name);
-            found.extend(names.filter(|name| rule.is_prefix || *name == path).cloned());
+            found.extend(names.filter(|name| rule.is_prefix || *name == path.as_str()).map(str::to_owned));
         }
         found.dedup();
         found
@@ -127,6 +130,46 @@ impl AccessTable {
                 && rule.actions & !self.actions_like(entry, rule, namespace, stored) != 0
         })?;
         Some(format!("it also covers {} in {namespace}; until then, write that name", describe(stored)))
+    }
+
+    /// Groups, transactional ids and topic strings have no rows. An allowance shows that they are in use.
+    fn about_upgrade_without_row(
+        &self,
+        entry: &EntryRules,
+        rule: &AccessRule,
+        namespace: &str,
+    ) -> Option<String> {
+        let entries = self.rules.get(&entry.entry).filter(|_| rule.deny)?;
+        let mut forms = NameForm::ALL.into_iter().filter(|form| form.kind().is_none());
+        let form = forms.find(|form| {
+            let start = form.stored_name("");
+            let denied = form.stored_name(&rule.queue);
+            entries.iter().flat_map(|own| &own.rules).any(|other| {
+                let is_wider = other.is_prefix && denied.starts_with(&other.queue);
+                let stored = if is_wider { &denied } else { &other.queue };
+                !other.deny
+                    && other.queue.starts_with(&start)
+                    && other.actions & rule.actions != 0
+                    && is_in(other, namespace)
+                    && self.applies_after_upgrade(entry, rule, &self.ruled_name(namespace, stored))
+            })
+        })?;
+        Some(format!("it also denies a {} of such a name in {namespace}", form.title()))
+    }
+
+    fn about_groups(&self, entry: &EntryRules, rule: &AccessRule, namespace: &str) -> Option<String> {
+        let reading = AccessRule::RECEIVE | AccessRule::BROWSE;
+        if !rule.deny || !rule.is_prefix || rule.actions & reading != reading {
+            return None;
+        }
+        let group = NameForm::Group.stored_name(&rule.queue);
+        let rows = self.rows_called(rule, namespace);
+        let has_topic =
+            rows.iter().any(|stored| matches!(NameForm::parse(stored), Some((NameForm::Partition, _))));
+        (has_topic && self.actions_like(entry, rule, namespace, &group) == 0).then(|| {
+            let id = NameForm::TransactionalId.stored_name(&rule.queue);
+            format!("it denies Kafka's topics: for groups and ids, deny `{group}*` and `{id}*`")
+        })
     }
 
     fn about_kafka(&self, entry: &EntryRules, rule: &AccessRule, namespace: &str) -> Option<String> {
@@ -149,6 +192,13 @@ impl AccessTable {
         let rows = self.rows_called(rule, namespace);
         let is_stored = self.objects.read().marks(namespace, &rule.queue).is_some();
         if rule.deny {
+            let is_open =
+                |stored: &&String| rule.actions & !self.actions_like(entry, rule, namespace, stored) != 0;
+            if self.has_object_rules
+                && let Some(open) = rows.iter().find(is_open)
+            {
+                return Some(format!("it does not deny {} in {namespace}: write that name", describe(open)));
+            }
             let is_shared = self.has_object_rules && rows.len() + usize::from(is_stored) > 1;
             let last = describe(rows.last().filter(|_| is_shared)?);
             return Some(format!("several objects in {namespace} have this name: it also denies {last}"));

@@ -2,7 +2,8 @@
 
 use phalanx_state_machine::catalog::{PolicyShare, QueueEntry, QueueState};
 use phalanx_state_machine::command::{
-    Access, NewMessage, PutPolicy, QueueKind, QueueSettings, Source, TopicPosition, TopicPositionKind,
+    Access, AccessRule, NewMessage, PutPolicy, QueueKind, QueueSettings, Source, TopicPosition,
+    TopicPositionKind,
 };
 use phalanx_state_machine::ids::Id128;
 use phalanx_state_machine::reply::{LeaveReason, ParkReason, ReturnReason};
@@ -419,6 +420,9 @@ fn golden_rows_of_the_catalog() {
     check("row-catalog-queue-annotated", &QueueEntry { annotations, updated_ms, ..QueueEntry::default() });
     check("row-catalog-policy", &policy());
     check("row-catalog-access", &access());
+    let mut subscriber = access();
+    subscriber.rules[0].actions = AccessRule::SUBSCRIBE;
+    check("row-catalog-access-subscribe", &subscriber);
     check("row-catalog-record", &record());
     check("row-catalog-access-keys", &Access { key_generation: 80, ..access() });
     check("row-catalog-node", &node());
