@@ -1,10 +1,17 @@
 //! Rules by the names that clients use, on a node that runs no gateway; their warnings; and `subscribe`.
 
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use http::HeaderValue;
 use phalanx_client::AccessAction::{Browse, Manage, Observe, Receive, Subscribe};
 use phalanx_client::{
     Access, AccessAction, AccessNames, AccessQuestion, AccessRule, Admin, Annotations, QueueSettings,
     SubscriptionSettings, TopicSettings,
 };
+use phalanx_proto::v1;
+use phalanx_proto::v1::access_control_client::AccessControlClient;
 
 use crate::access::{PASSWORD, denied, rule, user, with_access_rules};
 use crate::support::TestCluster;
@@ -27,6 +34,16 @@ async fn assert_sees_payroll(ann: &Admin, typed: &str, expected: bool) {
 async fn assert_warns(root: &Admin, part: &str) {
     let warnings = root.access_warnings().await.unwrap();
     assert!(warnings.iter().any(|warning| warning.text.contains(part)), "{part}: {warnings:?}");
+}
+
+async fn assert_older_client_cannot_drop_subscribe(cluster: &TestCluster) {
+    let header = format!("Basic {}", STANDARD.encode(format!("administrator:{PASSWORD}")));
+    let header = HeaderValue::from_str(&header).unwrap();
+    let channel = cluster.channel(1).authorized(Arc::new(move || Some(header.clone())));
+    let access = Some(v1::Access { name: "user:ann".into(), ..v1::Access::default() });
+    let request = v1::PutAccessRequest { access, ..v1::PutAccessRequest::default() };
+    let refusal = AccessControlClient::new(channel).put_access(request).await.unwrap_err();
+    assert!(refusal.message().contains("this client would drop"), "{refusal}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -72,5 +89,6 @@ async fn a_rule_has_the_effect_that_it_reads_as_or_a_warning() {
     ann.delete_subscription("news", "ann-1").await.unwrap();
     set_rules(&root, vec![rule(&[Manage], ""), exactly(true, &[Subscribe], "news")]).await;
     denied(ann.create_subscription("news", "ann-2", settings()).await, "subscribe to");
+    assert_older_client_cannot_drop_subscribe(&cluster).await;
     cluster.stop_all().await;
 }
