@@ -90,6 +90,13 @@ def test_an_imported_user_has_its_password_tags_and_permissions(original, ours, 
         assert original.api("GET", path) == node.api("GET", path), path
 
 
+@pytest.mark.usefixtures("exported")
+@pytest.mark.parametrize(("queue", "status"), [("shop-orders", 0), ("my-shop", 1)])
+def test_access_check_counts_an_imported_permission(nodes, queue, status):
+    ran = nodes.run("access", "check", "--as", "user:bob", "receive", queue)
+    assert ran.stdout and ran.returncode == status, ran.stderr
+
+
 def test_a_permission_covers_dead_letters_and_a_denial_overrides_it(nodes, node):
     with logged_in(node, "eve").connect() as connection, node.connect() as other:
         administrator = other.channel()
