@@ -115,7 +115,7 @@ pub(crate) async fn describe(
     let mut response = DescribeConsumersResponse::default();
     for group in request.groups {
         let described = async {
-            session.check_group(AccessAction::Observe, &group, None)?;
+            session.check_group(AccessAction::Observe, &group, Some("kafka/group.describe"))?;
             if group.is_empty() {
                 return Err(ErrorCode::InvalidGroupId.into());
             }

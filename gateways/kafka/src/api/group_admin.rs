@@ -20,7 +20,7 @@ pub(crate) async fn describe(
     let mut seen = BTreeSet::new();
     let describe = |group: String| {
         let described = session
-            .check_group(AccessAction::Observe, &group, None)
+            .check_group(AccessAction::Observe, &group, Some("kafka/group.describe"))
             .and_then(|()| Ok(coordinator.clone()?.describe(&group, version)));
         let described = described.unwrap_or_else(|error| DescribedGroup { error, ..Default::default() });
         DescribedGroup {

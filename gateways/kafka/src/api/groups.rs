@@ -18,7 +18,7 @@ const LOOKUP_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// The coordinator, for a caller that may be a member of this group.
 pub(super) async fn coordinator_for(session: &Session, group: &str) -> Result<Arc<Coordinator>, ErrorCode> {
-    session.check_group(AccessAction::Receive, group, None)?;
+    session.check_group(AccessAction::Receive, group, Some("kafka/group.read"))?;
     session.check_id_bytes(group.len(), ErrorCode::InvalidGroupId).await?;
     if let Some(listing) = &session.listing {
         listing.note_group(group);

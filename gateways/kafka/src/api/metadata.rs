@@ -150,9 +150,16 @@ pub(crate) async fn find_coordinator(
     let view = session.gateway.brokers.view(session.network).await;
     let find = |key: String| {
         let allowed = match request.key_type {
-            0 => session.check_group(AccessAction::Observe, &key, None),
+            0 => session.check_group(AccessAction::Observe, &key, Some("kafka/group.describe")),
             // Whoever may describe a transaction must find its coordinator, too.
-            1 if session.allows(AccessAction::Observe, &format!("{TRANSACTION_PREFIX}{key}"), None) => Ok(()),
+            1 if session.allows(
+                AccessAction::Observe,
+                &format!("{TRANSACTION_PREFIX}{key}"),
+                Some("kafka/transaction.describe"),
+            ) =>
+            {
+                Ok(())
+            }
             1 => Err(ErrorCode::TransactionalIdAuthorizationFailed),
             // The state of a share group in one partition, as `group:topic id:partition`.
             2 if version >= 6 => match key.rsplitn(3, ':').nth(2) {

@@ -93,7 +93,7 @@ async fn check_found(
 ) -> (Vec<OffsetRow>, Vec<TopicErrors>) {
     let (mut rows, mut answers, committed_ms) = (Vec::new(), Vec::new(), unix_ms(SystemTime::now()));
     let count: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
-    let is_group_valid = match session.check_group(AccessAction::Receive, group, None) {
+    let is_group_valid = match session.check_group(AccessAction::Receive, group, Some("kafka/group.read")) {
         Ok(()) if count * group.len() > COMMIT_ID_BYTES_MAX => Err(ErrorCode::InvalidCommitOffsetSize),
         Ok(()) => session.check_id_bytes(group.len(), ErrorCode::InvalidGroupId).await,
         denied => denied,
@@ -233,7 +233,7 @@ async fn fetch_group(
     request: &OffsetFetchGroup,
     requires_stable: bool,
 ) -> Result<Vec<TopicOffsets>, ErrorCode> {
-    session.check_group(AccessAction::Observe, &request.group, None)?;
+    session.check_group(AccessAction::Observe, &request.group, Some("kafka/group.describe"))?;
     let member = request.member.as_deref().filter(|_| request.epoch >= 0);
     let claim = member.map(|member| MemberClaim { member, instance: None, generation: request.epoch });
     let (committed, pending) = session.gateway.coordinator().await?.offsets(&request.group, claim).await?;

@@ -130,7 +130,7 @@ pub(crate) async fn add_offsets(
         epoch: request.epoch,
     };
     let added = async {
-        session.check_group(AccessAction::Receive, &request.group, None)?;
+        session.check_group(AccessAction::Receive, &request.group, Some("kafka/group.read"))?;
         begin(session, claim, &[]).await
     };
     TxnResponse { error: tell_fenced(code_of(added.await), version >= 2), ..Default::default() }
@@ -174,7 +174,7 @@ pub(crate) async fn commit_offsets(
         let coordinator = coordinator_for(session, &transactional_id).await?;
         let producer = ProducerClaim { id: &transactional_id, producer_id, epoch };
         let member = MemberClaim { member: &member, instance: instance.as_deref(), generation };
-        session.check_group(AccessAction::Receive, &group, None)?;
+        session.check_group(AccessAction::Receive, &group, Some("kafka/group.read"))?;
         // This version comes without `AddOffsetsToTxn` (KIP-890).
         if version >= 5
             && coordinator.verify(producer, &[]).await.is_err()

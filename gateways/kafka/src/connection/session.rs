@@ -161,7 +161,20 @@ impl Session {
                 .iter()
                 .any(|log| self.allows(AccessAction::Observe, log, None)),
         };
-        if is_visible { topic } else { Err(ErrorCode::TopicAuthorizationFailed.into()) }
+        if is_visible { topic } else { Err(self.deny_topic(AccessAction::Observe, name)) }
+    }
+
+    /// Records a denial, which the node would not learn of: the request ends before any call.
+    fn deny_topic(&self, action: AccessAction, name: &str) -> Refusal {
+        let operation = match action {
+            AccessAction::Send => "kafka/topic.write",
+            AccessAction::Browse => "kafka/topic.read",
+            AccessAction::Manage => "kafka/topic.alter",
+            _ => "kafka/topic.describe",
+        };
+        let resource = Resource::Name { namespace: &self.gateway.settings.namespace, name };
+        self.gateway.callers.directory().record_refusal(&self.caller, action, resource, operation);
+        ErrorCode::TopicAuthorizationFailed.into()
     }
 
     /// The log of a partition to which the caller may do this.
@@ -178,7 +191,7 @@ impl Session {
         } else if self.allows(action, &log, None) {
             Ok((topic, log))
         } else {
-            Err(ErrorCode::TopicAuthorizationFailed.into())
+            Err(self.deny_topic(action, &log))
         }
     }
 
@@ -252,7 +265,11 @@ impl Session {
     pub(crate) fn check_transactional_id(&self, id: &str) -> Result<(), ErrorCode> {
         if !(1..=ID_BYTES_MAX).contains(&id.len()) {
             Err(ErrorCode::InvalidRequest)
-        } else if self.allows(AccessAction::Send, &format!("{TRANSACTION_PREFIX}{id}"), None) {
+        } else if self.allows(
+            AccessAction::Send,
+            &format!("{TRANSACTION_PREFIX}{id}"),
+            Some("kafka/transaction.write"),
+        ) {
             Ok(())
         } else {
             Err(ErrorCode::TransactionalIdAuthorizationFailed)

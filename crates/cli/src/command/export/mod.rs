@@ -35,6 +35,9 @@ const NAMED_MAX: usize = 5;
 /// Runs `phalanx export`.
 pub async fn run(args: ExportArgs, common: &CommonArgs) -> Outcome {
     let client = connect(common).await?;
+    if args.with_secrets {
+        output::restrict_redirected_output();
+    }
     let mut file = ResourceFile::default();
     let mut left_out = Vec::new();
     let mut gaps = Vec::new();

@@ -163,7 +163,7 @@ pub(crate) async fn describe(session: &Session, request: DescribeSharesRequest) 
             continue;
         }
         let described = async {
-            session.check_group(AccessAction::Observe, &group, None)?;
+            session.check_group(AccessAction::Observe, &group, Some("kafka/group.describe"))?;
             let described = coordinator.clone()?.describe_share_group(&group)?;
             for name in assigned_topics(&described) {
                 if session.topic(name).await.is_err_and(|why| why.code == ErrorCode::TopicAuthorizationFailed)

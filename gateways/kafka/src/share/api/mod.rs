@@ -31,7 +31,7 @@ pub(super) struct Readable {
 
 /// Checks that the caller may be a member of the group.
 fn admit(session: &Session, group: &str, member: &str) -> Result<SessionKey, Refusal> {
-    session.check_group(AccessAction::Receive, group, None)?;
+    session.check_group(AccessAction::Receive, group, Some("kafka/group.read"))?;
     if group.trim().is_empty() || member.trim().is_empty() {
         return Err(Refusal::new(ErrorCode::InvalidRequest, "GroupId and MemberId can't be empty."));
     }
