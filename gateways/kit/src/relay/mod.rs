@@ -26,3 +26,7 @@ pub use moving::{Method, Move, Mover, Outgoing, Progress, SendReport, send_copie
 pub use posting::{PostOptions, Poster, PushProtocol, Request, RequestBody, Verdict};
 pub use source::Source;
 pub use tasks::{Interruption, Relay, Relays, keep_running};
+
+/// Key of the field that names who has set up a subscription's deliveries, once that caller may no longer
+/// read its messages. `phalanx access` warns of each object that has it.
+pub const REVOKED_AUTHOR_FIELD: &str = "revoked_author";

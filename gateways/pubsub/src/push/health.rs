@@ -1,6 +1,6 @@
 //! Says why a push subscription delivers nothing.
 
-use phalanx_client::AccessAction;
+use phalanx_client::{AccessAction, subject};
 use phalanx_gateway::Resource;
 
 use super::registration::{KIND, Registration};
@@ -48,4 +48,16 @@ pub(crate) async fn obstacle(state: &State, subscription: &Subscription) -> Opti
 pub(crate) fn author(state: &State, subscription: &Subscription) -> Option<String> {
     let registration = state.push.registrations.read().by_id.get(&subscription.push_id).cloned()?;
     if registration.name(state) == subscription.name { registration.caller } else { None }
+}
+
+/// The [`author`], if pushes go on although it may no longer receive these messages.
+pub(crate) fn revoked_author(state: &State, subscription: &Subscription) -> Option<String> {
+    let Subscription { namespace, queue, push_id, resource, .. } = subscription;
+    let caller = author(state, subscription).filter(|_| !resource.detached)?;
+    let outlives_caller = state.push.registrations.read().by_id.get(push_id)?.receiver().is_none();
+    let directory = state.callers.directory();
+    let is_revoked = directory.is_proof_required()
+        && directory.is_current()
+        && !directory.allows(&caller, AccessAction::Receive, Resource::Name { namespace, name: queue }, None);
+    (outlives_caller && is_revoked).then(|| subject::name(&caller).to_owned())
 }

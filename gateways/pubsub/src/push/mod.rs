@@ -19,7 +19,7 @@ use phalanx_gateway::relay::{Poster, RelayFailures, RelayMemory, Relays};
 use phalanx_gateway::{GatewayContext, RecordMirror};
 
 pub(crate) use accounts::check_accounts;
-pub(crate) use health::{author, obstacle, state_of};
+pub(crate) use health::{author, obstacle, revoked_author, state_of};
 use registration::Registrations;
 pub(crate) use registration::{check, is_unregistered, register, unregister};
 use relay::PushRelay;

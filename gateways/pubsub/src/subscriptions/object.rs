@@ -4,6 +4,7 @@ use phalanx_client::{AccessAction, ResourceKind, StandaloneSubscription};
 use phalanx_gateway::catalog_objects::{Entry, FileForm, Plan, Selection, SettingValues, changed_keys};
 use phalanx_gateway::objects::{Definition, Edge, Field, Harm, Spec, Stored, Trouble};
 use phalanx_gateway::push::without_password;
+use phalanx_gateway::relay::REVOKED_AUTHOR_FIELD;
 
 use super::check::{MUTABLE, complete_fields};
 use super::list::name_of;
@@ -33,8 +34,10 @@ pub(crate) async fn entries(view: &ProjectView<'_>, selection: Selection<'_>) ->
                     });
                     let author = push::author(&view.call.state, &subscription);
                     entry.facts.extend(author.map(|name| Field::new("push_config_set_by", name)));
+                    let revoked = push::revoked_author(&view.call.state, &subscription);
                     let resource = subscription.resource;
                     add_delivery(view, &resource, &mut entry);
+                    entry.object.fields.extend(revoked.map(|name| Field::new(REVOKED_AUTHOR_FIELD, name)));
                     if selection.query.is_none() {
                         add_spec(view, &name, &row, resource, &mut entry).await?;
                     }

@@ -3,9 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use phalanx_client::{AccessAction, Annotations, FEEDS_ANNOTATION};
+use phalanx_gateway::Resource;
 use phalanx_gateway::catalog_objects::{Entry, FileForm, Selection, Viewer, unless_missing};
 use phalanx_gateway::objects::{Edge, Field, Harm, Object, ObjectError, Owner, Role, Stored, Trouble, Value};
 use phalanx_gateway::push::{has_mask, mask_url, without_password};
+use phalanx_gateway::relay::REVOKED_AUTHOR_FIELD;
 
 use super::attributes::FILTER_POLICY;
 use super::definition::spec;
@@ -63,6 +65,8 @@ pub(crate) async fn entries(
                 let mut found = entry(call, viewer, &topic.arn, &one, shown);
                 found.object.trouble =
                     why.map(|why| Trouble::new(Harm::Stalled, format!("cannot deliver: {why}")));
+                let author = revoked_author(call, &topic, &one);
+                found.object.fields.extend(author.map(|name| Field::new(REVOKED_AUTHOR_FIELD, name)));
                 entries.push(found);
             }
         }
@@ -148,6 +152,24 @@ async fn obstacle(call: &Call, subscription: &Subscription) -> Result<Option<Str
         return Ok(Some(format!("its host is not in {HTTP_HOSTS_KEY}")));
     }
     Ok(state.sns.failures.read().await?.get(&subscription.id).cloned())
+}
+
+/// The subscriber, if it could not subscribe now, and may still get the messages.
+fn revoked_author<'a>(call: &Call, topic: &TopicAddress, subscription: &'a Subscription) -> Option<&'a str> {
+    let directory = call.state.callers.directory();
+    let has_rules = directory.is_proof_required() && directory.is_current();
+    let author = subscription.subscriber.as_deref().filter(|_| has_rules)?;
+    let may_read = |namespace: &str, name: &str, other: AccessAction| {
+        [AccessAction::Receive, AccessAction::Manage, other]
+            .into_iter()
+            .any(|action| directory.allows(author, action, Resource::Name { namespace, name }, None))
+    };
+    let reaches_author = subscription.queue().is_none_or(|queue| {
+        let namespace = call.state.settings.namespace(&queue.account);
+        namespace.is_some_and(|namespace| may_read(namespace, &queue.resource, AccessAction::Browse))
+    });
+    (reaches_author && !may_read(topic.client.namespace(), &topic.name, AccessAction::Subscribe))
+        .then_some(author)
 }
 
 fn local_name(call: &Call, queue: Option<Arn>) -> Option<String> {
