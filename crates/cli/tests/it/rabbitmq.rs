@@ -79,7 +79,7 @@ impl Gateway {
     }
 }
 
-fn wait_until(condition: impl Fn() -> bool) {
+pub fn wait_until(condition: impl Fn() -> bool) {
     let is_met = (0..1_200).any(|_| {
         std::thread::sleep(Duration::from_millis(50));
         condition()

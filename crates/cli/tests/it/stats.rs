@@ -1,8 +1,10 @@
 //! `queue stats`, `queue history`, `namespace list` and `check queues` against a real node.
 
+use phalanx_client::{Client, Schedule};
 use serde_json::{Value, json};
 
 use crate::commands::start;
+use crate::rabbitmq::wait_until;
 
 fn names(list: &Value) -> Vec<&str> {
     list.as_array().expect("a list").iter().map(|row| row["name"].as_str().expect("a name")).collect()
@@ -71,5 +73,39 @@ async fn a_subscription_that_fills_its_topic_is_named_and_warned_of_before_the_l
     assert!(shell.run("topic info orders").ok().to_lowercase().contains("backlog of"));
     let (status, line) = shell.run("check queues -N other").status_and_output();
     assert!(status == 1 && line.contains("queue /idle: nearly full"), "{line}");
+    cluster.stop().await.expect("a clean end");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn failing_bindings_forwarding_and_schedules_are_a_warning() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut cluster, shell) = start(dir.path(), 1).await;
+    for line in [
+        "queue create ledger",
+        "queue create old --forward-to ledger",
+        "queue create ticks --length-max 1",
+        "topic create orders",
+        "binding create orders large --to ledger",
+        "subscription create orders copy --forward-to ledger",
+        "check queues",
+        "queue delete ledger --yes",
+        "check queues ticks",
+    ] {
+        shell.run(line).ok();
+    }
+    let client = Client::connect(cluster.addresses()).await.expect("it connects");
+    let often = Schedule { name: "often".to_owned(), cron: "* * * * * *".to_owned(), ..Schedule::default() };
+    client.admin().put_schedule("ticks", often).await.expect("it is valid");
+    for (name, problem) in [
+        ("large", "binding orders/large: its target ledger was deleted"),
+        ("old", "queue old forwards to ledger, which does not exist"),
+        ("copy", "queue orders/copy forwards to ledger"),
+        ("ticks", "schedule often of ticks has skipped firings"),
+    ] {
+        wait_until(|| {
+            let (status, line) = shell.run(&format!("check queues {name}")).status_and_output();
+            status == 1 && line.contains(problem)
+        });
+    }
     cluster.stop().await.expect("a clean end");
 }

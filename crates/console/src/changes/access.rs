@@ -145,6 +145,10 @@ pub async fn ask_delete(request: &PageRequest) -> PageResult<Confirmation> {
             (name(&entry.name))
             " is deleted with its rules, password and quotas. Programs that use it are refused at once."
         }
+        p {
+            "Pushes and subscriptions that it has set up go on delivering. The list of subscriptions names "
+            "their revoked authors."
+        }
         (name_field(&entry.name))
     };
     let command = request.cluster_command("access delete").argument(&entry.name);

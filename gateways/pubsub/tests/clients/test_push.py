@@ -142,7 +142,9 @@ def test_a_killed_node_loses_nothing_and_keys_keep_their_order(nodes, deployer, 
 
 def test_pushing_outlives_the_author_of_its_config(nodes, deployer, endpoint):
     successor = connect_as(nodes, "successor", "send,receive,manage")
-    nodes.ask("access", "delete", "token:deploy")
+    assert "goes on delivering" not in nodes.run("access", "list").stderr
+    deleted = nodes.run("access", "delete", "token:deploy")
+    assert deleted.returncode == 0 and "goes on delivering, although token:deploy" in deleted.stderr, deleted.stderr
     publish_until_a_request_is_open(successor, endpoint)
     endpoint.resume.set()
     wait_until("everything is pushed", lambda: all(endpoint.have_reached(NUMBERS[-1])))

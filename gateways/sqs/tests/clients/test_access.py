@@ -198,3 +198,14 @@ def test_a_move_task_outlasts_its_caller_and_follows_no_forged_origin(nodes, end
     expected = (9, None) if target else (8, "AccessDenied")
     assert (task["ApproximateNumberOfMessagesMoved"], task.get("FailureReason")) == expected
     assert "Messages" not in owner.receive_message(QueueUrl=closed)
+
+
+def test_a_revocation_names_the_subscription_that_still_feeds_its_author(nodes, endpoint, owner, owner_key):
+    topic = connect(endpoint, "sns", owner_key).create_topic(Name="payroll")["TopicArn"]
+    owner.create_queue(QueueName="copies")
+    reader = connect(endpoint, "sns", nodes.create_user("leaver"))
+    reader.subscribe(TopicArn=topic, Protocol="sqs", Endpoint=queue_arn("copies"))
+    warning = "payroll/copies in default goes on delivering, although user:leaver"
+    assert warning not in nodes.run("access", "list").stderr
+    assert warning in nodes.run("access", "deny", "user:leaver", "all", "payroll*").stderr
+    assert warning not in nodes.run("access", "delete", "user:leaver").stderr

@@ -10,7 +10,7 @@ use phalanx_server::auth::access::weak_password_warning;
 use serde::Serialize;
 use serde_json::json;
 
-use super::{access_apply, access_check, access_export};
+use super::{access_apply, access_check, access_deliveries, access_export};
 use crate::args::{AccessCommand, ActionArg, CommonArgs, LimitArgs, RuleArgs};
 use crate::command::connect;
 use crate::context::{ClusterConnection, read_secret};
@@ -96,7 +96,26 @@ pub async fn run(command: AccessCommand, common: &CommonArgs) -> Outcome {
     if let AccessCommand::Check(args) = command {
         return access_check::run(args, common).await;
     }
-    let admin = connect(common).await?.admin();
+    let client = connect(common).await?;
+    let may_revoke = match &command {
+        AccessCommand::Apply(args) => !args.dry_run,
+        // A role may bring a denial.
+        AccessCommand::Delete { .. }
+        | AccessCommand::Deny(_)
+        | AccessCommand::Revoke(_)
+        | AccessCommand::Grant { .. }
+        | AccessCommand::Ungrant { .. } => true,
+        _ => false,
+    };
+    let warns = may_revoke || matches!(command, AccessCommand::List);
+    run_connected(client.admin(), command, common).await?;
+    if warns {
+        access_deliveries::warn_of_deliveries(&client).await;
+    }
+    Ok(())
+}
+
+async fn run_connected(admin: Admin, command: AccessCommand, common: &CommonArgs) -> Outcome {
     if matches!(command, AccessCommand::Key { .. }) {
         output::restrict_redirected_output();
     }

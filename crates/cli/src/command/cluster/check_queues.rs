@@ -8,12 +8,13 @@ use phalanx_gateway::PART_MARK;
 use phalanx_gateway::objects::{Harm, Object, Query, Section, Value};
 use phalanx_host::PROTOCOLS;
 use phalanx_operator::books::{DiscardSurvey, discards_of_last_day};
-use phalanx_operator::harm::{Subject, Survey, queues_in_trouble};
+use phalanx_operator::harm::{Rank, Subject, Survey, queues_in_trouble};
 use phalanx_operator::messages::{dead_letter_queues, keep_troubled};
 use phalanx_proto::queue_stats::QueueSelector;
 use phalanx_proto::v1::ListQueueStatsRequest;
 
 use super::check::Finding;
+use super::check_background::{BackgroundSurvey, survey_background};
 use super::check_discards::add_discards;
 use super::verdict::Severity;
 use crate::args::CheckQueuesArgs;
@@ -68,7 +69,12 @@ pub(super) async fn check_queues(client: &Client, args: &CheckQueuesArgs) -> Res
     let discards = read_discards(client, &selector).await;
     let discarded: u64 = discards.rows.iter().map(|(_, books)| books.discarded).sum();
 
-    let in_trouble = survey.problems.len() as u64 + survey.omitted;
+    let background = if page.missing_shards.is_empty() {
+        survey_background(&client.admin(), &selector).await
+    } else {
+        BackgroundSurvey::default()
+    };
+    let in_trouble = (survey.problems.len() + background.problems.len()) as u64 + survey.omitted;
     let mut metrics = vec![
         ("in_trouble", in_trouble),
         ("queues", page.totals.queues),
@@ -82,20 +88,38 @@ pub(super) async fn check_queues(client: &Client, args: &CheckQueuesArgs) -> Res
     for shard in &page.missing_shards {
         finding.add(Severity::Critical, format!("no answer for the queues of shard {shard}"));
     }
-    let mut warnings: Vec<_> = survey.problems.iter().take(NAMED_MAX).map(|one| text(&one.subject)).collect();
-    if let more @ 1.. = in_trouble - warnings.len() as u64 {
-        warnings.push(format!("{} more in trouble", thousands(more)));
-    }
-    warnings.extend(survey.gaps.first().map(|gap| format!("not all could be checked: {gap}")));
-    for warning in warnings {
-        // A bar would begin the performance data.
-        finding.add(Severity::Warning, escape_line(&warning).replace('|', "\\x7c"));
-    }
+    add_warnings(&mut finding, &survey, background, in_trouble);
     add_discards(&mut finding, &discards, &args.expected_discards);
     if args.names.name.is_some() || args.names.pattern.is_some() {
         finding.note("only the chosen names were checked".to_owned());
     }
     Ok(finding)
+}
+
+fn add_warnings(finding: &mut Finding, survey: &Survey, background: BackgroundSurvey, in_trouble: u64) {
+    // Failing background work ranks as stalled.
+    let worse_count = survey.problems.partition_point(|one| one.rank >= Rank::Stalled);
+    let mut texts = survey.problems.iter().map(|one| text(&one.subject));
+    let mut warnings: Vec<_> = texts.by_ref().take(worse_count).collect();
+    warnings.extend(background.problems.into_iter().chain(texts));
+    warnings.truncate(NAMED_MAX);
+    if let more @ 1.. = in_trouble - warnings.len() as u64 {
+        warnings.push(format!("{} more in trouble", thousands(more)));
+    }
+    warnings.extend(survey.gaps.first().map(|gap| format!("not all could be checked: {gap}")));
+    for warning in warnings {
+        finding.add(Severity::Warning, for_monitors(&warning));
+    }
+    // A healthy namespace with very many topics must not warn.
+    if let Some(gap) = background.gap {
+        finding
+            .note(for_monitors(&format!("not all bindings, forwarding and schedules were checked: {gap}")));
+    }
+}
+
+/// A bar would begin the performance data.
+fn for_monitors(text: &str) -> String {
+    escape_line(text).replace('|', "\\x7c")
 }
 
 /// Names the first object, of any namespace, whose deliveries fail. The status stays that of the cluster,
@@ -111,7 +135,7 @@ pub(super) async fn note_stalled_objects(client: &Client, finding: &mut Finding)
     if let Some(Object { id, trouble: Some(trouble), .. }) = listing.objects.first() {
         let count = listing.objects.len();
         let note = format!("stalled objects: {count}; in {}, {} {}", id.namespace, title(id), trouble.text);
-        finding.note(escape_line(&note).replace('|', "\\x7c"));
+        finding.note(for_monitors(&note));
     }
 }
 

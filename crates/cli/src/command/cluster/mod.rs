@@ -3,12 +3,14 @@
 pub mod access;
 mod access_apply;
 mod access_check;
+mod access_deliveries;
 mod access_export;
 mod access_file;
 pub mod audit;
 pub mod backup;
 mod backup_folder;
 pub mod check;
+mod check_background;
 mod check_discards;
 mod check_node;
 mod check_queues;
