@@ -68,10 +68,11 @@ type AttributeTexts = BTreeMap<String, String>;
 /// What the calls and the relays of one gateway share.
 pub(crate) struct SnsState {
     topics: topic::cache::TopicCache,
+    namesakes: topic::namesake::NamesakeCache,
     binding_forms: bindings::FormCache,
     pub(crate) signer: signing::Signer,
     poster: Poster,
-    /// By the ids of subscriptions.
+    /// By the ids of subscriptions, and `topic/UID` for topics.
     failures: RelayFailures,
     /// For messages on their way to queues. Endpoints that hang cannot take it.
     move_memory: RelayMemory,
@@ -87,6 +88,7 @@ impl SnsState {
         let hosts = settings.allowed_hosts.clone();
         Self {
             topics: topic::cache::TopicCache::default(),
+            namesakes: topic::namesake::NamesakeCache::default(),
             binding_forms: bindings::FormCache::default(),
             signer: signing::Signer::new(callers.own()),
             failures: RelayFailures::new(callers, "sns"),

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use super::errors::{invalid, topic_error};
 use super::subscription::{Protocol, store::Store};
 use super::topic::cache::KnownTopic;
+use super::topic::namesake;
 use super::{RELAY_LEVEL, TopicAddress, bindings, message_attributes, topic_address};
 use crate::actions::{add_aliases, check_group_id, deduplication, read_published_entries};
 use crate::auth::sender;
@@ -209,6 +210,9 @@ impl<'a> Publisher<'a> {
 
     /// Returns what the publisher is told of each message.
     async fn send(mut self) -> Result<Vec<Value>, ApiError> {
+        if !self.known.keeps_messages {
+            Box::pin(namesake::check_publish(self.call, &self.topic, &self.known)).await?;
+        }
         let mut messages = std::mem::take(&mut self.messages);
         if self.known.may_have_bindings {
             let types = &self.known.binding_types;

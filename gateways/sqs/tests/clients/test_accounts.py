@@ -1,5 +1,7 @@
 """The account of a call whose endpoint names none, as with the SNS client of the SDK for Java 2.x."""
 
+import pytest
+from botocore.exceptions import ClientError
 from phalanx_harness import Cluster, SecuredCluster, wait_until
 from sdk import connect, endpoint_of
 
@@ -32,15 +34,18 @@ def test_the_operator_gives_an_account_to_a_user_of_two_or_to_a_key(phalanx):
         assert java.create_topic(Name="orders")["TopicArn"] == ORDERS
 
 
-def test_the_key_names_the_account_and_the_log_names_a_second_topic(phalanx):
+def test_the_key_names_the_account_and_a_second_topic_loses_no_message(phalanx):
     with Cluster(phalanx, nodes=(1,), shards=1, **GATEWAY) as nodes:
         endpoint = endpoint_of(nodes, 1)
         connect(f"{endpoint}/{SHOP}", "sns").create_topic(Name="orders")
         java = connect(endpoint, "sns", **JAVA)
         assert java.list_topics()["Topics"] == []
         assert connect(endpoint, "sns", (SHOP, "test"), **JAVA).create_topic(Name="orders")["TopicArn"] == ORDERS
-        assert java.create_topic(Name="orders")["TopicArn"].endswith(":000000000000:orders")
-        wait_until("the log has the warning", lambda: "that another account has" in nodes.log(1).read_text())
+        java.subscribe(TopicArn=ORDERS, Protocol="sqs", Endpoint=f"arn:aws:sqs:us-east-1:{SHOP}:billing")
+        second = java.create_topic(Name="orders")["TopicArn"]
+        with pytest.raises(ClientError, match=f"namesake in account {SHOP}"):
+            java.publish(TopicArn=second, Message="m")
+        assert "namesake" in nodes.run("check", "queues").stdout
 
 
 def test_regions_have_their_own_queues_and_the_log_names_ambiguous_clients(phalanx):

@@ -9,6 +9,7 @@ mod differences;
 mod fifo;
 mod golden;
 mod messages;
+mod namesakes;
 mod objects;
 mod queues;
 mod regions;

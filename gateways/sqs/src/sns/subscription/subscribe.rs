@@ -17,6 +17,7 @@ use crate::limits::SUBSCRIPTIONS_MAX;
 use crate::queue::{Arn, name};
 use crate::region;
 use crate::sns::errors::{invalid, topic_error};
+use crate::sns::topic::namesake;
 use crate::sns::topic::naming::{NAMES_BYTES_MAX, SHORT_NAME_CHARS, exists};
 use crate::sns::{RELAY_LEVEL, TopicAddress, bindings, topic_address};
 use crate::wire::errors::{SERVICE_UNAVAILABLE, SUBSCRIPTION_LIMIT_EXCEEDED};
@@ -43,6 +44,13 @@ pub(in crate::sns) async fn subscribe(call: &Call, mut input: Input) -> Result<A
         }
         if subscription.is_pending {
             confirmation::request(call, &topic, &subscription).await?;
+        }
+        // A client of SQS keeps the account of its endpoint, so the ARN of its queue shows which is meant.
+        let is_meant = subscription
+            .queue()
+            .map_or(!call.is_account_uncertain, |queue| queue.account == topic.arn.account);
+        if is_meant {
+            Box::pin(namesake::confirm(call, &topic)).await;
         }
         let is_hidden = subscription.is_pending && !wants_arn;
         let arn = if is_hidden { "pending confirmation".to_owned() } else { subscription.arn() };

@@ -8,9 +8,11 @@ use phalanx_gateway::{LookupCache, Retention};
 use super::attributes::{
     self, CONTENT_DEDUPLICATION, DELIVERY_POLICY, MESSAGE_SIZE, SIGNATURE_VERSION, THROUGHPUT_SCOPE,
 };
+use super::namesake::ASSUMED_ANNOTATION;
 use crate::gateway::State;
 use crate::queue::attributes::MESSAGE_BYTES_MAX;
 use crate::queue::cache::AGE_MAX;
+use crate::region::creator;
 use crate::sns::bindings::compared_types;
 use crate::sns::delivery_policy::TopicPolicy;
 use crate::sns::filter::ComparedTypes;
@@ -26,10 +28,17 @@ type Found = Result<Arc<KnownTopic>, Error>;
 /// Topics by namespace and name, read in the gateway's own name.
 pub(in crate::sns) struct TopicCache(LookupCache<[String; 2], Found>);
 
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(in crate::sns) struct KnownTopic {
     pub(in crate::sns) uid: u64,
     /// Whether messages may reach a queue without passing a relay.
     pub(in crate::sns) may_have_bindings: bool,
+    /// Whether it has a subscription, a binding or a retention.
+    pub(in crate::sns) keeps_messages: bool,
+    /// Its creator may have meant another account.
+    pub(super) is_account_assumed: bool,
+    /// `None`: all regions share it.
+    pub(super) region: Option<String>,
     /// What the policies of its bindings expect.
     pub(in crate::sns) binding_types: ComparedTypes,
     pub(in crate::sns) delivery_policy: TopicPolicy,
@@ -67,6 +76,9 @@ impl KnownTopic {
         Self {
             uid,
             may_have_bindings: false,
+            keeps_messages: false,
+            is_account_assumed: false,
+            region: None,
             binding_types: ComparedTypes::default(),
             delivery_policy,
             has_relays: true,
@@ -116,9 +128,13 @@ async fn read(state: &State, namespace: &str, name: &str) -> Found {
     let (info, bindings) = tokio::try_join!(admin.topic_info(name), admin.list_bindings(name))?;
     let attributes = read_attributes(&info.topic.annotations);
     let has_relays = state.level.has_reached(RELAY_LEVEL).await?;
+    let retains = info.topic.settings.retain.is_some() || info.topic.settings.retain_bytes.is_some();
     Ok(Arc::new(KnownTopic {
         uid: info.topic.uid,
         may_have_bindings: !bindings.is_empty() || !has_relays,
+        keeps_messages: info.subscriptions > 0 || !bindings.is_empty() || retains,
+        is_account_assumed: info.topic.annotations.contains_key(ASSUMED_ANNOTATION),
+        region: creator(&info.topic.annotations).map(str::to_owned),
         binding_types: compared_types(&bindings),
         has_relays,
         delivery_policy: attributes::delivery_policy(&attributes),

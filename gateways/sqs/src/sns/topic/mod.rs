@@ -3,6 +3,7 @@
 mod archive;
 pub(crate) mod attributes;
 pub(super) mod cache;
+pub(super) mod namesake;
 pub(crate) mod naming;
 pub(crate) mod object;
 pub(super) mod permissions;
@@ -12,7 +13,7 @@ use std::collections::BTreeMap;
 use phalanx_client::{AccessAction, Annotations, Error, Topic, TopicSettings};
 use serde_json::{Value, json};
 
-use self::naming::{PLAIN_NAME_BYTES_MAX, TOPIC_SUFFIX, exists};
+use self::naming::{PLAIN_NAME_BYTES_MAX, TOPIC_SUFFIX};
 use super::errors::{invalid, no_topic, topic_error};
 use super::subscription::store::Store;
 use super::{
@@ -48,9 +49,7 @@ pub(super) async fn create(call: &Call, mut input: Input) -> Result<Answer, ApiE
     let arn = call.arn("sns", &call.account, &location.name);
     let mut topic = stored_address(call, address.client, arn).await?;
     topic.arn = region::owned_arn(topic.arn, &annotations);
-    if call.is_account_uncertain {
-        warn_of_namesake(call, &topic).await?;
-    }
+    namesake::mark(call, &topic, &mut annotations);
     let found = find_or_create(&topic, &annotations).await.map_err(topic_error)?;
     let lacks_archive = archive::has_policy(&annotations) && !archive::is_active(&found);
     let stored = found.annotations;
@@ -70,30 +69,13 @@ pub(super) async fn create(call: &Call, mut input: Input) -> Result<Answer, ApiE
         }))
         .await?;
     }
-    Ok(json!({ "TopicArn": topic.arn.to_string() }).into())
-}
-
-/// Programs look up an ARN with `CreateTopic`. A new topic in the wrong account would have no subscribers,
-/// and drop all that they publish. It is created all the same, because a program may mean this account.
-async fn warn_of_namesake(call: &Call, topic: &TopicAddress) -> Result<(), ApiError> {
-    let settings = &call.state.settings;
-    for namespace in settings.accounts.namespaces() {
-        let client = call.client.in_namespace(namespace);
-        if namespace != topic.client.namespace()
-            && call.may(AccessAction::Observe, &client, &topic.name)
-            && exists(client.admin().topic_info(&topic.name).await)?
-            && !exists(topic.client.admin().topic_info(&topic.name).await)?
-        {
-            let account = settings.account(namespace).unwrap_or_default();
-            tracing::warn!(
-                topic = topic.arn.resource,
-                account,
-                "an SNS client for Java 2.x creates a topic in the default account that another account has. \
-                 If it means that one, give it a key of that account: until then its messages reach nobody"
-            );
-        }
+    if !call.is_account_uncertain
+        && stored.contains_key(namesake::ASSUMED_ANNOTATION)
+        && call.may(AccessAction::Manage, &topic.client, &topic.name)
+    {
+        Box::pin(namesake::confirm(call, &topic)).await;
     }
-    Ok(())
+    Ok(json!({ "TopicArn": topic.arn.to_string() }).into())
 }
 
 /// Checks the name and the attributes of a new topic.

@@ -9,7 +9,8 @@ use serde_json::json;
 
 use super::naming::{TOPIC_SUFFIX, stored_name};
 use super::{
-    NAME_ANNOTATION, archive, attributes, delete_with_archive, edit, find_or_create, new_annotations,
+    NAME_ANNOTATION, archive, attributes, delete_with_archive, edit, find_or_create, namesake,
+    new_annotations,
 };
 use crate::actions::tags;
 use crate::call::Call;
@@ -54,7 +55,8 @@ pub(crate) async fn entries(
         entry.spec = spec(&topic.annotations);
         entry.implied =
             vec![SettingValues::of(&Extended::from(archive::implied_settings(&topic.annotations)))];
-        entry.object.trouble = archive::trouble(&topic.annotations, &topic.settings);
+        let misplaced = Box::pin(namesake::trouble(call, &topic, name)).await?;
+        entry.object.trouble = misplaced.or_else(|| archive::trouble(&topic.annotations, &topic.settings));
         entries.push(entry);
     }
     Ok(entries)
