@@ -72,6 +72,10 @@ impl Directory for NodeDirectory {
         self.access.record_login(name, audit::LoginOrigin { protocol, address });
     }
 
+    fn count_sent(&self, caller: &str, bytes: usize) -> Option<std::time::Duration> {
+        self.access.count_sent(caller, bytes)
+    }
+
     fn rule_changes(&self) -> Option<watch::Receiver<u64>> {
         self.keys.is_required().then(|| self.access.rule_changes())
     }

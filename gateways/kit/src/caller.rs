@@ -3,6 +3,7 @@
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use phalanx_client::{AccessAction, Client};
@@ -88,6 +89,11 @@ pub trait Directory: Send + Sync + 'static {
     fn record_failed_login(&self, _name: &str, _origin: LoginOrigin) {}
     /// Records a client that has proved its name, unless it has a recent line in the audit log.
     fn record_login(&self, _name: &str, _origin: LoginOrigin) {}
+    /// Counts bytes against the rate of the caller `name`. If the caller is beyond its rate, this counts
+    /// nothing and returns how long to wait.
+    fn count_sent(&self, _name: &str, _bytes: usize) -> Option<Duration> {
+        None
+    }
     /// Changes whenever the answers of [`Self::allows`] may have; `None` if they never do.
     fn rule_changes(&self) -> Option<watch::Receiver<u64>> {
         None
@@ -188,6 +194,15 @@ impl Callers {
     #[must_use]
     pub fn own(&self) -> Client {
         if self.directory.is_proof_required() { self.named(OWN_NAME) } else { self.anonymous() }
+    }
+
+    /// Waits until the caller's rate has room, and counts bytes that [`Self::own`] is about to send for it.
+    /// A node counts only what is sent in the caller's name.
+    pub async fn throttle(&self, caller: &Caller, bytes: usize) {
+        let Some(name) = &caller.name else { return };
+        while let Some(delay) = self.directory.count_sent(name, bytes) {
+            tokio::time::sleep(delay).await;
+        }
     }
 
     /// Whether a node has given this name to a call of [`Self::own`], at this gateway or another.

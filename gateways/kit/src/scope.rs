@@ -52,6 +52,12 @@ impl Scope {
         self.callers.allows(&self.caller, action, resource, None)
     }
 
+    /// Whether a rule denies the action, as opposed to no rule allowing it.
+    #[must_use]
+    pub fn denies(&self, action: AccessAction, name: &str) -> bool {
+        self.callers.denies(&self.caller, action, Resource::Name { namespace: &self.namespace, name })
+    }
+
     /// As [`Self::allows`], and the audit log records it as `operation`.
     ///
     /// # Errors

@@ -9,6 +9,7 @@ use phalanx_client::{AccessAction, Message};
 use phalanx_gateway::RESERVED_PREFIX;
 use phalanx_gateway::publish::Sender;
 use phalanx_gateway_amqp10_kit::connection::{Incoming, Link, Path, Turn};
+use phalanx_gateway_amqp10_kit::names::is_guarded;
 use phalanx_gateway_amqp10_kit::send::{IfUnroutable, PendingTransfer, Transfers, encoded_bytes};
 use phalanx_gateway_amqp10_kit::transactions::Step;
 
@@ -107,6 +108,11 @@ async fn store(
             Err(error) => return refuse(scope, target, pending, error),
         }
     };
+    for (queue, message) in &routes {
+        if is_guarded(queue) && !scope.allows(AccessAction::Send, queue) {
+            Box::pin(scope.state.callers.throttle(&scope.caller, message.size())).await;
+        }
+    }
     pending.wait_for(turn).await;
     if let Some(txn_id) = pending.txn_id() {
         let outcome = enlist(scope, txn_id, routes, ends_with_queue);

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use http::{Request, StatusCode};
 use phalanx_client::limits::LARGE_HEADERS_LEVEL;
 use phalanx_client::{AccessAction, Client, Error as ClientError, Message};
+use phalanx_gateway::Resource;
 use phalanx_gateway::publish::SendRequest;
 use phalanx_gateway_amqp10_kit::names::{client_for, copies};
 
@@ -53,6 +54,13 @@ async fn publish(call: &Call, topic: &str, message: Message) -> Result<(), Error
     let namespace = call.client.namespace();
     let topics = call.state.destinations.names.publication(callers, &call.caller, namespace, topic).await?;
     let uses: Vec<_> = topics.iter().map(|(name, _)| (AccessAction::Send, name.as_str())).collect();
+    // Without a right on the stored topics, the gateway sends in its own name.
+    let is_own = uses.iter().any(|&(action, name)| {
+        !callers.allows(&call.caller, action, Resource::Name { namespace, name }, None)
+    });
+    if is_own {
+        callers.throttle(&call.caller, message.size()).await;
+    }
     let client = client_for(callers, &call.caller, namespace, uses);
     let copies: Vec<_> = copies(message, topics).collect();
     if let [(name, copy)] = copies.as_slice() {

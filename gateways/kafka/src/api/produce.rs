@@ -56,7 +56,12 @@ pub(crate) async fn begin(
     memory: Arc<Reservation>,
 ) -> impl Future<Output = ProduceResponse> + use<> {
     let transaction = match &request.transactional_id {
-        Some(id) => Box::pin(enlist(session, version, id, &request.topics)).await,
+        Some(id) => {
+            // The gateway appends these in its own name. It waits first, so that the coordinator's answer is
+            // fresh.
+            Box::pin(session.gateway.callers.throttle(&session.caller, record_bytes(&request))).await;
+            Box::pin(enlist(session, version, id, &request.topics)).await
+        }
         None => Err(ErrorCode::TransactionalIdAuthorizationFailed.into()),
     };
     let mut pending = Vec::new();
@@ -182,6 +187,11 @@ async fn enqueue(
     let outcome = session.lanes.enqueue((gateway, client), to, checked, memory);
     let unknown_offset = if session.knows_unknown_offset { -1 } else { UNKNOWN_OFFSET };
     Ok(Enqueued { outcome, append_time_ms, unknown_offset })
+}
+
+fn record_bytes(request: &ProduceRequest) -> usize {
+    let partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
+    partitions.map(|partition| partition.records.len()).sum()
 }
 
 fn sequence_of(stamp: ProducerStamp) -> ProducerSequence {

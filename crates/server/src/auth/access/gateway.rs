@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use phalanx_os::LogLimit;
 use tokio::sync::watch;
@@ -87,6 +88,19 @@ impl GatewayAccess {
     /// Records a caller that has proved its name, unless it has a recent line in the audit log.
     pub fn record_login(&self, name: &str, origin: LoginOrigin) {
         self.0.audit.record_login(name, origin);
+    }
+
+    /// Counts bytes that a gateway sends in its own name against the rate of the caller `name`. If the caller
+    /// is beyond its rate, this counts nothing and returns how long to wait.
+    #[must_use]
+    pub fn count_sent(&self, name: &str, bytes: usize) -> Option<Duration> {
+        let (account, _) = self.0.account_of(&Principal::stated(name))?;
+        let delay = account.rate_delay();
+        if !delay.is_zero() {
+            return Some(delay);
+        }
+        account.record_sent(bytes);
+        None
     }
 
     /// Changes whenever the access rules do.
