@@ -4,7 +4,8 @@
 pub(crate) const KEY_RETENTION_LEVEL: u32 = 9;
 /// Topics have the settings and defaults of Kafka 4, and an interval of retention checks.
 pub(crate) const KAFKA_4_TOPICS_LEVEL: u32 = 10;
-/// Operations of administration have ACLs of their own. Older nodes would ignore one that denies.
+/// Operations of administration and the topic `*` have ACLs, and rules hold for the names that clients use.
+/// Older nodes would ignore a denial of that kind.
 pub(crate) const OPERATION_ACLS_LEVEL: u32 = 10;
 /// `ApiVersions` announces `share.version` and `transaction.version`.
 pub(crate) const KAFKA_4_FEATURES_LEVEL: u32 = 10;

@@ -14,6 +14,8 @@ use crate::topics::check_name;
 /// Access rules name a group, and a transactional id, like a queue that begins with this.
 pub(crate) const GROUP_PREFIX: &str = "~kafka.group.";
 pub(crate) const TRANSACTION_PREFIX: &str = "~kafka.transaction.";
+/// With this, a rule names topics alone. From feature level 10 on.
+const TOPIC_PREFIX: &str = "~kafka.topic.";
 
 /// What `All` denies, and what goes when it is deleted: also actions that only other protocols use.
 const ALL_ACTIONS: [AccessAction; 5] = [Send, Receive, Browse, Manage, Observe];
@@ -88,16 +90,18 @@ impl ResourceKind {
     /// The pattern and the name with which these names of a rule cover resources of this kind.
     fn pattern_of<'a>(&self, names: &'a AccessNames) -> Option<(i8, &'a str)> {
         let is_topic = self.code == TOPIC.code;
+        let (AccessNames::Exactly(written) | AccessNames::Beginning(written)) = names;
+        let prefix = if is_topic && written.starts_with(TOPIC_PREFIX) { TOPIC_PREFIX } else { self.prefix };
         let (pattern, name) = match names {
-            AccessNames::Beginning(start) if self.prefix.starts_with(start) => {
+            AccessNames::Beginning(start) if prefix.starts_with(start) => {
                 return Some((LITERAL, WILDCARD));
             }
             AccessNames::Beginning(start) if is_topic && start.ends_with('~') => {
                 (LITERAL, start.strip_suffix('~')?)
             }
-            AccessNames::Beginning(start) => (PREFIXED, start.strip_prefix(self.prefix)?),
+            AccessNames::Beginning(start) => (PREFIXED, start.strip_prefix(prefix)?),
             AccessNames::Exactly(name) => {
-                (LITERAL, name.strip_prefix(self.prefix).filter(|name| *name != WILDCARD)?)
+                (LITERAL, name.strip_prefix(prefix).filter(|name| *name != WILDCARD)?)
             }
         };
         (!is_topic || check_name(name).is_ok()).then_some((pattern, name))
@@ -107,8 +111,7 @@ impl ResourceKind {
         let (is_topic, full) = (self.code == TOPIC.code, format!("{}{name}", self.prefix));
         match pattern {
             LITERAL if is_topic && name == WILDCARD => {
-                Err("a rule for all topics would also cover all queues, groups and transactional ids: \
-                     use a prefixed ACL, or `phalanx access allow` with the name '*'")
+                Ok(vec![AccessNames::Beginning(TOPIC_PREFIX.to_owned())])
             }
             _ if is_topic && check_name(name).is_err() => Err("the name is not valid"),
             LITERAL if name == WILDCARD => Ok(vec![AccessNames::Beginning(self.prefix.to_owned())]),
@@ -140,6 +143,11 @@ pub(crate) fn to_rules(acl: &Acl, namespace: &str) -> Result<(String, Vec<Access
     };
     let entry = entry_of(&acl.principal).ok_or("the principal must be User:NAME, User:* or Role:NAME")?;
     Ok((entry, names.into_iter().map(rule).collect()))
+}
+
+/// Whether older nodes would ignore the rules of this ACL.
+pub(crate) fn needs_level(acl: &Acl) -> bool {
+    operations::of(acl).is_some() || acl.kind == TOPIC.code && acl.name == WILDCARD
 }
 
 /// Refuses what Kafka refuses, too.
@@ -212,13 +220,37 @@ pub(crate) fn from_rule(entry: &str, rule: &AccessRule, namespace: &str) -> Vec<
     acls
 }
 
-/// The same without a denial of a topic's exact name, which leaves its partitions open.
-pub(crate) fn listed(entry: &str, rule: &AccessRule, namespace: &str) -> Vec<Acl> {
+/// The same for a cluster whose rules hold only for stored names, below feature level 10. There, a denial of
+/// a topic's exact name leaves its partitions open.
+pub(crate) fn from_stored_names(entry: &str, rule: &AccessRule, namespace: &str) -> Vec<Acl> {
     let mut acls = from_rule(entry, rule, namespace);
-    if rule.deny && matches!(rule.names, AccessNames::Exactly(_)) {
+    let (AccessNames::Exactly(written) | AccessNames::Beginning(written)) = &rule.names;
+    if rule.deny && matches!(rule.names, AccessNames::Exactly(_)) || written.starts_with(TOPIC_PREFIX) {
         acls.retain(|acl| acl.kind != TOPIC.code);
     }
     acls
+}
+
+/// The ACL of a rule that may name a group by its bare id, as `receive clerks` does. `rules` are all rules of
+/// the entry: `All` on a topic denies `receive` too, and is about no group.
+pub(crate) fn from_group_id(
+    entry: &str,
+    rules: &[AccessRule],
+    rule: &AccessRule,
+    namespace: &str,
+) -> Option<Acl> {
+    let (id, names, may_be_topic) = match &rule.names {
+        AccessNames::Exactly(id) => {
+            let partitions = AccessNames::Beginning(format!("{id}~"));
+            let has_twin = rules.iter().any(|other| other.deny && other.names == partitions);
+            (id, AccessNames::Exactly(format!("{GROUP_PREFIX}{id}")), has_twin)
+        }
+        AccessNames::Beginning(id) => (id, AccessNames::Beginning(format!("{GROUP_PREFIX}{id}")), true),
+    };
+    if !rule.actions.contains(&Receive) || check_name(id).is_err() || rule.deny && may_be_topic {
+        return None;
+    }
+    from_rule(entry, &AccessRule { actions: vec![Receive], names, ..rule.clone() }, namespace).pop()
 }
 
 /// The actions that go with an ACL, of which `own` is a rule.
@@ -297,8 +329,16 @@ mod tests {
     #[test]
     fn a_denial_is_listed_only_if_it_covers_the_partitions() {
         let (acl, rules) = all_of_a_topic(DENY);
-        assert_eq!(listed("user:a", &rules[0], "n"), [acl]);
-        assert_eq!(listed("user:a", &rules[1], "n"), []);
+        assert_eq!(from_stored_names("user:a", &rules[0], "n"), [acl]);
+        assert_eq!(from_stored_names("user:a", &rules[1], "n"), []);
+    }
+
+    #[test]
+    fn a_bare_name_is_a_group_unless_the_acl_of_a_topic_has_written_it() {
+        let (_, rules) = all_of_a_topic(DENY);
+        assert!(rules.iter().all(|rule| from_group_id("user:a", &rules, rule, "n").is_none()));
+        let acl = from_group_id("user:a", &rules[1..], &rules[1], "n").unwrap();
+        assert_eq!((acl.kind, acl.name.as_str(), acl.operation), (GROUP.code, "t", READ));
     }
 
     #[test]
@@ -333,6 +373,6 @@ mod tests {
             }
         }
         // Principals, then operations and names of each kind, and of those with rules of their own.
-        assert_eq!(accepted_count, 4 * (4 * 2 + 4 * 4 + 3 * 4 + 7 * 4));
+        assert_eq!(accepted_count, 4 * (4 * 3 + 4 * 4 + 3 * 4 + 7 * 4));
     }
 }

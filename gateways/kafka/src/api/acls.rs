@@ -5,11 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use phalanx_client::{Access, AccessAction, AccessRule, Error};
+use phalanx_gateway::Resource;
 
 use crate::acl::operations::{
     self, ALTER_GROUP_CONFIGS, CLUSTER, CLUSTER_NAME, Operation, READ_GROUP_CONFIGS,
 };
-use crate::acl::{self, ALTER, DESCRIBE, GROUP, TOPIC};
+use crate::acl::{self, ALTER, DESCRIBE, GROUP, GROUP_PREFIX, TOPIC};
 use crate::codec::ErrorCode;
 use crate::codec::messages::*;
 use crate::connection::Session;
@@ -64,8 +65,8 @@ async fn create_all(session: &Session, acls: &[Acl]) -> Result<(), Refusal> {
         if acl::check_form(acl).is_err() {
             continue;
         }
-        if operations::of(acl).is_some() && !gateway.level.has_reached(OPERATION_ACLS_LEVEL).await? {
-            return Err(none_stored("an operation of administration needs feature level 10"));
+        if acl::needs_level(acl) && !gateway.level.has_reached(OPERATION_ACLS_LEVEL).await? {
+            return Err(none_stored("the topic * and operations of administration need feature level 10"));
         }
         let (entry, rules) = acl::to_rules(acl, &gateway.settings.namespace).map_err(none_stored)?;
         by_entry.entry(entry).or_default().extend(rules);
@@ -150,20 +151,46 @@ async fn delete_one(session: &Session, acl: &Acl) -> Result<(), Refusal> {
         entry.rules.retain(|rule| !rule.actions.is_empty());
         Ok(())
     };
-    change(session, &name, remove).await.map(drop)
+    let before = change(session, &name, remove).await?;
+    if by_group_ids(session, &before).contains(acl)
+        && session.gateway.level.has_reached(OPERATION_ACLS_LEVEL).await?
+    {
+        return Err(invalid(
+            "a rule for this name also covers other objects: change it with `phalanx access`",
+        ));
+    }
+    Ok(())
 }
 
 async fn find(session: &Session, filter: &AclFilter) -> Result<Vec<Acl>, Refusal> {
     let (namespace, mut found) = (&session.gateway.settings.namespace, Vec::new());
-    for entry in entries(session).await? {
+    let all = entries(session).await?;
+    let knows_client_names = session.gateway.level.has_reached(OPERATION_ACLS_LEVEL).await?;
+    let acls_of = if knows_client_names { acl::from_rule } else { acl::from_stored_names };
+    for entry in all {
         let mut seen = BTreeSet::new();
-        let acls = entry.rules.iter().flat_map(|rule| acl::listed(&entry.name, rule, namespace));
-        found.extend(acls.filter(|acl| {
+        let acls = entry.rules.iter().flat_map(|rule| acls_of(&entry.name, rule, namespace));
+        let of_groups = if knows_client_names { by_group_ids(session, &entry) } else { Vec::new() };
+        found.extend(acls.chain(of_groups).filter(|acl| {
             acl::matches(filter, acl)
                 && seen.insert((acl.kind, acl.name.clone(), acl.pattern, acl.operation, acl.permission))
         }));
     }
     Ok(found)
+}
+
+/// The ACLs of those rules that name groups by their bare ids.
+fn by_group_ids(session: &Session, entry: &Access) -> Vec<Acl> {
+    let namespace = &session.gateway.settings.namespace;
+    let directory = session.gateway.callers.directory();
+    let acl_of = |rule: &AccessRule| {
+        let acl = acl::from_group_id(&entry.name, &entry.rules, rule, namespace)?;
+        let name = format!("{GROUP_PREFIX}{}", acl.name);
+        let group = Resource::Name { namespace, name: &name };
+        // An allowance is about the queue of that name, if there is one.
+        (rule.deny || directory.allows(&entry.name, AccessAction::Receive, group, None)).then_some(acl)
+    };
+    entry.rules.iter().filter_map(acl_of).collect()
 }
 
 /// Returns the entry as it was before. `edit` may run several times.

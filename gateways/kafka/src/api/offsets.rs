@@ -278,12 +278,9 @@ pub(crate) async fn delete(session: &Session, request: OffsetDeleteRequest) -> O
         let coordinator = session.gateway.coordinator().await?;
         let mut topics = Vec::new();
         for TopicPartitions { name, partitions } in request.topics {
-            let topic = session.topic(&name).await.map_err(topic_error);
-            let check = |index| match &topic {
-                Ok(topic) if topic.has(index) => ErrorCode::None,
-                Ok(_) => ErrorCode::UnknownTopicOrPartition,
-                Err(error) => *error,
-            };
+            let topic = session.topic(&name).await;
+            let check =
+                |index| code_of(session.log_of(&topic, index, AccessAction::Browse).map_err(topic_error));
             let partitions =
                 partitions.into_iter().map(|index| PartitionError { index, error: check(index) }).collect();
             topics.push(TopicErrors { name, partitions });

@@ -250,9 +250,57 @@ def test_an_acl_for_one_host_is_refused(nodes, admin):
     assert error_of(lambda: only(admin.create_acls([one_host]))) == KafkaError.INVALID_REQUEST
 
 
-def test_an_acl_to_read_all_topics_is_refused(nodes, admin):
-    all_topics = AclBinding("topic", "*", "literal", "User:reader", "*", "read", "allow")
-    assert error_of(lambda: only(admin.create_acls([all_topics]))) == KafkaError.INVALID_REQUEST
+def test_an_acl_for_all_topics_covers_no_queue_and_no_transactional_id(nodes, admin):
+    key = nodes.create_user("mirror", [])
+    mirror = nodes.config | sasl("PLAIN", *key)
+    acls = [
+        AclBinding("topic", "*", "literal", "User:mirror", "*", operation, "allow")
+        for operation in ["write", "create", "describe"]
+    ]
+    for created in admin.create_acls(acls).values():
+        created.result()
+    own = AdminClient(mirror)
+    only(own.create_topics([NewTopic("mirrored", 1)]))
+    assert produce(mirror, "mirrored", [{"value": "yes"}]) == [0]
+    nodes.ask("queue", "create", "private")
+    for name in ["private", "~kafka.transaction.any"]:
+        assert nodes.run("access", "check", "--as", "user:mirror", "send", name).returncode == 1
+    of_mirror = AclBindingFilter("any", None, "any", "User:mirror", None, "any", "any")
+    assert sorted(only(admin.delete_acls([of_mirror]))) == sorted(acls)
+    assert error_of_produce(mirror, "mirrored") == TOPIC_DENIED
+
+
+def test_a_denial_of_all_topics_covers_those_of_other_protocols(nodes, admin):
+    muted = nodes.config | sasl("PLAIN", *nodes.create_user("muted", [("allow", "send,browse", "plain")]))
+    nodes.ask("topic", "create", "plain", "--retain", "1h")
+    assert produce(muted, "plain", [{"value": "yes"}]) == [0]
+    only(admin.create_acls([AclBinding("topic", "*", "literal", "User:muted", "*", "write", "deny")]))
+    assert error_of_produce(muted, "plain") == TOPIC_DENIED
+
+
+def test_a_rule_with_the_name_of_a_topic_is_listed_and_deleted_as_an_acl(nodes, admin):
+    nodes.create_user("intern", [("deny", "browse", "secret")])
+    denial = AclBinding("topic", "secret", "literal", "User:intern", "*", "read", "deny")
+    of_intern = AclBindingFilter("any", None, "any", "User:intern", None, "any", "any")
+    assert admin.describe_acls(of_intern).result() == [denial]
+    assert only(admin.delete_acls([of_intern])) == [denial]
+    assert admin.describe_acls(of_intern).result() == []
+
+
+def test_the_rate_of_a_caller_counts_its_transactional_records(nodes, admin):
+    only(admin.create_topics([NewTopic("metered", 1)]))
+    key = nodes.create_user(
+        "metered", [("allow", "send", "metered~*"), ("allow", "send", "~kafka.transaction.metered")]
+    )
+    nodes.ask("access", "limit", "user:metered", "--rate", "10KiB")
+    producer = begin(nodes.config | sasl("PLAIN", *key), "metered")
+    start = time.monotonic()
+    for size_kib in [50, 1]:
+        producer.produce("metered", b"x" * 1024 * size_kib)
+        assert producer.flush(TIMEOUT_S) == 0
+    # The first record takes five seconds of the rate, of which one is free. A slow machine only adds to it.
+    assert time.monotonic() - start >= 4
+    producer.commit_transaction(TIMEOUT_S)
 
 
 def test_acls_can_name_the_anonymous_user_and_all_users(nodes, admin, reader):

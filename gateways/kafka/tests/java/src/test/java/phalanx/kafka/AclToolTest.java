@@ -14,6 +14,7 @@ import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.NewPartitions;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.admin.RecordsToDelete;
+import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.config.ConfigResource;
@@ -100,6 +101,24 @@ class AclToolTest {
             kim.createTopics(topic("ledger")).all().get();
             assertDenied(lou.deleteTopics(List.of("ledger")).all());
             assertDenied(settings(lou, ConfigResource.Type.TOPIC, "ledger"));
+        }
+    }
+
+    @Test
+    void deletingOffsetsNeedsTheRightToReadTheirTopic() throws Exception {
+        var grant = "AclCommand --add --allow-principal User:max ";
+        tools.succeeds(grant + "--producer --topic *");
+        tools.succeeds(grant + "--group tellers --operation All");
+        tools.succeeds(grant + "--topic open-till --operation Read");
+        var open = new TopicPartition("open-till", 0);
+        var closed = new TopicPartition("closed-till", 0);
+        try (var max = admin("max")) {
+            max.createTopics(topic(open.topic())).all().get();
+            max.createTopics(topic(closed.topic())).all().get();
+            max.alterConsumerGroupOffsets("tellers", Map.of(open, new OffsetAndMetadata(0))).all().get();
+            var deleted = max.deleteConsumerGroupOffsets("tellers", Set.of(open, closed));
+            deleted.partitionResult(open).get();
+            assertDenied(deleted.partitionResult(closed));
         }
     }
 
