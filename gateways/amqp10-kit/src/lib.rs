@@ -31,6 +31,7 @@ pub mod send;
 pub mod service_bus;
 pub mod service_bus_jms;
 pub mod sql;
+pub mod subscriber;
 pub mod topics;
 pub mod transactions;
 

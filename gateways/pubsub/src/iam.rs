@@ -145,9 +145,6 @@ pub(crate) fn check(policy: &Policy) -> Result<(), Status> {
 }
 
 fn is_granted(call: &Call, permission: &str, resource: Resource<'_>) -> bool {
-    if permission == "pubsub.topics.attachSubscription" {
-        return topics::may_subscribe(call, resource);
-    }
     action_of(permission).is_some_and(|action| call.allows(action, resource))
 }
 
@@ -159,6 +156,7 @@ fn action_of(permission: &str) -> Option<AccessAction> {
             Some(AccessAction::Observe)
         }
         "publish" => Some(AccessAction::Send),
+        "attachSubscription" => Some(AccessAction::Subscribe),
         "consume" => Some(AccessAction::Receive),
         "seek" => Some(AccessAction::Browse),
         "commit" | "rollback" => Some(AccessAction::Manage),

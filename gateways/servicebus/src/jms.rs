@@ -7,6 +7,7 @@ use phalanx_amqp10_wire::{Body, DeliveryState, Message as AmqpMessage, Value};
 use phalanx_client::{AccessAction, Message, Peeked, ReceivedMessage, ReturnReason};
 use phalanx_gateway_amqp10_kit::message::jms;
 use phalanx_gateway_amqp10_kit::service_bus_jms::{Answer, BusEntity, BusForm};
+use phalanx_gateway_amqp10_kit::subscriber::deciding_action;
 
 use crate::address::Address;
 use crate::entity::{self, Entity, EntityKind};
@@ -35,7 +36,13 @@ impl JmsEntity {
             let entity = Destination::of(scope, address).await?.entity;
             return Ok(Self { scope: scope.clone(), entity });
         }
-        let mut entity = entity::authorized(scope, address, action, "servicebus.Receive").await?;
+        let needed = match entity::resolve(scope, address).await {
+            Ok(found) if found.kind == EntityKind::Topic && action == AccessAction::Receive => {
+                deciding_action(scope, &found.name)
+            }
+            _ => action,
+        };
+        let mut entity = entity::authorized(scope, address, needed, "servicebus.Receive").await?;
         check_source(&entity)?;
         if action == AccessAction::Receive {
             receive::refuse_sessions(&entity)?;

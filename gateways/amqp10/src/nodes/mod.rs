@@ -12,6 +12,7 @@ use bytes::Bytes;
 use phalanx_client::{AccessAction, Client, Error as ClientError, QueueSettings};
 use phalanx_gateway_amqp10_kit::connection::Link;
 use phalanx_gateway_amqp10_kit::names::{self, Node};
+use phalanx_gateway_amqp10_kit::subscriber::deciding_action;
 use phalanx_gateway_amqp10_kit::topics::TREE;
 
 use crate::address::{Address, NodeKind};
@@ -54,8 +55,19 @@ pub(crate) fn client_for<'a>(
     names::client_for(&scope.state.callers, &scope.caller, &scope.namespace, uses)
 }
 
+/// Here and in the checks below, `Subscribe` stands for the right of a link whose source is a topic.
+pub(crate) fn allows(scope: &phalanx_gateway::Scope, action: AccessAction, name: &str) -> bool {
+    // One right may replace the other between the two questions, and a wrong refusal would drop a message.
+    (0..2).any(|_| scope.allows(action_of_link(scope, action, name), name))
+}
+
+fn action_of_link(scope: &phalanx_gateway::Scope, action: AccessAction, name: &str) -> AccessAction {
+    if action == AccessAction::Subscribe { deciding_action(scope, name) } else { action }
+}
+
 /// Only a refusal goes into the audit log.
 pub(crate) fn require(scope: &Scope, action: AccessAction, name: &str) -> Result<(), Error> {
+    let action = action_of_link(scope, action, name);
     if scope.allows(action, name) { Ok(()) } else { Ok(scope.require(action, name, OPERATION)?) }
 }
 
@@ -87,10 +99,10 @@ pub(crate) fn end_on_withdrawal(
                     scope
                         .state
                         .callers
-                        .wait_for_denial_of(&scope.caller, || !scope.allows(action, &name))
+                        .wait_for_denial_of(&scope.caller, || !allows(&scope, action, &name))
                         .await;
                 }
-                scope.state.callers.wait_for_denial_of(&scope.caller, || scope.allows(action, &name)).await;
+                scope.state.callers.wait_for_denial_of(&scope.caller, || allows(&scope, action, &name)).await;
             };
             tokio::select! {
                 () = link.ended() => {}

@@ -9,11 +9,11 @@ use phalanx_gateway_amqp10_kit::names::TEMPORARY_TREE;
 use phalanx_gateway_amqp10_kit::topics::{self, TREE};
 
 use super::stored::{Annotation, user_of};
-use crate::nodes::{require, require_while_attached};
+use crate::nodes::{self, require, require_while_attached};
 use crate::terminus::SourceQueue;
 use crate::{Error, Scope};
 
-/// The name on which a subscriber needs the right to receive. `carrier` is the topic of Phalanx.
+/// The name on which a subscriber needs its right. `carrier` is the topic of Phalanx.
 pub(super) fn rule_name(carrier: &str, topic: &str) -> Option<String> {
     match carrier {
         // Only its own connection gets this far.
@@ -46,7 +46,7 @@ pub(super) fn admit(
 ) -> Result<SourceQueue, Error> {
     let mut queue = SourceQueue { name: found.subscription.queue.clone(), ..SourceQueue::default() };
     if let Some(name) = rule_name_of(found, topic) {
-        require_while_attached(scope, link, AccessAction::Receive, &name)?;
+        require_while_attached(scope, link, AccessAction::Subscribe, &name)?;
     }
     let is_creator = is_creator(scope, found);
     if !is_creator {
@@ -58,10 +58,11 @@ pub(super) fn admit(
         queue.screen = Some(Arc::new(move |message: &mut Message| {
             let published =
                 if has_wildcards { topics::topic_string(&message.routing_key) } else { topic.clone() };
-            let allows = |topic: &str| scope.allows(AccessAction::Receive, &topics::rule_name(topic));
+            let allows =
+                |topic: &str| nodes::allows(&scope, AccessAction::Subscribe, &topics::rule_name(topic));
             let is_copy = has_wildcards && message.headers.contains_key(TOPIC_COPY);
-            let may_read =
-                allows(&published) && (!is_copy || scope.allows(AccessAction::Receive, &published));
+            let may_read = allows(&published)
+                && (!is_copy || nodes::allows(&scope, AccessAction::Subscribe, &published));
             // A guest must not drop the creator's messages. Nor must one whose link is about to be ended.
             let is_denied = is_creator && !may_read && allows(&topic);
             // Only this tells a subscriber the topic. MQ Light's client fails without it.

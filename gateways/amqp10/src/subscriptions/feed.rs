@@ -21,7 +21,7 @@ use phalanx_gateway_amqp10_kit::topics::{self, TREE};
 
 use super::stored::{Annotation, digest};
 use super::{Request, catalog};
-use crate::nodes::{end_on_withdrawal, require_while_attached};
+use crate::nodes::{allows, end_on_withdrawal, require_while_attached};
 use crate::{Error, Scope, State};
 
 /// From here on, a subscription can be forwarded to, and all publishers write [`TREE_KEY`].
@@ -51,15 +51,15 @@ pub(super) async fn ensure(
         return Ok(None);
     };
     let client = scope.own_client();
-    let is_granted = scope.allows(AccessAction::Receive, &entity);
+    let is_granted = allows(scope, AccessAction::Subscribe, &entity);
     let may_begin = is_granted && scope.state.level.has_reached(FEED_LEVEL).await?;
     if !may_begin && catalog::find(&client, &feed_name(found)).await?.is_none() {
         warn_of_missing_feed(found, &entity);
         // The feed may begin while this link is attached.
-        end_on_withdrawal(scope, link, AccessAction::Receive, &entity, is_granted);
+        end_on_withdrawal(scope, link, AccessAction::Subscribe, &entity, is_granted);
         return Ok(None);
     }
-    require_while_attached(scope, link, AccessAction::Receive, &entity)?;
+    require_while_attached(scope, link, AccessAction::Subscribe, &entity)?;
     Box::pin(create_or_update(&client, found, topic, &entity)).await?;
     Ok(catalog::find(&client, &feed_name(found)).await?)
 }
@@ -166,7 +166,7 @@ async fn create_for_creator(
     if catalog::find(&client, &feed_name(found)).await?.is_some() {
         return Ok(true);
     }
-    if !scope.allows(AccessAction::Receive, &entity) {
+    if !allows(&scope, AccessAction::Subscribe, &entity) {
         warn_of_missing_feed(found, &entity);
         return Ok(false);
     }

@@ -184,7 +184,7 @@ async fn carrier_of(scope: &Scope, topic: &str) -> Result<String, Error> {
         names.native_topic(&scope.namespace, topic).await?.unwrap_or_else(|| TREE.to_owned())
     };
     if let Some(name) = access::rule_name(&carrier, topic) {
-        require(scope, AccessAction::Receive, &name)?;
+        require(scope, AccessAction::Subscribe, &name)?;
     }
     if carrier == TREE {
         names.ensure_topic(&scope.namespace, TREE).await?;
@@ -226,7 +226,7 @@ async fn join(
     let client = scope.own_client();
     access::require_creator_or(scope, AccessAction::Receive, &found)?;
     if let Some(name) = access::rule_name_of(&found, &request.annotation.definition.topic) {
-        require(scope, AccessAction::Receive, &name)?;
+        require(scope, AccessAction::Subscribe, &name)?;
     }
     if !request.annotation.definition.shared {
         catalog::outwait_dead_consumer(&client, &found.subscription.name).await.map_err(explain)?;

@@ -10,7 +10,6 @@ pub(crate) use calls::{
     create_topic, delete_topic, get_topic, is_part, list_topics, read_deletable, update_topic,
 };
 use phalanx_client::{AccessAction, Client, Extended};
-use phalanx_gateway::Resource;
 use tonic::Status;
 
 use crate::lookups::REFRESH_WAIT;
@@ -18,9 +17,6 @@ use crate::names::TopicName;
 use crate::resource::annotations::{self, Annotated as _, SCHEMA_UID};
 use crate::resource::{check_access, unless_conflict, unless_missing};
 use crate::{Call, api};
-
-/// What a new subscription or snapshot takes on its topic, unless the caller manages that.
-const SUBSCRIBE_ACTIONS: [AccessAction; 2] = [AccessAction::Receive, AccessAction::Browse];
 
 /// A topic as the catalog has it.
 pub(crate) type Row = Extended<phalanx_client::Topic>;
@@ -62,19 +58,9 @@ pub(crate) async fn lookup_fresh(call: &Call, name: &TopicName) -> Result<Arc<To
     call.state.lookups.topics.get_fresh(name, || load(call, name)).await
 }
 
-/// Google's permission `topics.attachSubscription`.
-pub(crate) fn may_subscribe(call: &Call, topic: Resource<'_>) -> bool {
-    call.allows(AccessAction::Manage, topic)
-        || SUBSCRIBE_ACTIONS.into_iter().all(|action| call.allows(action, topic))
-}
-
 /// Refuses a subscriber before the gateway raises the topic's retention for it.
 pub(crate) fn check_may_subscribe(call: &Call, name: &TopicName) -> Result<(), Status> {
-    let topic = Resource::Name { namespace: call.state.settings.namespace(&name.project)?, name: &name.id };
-    if may_subscribe(call, topic) {
-        return Ok(());
-    }
-    SUBSCRIBE_ACTIONS.into_iter().try_for_each(|action| check_access(call, action, &name.project, &name.id))
+    check_access(call, AccessAction::Subscribe, &name.project, &name.id)
 }
 
 pub(crate) fn forget(call: &Call, name: &TopicName) {

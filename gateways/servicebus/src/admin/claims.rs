@@ -6,7 +6,6 @@ use phalanx_gateway::Resource;
 
 use super::Call;
 use super::route::{Collection, Route};
-use crate::address::EntityPath;
 use crate::{Error, Scope, entity};
 
 /// Whether the request may go on to its handler, which makes its own checks. Only a refusal is audited here.
@@ -25,11 +24,10 @@ pub(super) async fn admit(call: &Call, route: &Route) -> Result<bool, Error> {
     // A missing queue or topic is reported also without the claim.
     let is_missing = found.is_none() && path.subscription.is_none();
     let action = if is_read && is_missing { AccessAction::Observe } else { AccessAction::Manage };
-    let owner = match found {
-        None if path.subscription.is_some() => entity::find(scope, &EntityPath::new(&path.name)).await?,
-        found => found,
+    let name = match found {
+        Some(found) => found.name_to_manage(scope).to_owned(),
+        None => Box::pin(entity::name_to_manage_at(scope, path)).await?,
     };
-    let name = owner.map_or_else(|| path.name.to_lowercase(), |owner| owner.managed_name().to_owned());
     let operation = if is_read { "servicebus.GetEntity" } else { "servicebus.ChangeEntity" };
     Ok(scope.allows(action, &name) || scope.require(action, &name, operation).is_ok())
 }

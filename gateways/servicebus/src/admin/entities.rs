@@ -79,8 +79,8 @@ pub(super) fn get_namespace(call: &Call) -> Response<ResponseBody> {
     atom::entry_response(StatusCode::OK, &call.entry(&call.path, name, SystemTime::now(), info))
 }
 
-/// A caller without the right does not learn whether the entity exists. A subscription is managed through
-/// its topic, and observed through either. Only a refusal is audited here.
+/// A caller without the right does not learn whether the entity exists. A subscription is observed through
+/// its topic or itself. Only a refusal is audited here.
 pub(super) async fn read_allowed(
     call: &Call,
     path: &EntityPath,
@@ -93,9 +93,11 @@ pub(super) async fn read_allowed(
         None => (path.engine_name(), path.name.to_lowercase()),
     };
     let is_observing = action == AccessAction::Observe;
-    if !(scope.allows(action, &managed) || is_observing && scope.allows(action, &name)) {
+    let managed =
+        if is_observing { managed.as_str() } else { entity::name_to_manage(scope, &managed, &name) };
+    if !(scope.allows(action, managed) || is_observing && scope.allows(action, &name)) {
         let operation = if is_observing { "servicebus.GetEntity" } else { "servicebus.ChangeEntity" };
-        scope.require(action, &managed, operation)?;
+        scope.require(action, managed, operation)?;
     }
     found.ok_or_else(|| Error::not_found(path))
 }

@@ -8,7 +8,7 @@ use super::route::Paging;
 use super::{Call, Outcome, atom};
 use crate::Error;
 use crate::address::EntityPath;
-use crate::entity::Entity;
+use crate::entity::{Entity, admit_action};
 use crate::rules::{self, Rule};
 use crate::xml::Element;
 
@@ -29,12 +29,19 @@ pub(super) async fn get(call: &Call, path: &EntityPath, name: &str) -> Outcome {
 
 pub(super) async fn put(call: &Call, path: &EntityPath, name: &str) -> Outcome {
     let subscription = read_allowed(call, path, AccessAction::Manage).await?;
-    call.scope.require(AccessAction::Manage, subscription.managed_name(), "servicebus.PutRule")?;
+    call.scope.require(
+        AccessAction::Manage,
+        subscription.name_to_manage(&call.scope),
+        "servicebus.PutRule",
+    )?;
     let description = atom::content_of(call.request.body())?;
     if !description.name.eq_ignore_ascii_case("RuleDescription") {
         return Err(Error::argument(format!("A {:.64} cannot describe a rule.", description.name)));
     }
     let rule = Rule::from_xml(Some(name), &description)?;
+    if rule.has_action() {
+        admit_action(&call.scope, subscription.managed_name())?;
+    }
     if call.is_update() {
         rules::update(&call.scope, path, &rule).await?;
     } else {
@@ -45,7 +52,11 @@ pub(super) async fn put(call: &Call, path: &EntityPath, name: &str) -> Outcome {
 
 pub(super) async fn delete(call: &Call, path: &EntityPath, name: &str) -> Outcome {
     let subscription = read_allowed(call, path, AccessAction::Manage).await?;
-    call.scope.require(AccessAction::Manage, subscription.managed_name(), "servicebus.DeleteRule")?;
+    call.scope.require(
+        AccessAction::Manage,
+        subscription.name_to_manage(&call.scope),
+        "servicebus.DeleteRule",
+    )?;
     rules::remove(&call.scope, path, name).await?;
     Ok(atom::empty_response())
 }

@@ -1,14 +1,14 @@
 //! Creates, updates and deletes entities.
 //!
-//! The caller needs the right to manage the queue or topic, and to send to what it forwards to. The gateway
+//! The caller needs the right to manage the entity, and to send to what it forwards to. The gateway
 //! then acts in its own name, because the engine would also ask for rights on the dead-letter queue.
 
 use futures::future::BoxFuture;
 use phalanx_client::{AccessAction, Annotations, Error as ClientError};
 
 use super::{
-    Definition, EngineSettings, Entity, EntityKind, Properties, TargetRules, authorization, dead_letter,
-    find, forget, read,
+    Definition, EngineSettings, Entity, EntityKind, Properties, TargetRules, admit_action, authorization,
+    dead_letter, find, forget, name_to_manage, read,
 };
 use crate::address::EntityPath;
 use crate::{Condition, Error, Scope, rules};
@@ -123,14 +123,18 @@ pub(crate) async fn save(scope: &Scope, entity: Entity) -> Saved {
 async fn admit_creation(scope: &Scope, path: &EntityPath) -> Result<(String, String), Error> {
     let known = find(scope, &EntityPath::new(&path.name)).await?;
     let managed = known.as_ref().map_or_else(|| path.name.to_lowercase(), |known| known.name.clone());
-    scope.require(AccessAction::Manage, &managed, "servicebus.CreateEntity")?;
+    let name = match &path.subscription {
+        Some(own) => format!("{managed}/{}", own.to_lowercase()),
+        None => managed.clone(),
+    };
+    if path.subscription.is_some() && scope.denies(AccessAction::Subscribe, &managed) {
+        scope.require(AccessAction::Subscribe, &managed, "servicebus.CreateEntity")?;
+    }
+    scope.require(AccessAction::Manage, name_to_manage(scope, &managed, &name), "servicebus.CreateEntity")?;
     require_level(scope).await?;
-    let (topic, name) = match (&path.subscription, known.map(|known| known.kind)) {
-        (None, None) => (String::new(), managed),
-        (Some(own), Some(EntityKind::Topic)) if find(scope, path).await?.is_none() => {
-            let name = format!("{managed}/{}", own.to_lowercase());
-            (managed, name)
-        }
+    let topic = match (&path.subscription, known.map(|known| known.kind)) {
+        (None, None) => String::new(),
+        (Some(_), Some(EntityKind::Topic)) if find(scope, path).await?.is_none() => managed,
         (None, Some(_)) | (Some(_), Some(EntityKind::Topic)) => return Err(already_exists(path)),
         (Some(_), _) => return Err(Error::not_found(&path.name)),
     };
@@ -142,7 +146,7 @@ async fn admit_creation(scope: &Scope, path: &EntityPath) -> Result<(String, Str
 }
 
 async fn try_update(scope: &Scope, definition: &Definition, mut entity: Entity) -> Saved {
-    scope.require(AccessAction::Manage, entity.managed_name(), "servicebus.UpdateEntity")?;
+    scope.require(AccessAction::Manage, entity.name_to_manage(scope), "servicebus.UpdateEntity")?;
     if entity.kind != definition.kind {
         return Err(Error::argument(format!("'{}' is a {}.", definition.path, entity.kind.noun())));
     }
@@ -189,6 +193,9 @@ async fn complete(
     annotations.extend(definition.annotations.clone());
     if let EngineSettings::Subscription(subscription) = settings {
         if let Some(filter) = &definition.filter {
+            if rules::may_have_action(filter, &definition.annotations) {
+                admit_action(scope, name.rsplit_once('/').map_or(name, |(topic, _)| topic))?;
+            }
             subscription.filter.clone_from(filter);
         }
         rules::set_options(scope, &mut subscription.base.filter, annotations, properties).await?;

@@ -19,7 +19,7 @@ use std::time::SystemTime;
 
 use phalanx_client::{Annotations, Extended, QueueSettings, SubscriptionSettings, TopicSettings};
 
-pub(crate) use access::authorized;
+pub(crate) use access::{admit_action, authorized, name_to_manage, name_to_manage_at};
 pub(crate) use authorization::{AuthorizationRule, Right, authorization_rules};
 pub(crate) use change::{admit_target, create, delete, require_level, save, update};
 pub(crate) use dead_letter::{DEAD_LETTER_SUFFIX, SOURCE_ANNOTATION, with_dead_letter_queue};
@@ -88,7 +88,7 @@ impl Entity {
         self.name.rsplit_once('/').filter(|_| self.kind == EntityKind::Subscription)
     }
 
-    /// The name on which a caller needs the right to manage it. For a subscription that is its topic.
+    /// The name of the queue or topic. For a subscription that is its topic.
     pub(crate) fn managed_name(&self) -> &str {
         self.topic_and_subscription().map_or(&self.name, |(topic, _)| topic)
     }

@@ -62,7 +62,7 @@ pub(super) async fn plan<'a>(
     let mut definition = named(declared)?;
     let (kind, path) = (definition.kind, definition.path.clone());
     let managed = native_name(&scope, &path.name).await?;
-    viewer.require(AccessAction::Manage, &managed)?;
+    viewer.require(AccessAction::Manage, &Box::pin(entity::name_to_manage_at(&scope, &path)).await?)?;
     entity::require_level(&scope).await?;
     let existing = entity::find(&scope, &path).await?;
     if let Some(other) = existing.as_ref().filter(|existing| existing.kind != kind) {

@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) use change::{RuleLocks, add, remove, update};
 pub(crate) use management::{add_rule, adds_action, enumerate_rules, remove_rule};
 pub(crate) use spec::{from_spec, summary, to_spec, to_table, type_name_of};
-pub(crate) use stored::{fails_silently, list, set_options, store};
+pub(crate) use stored::{fails_silently, list, may_have_action, set_options, store};
 
 use crate::Error;
 use property::Property;
@@ -104,6 +104,10 @@ impl Rule {
     /// Names are compared in any case.
     pub(crate) fn is_named(&self, name: &str) -> bool {
         self.name.to_lowercase() == name.to_lowercase()
+    }
+
+    pub(crate) fn has_action(&self) -> bool {
+        self.action.is_some()
     }
 
     pub(crate) fn is_correlation(&self) -> bool {

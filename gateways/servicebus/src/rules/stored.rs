@@ -79,6 +79,12 @@ pub(super) fn load(filter: &str, annotations: &Annotations, created_ms: u64) -> 
     vec![Rule { name: DEFAULT_NAME.to_owned(), created_ms, filter, action: None }]
 }
 
+/// Whether a filter that [`store`] has returned may have an action. One of another protocol may.
+pub(crate) fn may_have_action(filter: &str, annotations: &Annotations) -> bool {
+    let rules = load(filter, annotations, 0);
+    rules.iter().any(|rule| rule.has_action() || matches!(rule.filter, RuleFilter::Native(_)))
+}
+
 fn decode(annotation: &[u8]) -> io::Result<StoredRules> {
     let mut json = Vec::new();
     GzDecoder::new(annotation).take(JSON_BYTES_MAX as u64).read_to_end(&mut json)?;

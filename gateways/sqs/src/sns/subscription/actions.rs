@@ -82,7 +82,7 @@ pub(in crate::sns) async fn set_attributes(call: &Call, mut input: Input) -> Res
 }
 
 /// A subscription is for its subscriber to change, and for those who manage the topic.
-fn require_owner(
+pub(super) fn require_owner(
     call: &Call,
     topic: &TopicAddress,
     subscription: &Subscription,
@@ -90,8 +90,8 @@ fn require_owner(
 ) -> Result<(), ApiError> {
     let is_own = subscription.subscriber.as_deref()
         == call.caller.as_deref().map(phalanx_client::subject::name)
-        && call.may(AccessAction::Receive, &topic.client, &topic.name);
-    let action = if is_own { AccessAction::Receive } else { AccessAction::Manage };
+        && call.may(AccessAction::Subscribe, &topic.client, &topic.name);
+    let action = if is_own { AccessAction::Subscribe } else { AccessAction::Manage };
     call.require(action, &topic.client, &topic.name, operation)
 }
 

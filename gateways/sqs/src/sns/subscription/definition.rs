@@ -48,7 +48,12 @@ pub(crate) async fn plan(
     let arn = arn.ok_or_else(|| invalid("TopicArn is of another topic or namespace"))?;
     let arn = Arn { resource: topic_name.to_owned(), ..arn };
     let topic = topic_of_arn(&call, arn.clone()).await?;
-    viewer.require(AccessAction::Manage, &topic.name)?;
+    let action = if current.is_some() && viewer.allows(AccessAction::Manage, &topic.name) {
+        AccessAction::Manage
+    } else {
+        AccessAction::Subscribe
+    };
+    viewer.require(action, &topic.name)?;
     let endpoint = given.text("Endpoint")?.unwrap_or_else(|| endpoint_of(&call, own));
     let request = json!({
         "TopicArn": arn.to_string(),
@@ -73,6 +78,9 @@ pub(crate) async fn plan(
     let Some(stored) = store.get_record(&topic.name, &wanted.id).await? else {
         return Err(ObjectError::Conflict("its password cannot change: delete it first".to_owned()));
     };
+    if action != AccessAction::Manage {
+        super::actions::require_owner(&call, &topic, &stored, "sns.SetSubscriptionAttributes")?;
+    }
     let changed = changed_keys(current, &spec(&call, &usual_arn, &wanted));
     let write = async move {
         // In one step, because a filter policy may be valid only with its scope.

@@ -31,9 +31,7 @@ pub(super) const NAME_ID_CHARS: usize = 12;
 
 pub(in crate::sns) async fn subscribe(call: &Call, mut input: Input) -> Result<Answer, ApiError> {
     let topic = topic_address(call, &mut input, "TopicArn").await?;
-    let may_manage = call.may(AccessAction::Manage, &topic.client, &topic.name);
-    let action = if may_manage { AccessAction::Manage } else { AccessAction::Receive };
-    call.require(action, &topic.client, &topic.name, "sns.Subscribe")?;
+    call.require(AccessAction::Subscribe, &topic.client, &topic.name, "sns.Subscribe")?;
     let wanted = read(call, &topic, &mut input).await?;
     let wants_arn =
         input.text("ReturnSubscriptionArn")?.is_some_and(|flag| flag.eq_ignore_ascii_case("true"));
