@@ -39,6 +39,7 @@ class GatewayCluster(TlsCluster):
         self._keys = dict(keys)
         # No node listens yet, so the ports that the harness has chosen still look free.
         taken = {*self.client_ports.values(), *self.peer_ports.values(), *self.admin_ports.values()}
+        taken |= {*self.gateway_ports.values()}
         listeners = [(gateway, node) for gateway in GATEWAYS for node in self.nodes]
         free = set(free_ports(len(taken) + len(listeners))) - taken
         self._ports = dict(zip(listeners, free))
@@ -127,20 +128,24 @@ class RabbitMq(PasswordClient):
             self.channel.basic_ack(tag)
 
 
+def kafka_settings(nodes, credentials):
+    return {
+        "bootstrap.servers": nodes.address("kafka"),
+        "broker.address.family": "v4",
+        "security.protocol": "SASL_SSL",
+        "ssl.ca.location": str(nodes.authority),
+        "sasl.mechanism": "SCRAM-SHA-256",
+        "sasl.username": credentials.name,
+        "sasl.password": credentials.secret,
+    }
+
+
 class Kafka(Client):
     name = "kafka"
     patterns = ("~kafka.group.kafka",)
 
     def connect(self):
-        self.settings = {
-            "bootstrap.servers": self.nodes.address("kafka"),
-            "broker.address.family": "v4",
-            "security.protocol": "SASL_SSL",
-            "ssl.ca.location": str(self.nodes.authority),
-            "sasl.mechanism": "SCRAM-SHA-256",
-            "sasl.username": self.credentials.name,
-            "sasl.password": self.credentials.secret,
-        }
+        self.settings = kafka_settings(self.nodes, self.credentials)
         self.producer = confluent_kafka.Producer(self.settings | {"enable.idempotence": True})
         self.callback(self.producer.close)
         self.callback(self.producer.purge)
@@ -178,13 +183,16 @@ class Sqs(Client):
     name = "sqs"
 
     def connect(self):
+        self.sqs = self.open("sqs")
+        self.sns = self.open("sns")
+        self.url = f"{self.sqs.meta.endpoint_url}/000000000000/{self.name}"
+
+    def open(self, service, region="us-east-1"):
         endpoint = f"https://{self.nodes.address('sqs')}"
-        session = boto3.Session(*self.credentials, region_name="us-east-1")
+        session = boto3.Session(*self.credentials, region_name=region)
         config = botocore.config.Config(retries={"total_max_attempts": 1}, defaults_mode="legacy", proxies={})
         options = {"endpoint_url": endpoint, "verify": str(self.nodes.authority), "config": config}
-        self.sqs = self.enter_context(closing(session.client("sqs", **options)))
-        self.sns = self.enter_context(closing(session.client("sns", **options)))
-        self.url = f"{endpoint}/000000000000/{self.name}"
+        return self.enter_context(closing(session.client(service, **options)))
 
     def create(self):
         self.sqs.create_queue(QueueName=self.name)
