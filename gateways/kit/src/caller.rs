@@ -199,8 +199,8 @@ impl Callers {
     /// Waits until the caller's rate has room, and counts bytes that [`Self::own`] is about to send for it.
     /// A node counts only what is sent in the caller's name.
     pub async fn throttle(&self, caller: &Caller, bytes: usize) {
-        let Some(name) = &caller.name else { return };
-        while let Some(delay) = self.directory.count_sent(name, bytes) {
+        let Some(name) = caller.current().name.clone() else { return };
+        while let Some(delay) = self.directory.count_sent(&name, bytes) {
             tokio::time::sleep(delay).await;
         }
     }
