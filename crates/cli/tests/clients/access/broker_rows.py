@@ -233,6 +233,8 @@ class Kafka(Protocol, protocols.Client):
 
     @operation("`DeleteRecords`", "manage payroll#")
     def delete_records(self):
+        # librdkafka reports a topic that it may not see as one without leaders.
+        self.describe()
         only(self.admin.delete_records(self.at(1)))
 
     @operation("`DeleteTopics`", "manage payroll#")
