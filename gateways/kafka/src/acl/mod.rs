@@ -232,7 +232,7 @@ pub(crate) fn from_stored_names(entry: &str, rule: &AccessRule, namespace: &str)
 }
 
 /// The ACL of a rule that may name a group by its bare id, as `receive clerks` does. `rules` are all rules of
-/// the entry: `All` on a topic denies `receive` too, and must read back as itself alone.
+/// the entry: `All` on a topic denies `receive` too, and is about no group.
 pub(crate) fn from_group_id(
     entry: &str,
     rules: &[AccessRule],
@@ -246,8 +246,7 @@ pub(crate) fn from_group_id(
             (id, AccessNames::Exactly(format!("{GROUP_PREFIX}{id}")), has_twin)
         }
         AccessNames::Beginning(id) => {
-            let is_all = ALL_ACTIONS.iter().all(|action| rule.actions.contains(action));
-            (id, AccessNames::Beginning(format!("{GROUP_PREFIX}{id}")), is_all)
+            (id, AccessNames::Beginning(format!("{GROUP_PREFIX}{id}")), rule.actions.contains(&Browse))
         }
     };
     if !rule.actions.contains(&Receive) || check_name(id).is_err() || rule.deny && may_be_topic {
