@@ -137,12 +137,12 @@ def _kafka_settings(nodes: SingleSignOnCluster, mechanism: str) -> dict[str, str
 
 #: What the exception of each says if the token is not valid.
 INVALID = {
-    native: "token",
+    native: "token is not valid",
     kafka: "Authentication failed",
     amqp091: "Login was refused",
     management: "401",
     amqp10: "Authentication failed",
-    service_bus: "authentication failed|InvalidToken",
+    service_bus: "ServiceBusAuthenticationError",
     service_bus_http: "401",
     pubsub: "401",
     pubsub_http: "401",

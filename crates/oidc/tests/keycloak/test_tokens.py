@@ -2,6 +2,7 @@
 
 import base64
 import json
+import re
 import time
 import uuid
 
@@ -36,18 +37,20 @@ def signed_by_stranger(text):
     return f"{text}.{encode(key.sign(text.encode(), padding.PKCS1v15(), hashes.SHA256()))}"
 
 
-def gets_in(send, nodes, token):
+def failure_of(send, nodes, token):
+    """Empty if the message was sent."""
     try:
         send(nodes, token)
-    except Exception:
-        return False
-    return True
+    except Exception as error:
+        return f"{type(error).__name__}: {error}"
+    return ""
 
 
 @pytest.fixture(scope="module", autouse=True)
 def shop(nodes, keycloak):
     keycloak.create_service("shop", "sales")
     nodes.allow_group("sales", "send,manage", "orders*")
+    nodes.allow_group("staff", "send", "canteen")
     nodes.ask("queue", "create", QUEUE)
     senders.create_kafka_topics(nodes, senders.KAFKA_TOPIC)
     senders.request("PUT", f"{nodes.address('pubsub')}/v1/{senders.PUBSUB_TOPIC}", keycloak.token("shop"), {})
@@ -88,18 +91,16 @@ def test_a_token_with_many_groups_fits(nodes, large_token, send):
 @each_protocol
 @pytest.mark.parametrize("fault", ["expired", "other audience", "unsigned", "other key"])
 def test_a_bad_token_is_refused(nodes, bad_tokens, fault, send):
-    with pytest.raises(Exception, match=INVALID[send]):
-        send(nodes, bad_tokens[fault])
+    assert INVALID[send] in failure_of(send, nodes, bad_tokens[fault])
 
 
 @each_protocol
 def test_the_next_token_lacks_a_group_that_was_taken_away(nodes, keycloak, send):
     name = f"leaver-{send.__name__}"
-    keycloak.create_service(name, "sales")
+    keycloak.create_service(name, "sales", "staff")
     send(nodes, keycloak.token(name))
     keycloak.leave(name, "sales")
-    with pytest.raises(Exception, match=DENIED):
-        send(nodes, keycloak.token(name))
+    assert re.search(DENIED, failure_of(send, nodes, keycloak.token(name)))
 
 
 def test_a_key_counts_while_the_issuer_publishes_it(nodes, keycloak):
@@ -108,11 +109,11 @@ def test_a_key_counts_while_the_issuer_publishes_it(nodes, keycloak):
     new = keycloak.token("shop")
     assert part_of(old, 0)["kid"] != part_of(new, 0)["kid"]
     for send in INVALID:
-        wait_until("the new key is known", lambda send=send: gets_in(send, nodes, new))
+        wait_until("the new key is known", lambda send=send: not failure_of(send, nodes, new))
         send(nodes, old)
     keycloak.admin("DELETE", old_key)
     for send in INVALID:
-        wait_until("the old key is forgotten", lambda send=send: not gets_in(send, nodes, old))
+        wait_until("the old key is forgotten", lambda send=send: failure_of(send, nodes, old))
         send(nodes, new)
 
 
@@ -122,7 +123,7 @@ def test_a_stopped_issuer_ends_no_session_and_lets_nobody_in(nodes, keycloak):
     with senders.connect_pika(nodes, token) as connection, keycloak.stopped():
         wait_until("the nodes miss the issuer", lambda: "issuer_unreachable" in nodes.run("check").stdout)
         for send in INVALID:
-            assert not gets_in(send, nodes, forged), send.__name__
+            assert failure_of(send, nodes, forged), send.__name__
             send(nodes, token)
         channel = connection.channel()
         channel.confirm_delivery()
