@@ -223,9 +223,8 @@ impl Forwarder<'_> {
         }
         let mut copies = Vec::new();
         let is_checked = route.delay.is_some() && route.queues.iter().all(|name| rule.allows(name));
-        if let Some(delay) =
-            Delay::take_from(self.host, &mut route, rule.declared_by.as_deref(), is_checked).await?
-        {
+        let author = rule.declared_by.as_deref();
+        if let Some(delay) = Delay::take_from(self.host, &mut route, author, is_checked).await? {
             let message = delay.waiting(message.clone());
             copies.push(Outgoing { namespace: None, queue: DELAY_QUEUE.into(), message });
         }
