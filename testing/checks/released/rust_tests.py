@@ -66,7 +66,8 @@ def _build(release: str, corrections: list[Correction]) -> str:
 
 
 def _changed_files(source: Path, corrections: list[Correction]) -> dict[str, str]:
-    paths = (source / PACKAGE / "tests/it").rglob("*.rs")
+    paths = list((source / PACKAGE / "tests/it").rglob("*.rs"))
+    paths += [source / each.file for each in corrections if each.file.endswith(".rs")]
     files = {str(path.relative_to(source)): path.read_text() for path in paths}
     for correction in (each for each in corrections if each.file in files):
         # Both forms are compiled, so that one build can also show that each exception is still needed.
