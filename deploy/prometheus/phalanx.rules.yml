@@ -71,6 +71,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has a damaged checkpoint, and no other replica can give a copy"
 
+      - alert: PhalanxTlsFileWrong
+        expr: phalanx_tls_failures > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has an unusable or overdue certificate or revocation list"
+
       - alert: PhalanxDamageFound
         expr: increase(phalanx_damage_found_total[1h]) > 0
         labels: {severity: warning}

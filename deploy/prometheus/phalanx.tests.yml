@@ -72,6 +72,18 @@ tests:
           - exp_labels: {severity: warning, job: phalanx, instance: a, kind: disk_hangs}
             exp_annotations: {summary: "a: its disk hangs"}
 
+  - name: a wrong file of TLS is reported, but not the moment of its renewal
+    interval: 1m
+    input_series:
+      - {series: 'phalanx_tls_failures{job="phalanx", instance="a"}', values: "1x10"}
+      - {series: 'phalanx_tls_failures{job="phalanx", instance="b"}', values: "0x9 1"}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: PhalanxTlsFileWrong
+        exp_alerts:
+          - exp_labels: {severity: warning, job: phalanx, instance: a}
+            exp_annotations: {summary: "a has an unusable or overdue certificate or revocation list"}
+
   - name: damage is reported for an hour, although it was repaired at once
     interval: 1m
     input_series:

@@ -21,6 +21,7 @@ use phalanx_state_machine::ids::{NodeId, RaftGroupId, ReplicaId};
 
 use crate::auth::access::AccessControl;
 use crate::net::peers::Peers;
+use crate::net::tls::Tls;
 use crate::platform::disk_monitor::DiskMonitor;
 use crate::replica::Replica;
 use crate::replica::reported_conditions::ReportedConditions;
@@ -36,6 +37,7 @@ pub struct NodeHealth {
     peers: Arc<Peers>,
     disk_monitor: Arc<DiskMonitor>,
     access: Arc<AccessControl>,
+    tls: Option<Arc<Tls>>,
     history: Mutex<History>,
 }
 
@@ -58,9 +60,10 @@ impl NodeHealth {
         peers: Arc<Peers>,
         disk_monitor: Arc<DiskMonitor>,
         access: Arc<AccessControl>,
+        tls: Option<Arc<Tls>>,
         reported: Arc<ReportedConditions>,
     ) -> Self {
-        Self { reported, node, peers, disk_monitor, access, history: Mutex::default() }
+        Self { reported, node, peers, disk_monitor, access, tls, history: Mutex::default() }
     }
 
     /// Records that the node has opened its replicas, and applied what was committed before its start.
@@ -149,6 +152,12 @@ impl NodeHealth {
         is_any_low && !is_majority(replica, |node| self.has_space(node))
     }
 
+    /// What is wrong with the files of `[tls]`.
+    #[must_use]
+    pub fn tls_failures(&self) -> Vec<String> {
+        self.tls.as_deref().map(Tls::failures).unwrap_or_default()
+    }
+
     /// All conditions but that of the start.
     fn lasting_conditions(&self, replicas: &[Arc<Replica>]) -> Vec<NodeCondition> {
         let hosted = self.peers.groups_on(self.node);
@@ -172,6 +181,7 @@ impl NodeHealth {
             self.space_condition(),
             clock.and_then(|clock| NodeCondition::of_clock(clock.ahead_ms)),
             self.issuer_condition(),
+            self.tls_condition(),
         ];
         of_node.into_iter().flatten().chain(of_replicas).collect()
     }
@@ -198,6 +208,11 @@ impl NodeHealth {
     fn issuer_condition(&self) -> Option<NodeCondition> {
         let why = self.access.issuer_failure()?;
         Some(NodeCondition::of_node(ConditionKind::IssuerUnreachable).with_details(&why))
+    }
+
+    fn tls_condition(&self) -> Option<NodeCondition> {
+        let failures = self.tls_failures().join("; ");
+        (!failures.is_empty()).then(|| NodeCondition::of_node(ConditionKind::Other).with_details(&failures))
     }
 
     fn space_condition(&self) -> Option<NodeCondition> {

@@ -5,10 +5,12 @@
 //! a certificate for that of a peer. A client whose certificate has expired or is revoked can connect, but
 //! each of its calls is answered with that error. Files that cannot be used never replace those that work.
 
+mod reread;
+
 use std::fmt::Display;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Once, Weak};
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use futures::StreamExt as _;
@@ -41,7 +43,7 @@ use crate::net::tls_verifier::{
     parse_certificates,
 };
 use crate::net::transport::{AcceptedConnection, BoundListener};
-use crate::platform::reread_timer::{REREAD_INTERVAL, RereadTimer};
+use crate::platform::reread_timer::RereadTimer;
 
 /// The DNS name in the certificate of every node, and of nobody else. Nodes check this name, not that of a
 /// host, so that they may move.
@@ -92,8 +94,10 @@ pub struct Tls {
     loaded: Mutex<LoadedFiles>,
     gateway_certificate: Option<Arc<GatewayCertificate>>,
     crls: Option<watch::Sender<CrlSet>>,
-    /// The first listener starts the task that follows `tls.crl`.
-    crl_task: Once,
+    /// The first listener starts the task that follows the files.
+    reread_task: Once,
+    /// What that task has found wrong at its last look.
+    failures: Mutex<Vec<String>>,
     reread_timer: RereadTimer,
     failed_handshakes: LogLimit,
 }
@@ -147,7 +151,8 @@ impl Tls {
             loaded,
             gateway_certificate,
             crls,
-            crl_task: Once::new(),
+            reread_task: Once::new(),
+            failures: Mutex::default(),
             reread_timer: RereadTimer::start(),
             failed_handshakes: LogLimit::with_burst(1),
         })))
@@ -173,75 +178,14 @@ impl Tls {
     /// What new connections use.
     async fn configs(&self) -> TlsConfigs {
         if self.reread_timer.is_due() {
+            // `follow_files` reports the failures.
             self.reread_certificates().await;
         }
         self.loaded.lock().configs.clone()
     }
 
-    async fn reread_certificates(&self) {
-        if let Err(error) = self.reread().await {
-            tracing::error!(%error, "the certificates in use are kept");
-        }
-        if let Some(gateways) = &self.gateway_certificate
-            && let Err(error) = gateways.reread(&self.section).await
-        {
-            tracing::error!(%error, "the gateways' certificate in use is kept");
-        }
-    }
-
-    /// Rereads the revocation lists by the clock, since open connections must end even if nobody connects.
-    async fn follow_crls(weak: Weak<Self>) {
-        loop {
-            tokio::time::sleep(REREAD_INTERVAL).await;
-            let Some(tls) = weak.upgrade() else { return };
-            let Some(crls) = &tls.crls else { return };
-            // First, because a list may come with its CA, or with the successor of a certificate in it.
-            tls.reread_certificates().await;
-            if let Err(why) = tls.reread_crls(crls).await {
-                let error = TlsError::new("tls.crl", &tls.section.crl, &why);
-                tracing::error!(%error, "the revocation lists in use are kept");
-            }
-            if crls.borrow().is_overdue() {
-                tracing::warn!("tls.crl is past its next update: it still holds, but may lack revocations");
-            }
-            let own = tls.loaded.lock().files.chain();
-            if tls.is_revoked(&own) {
-                tracing::error!("tls.certificate: {OWN_REVOKED}");
-            }
-        }
-    }
-
-    async fn reread_crls(&self, crls: &watch::Sender<CrlSet>) -> Result<(), String> {
-        let pem = tokio::fs::read(&self.section.crl).await.map_err(|error| error.to_string())?;
-        let authorities = self.loaded.lock().files.authorities();
-        let successor = crls.borrow().successor(pem, authorities)?;
-        if let Some(successor) = successor {
-            crls.send_replace(successor);
-            tracing::info!("new revocation lists are in use");
-        }
-        Ok(())
-    }
-
     fn is_revoked(&self, chain: &[CertificateDer<'_>]) -> bool {
         self.crls.as_ref().is_some_and(|crls| crls.borrow().revokes(chain))
-    }
-
-    /// Uses new files if they are valid and fit together. Existing connections are left alone.
-    async fn reread(&self) -> Result<(), TlsError> {
-        let TlsSection { ca, certificate, key, .. } = &self.section;
-        let read = tokio::join!(tokio::fs::read(ca), tokio::fs::read(certificate), tokio::fs::read(key));
-        let files = Files::from_results(&self.section, read.into())?;
-        if files != self.loaded.lock().files {
-            if self.is_revoked(&files.chain()) {
-                return Err(TlsError::new("tls.certificate", certificate, &OWN_REVOKED));
-            }
-            let mut configs = files.configs(&self.section, self.asks_clients)?;
-            configs.show_on_gateways(self.gateway_certificate.as_ref());
-            let mut loaded = self.loaded.lock();
-            (loaded.files, loaded.configs) = (files, configs);
-            tracing::info!("new certificates are in use");
-        }
-        Ok(())
     }
 
     /// Adds a TLS handshake before each connection of a listener. A refused certificate is a failed login.
@@ -252,11 +196,9 @@ impl Tls {
         listener_kind: ListenerKind,
         audit: Arc<Audit>,
     ) -> BoundListener {
-        if self.crls.is_some() {
-            self.crl_task.call_once(|| {
-                tokio::spawn(Self::follow_crls(Arc::downgrade(&self)));
-            });
-        }
+        self.reread_task.call_once(|| {
+            tokio::spawn(Self::follow_files(Arc::downgrade(&self)));
+        });
         let handshakes = bound.incoming.map(move |accepted| {
             let (tls, audit) = (Arc::clone(&self), Arc::clone(&audit));
             async move { tls.handshake(accepted?, listener_kind, &audit).await }

@@ -394,6 +394,7 @@ async fn open_catalog(
             Arc::clone(&manager.peers),
             Arc::clone(&disk_monitor),
             Arc::clone(&platform.access),
+            platform.tls.clone(),
             reported,
         ),
         disk_monitor,

@@ -6,9 +6,12 @@ use std::sync::Arc;
 
 use futures::StreamExt as _;
 use phalanx_client::QueueSettings;
+use phalanx_proto::v1::StatusRequest;
+use phalanx_proto::v1::cluster_client::ClusterClient;
+use phalanx_raft::{ConnectionPurpose, Dialer as _};
 use phalanx_server::config::TlsSection;
 use phalanx_server::net::tcp::TcpListen;
-use phalanx_server::net::tls::{ListenerKind, NODE_NAME, Tls};
+use phalanx_server::net::tls::{ListenerKind, NODE_NAME, Tls, TlsDialer};
 use phalanx_server::net::transport::Listen as _;
 use rcgen::{CertificateRevocationListParams, KeyIdMethod, RevokedCertParams, SerialNumber, date_time_ymd};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -175,4 +178,22 @@ async fn a_revoked_client_is_told_why_and_nodes_outlive_the_revocation_of_their_
     .await;
     eventually("the nodes agree again", async || client.send("orders", ["x"]).await.ok().map(drop)).await;
     cluster.stop_all().await;
+}
+
+#[tokio::test]
+async fn a_node_does_not_call_a_revoked_peer_and_reports_an_overdue_list() {
+    let ca = Ca::new();
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let peer = ca.write_node_files(dirs[0].path());
+    let own = TlsSection { crl: dirs[1].path().join("crl.pem"), ..ca.write_node_files(dirs[1].path()) };
+    fs::write(&own.crl, list(&ca, &[&fs::read_to_string(&peer.certificate).unwrap()])).unwrap();
+    let [peer, own] = [peer, own].map(|section| Tls::load(&section, true).unwrap().unwrap());
+    let address = listen(&peer, ListenerKind::Peers).await;
+    let channel = TlsDialer(Arc::clone(&own)).channel(&address, ConnectionPurpose::Control);
+    let refused = ClusterClient::new(channel).status(StatusRequest::default()).await.unwrap_err();
+    assert!(format!("{refused:?}").contains("has been revoked"), "{refused:?}");
+
+    listen(&own, ListenerKind::Peers).await;
+    let failure = eventually("the report", async || own.failures().pop()).await;
+    assert!(failure.contains("past its next update"), "{failure}");
 }

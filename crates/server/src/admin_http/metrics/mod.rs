@@ -97,6 +97,8 @@ fn node(page: &mut MetricsPage, state: &NodeState) {
         .add(&[], clock.ahead_ms as f64 / 1e3);
     page.counter("phalanx_clock_steps_total", "Jumps of that median by a second or more.")
         .add(&[], clock.step_count);
+    page.gauge("phalanx_tls_failures", "Certificates and revocation lists that are unusable or overdue.")
+        .add(&[], state.health.tls_failures().len());
     let disk = state.groups.disk_usage();
     page.gauge("phalanx_log_used_bytes", "Segments of the log that hold something needed.")
         .add(&[], disk.log_bytes);

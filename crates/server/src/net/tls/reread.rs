@@ -1,0 +1,98 @@
+//! Follows the files of `[tls]` while the node runs, and says what is wrong with them.
+
+use std::sync::Weak;
+
+use tokio::sync::watch;
+
+use super::{Files, OWN_REVOKED, Tls, TlsError};
+use crate::config::TlsSection;
+use crate::net::crl::CrlSet;
+use crate::platform::reread_timer::REREAD_INTERVAL;
+
+const OVERDUE: &str = "tls.crl is past its next update: it still holds, but may lack revocations";
+
+impl Tls {
+    /// What was wrong with the files when they were last read, for people.
+    #[must_use]
+    pub fn failures(&self) -> Vec<String> {
+        self.failures.lock().clone()
+    }
+
+    /// Rereads by the clock: a revocation must end connections, and a failure must show, even if nobody
+    /// connects.
+    pub(super) async fn follow_files(weak: Weak<Self>) {
+        loop {
+            tokio::time::sleep(REREAD_INTERVAL).await;
+            let Some(tls) = weak.upgrade() else { return };
+            // First, because a list may come with its CA, or with the successor of a certificate in it.
+            let mut failures = tls.reread_certificates().await;
+            if let Some(crls) = &tls.crls {
+                failures.extend(tls.follow_crls(crls).await);
+            }
+            for failure in &failures {
+                tracing::error!("{failure}");
+            }
+            *tls.failures.lock() = failures;
+        }
+    }
+
+    /// Returns the failures.
+    pub(super) async fn reread_certificates(&self) -> Vec<String> {
+        let mut failures = Vec::new();
+        if let Err(error) = self.reread().await {
+            failures.push(format!("{error}; the certificates in use are kept"));
+        }
+        if let Some(gateways) = &self.gateway_certificate
+            && let Err(error) = gateways.reread(&self.section).await
+        {
+            failures.push(format!("{error}; the gateways' certificate in use is kept"));
+        }
+        failures
+    }
+
+    /// Returns the failures.
+    async fn follow_crls(&self, crls: &watch::Sender<CrlSet>) -> Vec<String> {
+        let mut failures = Vec::new();
+        if let Err(why) = self.reread_crls(crls).await {
+            let error = TlsError::new("tls.crl", &self.section.crl, &why);
+            failures.push(format!("{error}; the revocation lists in use are kept"));
+        }
+        if crls.borrow().is_overdue() {
+            failures.push(OVERDUE.to_owned());
+        }
+        let own = self.loaded.lock().files.chain();
+        if self.is_revoked(&own) {
+            failures.push(format!("tls.certificate: {OWN_REVOKED}"));
+        }
+        failures
+    }
+
+    async fn reread_crls(&self, crls: &watch::Sender<CrlSet>) -> Result<(), String> {
+        let pem = tokio::fs::read(&self.section.crl).await.map_err(|error| error.to_string())?;
+        let authorities = self.loaded.lock().files.authorities();
+        let successor = crls.borrow().successor(pem, authorities)?;
+        if let Some(successor) = successor {
+            crls.send_replace(successor);
+            tracing::info!("new revocation lists are in use");
+        }
+        Ok(())
+    }
+
+    /// Uses new files if they are valid and fit together. Existing connections are left alone.
+    async fn reread(&self) -> Result<(), TlsError> {
+        let TlsSection { ca, certificate, key, .. } = &self.section;
+        let read = tokio::join!(tokio::fs::read(ca), tokio::fs::read(certificate), tokio::fs::read(key));
+        let files = Files::from_results(&self.section, read.into())?;
+        if files != self.loaded.lock().files {
+            if self.is_revoked(&files.chain()) {
+                return Err(TlsError::new("tls.certificate", certificate, &OWN_REVOKED));
+            }
+            let mut configs = files.configs(&self.section, self.asks_clients)?;
+            configs.show_on_gateways(self.gateway_certificate.as_ref());
+            let mut loaded = self.loaded.lock();
+            (loaded.files, loaded.configs) = (files, configs);
+            tracing::info!("new certificates are in use");
+        }
+        Ok(())
+    }
+}
