@@ -35,6 +35,8 @@ fn the_list_only_grows_and_takes_only_certificates_of_its_ca() {
     assert!(load("one").expect_err("it is revoked").contains("revokes it"));
 
     shell.run(&format!("cert ca --dir {}/other", dir.display())).ok();
+    shell.run(&format!("cert client crl --dir {}/other", dir.display())).ok();
+    cert("client crl").fails(2, &["is a revocation list"]);
     cert("revoke other/ca").fails(1, &["has not signed"]);
     cert("revoke ca").fails(1, &["cannot revoke itself"]);
     cert("revoke two nobody").fails(1, &["nobody.pem"]);

@@ -86,9 +86,12 @@ fn make_ca(dir: &Path, days: u16) -> Result<IssuedCertificate, Failure> {
 
 fn make(args: &CertArgs, name: &str, mut params: CertificateParams) -> Result<IssuedCertificate, Failure> {
     let allowed = |letter: char| letter.is_ascii_alphanumeric() || ".-_".contains(letter);
-    if name.is_empty() || name.starts_with('.') || !name.chars().all(allowed) || ["ca", "crl"].contains(&name)
-    {
-        return Err(Failure::usage(format!("{name:?}: use {NAME_CHARACTERS}, but not `ca` or `crl`")));
+    if name.is_empty() || name.starts_with('.') || !name.chars().all(allowed) || name == "ca" {
+        return Err(Failure::usage(format!("{name:?}: use {NAME_CHARACTERS}, but not `ca`")));
+    }
+    let path = args.dir.join(format!("{name}.pem"));
+    if fs::read_to_string(&path).is_ok_and(|pem| pem.contains("BEGIN X509 CRL")) {
+        return Err(Failure::usage(format!("{} is a revocation list: use another name", path.display())));
     }
     let issuer = read_issuer(&args.dir)?;
     params.distinguished_name.push(DnType::CommonName, name);
