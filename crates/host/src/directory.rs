@@ -76,6 +76,10 @@ impl Directory for NodeDirectory {
         self.access.count_sent(caller, bytes)
     }
 
+    fn record_logout(&self, name: &str, LoginOrigin { protocol, address }: LoginOrigin) {
+        self.access.record_logout(name, audit::LoginOrigin { protocol, address });
+    }
+
     fn rule_changes(&self) -> Option<watch::Receiver<u64>> {
         self.keys.is_required().then(|| self.access.rule_changes())
     }

@@ -94,6 +94,8 @@ pub trait Directory: Send + Sync + 'static {
     fn count_sent(&self, _name: &str, _bytes: usize) -> Option<Duration> {
         None
     }
+    /// Records a caller that has ended the session of its cookie.
+    fn record_logout(&self, _name: &str, _origin: LoginOrigin) {}
     /// Changes whenever the answers of [`Self::allows`] may have; `None` if they never do.
     fn rule_changes(&self) -> Option<watch::Receiver<u64>> {
         None

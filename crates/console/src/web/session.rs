@@ -141,9 +141,15 @@ impl Sessions {
     }
 
     /// Returns the cookie that makes the browser forget its own.
-    pub fn close(&self, headers: &HeaderMap) -> String {
-        let mut sessions = self.by_cookie.lock();
-        self.cookies(headers).for_each(|hash| drop(sessions.remove(&hash)));
+    pub fn close(&self, request: &Request<Bytes>) -> String {
+        for hash in self.cookies(request.headers()) {
+            let closed = self.by_cookie.lock().remove(&hash);
+            if let (Some(session), SignIn::Accounts(callers)) = (closed, &self.sign_in)
+                && let Some(name) = &session.viewer.name
+            {
+                callers.directory().record_logout(name, origin(request));
+            }
+        }
         format!("{}=; Max-Age=0", self.cookie_name)
     }
 

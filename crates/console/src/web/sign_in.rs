@@ -61,7 +61,7 @@ pub async fn sign_in(console: &ConsoleState, request: &Request<Bytes>, params: &
 }
 
 pub async fn sign_out(console: &ConsoleState, request: &Request<Bytes>) -> Response<Bytes> {
-    let cookie = console.sessions.close(request.headers());
+    let cookie = console.sessions.close(request);
     let page = match &console.sessions.sign_on {
         Some(sign_on) => sign_on.sign_out(console, request).await,
         None => None,

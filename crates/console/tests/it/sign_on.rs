@@ -8,7 +8,7 @@ use http::{Request, StatusCode};
 use parking_lot::Mutex;
 use phalanx_client::Client;
 use phalanx_console::{Console, ConsoleOptions, SignIn, SingleSignOn};
-use phalanx_gateway::{AccessKey, Caller, Callers, Directory, LoginError};
+use phalanx_gateway::{AccessKey, Caller, Callers, Directory, LoginError, LoginOrigin};
 use phalanx_memory::MemoryBroker;
 use phalanx_oidc::login::LoginClient;
 use serde_json::json;
@@ -17,13 +17,20 @@ use tokio_util::sync::CancellationToken;
 use crate::issuer::{LoginIssuer, claims_of};
 use crate::visitor::{Answer, until};
 
-/// Accepts any token, and remembers the groups of the last one.
+/// Accepts any token, and remembers the groups of the last one, and who has signed out.
 #[derive(Clone, Default)]
-struct AnyToken(Arc<Mutex<String>>);
+struct AnyToken {
+    groups: Arc<Mutex<String>>,
+    logouts: Arc<Mutex<Vec<String>>>,
+}
 
 impl Directory for AnyToken {
     fn access_key(&self, _: &str) -> Option<AccessKey> {
         None
+    }
+
+    fn record_logout(&self, name: &str, _: LoginOrigin) {
+        self.logouts.lock().push(name.to_owned());
     }
 
     fn is_proof_required(&self) -> bool {
@@ -31,7 +38,7 @@ impl Directory for AnyToken {
     }
 
     fn log_in<'a>(&'a self, _: &'a str, token: &'a str) -> BoxFuture<'a, Result<Caller, LoginError>> {
-        *self.0.lock() = claims_of(token)["groups"].to_string();
+        *self.groups.lock() = claims_of(token)["groups"].to_string();
         Box::pin(std::future::ready(Ok(Caller::proven("token:ann", None))))
     }
 }
@@ -122,11 +129,13 @@ async fn all_nodes_share_a_session_its_refresh_and_its_end() {
 
     for group in ["dev", "ops"] {
         site.issuer.state.lock().claims = json!({ "groups": [group] });
-        site.stay_signed_on_until(&cookie, || site.directory.0.lock().contains(group)).await;
+        site.stay_signed_on_until(&cookie, || site.directory.groups.lock().contains(group)).await;
     }
     assert_eq!(site.issuer.state.lock().failed_count, 0, "no refresh token was used twice");
 
     site.ask(0, "sign-out", &cookie).await.assert_says(StatusCode::OK, "Sign out there too");
+    site.ask(1, "sign-out", &cookie).await;
+    assert_eq!(*site.directory.logouts.lock(), ["token:ann"]);
     assert_eq!(site.statuses(&cookie).await, [401, 401]);
 }
 

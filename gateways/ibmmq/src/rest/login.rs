@@ -55,6 +55,12 @@ pub(super) async fn log_out(state: &State, request: &Request<Bytes>) -> Outcome 
     require_csrf_header(request)?;
     let mut response = empty_response(StatusCode::NO_CONTENT);
     response.headers_mut().insert(SET_COOKIE, state.cookies.revoke(&session).await?);
+    // The cookie may hold a key or a token, so only a check tells whose it is.
+    if let Ok(caller) = verify(state, &session.credentials, request).await
+        && let Some(name) = caller.identity()
+    {
+        state.callers.directory().record_logout(name, origin(request));
+    }
     Ok(response)
 }
 

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use http::{HeaderValue, Request, Response, StatusCode, header};
 use maud::{Markup, html};
 use parking_lot::Mutex;
-use phalanx_gateway::{Callers, Credentials, LogLimit, LoginError};
+use phalanx_gateway::{Callers, Credentials, FeatureLevel, LogLimit, LoginError};
 use phalanx_oidc::login::{FlowError, LoginClient, LoginTokens, PendingLogin};
 use tokio::time::timeout;
 
@@ -42,6 +42,8 @@ const PENDING_LIFE_S: u64 = 30 * 60;
 const NEXT_BYTES_MAX: usize = 2_000;
 /// Cookies of one request that are looked up.
 const COOKIES_MAX: usize = 4;
+/// Below this feature level, older nodes may return, which would never delete the record of a session.
+const SHARED_LEVEL: u32 = 10;
 /// How long a sign-out waits for the issuer.
 const SIGN_OUT_DEADLINE: Duration = Duration::from_secs(5);
 
@@ -56,6 +58,7 @@ pub struct SingleSignOn {
 
 /// The sessions that this node has seen.
 pub struct SignOnSessions {
+    level: FeatureLevel,
     services: Arc<SignOnServices>,
     console_url: String,
     cookie_name: String,
@@ -88,6 +91,7 @@ impl SignOnSessions {
     pub fn new(SingleSignOn { client, console_url, cookie_name }: SingleSignOn, callers: Callers) -> Self {
         let store = SignOnStore(callers.own().records());
         Self {
+            level: FeatureLevel::new(callers.own()),
             services: Arc::new(SignOnServices { client, callers, store }),
             console_url,
             pending_cookie_name: format!("{cookie_name}-pending"),
@@ -139,7 +143,7 @@ impl SignOnSessions {
         let response = match self.log_in(&pending, request).await {
             Ok(cookie) => {
                 // A session with a password would win over this one.
-                console.sessions.close(request.headers());
+                console.sessions.close(request);
                 let cookie = format!("{}={cookie}", self.cookie_name);
                 with_cookie(reply::redirect(&own_address(&next)), &cookie, is_https(&pending))
             }
@@ -154,14 +158,17 @@ impl SignOnSessions {
         console: &ConsoleState,
         request: &Request<Bytes>,
     ) -> Option<Response<Bytes>> {
-        let (tokens, is_known_everywhere) = match self.find(request).await.transpose()? {
-            Ok(session) => (session.tokens().await, session.close().await),
+        let (stored, is_known_everywhere) = match self.find(request).await.transpose()? {
+            Ok(session) => (session.newest().await, session.close().await),
             Err(_) => (None, false),
         };
+        if let Some(stored) = &stored {
+            self.services.callers.directory().record_logout(&stored.owner, origin(request));
+        }
         let client = &self.services.client;
         let at_issuer = async {
-            if let Some(tokens) = &tokens
-                && let Err(error) = client.revoke(tokens).await
+            if let Some(stored) = &stored
+                && let Err(error) = client.revoke(&stored.tokens).await
             {
                 tracing::debug!(?error, "the refresh token of a session was deleted, but not revoked");
             }
@@ -199,7 +206,7 @@ impl SignOnSessions {
         for tokens in finished.map_err(|error| explain(&error))? {
             let checked = callers.log_in(Credentials::Token(&tokens.token), origin(request)).await;
             match checked {
-                Ok(caller) => return Ok(self.open(&caller.user, tokens).await),
+                Ok(caller) => return Ok(self.open(caller.identity().unwrap_or_default(), tokens).await),
                 Err(LoginError::Refused(_)) => {}
                 Err(LoginError::Unavailable(why)) => return Err(sentence(&why)),
             }
@@ -209,9 +216,11 @@ impl SignOnSessions {
 
     async fn open(&self, owner: &str, tokens: LoginTokens) -> String {
         let store = &self.services.store;
-        let stored = StoredSignOn { tokens, generation: 0, claimed_until_ms: 0 };
+        let stored = StoredSignOn { owner: owner.to_owned(), tokens, generation: 0, claimed_until_ms: 0 };
         let (cookie, key) = SignOnKey::generate(owner);
-        let is_shared = store.make_room(&key).await.is_ok() && store.put(&key, &stored, 0).await.is_ok();
+        let is_shared = self.level.is_at_least(SHARED_LEVEL).await
+            && store.make_room(&key).await.is_ok()
+            && store.put(&key, &stored, 0).await.is_ok();
         // The record may have been written all the same. No cookie must lead to it.
         let (cookie, key) = if is_shared { (cookie, key) } else { SignOnKey::generate(owner) };
         self.remember(key, stored, is_shared);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use phalanx_gateway::{Caller, Credentials, LoginError, LoginOrigin};
-use phalanx_oidc::login::{FlowError, LoginTokens};
+use phalanx_oidc::login::FlowError;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::SignOnServices;
@@ -86,10 +86,10 @@ impl SignOnSession {
         }
     }
 
-    /// The newest tokens, unless the session has ended.
-    pub async fn tokens(&self) -> Option<LoginTokens> {
+    /// The session with its newest tokens, unless it has ended.
+    pub async fn newest(&self) -> Option<StoredSignOn> {
         self.synchronize().await;
-        self.current().map(|stored| stored.tokens)
+        self.current()
     }
 
     /// Ends the session, but not its jobs. Returns whether all nodes know.

@@ -31,6 +31,8 @@ pub struct SignOnKey {
 /// The content of a record.
 #[derive(Clone, Deserialize, Serialize)]
 pub struct StoredSignOn {
+    /// Who has signed in, for the audit log. The token may have expired by the time of the sign-out.
+    pub owner: String,
     pub tokens: LoginTokens,
     /// Rises with each change. A node that has refreshed the tokens without a quorum is ahead of the record.
     pub generation: u64,
@@ -171,13 +173,28 @@ mod tests {
     #[test]
     fn only_its_cookie_opens_a_record() {
         let (cookie, key) = SignOnKey::generate("token:ann");
-        let sealed =
-            key.seal(&StoredSignOn { tokens: LoginTokens::default(), generation: 7, claimed_until_ms: 0 });
+        let sealed = key.seal(&StoredSignOn {
+            owner: "token:ann".to_owned(),
+            tokens: LoginTokens::default(),
+            generation: 7,
+            claimed_until_ms: 0,
+        });
         assert_eq!(SignOnKey::of(&cookie).unwrap().open(&sealed).unwrap().generation, 7);
         for other in [key.record, cookie.replacen('0', "1", 1)] {
             assert!(SignOnKey::of(&other).unwrap().open(&sealed).is_none());
         }
         assert!(SignOnKey::of("1.old.secret").is_none());
+    }
+
+    #[test]
+    fn a_session_of_level_10_is_found_opened_and_written_alike() {
+        let lines: Vec<_> = include_str!("../../../tests/golden/session-10.txt").lines().collect();
+        let [cookie, kind, record, sealed, json] = lines[..] else { panic!("the file has five lines") };
+        let key = SignOnKey::derive(cookie);
+        assert_eq!((KIND, key.record.as_str()), (kind, record));
+        let stored = key.open(&URL_SAFE_NO_PAD.decode(sealed).unwrap()).unwrap();
+        assert_eq!(serde_json::to_string(&stored).unwrap(), json);
+        assert_eq!(SignOnKey::generate(&stored.owner).0.split('.').nth(1), cookie.split('.').nth(1));
     }
 
     #[test]

@@ -103,6 +103,11 @@ impl GatewayAccess {
         None
     }
 
+    /// Records a caller that has ended its session.
+    pub fn record_logout(&self, name: &str, origin: LoginOrigin) {
+        self.0.audit.record_logout(name, origin);
+    }
+
     /// Changes whenever the access rules do.
     #[must_use]
     pub fn rule_changes(&self) -> watch::Receiver<u64> {

@@ -1,7 +1,7 @@
-//! Successful logins. gRPC and the protocols on HTTP authenticate each request, so a caller gets one line
-//! for each protocol and host in a [`PERIOD`].
+//! Successful logins, and logouts. gRPC and the protocols on HTTP authenticate each request, so a caller gets
+//! one line for each protocol and host in a [`PERIOD`], and another after each logout.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
@@ -12,8 +12,9 @@ use super::{Audit, LoginOrigin, OK, TARGET};
 
 /// Not `log in`, which readers of the file take for a failure.
 const LOGGED_IN: &str = "logged in";
+const LOGGED_OUT: &str = "logged out";
 const PERIOD: Duration = Duration::from_secs(600);
-/// Logins that get a line in one [`PERIOD`].
+/// Logins and logouts that get a line in one [`PERIOD`].
 const LINES_MAX: usize = 10_000;
 /// Beyond these, a caller without a line in this period gets one, up to this many lines in all. So a caller
 /// with many addresses hides no other.
@@ -26,6 +27,8 @@ pub(super) struct RecordedLogins {
     hasher: RandomState,
     logins: HashSet<u64>,
     callers: HashSet<u64>,
+    /// The recorded logouts of this period, by name and protocol.
+    logout_counts: HashMap<u64, u32>,
     /// Logins beyond the limits since the last line.
     silent_count: u64,
 }
@@ -33,13 +36,31 @@ pub(super) struct RecordedLogins {
 impl RecordedLogins {
     /// `Some` if the login is to be recorded, with the number of those before it that the limits left out.
     fn count(&mut self, subject: &str, origin: LoginOrigin) -> Option<u64> {
+        self.count_action(LOGGED_IN, subject, origin)
+    }
+
+    /// The same for a logout. After one, no earlier line stands for the caller's next login.
+    fn count_logout(&mut self, name: &str, origin: LoginOrigin) -> Option<u64> {
+        let silent = self.count_action(LOGGED_OUT, name, origin)?;
+        let key = self.logout_key(name, origin);
+        *self.logout_counts.entry(key).or_default() += 1;
+        Some(silent)
+    }
+
+    fn logout_key(&self, subject: &str, origin: LoginOrigin) -> u64 {
+        self.hasher.hash_one((phalanx_proto::subject::name(subject), origin.protocol))
+    }
+
+    fn count_action(&mut self, action: &str, subject: &str, origin: LoginOrigin) -> Option<u64> {
         if self.period_start.is_none_or(|since| since.elapsed() >= PERIOD) {
             self.period_start = Some(Instant::now());
             self.logins.clear();
             self.callers.clear();
+            self.logout_counts.clear();
         }
         let host = origin.address.map(|address| address.ip());
-        let login = self.hasher.hash_one((subject, origin.protocol, host));
+        let logout_count = self.logout_counts.get(&self.logout_key(subject, origin));
+        let login = self.hasher.hash_one((action, subject, origin.protocol, host, logout_count));
         if self.logins.contains(&login) {
             return None;
         }
@@ -59,6 +80,16 @@ impl Audit {
     /// Records a caller that has proved its name. `subject` may have the roles of a token.
     pub(crate) fn record_login(&self, subject: &str, origin: LoginOrigin) {
         let Some(silent) = self.logins.lock().count(subject, origin) else { return };
+        self.record_session(LOGGED_IN, subject, origin, silent);
+    }
+
+    /// Records a caller that has ended its session.
+    pub(crate) fn record_logout(&self, name: &str, origin: LoginOrigin) {
+        let Some(silent) = self.logins.lock().count_logout(name, origin) else { return };
+        self.record_session(LOGGED_OUT, name, origin, silent);
+    }
+
+    fn record_session(&self, action: &'static str, subject: &str, origin: LoginOrigin, silent: u64) {
         let LoginOrigin { protocol, address } = origin;
         let who = phalanx_proto::subject::name(subject);
         let roles: Vec<_> = phalanx_proto::subject::roles(subject).collect();
@@ -66,7 +97,7 @@ impl Audit {
         tracing::info!(
             target: TARGET,
             who = cut(who),
-            action = LOGGED_IN,
+            action,
             protocol,
             address = address.map(tracing::field::display),
             roles = roles.as_deref(),
@@ -77,7 +108,7 @@ impl Audit {
             kind: EntryKind::Login,
             subject: who.to_owned(),
             address,
-            call: LOGGED_IN,
+            call: action,
             detail: roles.map_or_else(|| protocol.to_owned(), |roles| format!("{protocol}, as {roles}")),
             outcome: OK,
             ..AuditEntry::default()
@@ -103,6 +134,17 @@ mod tests {
         assert_eq!(logins.count("user:ann", origin("sqs", 2, 1)), Some(0));
         tokio::time::advance(PERIOD).await;
         assert_eq!(logins.count("user:ann", origin("sqs", 1, 1)), Some(0));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn each_logout_and_the_login_after_it_have_a_line_within_the_limit() {
+        let mut logins = RecordedLogins::default();
+        let here = origin("console", 1, 1);
+        for _ in 0..LINES_MAX / 2 {
+            assert_eq!(logins.count("token:ann role:dev", here), Some(0));
+            assert_eq!(logins.count_logout("token:ann", here), Some(0));
+        }
+        assert_eq!(logins.count_logout("token:ann", here), None);
     }
 
     #[tokio::test(start_paused = true)]

@@ -35,7 +35,7 @@ pub enum EntryKind {
     Routine,
     /// A call that the access rules refused, or a failed login.
     Refusal,
-    /// A successful login.
+    /// A successful login, or a logout.
     Login,
 }
 
