@@ -47,6 +47,9 @@ pub use crate::web::sign_on::SingleSignOn;
 /// A browser opens six connections. A form has at most one message body, which takes three times its size.
 const LIMITS: HttpLimits = HttpLimits { connections: 512, body_bytes: 4 << 20, body_copies: 3 };
 
+/// Takes the name of a user and a password, and returns a warning if that is easy to guess.
+pub type PasswordRating = fn(&str, &str) -> Option<String>;
+
 /// How a console presents itself.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
@@ -68,6 +71,8 @@ pub struct ConsoleOptions {
     pub memory: MemoryShare,
     /// The issuer at which people may sign in. It goes with [`SignIn::Accounts`].
     pub single_sign_on: Option<SingleSignOn>,
+    /// Rates the passwords that people set. The rule is the server's, which this crate does not know.
+    pub password_rating: Option<PasswordRating>,
 }
 
 /// The console of one cluster. Clones share sessions and jobs.

@@ -7,6 +7,7 @@ use phalanx_console::{Console, ConsoleOptions, SignIn, SingleSignOn};
 use phalanx_gateway::{Callers, Listener};
 use phalanx_oidc::login::{FlowError, LoginClient};
 use phalanx_server::RunningNode;
+use phalanx_server::auth::access::weak_password_warning;
 use phalanx_server::config::{ConsoleSection, OidcSection};
 
 use crate::directory::NodeDirectory;
@@ -58,6 +59,7 @@ impl Services {
             SignIn::Open(client)
         };
         let mut options = ConsoleOptions::default();
+        options.password_rating = Some(weak_password_warning);
         options.cluster_name.clone_from(&section.name);
         // Two port forwards to the same port of different clusters or nodes share the cookies of `localhost`.
         let cluster = format!("{:x}", node.state().identity.plan.cluster.lo);

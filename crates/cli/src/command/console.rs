@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use phalanx_console::{ConsoleOptions, SignIn};
 use phalanx_host::console::bind_default;
 use phalanx_host::{Binder, Services};
+use phalanx_server::auth::access::weak_password_warning;
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -28,6 +29,7 @@ pub async fn run(args: ConsoleArgs, common: &CommonArgs) -> Outcome {
     let destination = ClusterConnection::of(common)?;
     let client = connect(common).await?;
     let mut options = ConsoleOptions::default();
+    options.password_rating = Some(weak_password_warning);
     options.context = destination.context.unwrap_or_default();
     let first_server = destination.servers.first().filter(|_| options.context.is_empty());
     options.cluster_name = args.name.or(first_server.cloned()).unwrap_or_else(|| options.context.clone());

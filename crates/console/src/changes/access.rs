@@ -7,6 +7,7 @@ use phalanx_formats::parse;
 
 use super::{Confirmation, Done, check_name_field, name_field, seen_field, text_field};
 use crate::html::command::ShellCommand;
+use crate::html::text::Visible;
 use crate::html::widgets::{name, options};
 use crate::pages::access::{QUOTAS, describe_rule, rule_names, rule_warnings, subject_name};
 use crate::web::error::{PageError, PageResult};
@@ -135,7 +136,13 @@ pub async fn update(request: &PageRequest) -> PageResult<Done> {
     }
     let password = params.get("password").filter(|password| !password.is_empty());
     request.admin.put_access(Access { quota, ..entry }, password).await?;
-    Ok(Done::new(html! { (name(request.name())) " is saved." }, request.link("access")))
+    let rating = request.console.options.password_rating;
+    let warning = rating.zip(password).and_then(|(rate, password)| rate(request.name(), password));
+    let notice = html! {
+        (name(request.name())) " is saved."
+        @if let Some(warning) = &warning { br; b { "Warning: " } (Visible(warning)) "." }
+    };
+    Ok(Done::new(notice, request.link("access")))
 }
 
 pub async fn ask_delete(request: &PageRequest) -> PageResult<Confirmation> {

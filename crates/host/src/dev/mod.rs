@@ -14,6 +14,7 @@ use phalanx_client::{Client, Id};
 use phalanx_console::{ConsoleOptions, SignIn};
 use phalanx_gateway::metrics::Metrics;
 use phalanx_gateway::{Callers, OpenDirectory};
+use phalanx_server::auth::access::weak_password_warning;
 
 use crate::services::channel_settings;
 use crate::{Binder, Error, Services, console};
@@ -72,6 +73,7 @@ impl DevConnection {
             let listener = listener.map_err(|error| Error::of("console", error))?;
             let address = listener.address.clone();
             let mut options = ConsoleOptions::default();
+            options.password_rating = Some(weak_password_warning);
             options.cluster_name = "dev".to_owned();
             options.server = server;
             services.serve_console(options, SignIn::Open(self.client.clone()), listener);
