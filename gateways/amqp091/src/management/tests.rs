@@ -14,7 +14,7 @@ use crate::Settings;
 
 struct Fixture {
     api: ManagementApi,
-    _broker: MemoryBroker,
+    broker: MemoryBroker,
 }
 
 impl Fixture {
@@ -25,7 +25,7 @@ impl Fixture {
             Settings { listeners: vec![("amqp", ([127, 0, 0, 1], 5672).into())], ..Settings::default() };
         let gateway = AmqpGateway::new(settings, callers, &Metrics::default(), CancellationToken::new());
         let memory = MemoryPool::new(64 << 20, None);
-        Self { api: ManagementApi { gateway, rates: Rates::default(), memory }, _broker: broker }
+        Self { api: ManagementApi { gateway, rates: Rates::default(), memory }, broker }
     }
 
     /// `line` is the expected status, the method, the path, and the body if there is one.

@@ -173,3 +173,29 @@ pub fn hash(password: &str) -> Result<String, String> {
     let hash = Argon2::default().hash_password(password.as_bytes());
     hash.map(|hash| hash.to_string()).map_err(|error| error.to_string())
 }
+
+#[cfg(test)]
+mod tests {
+    use futures::future::join_all;
+
+    use super::*;
+
+    struct InlineChecks;
+
+    impl Executor for InlineChecks {
+        fn blocking(&self, job: Box<dyn FnOnce() + Send>) {
+            job();
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_flood_from_one_network_leaves_another_its_turn() {
+        let passwords = &Passwords::new(Arc::new(InlineChecks));
+        let checks = [0; 20].into_iter().chain([1]).map(|lane| async move {
+            let permit = passwords.acquire_permit(lane).await;
+            tokio::time::sleep(CHECK_WAIT_MAX / 5).await;
+            permit.is_ok()
+        });
+        assert_eq!(join_all(checks).await[19..], [false, true]);
+    }
+}

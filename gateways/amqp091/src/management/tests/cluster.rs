@@ -103,6 +103,34 @@ async fn global_parameters_are_kept_and_name_the_cluster() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn global_parameters_of_level_10_are_read_and_written_alike() {
+    let fixture = Fixture::start().await;
+    let records = fixture.broker.client().await.unwrap().records();
+    for line in include_str!("../../../tests/golden/records-10-parameters.txt").lines() {
+        let (kind, rest) = line.split_once(' ').unwrap();
+        let (name, value) = rest.split_once(' ').unwrap();
+        records.put(kind, name, value, None).await.unwrap();
+        let read = fixture.call(&format!("200 GET global-parameters/{name}")).await;
+        fixture.call(&format!("204 DELETE global-parameters/{name}")).await;
+        fixture.call(&format!("201 PUT global-parameters/{name} {read}")).await;
+        assert_eq!(records.get(kind, name).await.unwrap().unwrap().value, value.as_bytes());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_global_parameter_among_the_topology_is_read_replaced_and_deleted() {
+    let fixture = Fixture::start().await;
+    let line = include_str!("../../../tests/golden/records-10.txt").lines().next().unwrap();
+    let (key, value) = line.split_once(' ').unwrap();
+    fixture.broker.client().await.unwrap().records().put("~gateway.amqp", key, value, None).await.unwrap();
+    assert_eq!(fixture.call("200 GET global-parameters/cluster_tags").await["value"]["region"], "north");
+    fixture.call(r#"204 PUT global-parameters/cluster_tags {"value":1}"#).await;
+    assert_eq!(fixture.call("200 GET global-parameters/cluster_tags").await["value"], 1);
+    fixture.call("204 DELETE global-parameters/cluster_tags").await;
+    fixture.call("404 GET global-parameters/cluster_tags").await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn users_without_permissions_are_found_and_deleted_together() {
     let fixture = Fixture::start().await;
     for line in ["201 PUT users/ann", "201 PUT users/bob", r#"201 PUT permissions/%2F/ann {"read":".*"}"#] {
