@@ -132,7 +132,10 @@ def test_put_token_replaces_the_groups_for_every_audience(nodes, tokens):
         sender = connection.create_sender("lost")
         put(tokens["before"], "lost")
         sender.send(proton.Message("hello"))
-        wait_for_detach(connection, "other roles", lambda: put(tokens["after"], "gained"))
+        kept = connection.create_sender("kept")
+        put(tokens["after"], "gained")
+        kept.send(proton.Message("hello"))
+        assert sender.send(proton.Message("hello"), error_states=[]).remote_state == proton.Delivery.REJECTED
         connection.create_sender("gained").send(proton.Message("hello"))
         wait_for_detach(connection, "unauthorized", lambda: connection.create_sender("lost", name="again"))
 

@@ -13,6 +13,8 @@ pub(super) struct Grant {
     /// It holds for this path and all below it. In lower case; empty for the whole namespace.
     pub(super) path: String,
     pub(super) entity_key: Option<EntityKey>,
+    /// For a signed token: the caller in whose name links act. It follows the connection's newest token.
+    pub(super) renewable: Option<Caller>,
 }
 
 /// The further limits of a token that is signed with the key of an entity's authorization rule.
@@ -59,19 +61,20 @@ impl Need {
 
 impl Grant {
     pub(super) fn of_namespace(caller: Caller) -> Self {
-        Self { caller, path: String::new(), entity_key: None }
+        let has_roles = caller.identity().is_some_and(|name| name.starts_with("token:"));
+        let renewable = has_roles.then(|| caller.clone().renewable());
+        Self { caller, path: String::new(), entity_key: None, renewable }
     }
 
     pub(super) fn is_valid(&self) -> bool {
         !self.caller.revoked.is_cancelled() && self.caller.expires_at.is_none_or(|time| Instant::now() < time)
     }
 
-    /// Whether this proves the same caller for the whole namespace, with other roles.
-    pub(super) fn outdates(&self, caller: &Caller) -> bool {
-        self.path.is_empty()
-            && self.entity_key.is_none()
-            && self.caller.identity() == caller.identity()
-            && self.caller.name != caller.name
+    /// Whether both are signed tokens of one caller.
+    pub(super) fn renews(&self, older: &Self) -> bool {
+        self.renewable.is_some()
+            && older.renewable.is_some()
+            && self.caller.identity() == older.caller.identity()
     }
 
     pub(super) fn meets(&self, need: &Need) -> bool {

@@ -53,7 +53,7 @@ impl Grants {
             return Err(Error::argument(format!("An audience can have at most {AUDIENCE_BYTES_MAX} bytes.")));
         }
         let need = Need::of_audience(audience);
-        let grant = verify(&self.anonymous, token, &need, self.origin).await?;
+        let mut grant = verify(&self.anonymous, token, &need, self.origin).await?;
         let mut grants = self.by_audience.lock();
         if grants.len() >= TOKEN_COUNT_MAX && !grants.contains_key(&need.path) {
             let reason = format!("A connection can have tokens for at most {TOKEN_COUNT_MAX} audiences.");
@@ -62,9 +62,16 @@ impl Grants {
         if let Some(listed) = self.anonymous.listed() {
             listed.guard.set_caller(&grant.caller);
         }
+        // Links stay attached. Their end would cost locks and transactions, and make senders repeat messages.
+        if let Some(caller) =
+            grants.values().find(|old| grant.renews(old)).and_then(|old| old.renewable.clone())
+        {
+            caller.renew(&grant.caller);
+            grant.renewable = Some(caller);
+        }
         // A signed token holds for the whole namespace, so one for another audience would keep old roles.
         let count = grants.len();
-        grants.retain(|_, old| old.entity_key.is_some() || !grant.outdates(&old.caller));
+        grants.retain(|_, old| !grant.renews(old) || old.caller.name == grant.caller.name);
         if grants.len() < count {
             self.role_changes.send_replace(());
         }
@@ -88,25 +95,24 @@ impl Grants {
     pub(crate) fn authorize(&self, need: Option<&Need>) -> Result<Scope, Error> {
         let refusal =
             || need.map_or_else(|| Error::unauthorized("The connection has no token."), Need::refusal);
-        Ok(self.anonymous.with_caller(self.find(need, None).ok_or_else(refusal)?))
+        let grant = self.find(need, None).ok_or_else(refusal)?;
+        Ok(self.anonymous.with_caller(grant.renewable.as_ref().unwrap_or(&grant.caller).clone()))
     }
 
     /// Resolves when no token proves this caller for the `need` any more.
-    pub(crate) async fn lost(&self, need: Option<&Need>, mut caller: Caller) -> Error {
+    pub(crate) async fn lost(&self, need: Option<&Need>, caller: &Caller) -> Error {
         let mut role_changes = self.role_changes.subscribe();
+        let mut proof = caller.current().into_owned();
         loop {
-            if self.is_outdated(&caller) {
-                // The SDKs attach again after this error, and the new link has the new roles.
-                return Error::new(Condition::DetachForced, "The connection's new token has other roles.");
-            }
             let reason = tokio::select! {
                 biased;
-                _ = role_changes.changed() => continue,
-                reason = caller.ended() => reason,
+                _ = role_changes.changed() => None,
+                reason = proof.ended() => Some(reason),
             };
-            match self.find(need, Some(&caller)) {
-                Some(renewed) => caller = renewed,
-                None => return Error::unauthorized(format!("Unauthorized access: {reason}.")),
+            if let Some(renewed) = self.find(need, Some(caller)) {
+                proof.clone_from(&renewed.caller);
+            } else if let Some(reason) = reason {
+                return Error::unauthorized(format!("Unauthorized access: {reason}."));
             }
         }
     }
@@ -132,24 +138,19 @@ impl Grants {
         }
     }
 
-    fn is_outdated(&self, caller: &Caller) -> bool {
-        // Only the name of a token has roles. Other links need not search.
-        caller.user.starts_with("token:")
-            && !self.proves(caller)
-            && self.by_audience.lock().values().any(|grant| grant.outdates(caller))
-    }
-
     /// Prefers the token that was put for the nearest audience.
-    fn find(&self, need: Option<&Need>, same_as: Option<&Caller>) -> Option<Caller> {
+    fn find(&self, need: Option<&Need>, same_as: Option<&Caller>) -> Option<Arc<Grant>> {
+        // The caller's roles change under this lock.
+        let grants = self.by_audience.lock();
+        let same_as = same_as.map(Caller::current);
         let fits = |grant: &&Arc<Grant>| {
             need.is_none_or(|need| grant.meets(need))
-                && same_as.is_none_or(|caller| caller.name == grant.caller.name)
+                && same_as.as_ref().is_none_or(|caller| caller.name == grant.caller.name)
                 && grant.is_valid()
         };
-        let grants = self.by_audience.lock();
         let path = need.map(|need| need.path.as_str());
         let audiences = std::iter::successors(path, |path| path.rsplit_once('/').map(|(parent, _)| parent));
         let nearest = audiences.filter_map(|audience| grants.get(audience));
-        nearest.chain(grants.values()).find(fits).map(|grant| grant.caller.clone())
+        nearest.chain(grants.values()).find(fits).cloned()
     }
 }

@@ -95,7 +95,7 @@ async fn verify_signature(scope: &Scope, token: SasToken, need: &Need) -> Result
     let directory = scope.state.callers.directory();
     let mut grant = match directory.access_key(&token.key_name) {
         Some(key) if token.is_signed_with(&key.secret) => {
-            Grant { caller: Caller::with_key(&key), path, entity_key: None }
+            Grant { caller: Caller::with_key(&key), path, entity_key: None, renewable: None }
         }
         Some(_) => return Err(invalid()),
         None => {
@@ -104,7 +104,8 @@ async fn verify_signature(scope: &Scope, token: SasToken, need: &Need) -> Result
             // The key can do no more than who has made it, and ends with that caller.
             let mut caller = directory.log_in_by_certificate(&rule.grantor.ok_or_else(invalid)?);
             caller.revoked = caller.revoked.child_token();
-            Grant { caller, path, entity_key: Some(EntityKey { owner, rights: rule.rights, token }) }
+            let entity_key = Some(EntityKey { owner, rights: rule.rights, token });
+            Grant { caller, path, entity_key, renewable: None }
         }
     };
     grant.caller.expires_at = (time_left < LIFETIME_MAX).then(|| Instant::now() + time_left);

@@ -35,7 +35,8 @@ pub(super) async fn schedule(call: &Call<'_>) -> Response {
         transactions::send(scope, txn_id, entity, messages).await?;
         tickets
     } else {
-        let request = SendRequest::new(&scope.client, scope.caller.name.as_deref(), &entity.name);
+        let sender = scope.caller.sender_name();
+        let request = SendRequest::new(&scope.client, sender.as_deref(), &entity.name);
         let sent = scope.state.intake.publisher.send(request, messages).await?.sent;
         scope.state.metrics.sent.inc_by(sent.len() as u64);
         sent.iter().map(|sent| sent.sequence).collect()

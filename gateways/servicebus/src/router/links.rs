@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use phalanx_amqp10_wire::{Attach, Role, Value};
+use phalanx_client::AccessAction;
 use phalanx_gateway::metrics::GaugeGuard;
 
 use super::requests::Node;
@@ -11,7 +12,7 @@ use super::{Router, requests};
 use crate::address::{Address, path_of};
 use crate::auth::Need;
 use crate::connection::{Link, LinkHandle};
-use crate::entity::Right;
+use crate::entity::{self, Right};
 use crate::{Condition, Error, Scope, receive, send, sessions, transactions};
 
 /// Links to `$cbs` and the coordinator that a connection can attach without a token.
@@ -63,7 +64,14 @@ async fn route(router: &Router, link: &mut Link) -> Result<(), Error> {
     } else {
         Box::pin(receive::serve(&scope, &address, link))
     };
-    while_authorized(router, &handle, &scope, Some(&need), handler).await
+    let lost = async {
+        tokio::select! {
+            biased;
+            error = router.grants.lost(Some(&need), &scope.caller) => error,
+            error = closed_to_new_roles(&scope, &address), if !is_sender => error,
+        }
+    };
+    while_authorized(router, &handle, Box::pin(lost), handler).await
 }
 
 pub(super) fn address_of(attach: &Attach) -> Option<&str> {
@@ -86,17 +94,30 @@ fn management_destination(attach: &Attach) -> Option<&str> {
     Address::parse(node?)?.is_management.then_some(destination)
 }
 
-/// Ends the link when its token does. The handler still finishes: it may have locks to release.
+/// Resolves when a receiver has got other roles, and these may not receive. The node checks each send by the
+/// newest roles, but a consumer only by those that it began with.
+async fn closed_to_new_roles(scope: &Scope, address: &Address) -> Error {
+    let callers = &scope.state.callers;
+    callers.wait_for_denial_of(&scope.caller, || !scope.caller.have_roles_changed()).await;
+    let source = match Box::pin(entity::resolve(scope, address)).await {
+        Ok(source) => source,
+        Err(error) => return error,
+    };
+    callers.wait_for_denial_of(&scope.caller, || scope.allows(AccessAction::Receive, &source.name)).await;
+    Error::unauthorized(format!("Unauthorized access: the new token may not receive from '{address}'."))
+}
+
+/// Ends the link when its token or its right is `lost`. The handler still finishes: it may have locks to
+/// release.
 async fn while_authorized(
     router: &Router,
     link: &LinkHandle,
-    scope: &Scope,
-    need: Option<&Need>,
+    lost: BoxFuture<'_, Error>,
     mut handler: BoxFuture<'_, Result<(), Error>>,
 ) -> Result<(), Error> {
     tokio::select! {
         biased;
-        error = router.grants.lost(need, scope.caller.clone()) => end(router, link, error),
+        error = lost => end(router, link, error),
         outcome = &mut handler => return outcome,
     }
     handler.await

@@ -25,7 +25,7 @@ pub(crate) async fn serve(scope: &Scope, address: &Address, link: &mut Link) -> 
     reply.properties.push(Value::symbol(BATCH_SIZE_PROPERTY), bytes_max.min(BATCH_BYTES_MAX) as i64);
     link.accept_ordered(reply);
 
-    let sender = Sender::new(&scope.client, scope.caller.name.as_deref());
+    let sender = Sender::new(&scope.client, scope.caller.sender_name().as_deref());
     let transfers = Transfers::new(link, &scope.state.intake, sender);
     while let Some(arrived) = transfers.next().await {
         // The entity may have been changed, disabled or deleted since the attach.

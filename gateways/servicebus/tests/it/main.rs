@@ -9,6 +9,7 @@ mod forwarding;
 mod management;
 mod objects;
 mod receiving;
+mod renewal;
 mod rest;
 mod rules;
 mod scheduling;

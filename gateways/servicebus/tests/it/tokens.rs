@@ -121,7 +121,7 @@ fn token(resource: &str) -> String {
     signed("ann", "secret", resource, 100)
 }
 
-async fn put(client: &mut RawClient, path: &str, token: &str) -> u32 {
+pub(crate) async fn put(client: &mut RawClient, path: &str, token: &str) -> u32 {
     let properties = Map::new().with("operation", "put-token").with("name", format!("sb://localhost/{path}"));
     client.request("$cbs", properties, token.into(), None).await.status
 }
