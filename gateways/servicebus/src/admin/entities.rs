@@ -94,7 +94,7 @@ pub(super) async fn read_allowed(
     };
     let is_observing = action == AccessAction::Observe;
     let managed =
-        if is_observing { managed.as_str() } else { entity::name_to_manage(scope, &managed, &name) };
+        if is_observing { managed.as_str() } else { entity::name_to_manage(scope, &managed, &name).await? };
     if !(scope.allows(action, managed) || is_observing && scope.allows(action, &name)) {
         let operation = if is_observing { "servicebus.GetEntity" } else { "servicebus.ChangeEntity" };
         scope.require(action, managed, operation)?;

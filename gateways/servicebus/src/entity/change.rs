@@ -130,7 +130,11 @@ async fn admit_creation(scope: &Scope, path: &EntityPath) -> Result<(String, Str
     if path.subscription.is_some() && scope.denies(AccessAction::Subscribe, &managed) {
         scope.require(AccessAction::Subscribe, &managed, "servicebus.CreateEntity")?;
     }
-    scope.require(AccessAction::Manage, name_to_manage(scope, &managed, &name), "servicebus.CreateEntity")?;
+    scope.require(
+        AccessAction::Manage,
+        name_to_manage(scope, &managed, &name).await?,
+        "servicebus.CreateEntity",
+    )?;
     require_level(scope).await?;
     let topic = match (&path.subscription, known.map(|known| known.kind)) {
         (None, None) => String::new(),
@@ -146,7 +150,7 @@ async fn admit_creation(scope: &Scope, path: &EntityPath) -> Result<(String, Str
 }
 
 async fn try_update(scope: &Scope, definition: &Definition, mut entity: Entity) -> Saved {
-    scope.require(AccessAction::Manage, entity.name_to_manage(scope), "servicebus.UpdateEntity")?;
+    scope.require(AccessAction::Manage, entity.name_to_manage(scope).await?, "servicebus.UpdateEntity")?;
     if entity.kind != definition.kind {
         return Err(Error::argument(format!("'{}' is a {}.", definition.path, entity.kind.noun())));
     }
