@@ -157,8 +157,14 @@ impl Catalog for SqsCatalog {
                 _ => return Err(ObjectError::no_action(&object.id, "delete")),
             };
             let native = object.stored[0].name();
-            viewer
-                .require(AccessAction::Manage, native.split_once('/').map_or(native, |(topic, _)| topic))?;
+            let managed = native.split_once('/').map_or(native, |(topic, _)| topic);
+            let is_own = object.id.kind == SUBSCRIPTION
+                && !viewer.allows(AccessAction::Manage, managed)
+                && Box::pin(subscription::actions::is_of_caller(&self.call(viewer)?, &object.aliases[0]))
+                    .await?;
+            if !is_own {
+                viewer.require(AccessAction::Manage, managed)?;
+            }
             if is_preview {
                 return Ok(());
             }

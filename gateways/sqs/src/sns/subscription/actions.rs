@@ -27,6 +27,13 @@ pub(in crate::sns) async fn unsubscribe(call: &Call, mut input: Input) -> Result
     Ok(Answer::default())
 }
 
+/// Whether the caller may end this subscription without managing its topic.
+pub(crate) async fn is_of_caller(call: &Call, arn: &str) -> Result<bool, ApiError> {
+    let mut input = Input::new(json!({ "SubscriptionArn": arn }))?;
+    let found = find(call, &mut input).await?;
+    Ok(found.is_some_and(|(topic, found)| !found.is_binding && is_own(call, &topic, &found)))
+}
+
 pub(in crate::sns) async fn get_attributes(call: &Call, mut input: Input) -> Result<Answer, ApiError> {
     let (topic, subscription) = find(call, &mut input).await?.ok_or_else(no_subscription)?;
     let mut attributes = subscription.summary(call, &topic);
@@ -81,6 +88,11 @@ pub(in crate::sns) async fn set_attributes(call: &Call, mut input: Input) -> Res
     Ok(Answer::default())
 }
 
+fn is_own(call: &Call, topic: &TopicAddress, subscription: &Subscription) -> bool {
+    subscription.subscriber.as_deref() == call.caller.as_deref().map(phalanx_client::subject::name)
+        && call.may(AccessAction::Subscribe, &topic.client, &topic.name)
+}
+
 /// A subscription is for its subscriber to change, and for those who manage the topic.
 pub(super) fn require_owner(
     call: &Call,
@@ -88,10 +100,8 @@ pub(super) fn require_owner(
     subscription: &Subscription,
     operation: &'static str,
 ) -> Result<(), ApiError> {
-    let is_own = subscription.subscriber.as_deref()
-        == call.caller.as_deref().map(phalanx_client::subject::name)
-        && call.may(AccessAction::Subscribe, &topic.client, &topic.name);
-    let action = if is_own { AccessAction::Subscribe } else { AccessAction::Manage };
+    let action =
+        if is_own(call, topic, subscription) { AccessAction::Subscribe } else { AccessAction::Manage };
     call.require(action, &topic.client, &topic.name, operation)
 }
 

@@ -1,6 +1,6 @@
 //! Subscriptions: what is kept of them, and the actions on them.
 
-pub(super) mod actions;
+pub(crate) mod actions;
 pub(crate) mod attributes;
 mod backlog;
 mod binding_backlog;
