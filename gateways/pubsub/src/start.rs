@@ -4,13 +4,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use phalanx_client::Annotations;
+use phalanx_client::{Annotations, Client};
 use phalanx_gateway::catalog_objects::CatalogObjects;
 use phalanx_gateway::config::{ConfigError, NodeSettings};
 use phalanx_gateway::http::DRAIN_MAX;
 use phalanx_gateway::inspect::MessageInspector;
 use phalanx_gateway::objects::{Kind, Owner, Stored};
 use phalanx_gateway::push::AllowedHosts;
+use phalanx_gateway::upgrade::{LevelStep, UpgradePreview};
 use phalanx_gateway::{Environment, Gateway, GatewayContext, ListenerSpec, Transport};
 
 use crate::config::PUSH_HOSTS_KEY;
@@ -50,6 +51,10 @@ impl Gateway for PubSubGateway {
 
     fn owner_of(stored: &Stored, annotations: &Annotations) -> Option<Owner> {
         objects::owner_of(stored, annotations)
+    }
+
+    fn preview_upgrade(client: Client, step: LevelStep) -> UpgradePreview {
+        Box::pin(push::preview_upgrade(client, step))
     }
 
     fn start(mut settings: Settings, mut context: GatewayContext) -> BoxFuture<'static, ()> {

@@ -36,7 +36,10 @@ pub(crate) async fn obstacle(state: &State, subscription: &Subscription) -> Opti
         && directory.is_current()
         && !directory.allows(caller, AccessAction::Receive, Resource::Name { namespace, name: queue }, None)
     {
-        return Some(format!("{caller} has set its push config, and lacks `receive` for {queue}."));
+        return Some(format!(
+            "{caller} has set its push config, and lacks `receive` for {queue}. Set it again before its \
+             messages expire."
+        ));
     }
     if let Err(status) = registration.authorize(state) {
         return Some(status.message().to_owned());

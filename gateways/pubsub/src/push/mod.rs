@@ -10,6 +10,7 @@ mod registration;
 mod relay;
 mod request;
 mod token;
+mod upgrade;
 
 use std::sync::Arc;
 
@@ -24,6 +25,7 @@ use registration::Registrations;
 pub(crate) use registration::{check, is_unregistered, register, unregister};
 use relay::PushRelay;
 pub(crate) use token::well_known;
+pub(crate) use upgrade::preview_upgrade;
 
 use crate::State;
 

@@ -32,7 +32,7 @@ const PROJECT_MAX: usize = 1_000;
 const REPLACEMENTS_MAX: usize = 100;
 const EMAIL_BYTES_MAX: usize = 254;
 /// From this feature level on, all relays know registrations that outlive their callers.
-const OUTLIVES_CALLER_LEVEL: u32 = 10;
+pub(super) const OUTLIVES_CALLER_LEVEL: u32 = 10;
 /// Pause before [`adopt_earlier`] looks again.
 const ADOPTION_PAUSE: Duration = Duration::from_secs(5);
 

@@ -154,6 +154,23 @@ def test_pushing_outlives_the_author_of_its_config(nodes, deployer, endpoint):
     wait_until("no node pushes", lambda: nodes.metric_sum(CONSUMERS) == 0)
 
 
+def test_the_preview_names_an_earlier_config_whose_author_has_left(nodes, deployer, endpoint):
+    def previewed() -> list[tuple[str, bool]]:
+        return [(one["object"], one["dormant"]) for one in nodes.ask("cluster", "upgrade", "--dry-run")["objects"]]
+
+    nodes.ask("access", "delete", "token:deploy")
+    assert previewed() == []
+    kind = "~gateway.secret.pubsub.push"
+    (record,) = nodes.ask("record", "list", kind)
+    earlier = json.loads(record["value"])
+    del earlier["outlives_caller"]
+    nodes.ask("record", "put", kind, record["key"], json.dumps(earlier))
+    assert previewed() == [("subscription mail", True)]
+    request = {"subscription": subscription_path("mail"), "push_config": {"push_endpoint": endpoint.url}}
+    connect_as(nodes, "successor", "receive,manage").subscriber.modify_push_config(request=request)
+    assert previewed() == []
+
+
 def test_a_subscription_says_that_its_endpoint_fails_until_it_recovers(nodes, deployer, endpoint):
     def state():
         return deployer.subscriber.get_subscription(subscription=subscription_path("mail")).state.name
