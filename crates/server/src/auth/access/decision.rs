@@ -160,14 +160,24 @@ impl AccessTable {
         if action == Action::Receive && is_partition(&objects[0]) {
             objects.push(NameForm::Group.stored_name(typed));
         }
+        // Kafka's consumers read a log, and those of JMS subscribe.
+        let needed = match action {
+            Action::Receive if is_partition(&objects[0]) => Action::Browse,
+            Action::Receive => self.subscriber_action(name, namespace, &objects[0]).unwrap_or(action),
+            _ => action,
+        };
         // Clients use all partitions of a topic, so one that is closed decides.
         let mut partitions =
             objects.iter().filter(|stored| is_partition(&objects[0]) && is_partition(stored));
-        let first = partitions.find(|stored| !on(action, stored).is_allowed).unwrap_or(&objects[0]);
-        let mut decision = on(action, first);
+        let first = partitions.find(|stored| !on(needed, stored).is_allowed).unwrap_or(&objects[0]);
+        let mut decision = on(needed, first);
+        if on(action, first).is_allowed != decision.is_allowed {
+            let right = if needed == Action::Browse { "browse" } else { "subscribe" };
+            decision.remarks.push(format!("for the consumers of this topic, `{right}` decides"));
+        }
         let word = |is_allowed| if is_allowed { "yes" } else { "no" };
         for stored in objects.iter().filter(|stored| !(is_partition(first) && is_partition(stored))) {
-            if on(action, stored).is_allowed != decision.is_allowed {
+            if stored != first && on(action, stored).is_allowed != decision.is_allowed {
                 decision.remarks.push(format!("for {}: {}", describe(stored), word(!decision.is_allowed)));
             }
         }
@@ -187,6 +197,23 @@ impl AccessTable {
         decision
     }
 
+    /// The action that decides for a subscriber of JMS, as in its gateway. `None`: this is no such topic.
+    fn subscriber_action(&self, name: &str, namespace: &str, stored: &str) -> Option<Action> {
+        let form = self.ruled_name(namespace, stored).form();
+        let kind = self.objects.read().marks(namespace, stored).map(|marks| marks.kind);
+        let is_native_topic = form.is_none() && kind == Some(QueueKind::Topic);
+        if !is_native_topic && form != Some(NameForm::TopicString) {
+            return None;
+        }
+        let target = Target::Queue { namespace, name: stored };
+        let may = |action| self.allows(name, action, &target);
+        // They receive through what they subscribe, which `manage` must not let them.
+        let is_manager = is_native_topic && may(Action::Manage);
+        let is_subscriber = !may(Action::Receive) && may(Action::Subscribe) && !is_manager;
+        let is_denied = self.denies(name, Action::Subscribe, &target);
+        Some(if is_subscriber || is_denied { Action::Subscribe } else { Action::Receive })
+    }
+
     /// What else people mean by this action on this object, and whether that is allowed.
     fn other_uses(
         &self,
@@ -204,14 +231,10 @@ impl AccessTable {
         if action == Action::Receive && form == Some(NameForm::Partition) {
             uses.push(("Kafka's consumers, which need `browse`", may(Action::Browse)));
         }
-        let is_native_topic = form.is_none() && kind == Some(QueueKind::Topic);
-        if matches!(action, Action::Subscribe | Action::Receive)
-            && (is_native_topic || form == Some(NameForm::TopicString))
+        if action == Action::Subscribe
+            && let Some(needed) = self.subscriber_action(name, namespace, stored)
         {
-            // They receive through what they subscribe, which `manage` must not let them.
-            let is_manager = is_native_topic && may(Action::Manage);
-            let is_given = may(Action::Receive) || may(Action::Subscribe) && !is_manager;
-            uses.push(("subscribers of JMS", is_given && !self.denies(name, Action::Subscribe, &target)));
+            uses.push(("subscribers of JMS", may(needed)));
         }
         if action == Action::Manage
             && kind.is_none_or(|kind| kind == QueueKind::Subscription)

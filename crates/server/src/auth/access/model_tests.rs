@@ -152,6 +152,9 @@ proptest! {
                 let is_allowed = table.allows(who, action, &on(object.0));
                 prop_assert_eq!(is_allowed, expected, "{:?} {:?}", action, object);
                 let typed = if holder(&objects, object.1) == Some(object.0) { object.1 } else { object.0 };
+                let is_kafka_consumer = action == Action::Receive && object.0 == format!("{typed}~0");
+                let needed = if is_kafka_consumer { AccessRule::BROWSE } else { bit };
+                let expected = model(&rules, &objects, who, needed, object);
                 let decision = table.decide_by_name(who, action, "n", typed);
                 prop_assert_eq!(decision.is_allowed, expected, "check {:?} {}", action, typed);
             }
@@ -261,6 +264,23 @@ fn a_check_says_where_a_client_meets_another_answer() {
         let table = table(&[rule(false, bit, ruled)], &[("news", "news", Topic)]);
         let remarks = table.decide_by_name(ANN, action, "n", typed).remarks;
         assert!(remarks.len() == 1 && remarks[0].ends_with(ending), "{ruled} {typed}: {remarks:?}");
+    }
+}
+
+#[test]
+fn a_check_of_receive_on_a_topic_says_what_its_consumers_meet() {
+    let objects = [("news", "news", Topic), ("pay~0", "pay", Topic)];
+    for (typed, bit) in [
+        ("pay", AccessRule::BROWSE),
+        ("news", AccessRule::SUBSCRIBE),
+        ("topic:sports", AccessRule::SUBSCRIBE),
+    ] {
+        let receives = |rules: &[AccessRule]| {
+            table(rules, &objects).decide_by_name(ANN, Action::Receive, "n", typed).is_allowed
+        };
+        assert!(receives(&[rule(false, bit, typed)]), "{typed}");
+        assert!(!receives(&[rule(false, ALL, "*"), rule(true, bit, typed)]), "{typed}");
+        assert!(!receives(&[rule(false, AccessRule::MANAGE, typed)]), "{typed}");
     }
 }
 
