@@ -178,8 +178,19 @@ async fn foresee_denials(plan: &mut NamespacePlan) -> Outcome {
             Err(error) if error.is_unsupported() || !plan.refusals.is_empty() => continue,
             check => check?,
         };
-        for ((resource, question), _) in some.iter().zip(&check.decisions).filter(|(_, one)| !one.is_allowed)
+        for ((resource, question), decision) in
+            some.iter().zip(&check.decisions).filter(|(_, one)| !one.is_allowed)
         {
+            // Who manages a topic also manages its subscriptions, unless a rule denies that.
+            if let Resource::Subscription(topic, _) = resource
+                && question.action == AccessAction::Manage
+                && decision.rule.is_none()
+            {
+                let of_topic = [AccessQuestion::new(AccessAction::Manage, &question.namespace, topic)];
+                if admin.check_access(None, &of_topic).await?.decisions.iter().all(|one| one.is_allowed) {
+                    continue;
+                }
+            }
             let why = match question.action {
                 AccessAction::Send => format!("{} may not send to {:?}", check.subject, question.queue),
                 _ => format!("{} may not manage it", check.subject),
