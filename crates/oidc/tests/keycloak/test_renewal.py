@@ -90,6 +90,21 @@ def test_update_secret_changes_the_rights_of_its_connection_only(nodes, tokens):
                 publish(connection, denied)
 
 
+def test_update_secret_amid_traffic_loses_doubles_and_reorders_nothing(nodes, tokens):
+    nodes.ask("queue", "create", "kept-in-order")
+    sent = [b"%d" % number for number in range(500)]
+    received = []
+    with senders.connect_pika(nodes, tokens["before"]) as connection:
+        channel = connection.channel()
+        channel.basic_consume("kept-in-order", lambda *delivery: received.append(delivery[-1]), auto_ack=True)
+        for number, body in enumerate(sent):
+            channel.basic_publish("", "kept-in-order", body)
+            if number % 50 == 0:
+                connection.update_secret(tokens["after" if number % 100 else "before"], "renewal")
+        wait_until("the last one arrives", lambda: connection.sleep(0.1) or sent[-1] in received)
+    assert received == sent
+
+
 def test_update_secret_ends_only_a_consumer_that_has_lost_its_right(nodes, tokens):
     connection = senders.connect_pika(nodes, tokens["before"])
     channel = connection.channel()

@@ -6,9 +6,16 @@ from contextlib import closing
 import phalanx
 import protocols
 from cells import Protocol, operation
-from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaException, Producer, TopicPartition
+from confluent_kafka import (
+    Consumer,
+    ConsumerGroupTopicPartitions,
+    KafkaException,
+    Producer,
+    ShareConsumer,
+    TopicPartition,
+)
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions, NewTopic
-from phalanx_harness import TIMEOUT_S
+from phalanx_harness import TIMEOUT_S, wait_until
 from proton import Message, SSLDomain, symbol
 from proton.reactor import Container, Copy, DurableSubscription, LinkOption
 from proton.utils import BlockingConnection
@@ -203,6 +210,15 @@ class Kafka(Protocol, protocols.Client):
         with closing(Consumer(self.settings | group)) as consumer:
             consumer.subscribe([self.named("payroll#")])
             raise_if(consumer.poll(TIMEOUT_S).error())
+
+    @operation("consume and acknowledge in a share group", "browse payroll#", "receive ~kafka.group.workers#")
+    def share(self) -> None:
+        with ShareConsumer(self.settings | {"group.id": self.named("workers#")}) as member:
+            member.subscribe([self.named("payroll#")])
+            # A new group begins at the end of the topic.
+            records = wait_until("a record arrives", lambda: self.owner.produce() or list(member.poll(1)))
+            raise_if(records[0].error())
+            assert not any(member.commit_sync().values())
 
     @operation("`OffsetCommit`", "browse payroll#", "receive ~kafka.group.clerks#")
     def commit(self):

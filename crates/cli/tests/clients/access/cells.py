@@ -62,6 +62,8 @@ class Protocol:
     #: Otherwise each cell connects anew, because a refusal ends a channel, or the client remembers it.
     is_reusable = False
     number = 0
+    #: A client that may do everything, for what a row needs beforehand.
+    owner = None
 
     def named(self, name):
         return name.replace("#", str(self.number))
@@ -106,6 +108,7 @@ class Trial:
         """What the client finds. Any error but a refusal is raised."""
         client = self.client or self.kind(self.nodes, self.credentials)
         client.number = self.owner.number
+        client.owner = self.owner
         were_unused, self.has_unused_objects = self.has_unused_objects, False
         try:
             run(client)

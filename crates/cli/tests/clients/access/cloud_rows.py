@@ -1,5 +1,6 @@
 """The rows of SQS, SNS, Pub/Sub and Service Bus."""
 
+import json
 import time
 from datetime import UTC, datetime, timedelta
 
@@ -7,6 +8,10 @@ import protocols
 from azure.servicebus import ServiceBusMessage
 from azure.servicebus.management import ServiceBusAdministrationClient, SqlRuleAction
 from cells import Protocol, operation
+from google import pubsub_v1
+from phalanx_harness import wait_until
+
+SCHEMA = {"type_": "AVRO", "definition": '{"type": "record", "name": "Receipt", "fields": []}'}
 
 
 class Sqs(Protocol, protocols.Sqs):
@@ -43,6 +48,54 @@ class Sqs(Protocol, protocols.Sqs):
     @operation("`ReceiveMessage`", "receive invoices#")
     def receive_message(self):
         self.sqs.receive_message(QueueUrl=self.queue)
+
+    def receipt(self) -> dict[str, str]:
+        self.send_message()
+        (message,) = self.sqs.receive_message(QueueUrl=self.queue, WaitTimeSeconds=20)["Messages"]
+        return {"QueueUrl": self.queue, "ReceiptHandle": message["ReceiptHandle"]}
+
+    @operation("`DeleteMessage`", "receive invoices#")
+    def delete_message(self) -> None:
+        self.sqs.delete_message(**self.owner.receipt())
+
+    @operation("`ChangeMessageVisibility`", "receive invoices#")
+    def extend(self) -> None:
+        self.sqs.change_message_visibility(**self.owner.receipt(), VisibilityTimeout=60)
+
+    def arn(self, queue: str) -> str:
+        return self.named(f"arn:aws:sqs:us-east-1:000000000000:{queue}")
+
+    def add_dead_letters(self, batch_count: int) -> dict[str, str]:
+        """Returns the parameters of a task that moves them."""
+        url = self.sqs.create_queue(QueueName=self.named("failed#"))["QueueUrl"]
+        policy = json.dumps({"deadLetterTargetArn": self.arn("failed#"), "maxReceiveCount": 9})
+        self.sqs.set_queue_attributes(QueueUrl=self.queue, Attributes={"RedrivePolicy": policy})
+        for _ in range(batch_count):
+            self.sqs.send_message_batch(QueueUrl=url, Entries=[{"Id": str(n), "MessageBody": "m"} for n in range(10)])
+        return {"SourceArn": self.arn("failed#"), "DestinationArn": self.arn("invoices#")}
+
+    def last_task(self) -> dict:
+        tasks = self.sqs.list_message_move_tasks(SourceArn=self.arn("failed#")).get("Results")
+        return tasks[0] if tasks else {}
+
+    @operation("`StartMessageMoveTask`, until the task has ended", "manage failed#", "send invoices#")
+    def move(self) -> None:
+        self.sqs.start_message_move_task(**self.owner.add_dead_letters(1))
+        wait_until("the task has ended", lambda: self.owner.last_task()["Status"] != "RUNNING")
+        task = self.owner.last_task()
+        assert task["Status"] == "COMPLETED", task
+
+    @operation("`ListMessageMoveTasks`", "observe failed#")
+    def list_moves(self) -> None:
+        self.owner.add_dead_letters(0)
+        self.last_task()
+
+    @operation("`CancelMessageMoveTask`", "manage failed#")
+    def cancel_move(self) -> None:
+        move = self.owner.add_dead_letters(10)
+        # A refused cell leaves its task running.
+        task = self.owner.last_task() or self.owner.sqs.start_message_move_task(**move, MaxNumberOfMessagesPerSecond=1)
+        self.sqs.cancel_message_move_task(TaskHandle=task["TaskHandle"])
 
     @operation("`SetQueueAttributes`", "manage invoices#")
     def change(self):
@@ -124,7 +177,13 @@ class PubSub(Protocol, protocols.PubSub):
     refusal = r"^PermissionDenied\("
     is_reusable = True
 
+    def connect(self) -> None:
+        super().connect()
+        transport = pubsub_v1.SchemaServiceClient.get_transport_class("grpc")
+        self.schemas = pubsub_v1.SchemaServiceClient(transport=transport(channel=self.publisher.transport.grpc_channel))
+
     def prepare(self):
+        self.create_schema("receipt#")
         self.publisher.create_topic(name=self.topic)
         self.subscriber.create_subscription(name=self.subscription, topic=self.topic)
         self.subscriber.create_snapshot(name=self.path("snapshots/monday#"), subscription=self.subscription)
@@ -164,6 +223,19 @@ class PubSub(Protocol, protocols.PubSub):
     def pull(self):
         self.receive()
 
+    def ack_ids(self) -> list[str]:
+        self.publish()
+        return [ack_id for _, ack_id in wait_until("a message arrives", self.receive)]
+
+    @operation("`Acknowledge`", "receive billing#")
+    def acknowledge(self) -> None:
+        self.settle(self.owner.ack_ids())
+
+    @operation("`ModifyAckDeadline`", "receive billing#")
+    def extend(self) -> None:
+        ack_ids = self.owner.ack_ids()
+        self.subscriber.modify_ack_deadline(subscription=self.subscription, ack_ids=ack_ids, ack_deadline_seconds=60)
+
     @operation("`UpdateSubscription`", "manage billing#")
     def change_subscription(self):
         changed = {"name": self.subscription, "ack_deadline_seconds": 30}
@@ -196,6 +268,26 @@ class PubSub(Protocol, protocols.PubSub):
     @operation("`DeleteTopic`", "manage orders#")
     def delete_topic(self):
         self.publisher.delete_topic(topic=self.topic)
+
+    @operation("`CreateSchema`", "manage new-receipt#")
+    def create_schema(self, name: str = "new-receipt#") -> None:
+        self.schemas.create_schema(parent="projects/default", schema_id=self.named(name), schema=SCHEMA)
+
+    @operation("`CommitSchema`", "manage receipt#")
+    def commit_schema(self) -> str:
+        return self.schemas.commit_schema(name=self.path("schemas/receipt#"), schema=SCHEMA).revision_id
+
+    @operation("`RollbackSchema`", "manage receipt#")
+    def roll_schema_back(self) -> None:
+        self.schemas.rollback_schema(name=self.path("schemas/receipt#"), revision_id=self.owner.commit_schema())
+
+    @operation("`DeleteSchemaRevision`", "manage receipt#")
+    def delete_revision(self) -> None:
+        self.schemas.delete_schema_revision(name=self.path(f"schemas/receipt#@{self.owner.commit_schema()}"))
+
+    @operation("`DeleteSchema`", "manage receipt#")
+    def delete_schema(self) -> None:
+        self.schemas.delete_schema(name=self.path("schemas/receipt#"))
 
 
 class ServiceBus(Protocol, protocols.ServiceBus):

@@ -4,6 +4,7 @@ Run it with `.ci/run access-table`. With `UPDATE_TABLE=1` it rewrites the tables
 """
 
 import functools
+import json
 import os
 import time
 from contextlib import ExitStack
@@ -12,7 +13,7 @@ import pytest
 from broker_rows import Amqp10, IbmMq, Kafka, Native, RabbitMq
 from cells import REFUSED, SERVED, Trial, cells_of, operations_of
 from cloud_rows import PubSub, ServiceBus, Sns, Sqs
-from phalanx_harness import ROOT
+from phalanx_harness import PASSWORD, ROOT, Login
 from protocols import GatewayCluster
 
 KINDS = [Native, RabbitMq, Kafka, Sqs, Sns, PubSub, ServiceBus, Amqp10, IbmMq]
@@ -55,6 +56,25 @@ def test_a_subscriber_has_no_power_over_the_topic_or_other_subscribers(trial_of,
     trial.set_rules([("allow", *need) for need in kind.subscribe.operation.needs])
     assert trial.attempt(kind.subscribe) == SERVED
     assert [name for name in FOREIGN[kind].split() if trial.attempt(getattr(kind, name)) != REFUSED] == []
+
+
+def test_the_command_line_deletes_only_the_own_subscription_of_sns(trial_of):
+    trial = trial_of(Sns)
+    trial.set_rules([("allow", "receive", "alerts#.topic"), ("allow", "send", "inbox#")])
+    assert trial.attempt(lambda client: client.attach("inbox#")) == SERVED
+    for name, is_own in [("alerts#/pager#", False), ("alerts#/inbox#", True)]:
+        words = ["object", "delete", "sqs.subscription", trial.owner.named(name), "--yes"]
+        ran = trial.nodes.run(*words, login=Login(Sns.name, PASSWORD))
+        assert (ran.returncode == 0) == is_own, ran.stderr
+
+
+@pytest.mark.parametrize("needs", [["manage news#"], ["subscribe news#", "manage news#/team"]])
+def test_apply_creates_a_subscription_with_the_rights_that_the_call_needs(trial_of, needs):
+    trial = trial_of(Native)
+    trial.set_rules([("allow", *need.split()) for need in needs])
+    file = trial.nodes.directory / "topics.json"
+    file.write_text(json.dumps({"topics": [{"name": trial.owner.named("news#"), "subscriptions": [{"name": "team"}]}]}))
+    assert trial.attempt(lambda _: trial.nodes.ask("apply", "--file", file, login=trial.credentials)) == SERVED
 
 
 def test_a_subscriber_adds_no_action_because_its_copies_count_against_all(trial_of):
