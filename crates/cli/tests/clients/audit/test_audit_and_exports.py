@@ -1,6 +1,8 @@
 """The audit file, `access export` and masked secrets, with real clients. Run it with `.ci/run audit`."""
 
 import json
+import os
+import re
 import ssl
 import subprocess
 import threading
@@ -8,14 +10,16 @@ from base64 import b64encode
 from contextlib import closing
 from http.client import HTTPConnection, HTTPSConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 
 import pytest
 from botocore.exceptions import ClientError
 from confluent_kafka.admin import AclBinding, AdminClient
 from google.api_core.exceptions import InvalidArgument
 from phalanx import Invalid
-from phalanx_harness import ADMINISTRATOR, PASSWORD, TIMEOUT_S, Login, free_ports
-from protocols import GATEWAYS, PROTOCOLS, GatewayCluster, Kafka, PubSub, Sqs
+from phalanx_harness import ADMINISTRATOR, PASSWORD, TIMEOUT_S, Login, SecuredCluster, free_ports, wait_until
+from protocols import GATEWAYS, PROTOCOLS, GatewayCluster, Kafka, PubSub, RabbitMq, Sqs
+from proton.utils import BlockingConnection
 
 #: Every secret of these tests begins with it.
 SECRET = "s3cret"
@@ -70,6 +74,18 @@ class AuditedCluster(GatewayCluster):
             response = connection.getresponse()
             assert response.status < 300, response.read()
 
+    def page(self, path, cookie="", form=None):
+        """The headers and the text of a page of the console."""
+        headers = {"Sec-Fetch-Site": "same-origin", "Content-Type": "application/x-www-form-urlencoded"}
+        with closing(HTTPConnection("127.0.0.1", self.console_ports[1])) as connection:
+            connection.request("GET" if form is None else "POST", f"/{path}", form, headers | {"Cookie": cookie})
+            response = connection.getresponse()
+            assert response.status < 400, response.read()
+            return response.headers, response.read().decode()
+
+    def sign_in(self, user):
+        return self.page("sign-in", form=f"user={user}&password={PASSWORD}")[0]["Set-Cookie"].split(";")[0]
+
     def key(self, user):
         key = self.ask("access", "key", f"user:{user}")
         return Login(key["id"], key["secret"])
@@ -115,13 +131,63 @@ def test_a_client_has_a_login_and_all_its_lines_have_its_address(nodes, protocol
     assert [line for line in nodes.lines(who=who) if not line.get("address", "").startswith("127.")] == []
 
 
-def test_a_login_to_the_console_has_a_line(nodes):
-    with closing(HTTPConnection("127.0.0.1", nodes.console_ports[1])) as connection:
-        headers = {"Sec-Fetch-Site": "same-origin", "Content-Type": "application/x-www-form-urlencoded"}
-        connection.request("POST", "/sign-in", f"user={OBSERVER.name}&password={PASSWORD}", headers)
-        assert connection.getresponse().getheader("Set-Cookie")
-    (line,) = nodes.lines(who="user:observer", action="logged in", protocol="console")
-    assert line["address"].startswith("127.")
+def test_each_session_of_the_console_has_its_login_and_its_logout(nodes):
+    nodes.create_user("visitor")
+    for _ in range(2):
+        cookie = nodes.sign_in("visitor")
+        for _ in range(2):
+            nodes.page("sign-out", cookie, "")
+    lines = nodes.lines(who="user:visitor", protocol="console")
+    assert [line["action"] for line in lines] == ["logged in", "logged out"] * 2
+    assert all(line["address"].startswith("127.") for line in lines)
+
+
+def test_a_logout_of_ibm_mq_has_a_line(nodes):
+    tls = ssl.create_default_context(cafile=nodes.authority)
+    path = "/ibmmq/rest/v3/login"
+    with closing(HTTPSConnection(nodes.address("ibmmq"), context=tls)) as connection:
+        connection.request("POST", path, json.dumps({"username": OBSERVER.name, "password": PASSWORD}))
+        with connection.getresponse() as response:
+            cookie = response.getheader("Set-Cookie").split(";")[0]
+        connection.request("DELETE", path, headers={"Cookie": cookie, "ibm-mq-rest-csrf-token": "x"})
+        assert connection.getresponse().status == 204
+    assert nodes.lines(who="user:observer", action="logged out", protocol="ibmmq")
+
+
+def test_a_login_to_amqp_1_0_has_a_line(phalanx):
+    with SecuredCluster(phalanx, nodes=(1,), shards=1, audit_file=True, gateway="amqp10") as cluster:
+        login = {"user": ADMINISTRATOR.name, "password": PASSWORD, "allowed_mechs": "PLAIN"}
+        BlockingConnection(cluster.gateway_addresses[1], TIMEOUT_S, allow_insecure_mechs=True, **login).close()
+        lines = map(json.loads, (cluster.directory / "audit.log").read_text().split("\n")[:-1])
+        (line,) = (line for line in lines if line.get("protocol") == "amqp10")
+        assert line["action"] == "logged in" and line["address"].startswith("127.")
+
+
+def test_the_console_warns_of_a_weak_password_and_its_change_has_an_address(nodes):
+    nodes.create_user("weak")
+    cookie = nodes.sign_in(ADMINISTRATOR.name)
+    path = "change-access?name=user:weak"
+    for password, is_weak in [("k8Zq1vR0mXw4TfLe", False), ("password", True)]:
+        version = re.search(r'name="version" value="(\d+)"', nodes.page(path, cookie)[1])[1]
+        headers, _ = nodes.page(path, cookie, f"version={version}&password={password}")
+        assert ("easy to guess" in nodes.page(headers["Location"], cookie)[1]) == is_weak
+    line = nodes.lines(action="change", object="user:weak")[-1]
+    assert line["detail"] == "a new password" and line["address"].startswith("127.")
+
+
+def test_a_native_policy_is_recorded_with_what_it_was(nodes):
+    for lease in ("45s", "1m"):
+        nodes.ask("policy", "put", "slow", "reports.*", "--lease", lease)
+    detail = nodes.lines(action="change", call="PutPolicy")[-1]["detail"]
+    assert detail == "for reports.*, lease_ms: 60000; was for reports.*, lease_ms: 45000"
+
+
+@pytest.mark.parametrize("command", ["access key user:observer", "export --with-secrets"])
+def test_a_file_that_takes_secrets_becomes_private(nodes, tmp_path, command):
+    with open(tmp_path / "output", "w") as file:
+        os.fchmod(file.fileno(), 0o644)
+        subprocess.run([nodes.binary, *command.split()], env=nodes.environment(), stdout=file, check=True)
+        assert os.fstat(file.fileno()).st_mode & 0o777 == 0o600
 
 
 def test_the_file_says_what_a_change_changed(nodes):
@@ -137,6 +203,7 @@ def test_the_file_says_what_a_change_changed(nodes):
     ]
     after, before = nodes.lines(action="change", call="amqp/policy.put")[-1]["detail"].split("; was ")
     assert '"max-length":2' in after and '"max-length":1' in before
+    assert nodes.lines(who="user:administrator", action="logged in", protocol="amqp-management")
 
 
 def test_an_export_of_access_brings_back_what_gateways_made(nodes):
@@ -171,6 +238,10 @@ def test_an_observer_reads_no_secret(nodes, topic):
     with nodes.native_client(OBSERVER) as client:
         seen.append([one.annotations for one in client.admin.list_subscriptions("")])
         seen.append([record.value for record in client.records.list("~gateway.amqp")])
+    cookie = nodes.sign_in(OBSERVER.name)
+    for path in ("object?kind=pubsub.subscription&name=push", "objects?kind=sqs.subscription", "queue?name=/push"):
+        seen.append(nodes.page(path, cookie)[1])
+    assert "token=****" in seen[-3] and "token=****" in seen[-2]
     assert [one for one in seen if SECRET in str(one)] == []
 
 
@@ -207,3 +278,73 @@ def test_what_an_observer_has_read_can_be_written_back(nodes, topic, hook):
             writer.subscriber.create_subscription(name=f"{PUSH}2", topic=read.topic, push_config=read.push_config)
     with Sqs(nodes, nodes.key("administrator")) as aws, pytest.raises(ClientError, match="InvalidParameter"):
         aws.sns.subscribe(TopicArn=topic, Protocol="http", Endpoint=f"http://{hook}/sns?token=****")
+
+
+class PublicCluster(GatewayCluster):
+    """It has a revocation list. Its gateways show a certificate of another CA, which is their clients' `authority`."""
+
+    def __init__(self, binary):
+        super().__init__(binary, nodes=(1,), shards=1)
+        public = self.directory / "public"
+        self.ask("cert", "ca", "--dir", public)
+        self.ask("cert", "node", "gateways", "--dir", public)
+        self.ask("cert", "revoke", "--dir", self.directory)
+        self.authority = public / "ca.pem"
+        self.files = {
+            "gateway_certificate": public / "gateways.pem",
+            "gateway_key": public / "gateways.key",
+            "crl": self.directory / "crl.pem",
+        }
+        self._sections += "".join(f"{key} = '{path}'\n" for key, path in self.files.items())
+
+    def environment(self, login=None):
+        return super().environment(login) | {"PHALANX_CA": str(self.directory / "ca.pem")}
+
+
+def test_damaged_files_of_tls_are_reported_and_clients_still_trust_the_gateways(phalanx):
+    with PublicCluster(phalanx) as cluster:
+        saved = {path: path.read_text() for path in cluster.files.values()}
+        for path in saved:
+            path.write_text("damaged")
+        wait_until("both are reported", lambda: cluster.metric(1, "phalanx_tls_failures") == 2)
+        checked = cluster.run("check")
+        assert checked.returncode == 1 and "tls.crl" in checked.stdout and "tls.gateway_certificate" in checked.stdout
+        cluster.wait_ready()
+        for kind in (RabbitMq, Kafka):
+            with kind(cluster, kind.create_user(cluster)) as client:
+                client.create()
+                client.send(["one"])
+        for path, text in saved.items():
+            path.write_text(text)
+        wait_until("the reports end", lambda: cluster.metric(1, "phalanx_tls_failures") == 0)
+
+
+def test_a_subscription_whose_gateway_is_off_is_masked_too(phalanx):
+    with SecuredCluster(phalanx, nodes=(1,), shards=1) as cluster:
+        annotation = '{"pushConfig":{"pushEndpoint":"https://hooks.invalid/?token=' + SECRET + '"}}'
+        subscription = {"name": "push", "topic": "news", "annotations": {"pubsub.subscription": annotation}}
+        cluster.ask("apply", "-f", "-", stdin=json.dumps({"topic": [{"name": "news"}], "subscription": [subscription]}))
+        masked = json.dumps(cluster.ask("export", "--partial"))
+        assert "token=****" in masked and SECRET not in masked
+        assert cluster.ask("apply", "-f", "-", stdin=masked)["steps"] == []
+        assert SECRET in str(cluster.ask("export", "--partial", "--with-secrets"))
+
+
+def test_a_release_keeps_its_data_and_its_export_and_parameters_wait_for_level_10(phalanx, hook):
+    old = Path(os.environ["LEVEL_9_PHALANX"])
+    with AuditedCluster(old, hook) as cluster:
+        with cluster.pubsub("administrator") as google:
+            news = google.publisher.create_topic(name="projects/default/topics/news").name
+            config = {"push_endpoint": f"http://{hook}/push?token={SECRET}"}
+            google.subscriber.create_subscription(name=PUSH, topic=news, push_config=config)
+        with cluster.killed(1):
+            cluster.binary = Path(phalanx)
+        cluster.binary = old
+        exported = json.dumps(cluster.ask("export"))
+        assert SECRET in exported and cluster.ask("apply", "-f", "-", stdin=exported)["steps"] == []
+        with pytest.raises(AssertionError, match="feature level 10"):
+            cluster.put("global-parameters/vault", {"value": SECRET})
+        cluster.binary = Path(phalanx)
+        cluster.ask("cluster", "upgrade")
+        cluster.put("global-parameters/vault", {"value": SECRET})
+        assert (cluster.home(1) / "data/wal").stat().st_mode & 0o077 == 0
