@@ -7,9 +7,14 @@ pub const MASK: &str = "****";
 pub const ENDPOINT_ANNOTATION: &str = "pubsub.subscription";
 /// The fields that hold an endpoint, there and in definitions. A token's audience is often its endpoint.
 pub const ENDPOINT_FIELDS: [&str; 4] = ["pushEndpoint", "push_endpoint", "audience", "Endpoint"];
+/// Shortest segment of a path that may be a token, bytes.
+const TOKEN_BYTES_MIN: usize = 16;
+/// Digits and capitals that tell a token from a name such as `handleOrderCreatedEvent`.
+const TOKEN_MARK_COUNT_MIN: usize = 5;
 
 /// Masks the password of a URL, a user without one, and all values of its query: no list of parameter names
-/// would find every token. Text before the URL stays, and so does a text without one.
+/// would find every token. Segments of its path that look random are masked too, as Slack's webhooks need.
+/// Text before the URL stays, and so does a text without one.
 #[must_use]
 pub fn mask_url(text: &str) -> String {
     let Some((scheme, rest)) = text.split_once("://") else { return text.to_owned() };
@@ -20,6 +25,7 @@ pub fn mask_url(text: &str) -> String {
         Some((credentials, host)) => format!("{}@{host}", mask_value(credentials, ':')),
         None => authority.to_owned(),
     };
+    let path = path.split('/').map(mask_segment).collect::<Vec<_>>().join("/");
     let query = query.strip_prefix('?').map(|query| {
         let parameters: Vec<_> = query.split('&').map(|parameter| mask_value(parameter, '=')).collect();
         format!("?{}", parameters.join("&"))
@@ -77,6 +83,11 @@ pub fn unmask_annotation(json: &str, stored: &str) -> Option<String> {
     is_complete.then_some(unmasked)
 }
 
+fn mask_segment(segment: &str) -> &str {
+    let marks = segment.bytes().filter(|byte| byte.is_ascii_digit() || byte.is_ascii_uppercase());
+    if segment.len() >= TOKEN_BYTES_MIN && marks.count() >= TOKEN_MARK_COUNT_MIN { MASK } else { segment }
+}
+
 /// `name=****`. Without a value, the name is the secret, as in `?dG9rZW4==`.
 fn mask_value(pair: &str, separator: char) -> String {
     match pair.split_once(separator) {
@@ -107,6 +118,8 @@ mod tests {
     fn passwords_and_queries_are_masked_and_a_mask_stays_as_it_is() {
         for (url, masked) in [
             ("https://ann:p@ss@h.test:8/a@b", "https://ann:****@h.test:8/a@b"),
+            ("https://h.test/T01/B02/kZqvRmXwTfLeaBcdEfgHijkl", "https://h.test/T01/B02/****"),
+            ("https://h.test/3f2a9c1e-7b4d-4e6f-8a0b-5c9d2e1f7a3b/in", "https://h.test/****/in"),
             ("https://token@h.test", "https://****@h.test"),
             ("news/http://h.test?token=a/b@c&code=d#top", "news/http://h.test?token=****&code=****#top"),
             ("http://h.test/?dG9rZW4==&secret", "http://h.test/?****&****"),
@@ -114,7 +127,7 @@ mod tests {
             assert_eq!([mask_url(url), mask_url(masked)], [masked; 2]);
             assert!(has_mask(masked) && !has_mask(url));
         }
-        for plain in ["https://h.test/hook", "http://h.test/?", "what?a=b", ""] {
+        for plain in ["https://h.test/v2/handleOrderCreatedEvent", "http://h.test/?", "what?a=b", ""] {
             assert_eq!(mask_url(plain), plain);
         }
     }

@@ -107,7 +107,7 @@ def topic(nodes, hook):
     nodes.put("global-parameters/vault", {"value": SECRET})
     with nodes.pubsub("administrator") as google, Sqs(nodes, nodes.key("administrator")) as aws:
         news = google.publisher.create_topic(name="projects/default/topics/news").name
-        config = {"push_endpoint": f"http://ann:{SECRET}@{hook}/push?token={SECRET}"}
+        config = {"push_endpoint": f"http://ann:{SECRET}@{hook}/{SECRET}0123456789/push?token={SECRET}"}
         google.subscriber.create_subscription(name=PUSH, topic=news, push_config=config)
         arn = aws.sns.create_topic(Name="alerts")["TopicArn"]
         for number in range(2):
@@ -248,7 +248,7 @@ def test_an_observer_reads_no_secret(nodes, topic):
 def test_a_masked_export_keeps_the_stored_secrets_and_is_never_stored(nodes, topic):
     whole, _ = nodes.text("export", "--with-secrets")
     masked, notes = nodes.text("export")
-    assert whole.count(SECRET) == 4 and SECRET not in masked + notes and "--with-secrets" in notes
+    assert whole.count(SECRET) == 5 and SECRET not in masked + notes and "--with-secrets" in notes
     for file in (whole, masked):
         assert nodes.ask("apply", "-f", "-", "--prune", stdin=file)["steps"] == []
     assert nodes.ask("export", login=OBSERVER)["sqs"] == nodes.ask("export")["sqs"]
@@ -260,7 +260,7 @@ def test_a_masked_export_keeps_the_stored_secrets_and_is_never_stored(nodes, top
     edited["sqs"]["subscription"][0]["Attributes"] = {"RawMessageDelivery": "true"}
     steps = nodes.ask("apply", "-f", "-", stdin=json.dumps(edited))["steps"]
     assert [step["action"] for step in steps] == ["update"] * 2 and SECRET not in str(steps)
-    assert nodes.text("export", "--with-secrets")[0].count(SECRET) == 4
+    assert nodes.text("export", "--with-secrets")[0].count(SECRET) == 5
 
 
 def test_what_an_observer_has_read_can_be_written_back(nodes, topic, hook):
@@ -273,7 +273,7 @@ def test_what_an_observer_has_read_can_be_written_back(nodes, topic, hook):
             moved = {key: value.replace(b"/push?", b"/other?") for key, value in row.annotations.items()}
             with pytest.raises(Invalid):
                 manager.admin.update_subscription("", "push", row.settings, annotations=moved)
-        assert writer.subscriber.get_subscription(subscription=PUSH).push_config.push_endpoint.count(SECRET) == 2
+        assert writer.subscriber.get_subscription(subscription=PUSH).push_config.push_endpoint.count(SECRET) == 3
         with pytest.raises(InvalidArgument):
             writer.subscriber.create_subscription(name=f"{PUSH}2", topic=read.topic, push_config=read.push_config)
     with Sqs(nodes, nodes.key("administrator")) as aws, pytest.raises(ClientError, match="InvalidParameter"):
