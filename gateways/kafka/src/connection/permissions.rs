@@ -86,6 +86,7 @@ impl Session {
         let all_names = [names, &[operation.rule_name(resource)]].concat();
         if let Some(granting) = self.granting_name(operation, resource, names).await
             && !Box::pin(self.is_any_denied(operation.action, &all_names)).await?
+            && !self.is_managing_denied(names).await
         {
             self.allows(operation.action, &granting, request);
             return Ok(());
@@ -117,7 +118,16 @@ impl Session {
         operation.including_name(resource).filter(|name| self.allows(Manage, name, None))
     }
 
-    /// The directory does not tell a denial from a missing rule, so the node is asked for the deciding rule.
+    /// Reading settings is a part of `manage`, but a rule for `*` also covers the name of that operation.
+    async fn is_managing_denied(&self, names: &[String]) -> bool {
+        let namespace = &self.gateway.settings.namespace;
+        let is_denied = names.iter().any(|name| {
+            self.gateway.callers.denies(&self.caller, Manage, Resource::Name { namespace, name })
+        });
+        is_denied && !matches!(self.gateway.level.has_reached(OPERATION_ACLS_LEVEL).await, Ok(false))
+    }
+
+    /// Denying other actions can take `observe` away, so the node is asked for the deciding rule.
     async fn is_any_denied(&self, action: AccessAction, names: &[String]) -> Result<bool, ErrorCode> {
         let question = |name| AccessQuestion::new(action, &self.gateway.settings.namespace, name);
         let questions: Vec<_> =

@@ -177,12 +177,6 @@ class Kafka(Protocol, protocols.Client):
     def at(self, offset):
         return [TopicPartition(self.named("payroll#"), 1, offset)]
 
-    def write(self, producer):
-        errors = []
-        producer.produce(self.named("payroll#"), "body", partition=1, on_delivery=lambda error, _: errors.append(error))
-        assert producer.flush(TIMEOUT_S) == 0
-        raise_if(errors[0])
-
     @operation("`CreateTopics`", "manage new-payroll#")
     def create_topic(self):
         only(self.admin.create_topics([NewTopic(self.named("new-payroll#"), 2)]))
@@ -194,14 +188,19 @@ class Kafka(Protocol, protocols.Client):
 
     @operation("`Produce`", "send payroll#")
     def produce(self):
-        self.write(Producer(self.settings))
+        producer = Producer(self.settings)
+        errors = []
+        producer.produce(self.named("payroll#"), "body", partition=1, on_delivery=lambda error, _: errors.append(error))
+        assert producer.flush(TIMEOUT_S) == 0
+        raise_if(errors[0])
 
     @operation("a transaction", "send payroll#", "send ~kafka.transaction.clerk#")
     def transact(self):
         producer = Producer(self.settings | {"transactional.id": self.named("clerk#")})
         producer.init_transactions(TIMEOUT_S)
         producer.begin_transaction()
-        self.write(producer)
+        # A refused transaction purges its records, and only the commit always has the reason.
+        producer.produce(self.named("payroll#"), "body", partition=1)
         producer.commit_transaction(TIMEOUT_S)
 
     @operation("consume in a group", "browse payroll#", "receive ~kafka.group.clerks#")
