@@ -28,6 +28,7 @@ pub(crate) async fn delete_subscription(
 }
 
 /// This is how the owner of a topic gets rid of a subscriber, so it takes no right to the subscription.
+/// But it purges the backlog, which a denial of `manage` there forbids.
 pub(crate) async fn detach_subscription(
     call: &Call,
     request: api::DetachSubscriptionRequest,
@@ -42,6 +43,10 @@ pub(crate) async fn detach_subscription(
         }
         let row = row.ok_or_else(|| name.not_found())?;
         call.require(AccessAction::Manage, owner(&row))?;
+        let own = Resource::Name { namespace: &row.subscription.namespace, name: &row.subscription.queue };
+        if call.state.callers.denies(&call.caller, AccessAction::Manage, own) {
+            check_access(call, AccessAction::Manage, &name)?;
+        }
         let mut changed = row.clone();
         filter::NOTHING.clone_into(&mut changed.subscription.base.settings.filter);
         changed.subscription.annotations.remove(PUSH_ID);

@@ -58,6 +58,15 @@ def test_a_subscriber_has_no_power_over_the_topic_or_other_subscribers(trial_of,
     assert [name for name in FOREIGN[kind].split() if trial.attempt(getattr(kind, name)) != REFUSED] == []
 
 
+@pytest.mark.parametrize(
+    "kind, run, denied", [(PubSub, PubSub.detach, "manage billing#"), (RabbitMq, RabbitMq.bind, "subscribe Shop#")]
+)
+def test_a_denial_wins_where_the_operation_needs_no_such_allowance(trial_of, kind, run, denied):
+    trial = trial_of(kind)
+    trial.set_rules([("allow", "all", "*"), ("deny", *denied.split())])
+    assert trial.attempt(run) == REFUSED
+
+
 def test_the_command_line_deletes_only_the_own_subscription_of_sns(trial_of):
     trial = trial_of(Sns)
     trial.set_rules([("allow", "receive", "alerts#.topic"), ("allow", "send", "inbox#")])

@@ -90,6 +90,15 @@ impl Session {
         self.authorize_by(grant, AccessAction::Send, self.host.queue(queue), operation)
     }
 
+    /// A new binding needs no allowance of `subscribe` on its source, but a denial stops it.
+    pub(super) fn check_subscribe(&self, exchange: &str, operation: &'static str) -> Result<()> {
+        if !self.host.callers.denies(&self.caller, AccessAction::Subscribe, self.resource(exchange)) {
+            return Ok(());
+        }
+        self.record_refusal(AccessAction::Subscribe, self.resource(exchange), operation);
+        Err(self.refusal(AccessAction::Subscribe, self.host.exchange(exchange)))
+    }
+
     /// In RabbitMQ it needs `read`.
     pub(super) fn authorize_purge(&self, queue: &str, operation: &'static str) -> Result<()> {
         let mut grant = Grant::Rules;

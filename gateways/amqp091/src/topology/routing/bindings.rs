@@ -33,6 +33,7 @@ impl<'a> Bindings<'a> {
     ) -> Result<()> {
         let records = &self.session.host.records;
         let mut binding = self.authorized_binding(source, destination, key, arguments, "amqp/bind")?;
+        self.session.check_subscribe(source, "amqp/bind")?;
         let exchange = self.session.exchanges().get(source).await?;
         match &binding.destination {
             Destination::Queue(name) => {
@@ -72,6 +73,7 @@ impl<'a> Bindings<'a> {
         let table = arguments::to_table(arguments);
         let mut binding =
             self.authorized_binding(source, destination.clone(), routing_key, &table, "amqp/bind")?;
+        self.session.check_subscribe(source, "amqp/bind")?;
         if let Destination::Queue(name) = destination
             && let Some(info) = host.queues.info(name).await?
         {
