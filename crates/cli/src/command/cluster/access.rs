@@ -250,6 +250,12 @@ pub(super) fn rules_for(
     queues: &str,
     namespace: Option<String>,
 ) -> Vec<AccessRule> {
+    // The nodes cannot warn of this, since the stored rule has lost the name.
+    if actions.contains(&ActionArg::Cluster) && queues != "*" {
+        output::note(&format!(
+            "warning: `cluster` is about the whole cluster, and not only about {queues:?}"
+        ));
+    }
     let (with_cluster, with_queues): (Vec<_>, _) =
         actions_of(actions).into_iter().partition(|action| *action == AccessAction::Cluster);
     let names = match queues.strip_suffix('*') {

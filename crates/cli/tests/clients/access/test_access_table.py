@@ -67,6 +67,11 @@ def test_a_denial_wins_where_the_operation_needs_no_such_allowance(trial_of, kin
     assert trial.attempt(run) == REFUSED
 
 
+def test_the_command_line_warns_that_a_name_does_not_narrow_the_action_cluster(trial_of):
+    ran = trial_of(Native).nodes.run("access", "allow", "role:unused", "cluster", "jobs")
+    assert ran.returncode == 0 and "the whole cluster" in ran.stderr, ran.stderr
+
+
 def test_the_command_line_deletes_only_the_own_subscription_of_sns(trial_of):
     trial = trial_of(Sns)
     trial.set_rules([("allow", "receive", "alerts#.topic"), ("allow", "send", "inbox#")])

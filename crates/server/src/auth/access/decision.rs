@@ -72,7 +72,12 @@ impl AccessControl {
         let Target::Queue { namespace, name: object } = *target else { return };
         let table = self.current_table();
         let notes: Vec<String> = table.notes(name, namespace).map(str::to_owned).collect();
-        let remark = match self.permission_reader.get().and_then(|read| read(&notes, action, object)) {
+        let permits = |asked| self.permission_reader.get().and_then(|read| read(&notes, asked, object));
+        let may_purge = action == Action::Manage
+            && permits(Action::Receive) == Some(true)
+            && table.allows_vouched(name, Action::Receive, target)
+            && table.allows_vouched(name, action, target);
+        let remark = match permits(action) {
             Some(true) if !decision.is_allowed && table.allows_vouched(name, action, target) => {
                 if !is_own {
                     decision.is_allowed = true;
@@ -84,6 +89,7 @@ impl AccessControl {
             Some(false) if decision.is_allowed => {
                 "with a password imported from RabbitMQ: no, the permission lacks it"
             }
+            Some(false) if may_purge => "for a purge by RabbitMQ's clients: yes, the permission has `read`",
             _ => return,
         };
         decision.remarks.push(remark.to_owned());
@@ -144,6 +150,7 @@ impl AccessTable {
                 .into_iter()
                 .filter(|form| has_action(*form, action))
                 .map(|form| form.stored_name(typed))
+                .filter(|stored| NameForm::parse(stored).is_some_and(|(_, called)| called == typed))
                 .chain(stored_paths(typed));
             objects.extend(possible.filter(|stored| on(action, stored).rule.is_some()));
         } else {

@@ -306,6 +306,43 @@ fn a_node_waits_for_a_new_row_only_if_a_rule_may_call_it_by_another_name() {
 }
 
 #[test]
+fn a_check_has_no_remark_about_objects_that_cannot_have_the_name() {
+    let table = table(&[rule(false, ALL, "*"), rule(true, ALL, "sports/tennis")], &[]);
+    let remarks = table.decide_by_name(ANN, Action::Receive, "n", "sports/tennis").remarks;
+    assert!(remarks.is_empty(), "{remarks:?}");
+}
+
+#[test]
+fn a_denial_that_misses_what_it_reads_as_gets_the_right_spelling() {
+    let access = AccessControl::off(Arc::new(ThreadExecutor::start().unwrap()));
+    let aliases = |_: &str, _: &str| None::<String>;
+    let objects = [
+        ("pay~0", "pay", Topic),
+        ("jobs", "jobs", Queue),
+        ("news", "news", Topic),
+        ("/desk", "desk", Subscription),
+        ("alerts.topic", "alerts", Topic),
+    ];
+    for (actions, denied, part) in [
+        (AccessRule::SUBSCRIBE, "pay", "need `browse`"),
+        (AccessRule::SUBSCRIBE, "jobs", "need `receive`"),
+        (ALL, "news/desk", "`/desk`"),
+        (ALL, "alerts/pager", "`alerts`"),
+        (ALL, "pay,jobs", "one rule for each"),
+        (ALL, "*.secret", "`NAME*`"),
+        (ALL, "projects/shop/*", "`*`"),
+        (ALL, "projects/shop/topics/ne*", "`ne*`"),
+    ] {
+        *access.table.write() = Arc::new(table(&[rule(true, actions, denied)], &objects));
+        let warnings = access.warnings(ANN, &aliases);
+        assert!(warnings.len() == 1 && warnings[0].text.contains(part), "{denied}: {warnings:?}");
+    }
+    *access.table.write() = Arc::new(table(&[rule(true, AccessRule::SUBSCRIBE, "news")], &objects));
+    assert!(access.warnings(ANN, &aliases).is_empty());
+    assert!(access.warnings(OPS, &aliases)[0].text.contains("`cert:phalanx:client:ops`"));
+}
+
+#[test]
 fn warnings_name_aliases_subscriptions_of_jms_and_what_an_upgrade_changes() {
     let access = AccessControl::off(Arc::new(ThreadExecutor::start().unwrap()));
     let aliases = |_: &str, name: &str| (name == "APP.IN").then(|| "APP.QUEUE".to_owned());

@@ -47,6 +47,7 @@ impl AccessControl {
         for rule in &entry.rules {
             let mut later = Vec::new();
             let mut now = Vec::from_iter(about_name(rule));
+            now.extend(about_certificate(name));
             if rule.deny && name == COMMON_ROLE {
                 now.push(format!("{COMMON_ROLE} does not include administrators: deny it to each by name"));
             } else if rule.deny && !administrators.is_empty() {
@@ -66,6 +67,8 @@ impl AccessControl {
                 if !rule.is_prefix {
                     now.extend(table.about_namesakes(entry, rule, namespace));
                     now.extend(table.about_subscriptions(entry, rule, namespace));
+                    now.extend(table.about_subscribing(entry, rule, namespace));
+                    now.extend(table.about_subscription_path(namespace, &rule.queue));
                     now.extend(table.about_jms(namespace, &rule.queue));
                     now.extend(aliases(namespace, &rule.queue).map(|target| about_alias(&target)));
                 }
@@ -225,6 +228,40 @@ impl AccessTable {
         })
     }
 
+    /// The consumers of Kafka and of queues also say that they subscribe, but they attach nothing.
+    fn about_subscribing(&self, entry: &EntryRules, rule: &AccessRule, namespace: &str) -> Option<String> {
+        if rule.actions & AccessRule::SUBSCRIBE == 0 {
+            return None;
+        }
+        let mut rows = self.rows_called(rule, namespace);
+        rows.insert(0, rule.queue.clone());
+        let (stored, marks) =
+            rows.iter().find_map(|stored| Some((stored, self.objects.read().marks(namespace, stored)?)))?;
+        let (bit, right) = if marks.is_partition {
+            (AccessRule::BROWSE, "browse")
+        } else {
+            (AccessRule::RECEIVE, "receive")
+        };
+        let has_consumers = marks.is_partition || marks.kind != QueueKind::Topic;
+        (has_consumers && self.actions_like(entry, rule, namespace, stored) & bit == 0)
+            .then(|| format!("consumers of {} need `{right}`, not `subscribe`", describe(stored)))
+    }
+
+    /// `TOPIC/NAME` is how rules call a subscription, except for those of SNS and Pub/Sub.
+    fn about_subscription_path(&self, namespace: &str, path: &str) -> Option<String> {
+        let (topic, name) = path.split_once('/')?;
+        let objects = self.objects.read();
+        if stored_paths(path).iter().any(|stored| objects.marks(namespace, stored).is_some()) {
+            return None;
+        }
+        if objects.renamed(namespace, topic).any(|row| row.form == Some(NameForm::SnsTopic)) {
+            return Some(format!("for the subscriptions of SNS, rules name the topic: `{topic}`"));
+        }
+        let standalone = NameForm::Subscription.stored_name(name);
+        (objects.marks(namespace, topic).is_some() && objects.marks(namespace, &standalone).is_some())
+            .then(|| format!("rules name a standalone subscription without its topic: write `{standalone}`"))
+    }
+
     /// The actions that the entry allows on a row, or those that it denies if `rule` denies.
     fn actions_like(&self, entry: &EntryRules, rule: &AccessRule, namespace: &str, stored: &str) -> u32 {
         let name = self.ruled_name(namespace, stored);
@@ -253,9 +290,9 @@ pub(super) fn about_address(name: &str) -> Option<String> {
     let last = name.rsplit(['/', ':']).next().unwrap_or_default();
     let segments: Vec<&str> = name.split('/').collect();
     let right = match segments[..] {
-        ["projects", _, "topics" | "schemas", _] | ["", "queues" | "exchanges" | "queue" | "exchange", _] => {
-            last.to_owned()
-        }
+        ["projects", _, "*"]
+        | ["projects", _, "topics" | "schemas", _]
+        | ["", "queues" | "exchanges" | "queue" | "exchange", _] => last.to_owned(),
         ["projects", _, "subscriptions", _] => NameForm::Subscription.stored_name(last),
         ["projects", _, "snapshots", _] => NameForm::Snapshot.stored_name(last),
         ["topic:", "", ..] => NameForm::TopicString.stored_name(&segments[2..].join("/")),
@@ -281,6 +318,8 @@ fn about_name(rule: &AccessRule) -> Option<String> {
     }
     if name.contains('*') || name.starts_with('^') || name.ends_with(['#', '$']) || name.contains("/+") {
         let start = name.trim_start_matches('^').split(['*', '#', '$', '+']).next().unwrap_or_default();
+        // A bare `*` would be advice to cover everything.
+        let start = if start.is_empty() { "NAME" } else { start };
         return Some(format!("the only wildcard is a `*` at the end, as in `{start}*`"));
     }
     if rule.deny && (name == TOPIC_TREE_NAME || name.starts_with(JMS_SUBSCRIPTION_PREFIX)) {
@@ -289,7 +328,16 @@ fn about_name(rule: &AccessRule) -> Option<String> {
     if rule.deny && name == "amq.default" {
         return Some("for RabbitMQ's default exchange, rules name the queues".to_owned());
     }
-    about_address(name)
+    if name.contains(',') {
+        return Some("the comma counts as a part of the name: write one rule for each name".to_owned());
+    }
+    about_address(&format!("{name}{}", if rule.is_prefix { "*" } else { "" }))
+}
+
+/// A certificate is known by its URI, and each URI has a colon.
+fn about_certificate(entry: &str) -> Option<String> {
+    let name = entry.strip_prefix("cert:").filter(|uri| !uri.contains(':'))?;
+    Some(format!("a certificate is named by its whole URI, such as `cert:phalanx:client:{name}`"))
 }
 
 fn about_administrators(rule: &AccessRule, administrators: &[&str]) -> Option<String> {
