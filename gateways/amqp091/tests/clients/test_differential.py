@@ -97,6 +97,12 @@ def test_access_check_counts_an_imported_permission(nodes, queue, status):
     assert ran.stdout and ran.returncode == status, ran.stderr
 
 
+@pytest.mark.usefixtures("exported")
+def test_access_check_notes_that_a_permission_to_read_allows_a_purge(nodes):
+    ran = nodes.run("access", "check", "--as", "user:bob", "manage", "a.c")
+    assert ran.returncode == 1 and "for a purge" in ran.stdout + ran.stderr
+
+
 def test_a_permission_covers_dead_letters_and_a_denial_overrides_it(nodes, node):
     with logged_in(node, "eve").connect() as connection, node.connect() as other:
         administrator = other.channel()

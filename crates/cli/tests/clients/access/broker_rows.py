@@ -177,6 +177,12 @@ class Kafka(Protocol, protocols.Client):
     def at(self, offset):
         return [TopicPartition(self.named("payroll#"), 1, offset)]
 
+    def write(self, producer):
+        errors = []
+        producer.produce(self.named("payroll#"), "body", partition=1, on_delivery=lambda error, _: errors.append(error))
+        assert producer.flush(TIMEOUT_S) == 0
+        return errors[0]
+
     @operation("`CreateTopics`", "manage new-payroll#")
     def create_topic(self):
         only(self.admin.create_topics([NewTopic(self.named("new-payroll#"), 2)]))
@@ -188,20 +194,18 @@ class Kafka(Protocol, protocols.Client):
 
     @operation("`Produce`", "send payroll#")
     def produce(self):
-        producer = Producer(self.settings)
-        errors = []
-        producer.produce(self.named("payroll#"), "body", partition=1, on_delivery=lambda error, _: errors.append(error))
-        assert producer.flush(TIMEOUT_S) == 0
-        raise_if(errors[0])
+        raise_if(self.write(Producer(self.settings)))
 
     @operation("a transaction", "send payroll#", "send ~kafka.transaction.clerk#")
     def transact(self):
         producer = Producer(self.settings | {"transactional.id": self.named("clerk#")})
         producer.init_transactions(TIMEOUT_S)
         producer.begin_transaction()
-        # A refused transaction purges its records, and only the commit always has the reason.
-        producer.produce(self.named("payroll#"), "body", partition=1)
-        producer.commit_transaction(TIMEOUT_S)
+        error = self.write(producer)
+        # If the partition is refused to the transaction, the client purges the record, and the commit says why.
+        if error is None or error.name() == "_PURGE_QUEUE":
+            producer.commit_transaction(TIMEOUT_S)
+        raise_if(error)
 
     @operation("consume in a group", "browse payroll#", "receive ~kafka.group.clerks#")
     def consume(self):
