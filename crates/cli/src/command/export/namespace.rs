@@ -44,6 +44,7 @@ impl NamespaceExport {
         }
         let mut masked = Vec::new();
         let defined = export.add_objects(client, with_secrets, &mut masked).await?;
+        secrets::sort_masked(&mut export.file);
         let colocations = admin.colocations().await?;
         export.left_out.extend(native::trim(&mut export.file, observed, &defined, &colocations));
         for one in &mut export.file.standalone {

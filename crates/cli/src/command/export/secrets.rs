@@ -39,6 +39,14 @@ pub(super) fn mask_native(one: &mut DeclaredStandalone, with_secrets: bool) -> b
     is_masked
 }
 
+/// Orders the subscriptions of SNS by the names in the file. The gateway orders them by what the caller may
+/// read, so the masked exports of a manager and an observer would differ.
+pub(super) fn sort_masked(file: &mut ResourceFile) {
+    if let Some(declared) = file.objects.get_mut("sqs").and_then(|kinds| kinds.get_mut(SUBSCRIPTION)) {
+        declared.sort_by(|one, other| one.name.cmp(&other.name));
+    }
+}
+
 /// Gives the subscriptions of a protocol the secrets of the `current` ones.
 pub fn unmask_objects(file: &mut ResourceFile, protocol: &str, current: &[Definition]) {
     let kinds = file.objects.get_mut(protocol).filter(|_| PUSHING_PROTOCOLS.contains(&protocol));

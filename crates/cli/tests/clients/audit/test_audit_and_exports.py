@@ -25,6 +25,8 @@ from proton.utils import BlockingConnection
 SECRET = "s3cret"
 OBSERVER = Login("observer", PASSWORD)
 PUSH = "projects/default/subscriptions/push"
+#: So many that their random ids are hardly ever in the order of their tokens.
+SNS_ENDPOINTS = 6
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*BlockingConnection:DeprecationWarning")
 
@@ -110,7 +112,7 @@ def topic(nodes, hook):
         config = {"push_endpoint": f"http://ann:{SECRET}@{hook}/{SECRET}0123456789/push?token={SECRET}"}
         google.subscriber.create_subscription(name=PUSH, topic=news, push_config=config)
         arn = aws.sns.create_topic(Name="alerts")["TopicArn"]
-        for number in range(2):
+        for number in range(SNS_ENDPOINTS):
             aws.sns.subscribe(TopicArn=arn, Protocol="http", Endpoint=f"http://{hook}/sns?token={SECRET}{number}")
         return arn
 
@@ -248,7 +250,7 @@ def test_an_observer_reads_no_secret(nodes, topic):
 def test_a_masked_export_keeps_the_stored_secrets_and_is_never_stored(nodes, topic):
     whole, _ = nodes.text("export", "--with-secrets")
     masked, notes = nodes.text("export")
-    assert whole.count(SECRET) == 5 and SECRET not in masked + notes and "--with-secrets" in notes
+    assert whole.count(SECRET) == 3 + SNS_ENDPOINTS and SECRET not in masked + notes and "--with-secrets" in notes
     for file in (whole, masked):
         assert nodes.ask("apply", "-f", "-", "--prune", stdin=file)["steps"] == []
     assert nodes.ask("export", login=OBSERVER)["sqs"] == nodes.ask("export")["sqs"]
@@ -260,7 +262,7 @@ def test_a_masked_export_keeps_the_stored_secrets_and_is_never_stored(nodes, top
     edited["sqs"]["subscription"][0]["Attributes"] = {"RawMessageDelivery": "true"}
     steps = nodes.ask("apply", "-f", "-", stdin=json.dumps(edited))["steps"]
     assert [step["action"] for step in steps] == ["update"] * 2 and SECRET not in str(steps)
-    assert nodes.text("export", "--with-secrets")[0].count(SECRET) == 5
+    assert nodes.text("export", "--with-secrets")[0].count(SECRET) == 3 + SNS_ENDPOINTS
 
 
 def test_what_an_observer_has_read_can_be_written_back(nodes, topic, hook):
