@@ -91,6 +91,10 @@ pub(super) fn read(path: &Path, namespace: &str) -> Result<Vec<DeclaredAccess>, 
     let text = files::read_text(Some(path).filter(|path| path.as_os_str() != "-"))?;
     // An export that is cut off may have lost its denials.
     check_complete(&text).map_err(|why| file_error(path, &why))?;
+    // It would be read as TOML, whose error says nothing useful.
+    if serde_json::from_str::<Vec<BTreeMap<String, serde_json::Value>>>(&text).is_ok() {
+        return Err(file_error(path, "this is a list, as `access list` prints it: use `access export`"));
+    }
     let entries: BTreeMap<String, EntryForm> = document::read(&text).map_err(|why| file_error(path, &why))?;
     let declared = entries.into_iter().map(|(name, entry)| {
         entry.into_declared(&name, namespace).map_err(|why| file_error(path, &format!("{name}: {why}")))

@@ -221,6 +221,7 @@ def test_an_export_of_access_brings_back_what_gateways_made(nodes):
     assert "passwords" in notes
     for file in (toml, json.dumps(nodes.ask("access", "export"))):
         assert nodes.ask("access", "apply", "-f", "-", "--prune", "-N", "other", stdin=file) == []
+    assert "access export" in nodes.run("access", "apply", "-f", "-", stdin=json.dumps(before)).stderr
     assert "cut off" in nodes.run("access", "apply", "-f", "-", stdin=toml[: len(toml) // 2]).stderr
     for user in ("user:carl", "user:kay"):
         nodes.ask("access", "delete", user)
