@@ -40,7 +40,7 @@ use crate::net::revocable::RevocableSocket;
 use crate::net::tcp::peer_endpoint;
 use crate::net::tls_verifier::{
     PolicyVerifier, accept_expired, accept_nodes, chain_of, identify_client, is_about_certificate, node_name,
-    parse_certificates,
+    parse_certificates, uri_in,
 };
 use crate::net::transport::{AcceptedConnection, BoundListener};
 use crate::platform::reread_timer::RereadTimer;
@@ -232,11 +232,17 @@ impl Tls {
         let local_address = socket.local_address;
         let done =
             tokio::time::timeout(HANDSHAKE_MAX, TlsAcceptor::from(Arc::clone(config)).accept(socket)).await;
+        // Whoever has revoked a stolen certificate wants to know whether that one is still in use.
+        let record_revoked = |chain: &[CertificateDer<'_>]| {
+            let uri = chain.first().and_then(uri_in);
+            let name = format!("cert:{}", uri.as_deref().unwrap_or_default());
+            audit.record_failed_login(&name, LoginOrigin { protocol: "tls", address });
+        };
         let why = match done {
             Ok(Ok(stream))
                 if door != ListenerKind::Clients && self.is_revoked(chain_of(stream.get_ref().1)) =>
             {
-                audit.record_failed_login("cert:", LoginOrigin { protocol: "tls", address });
+                record_revoked(chain_of(stream.get_ref().1));
                 "its certificate has been revoked".to_owned()
             }
             Ok(Ok(stream)) => {
@@ -244,6 +250,7 @@ impl Tls {
                 // The connection of a client stays open to tell it why its calls are refused.
                 let is_told = door == ListenerKind::Clients && self.is_revoked(&chain);
                 let (certificate, refusal) = if is_told {
+                    record_revoked(&chain);
                     (None, Some(Arc::<str>::from("the client's certificate has been revoked")))
                 } else if names_clients {
                     identify_client(&chain, &*configs.client_verifier)

@@ -27,7 +27,7 @@ pub(super) fn parse_certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'stati
 }
 
 /// The URI in a certificate. `None` if there are several, because then it names nobody in particular.
-fn uri_in(certificate: &CertificateDer<'_>) -> Option<Arc<str>> {
+pub(super) fn uri_in(certificate: &CertificateDer<'_>) -> Option<Arc<str>> {
     let certificate = webpki::EndEntityCert::try_from(certificate).ok()?;
     let mut uris = certificate.valid_uri_names();
     let uri = uris.next()?;

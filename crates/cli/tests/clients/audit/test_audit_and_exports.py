@@ -3,11 +3,13 @@
 import json
 import os
 import re
+import socket
 import ssl
 import subprocess
 import threading
 from base64 import b64encode
-from contextlib import closing
+from contextlib import ExitStack, closing
+from functools import partial
 from http.client import HTTPConnection, HTTPSConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -287,7 +289,7 @@ class PublicCluster(GatewayCluster):
     """It has a revocation list. Its gateways show a certificate of another CA, which is their clients' `authority`."""
 
     def __init__(self, binary):
-        super().__init__(binary, nodes=(1,), shards=1)
+        super().__init__(binary, nodes=(1,), shards=1, audit_file=True)
         public = self.directory / "public"
         self.ask("cert", "ca", "--dir", public)
         self.ask("cert", "node", "gateways", "--dir", public)
@@ -320,6 +322,39 @@ def test_damaged_files_of_tls_are_reported_and_clients_still_trust_the_gateways(
         for path, text in saved.items():
             path.write_text(text)
         wait_until("the reports end", lambda: cluster.metric(1, "phalanx_tls_failures") == 0)
+
+
+def test_clients_outlast_a_renewal_and_the_file_names_a_revoked_certificate(phalanx):
+    with PublicCluster(phalanx) as cluster, ExitStack() as stack:
+        home = cluster.directory
+        clients = [stack.enter_context(kind(cluster, kind.create_user(cluster))) for kind in PROTOCOLS]
+        for client in clients:
+            client.create()
+        cluster.ask("cert", "node", "gateways", "--dir", home / "public")
+        renewed = ssl.PEM_cert_to_DER_cert(cluster.files["gateway_certificate"].read_text())
+        tls = ssl.create_default_context(cadata=cluster.authority.read_text() + (home / "ca.pem").read_text())
+
+        def connect(address):
+            plain = socket.create_connection(("127.0.0.1", int(address.rpartition(":")[2])), TIMEOUT_S)
+            with tls.wrap_socket(plain, server_hostname="localhost") as connection:
+                return connection.getpeercert(binary_form=True)
+
+        def is_renewed():
+            shown = {connect(cluster.address(gateway)) for gateway in GATEWAYS}
+            for client in clients:
+                client.send(["one"])
+            return shown == {renewed}
+
+        def is_named(name, address):
+            connect(address)
+            return f'"who":"cert:phalanx:client:{name}","action":"log in"' in (home / "audit.log").read_text()
+
+        wait_until("all gateways show the new certificate", is_renewed)
+        for name, address in [("laptop", cluster.address("amqp")), ("phone", f"localhost:{cluster.client_ports[1]}")]:
+            cluster.ask("cert", "client", name, "--dir", home)
+            cluster.ask("cert", "revoke", name, "--dir", home)
+            tls.load_cert_chain(home / f"{name}.pem", home / f"{name}.key")
+            wait_until("the refusal has a line", partial(is_named, name, address))
 
 
 def test_a_subscription_whose_gateway_is_off_is_masked_too(phalanx):
