@@ -17,8 +17,8 @@ use crate::{AmqpGateway, ReplyCode, ReplyError};
 use listing::ListedConnection;
 use session::Amqp10Session;
 
-/// RabbitMQ's clients refuse a lower one.
-const VERSION: &str = "4.0.0";
+/// RabbitMQ's clients refuse one below 4.0, and the one for Java renews no token below 4.1.
+const VERSION: &str = "4.1.0";
 /// RabbitMQ's clients use direct reply-to from this one on. With 4.3 they would wait to be told which
 /// single active consumer is the active one.
 const DIRECT_REPLY_TO_VERSION: &str = "4.2.0";

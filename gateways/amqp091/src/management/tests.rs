@@ -494,5 +494,5 @@ async fn tracing_stays_off() {
 async fn clients_of_amqp10_are_told_a_version_without_direct_reply_to() {
     let fixture = Fixture::start().await;
     let properties = phalanx_gateway_amqp10_kit::rabbitmq::Broker::properties(&fixture.api.gateway);
-    assert_eq!(properties.get("version").unwrap().as_str(), Some("4.0.0"));
+    assert_eq!(properties.get("version").unwrap().as_str(), Some("4.1.0"));
 }
