@@ -52,9 +52,12 @@ pub async fn connect_to(destination: ClusterConnection) -> Result<Client, Failur
     client.map_err(|error| {
         let from = destination.context.map_or(String::new(), |name| format!(" of context {name}"));
         let servers = destination.servers.join(", ");
-        Failure::new(format!(
-            "{error} (servers{from}: {servers}; is a cluster running? `phalanx dev` starts one)"
-        ))
+        let hint = if matches!(error, Error::Denied { .. }) {
+            ""
+        } else {
+            "; is a cluster running? `phalanx dev` starts one"
+        };
+        Failure::new(format!("{error} (servers{from}: {servers}{hint})"))
     })
 }
 

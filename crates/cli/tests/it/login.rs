@@ -79,7 +79,9 @@ fn long_and_parallel_commands_share_their_refreshes(shell: &Shell, issuer: &Logi
 }
 
 fn only_its_cluster_gets_the_token(shell: &Shell) {
-    shell.run("queue list").fails(1, &["who says no name"]);
+    let denied = shell.run("queue list");
+    assert!(!denied.err().contains("is a cluster running"), "{}", denied.err());
+    denied.fails(1, &["who says no name"]);
     shell.run(&format!("context add work --servers {0},{0}", shell.servers)).ok();
     let refused = run(shell, "queue list");
     assert!(refused.status == 1 && refused.err().contains("made for other servers"), "{}", refused.err());
