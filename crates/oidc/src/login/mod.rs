@@ -24,8 +24,9 @@ use crate::{IssuerClient, IssuerError, IssuerMetadata, check_url};
 pub use flows::PendingLogin;
 pub use tokens::LoginTokens;
 
-/// Error codes that say nothing about the person who logs in.
-const ISSUER_FAULTS: [&str; 3] = ["server_error", "temporarily_unavailable", "invalid_client"];
+/// Error codes that say nothing about the person who logs in. Keycloak gives the last for a wrong secret.
+const ISSUER_FAULTS: [&str; 4] =
+    ["server_error", "temporarily_unavailable", "invalid_client", "unauthorized_client"];
 
 /// A client that is registered at an issuer.
 #[derive(Clone, Debug)]
