@@ -1,16 +1,41 @@
-"""A cluster that trusts Keycloak, with the console and each gateway that takes tokens."""
+"""Clusters that trust Keycloak."""
 
 from __future__ import annotations
 
+import re
+import tomllib
 from pathlib import Path
 
-from phalanx_harness import SecuredCluster, free_ports
+from phalanx_harness import SecuredCluster, TlsCluster, free_ports
 from provider import Keycloak
 
 GATEWAYS = ["amqp", "amqp10", "kafka", "pubsub", "servicebus", "ibmmq"]
+MANUAL = Path(__file__).parents[4] / "docs/operating/single-sign-on.md"
+
+
+class DocumentedNode(TlsCluster):
+    """It has the `[access.oidc]` of the manual, with other addresses and paths."""
+
+    def __init__(self, binary: Path, keycloak: Keycloak) -> None:
+        super().__init__(binary, nodes=(1,), console="company")
+        # On loopback, the console has TLS only with a certificate of its own.
+        self._console_config = f"certificate = '{self.directory}/node.pem'\nkey = '{self.directory}/node.key'"
+        self.console_url = f"https://localhost:{self.console_ports[1]}/"
+        here = {
+            "issuer": keycloak.issuer,
+            "console_url": self.console_url,
+            "console_client_secret_file": self.directory / "password_file",
+        }
+        keys: dict[str, str] = {}
+        for block in re.findall(r"```toml\n(.*?)```", MANUAL.read_text(), re.DOTALL):
+            keys |= tomllib.loads(block)["access"]["oidc"]
+        self._sections += "[access.oidc]\n"
+        self._sections += "".join(f"{key} = '{here.get(key, value)}'\n" for key, value in keys.items())
 
 
 class SingleSignOnCluster(SecuredCluster):
+    """It has the console and each gateway that takes tokens."""
+
     def __init__(self, binary: Path, keycloak: Keycloak) -> None:
         super().__init__(binary, console="company")
         self._sections += f"[access.oidc]\nissuer = '{keycloak.issuer}'\nrefresh_seconds = 5\n"

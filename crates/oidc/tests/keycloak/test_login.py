@@ -5,6 +5,7 @@ import shutil
 import subprocess
 
 import pytest
+from nodes import DocumentedNode
 from phalanx_harness import PASSWORD, TIMEOUT_S, wait_until
 from phalanx_harness.cluster import clean_environment
 from playwright.sync_api import sync_playwright
@@ -31,7 +32,9 @@ def page():
     path = shutil.which("chromium") or shutil.which("chromium-browser")
     assert path, "chromium is not on PATH"
     with sync_playwright() as playwright:
-        page = playwright.chromium.launch(executable_path=path, args=ONLY_LOOPBACK).new_page()
+        browser = playwright.chromium.launch(executable_path=path, args=ONLY_LOOPBACK)
+        # Chromium does not know the CA of a node with TLS.
+        page = browser.new_page(ignore_https_errors=True)
         page.set_default_timeout(TIMEOUT_S * 1000)
         yield page
 
@@ -103,8 +106,8 @@ def statuses(page, nodes):
     return {page.request.get(f"{console(nodes, node)}/queue?name={QUEUE}").status for node in nodes.nodes}
 
 
-def log_in(terminal, page, keycloak, user):
-    login = terminal("login", "--issuer", keycloak.issuer, "--client-id", "cli")
+def log_in(terminal, page, keycloak, user, client="cli"):
+    login = terminal("login", "--issuer", keycloak.issuer, "--client-id", client)
     assert "Log in at this address" in login.stdout.readline()
     page.goto(login.stdout.readline().strip())
     enter_password(page, user)
@@ -135,6 +138,18 @@ def test_a_disabled_user_loses_the_console(nodes, keycloak, page):
     wait_until("the session has ended", lambda: statuses(page, nodes) == {401})
 
 
+def test_a_session_outlasts_a_wrong_secret_of_the_console(nodes, keycloak, page):
+    keycloak.create_user("hanna", "payroll")
+    sign_on(page, nodes, "hanna")
+    client = keycloak.admin("GET", "clients/console")
+    keycloak.admin("POST", "clients/console/client-secret")
+    try:
+        wait_until("the token has expired", lambda: statuses(page, nodes) == {401})
+    finally:
+        keycloak.admin("PUT", "clients/console", client | {"secret": PASSWORD})
+    wait_until("the session is back", lambda: statuses(page, nodes) == {200})
+
+
 def test_commands_outlast_their_first_token_until_the_logout(nodes, keycloak, page, terminal, tmp_path):
     keycloak.create_user("emil", "payroll")
     log_in(terminal, page, keycloak, "emil")
@@ -157,6 +172,32 @@ def test_a_machine_without_a_browser_logs_in_with_a_code(keycloak, page, termina
     assert "role:payroll" in output(login)
     keycloak.leave("fritz", "payroll")
     wait_until("the group is lost", lambda: "role:payroll" not in output(terminal("access", "check")))
+
+
+def test_the_set_up_of_the_manual_lets_in_a_person_and_a_program(phalanx, keycloak, page, terminal, tmp_path):
+    keycloak.create_user("ann", "billing")
+    keycloak.create_service("invoicer", "billing")
+    with DocumentedNode(phalanx, keycloak) as node:
+        keycloak.create_client("phalanx-console", redirectUris=[f"{node.console_url}oidc-callback"])
+        keycloak.create_client("phalanx-cli", publicClient=True, redirectUris=["http://localhost"])
+        node.ask("queue", "create", "invoices")
+        node.ask("access", "allow", "role:billing", "send,receive", "invoices")
+
+        output(terminal("context", "add", "prod", "--servers", node.addresses[0], "--ca", node.authority))
+        output(terminal("context", "use", "prod"))
+        log_in(terminal, page, keycloak, "ann", "phalanx-cli")
+        token = tmp_path / "invoicer.jwt"
+        token.write_text(keycloak.token("invoicer"))
+        output(terminal("--token-file", token, "send", "invoices", "march"))
+        assert "march" in output(terminal("receive", "invoices"))
+
+        # The login begins under another name of the node, and the browser is still logged in at Keycloak.
+        page.goto(f"https://127.0.0.1:{node.console_ports[1]}/queue?name=invoices")
+        page.click("text=Continue with single sign-on")
+        assert page.inner_text("span.user") == "token:ann"
+        assert page.url == f"{node.console_url}queue?name=invoices"
+        (cookie,) = page.context.cookies(node.console_url)
+        assert cookie["secure"] and cookie["httpOnly"]
 
 
 def test_a_stopped_issuer_ends_no_login_and_begins_none(nodes, keycloak, page, terminal):
