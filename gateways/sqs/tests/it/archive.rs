@@ -28,6 +28,15 @@ async fn set_policy(fixture: &Fixture, topic: &str, policy: &str) -> Result<Opti
     Ok(settings.retain.map(|span| span.as_secs() / 3600))
 }
 
+/// A seek fills the backlog in the background, so an empty backlog does not mean that all has arrived.
+async fn replay(fixture: &Fixture) -> Vec<serde_json::Value> {
+    let admin = fixture.client.admin();
+    let backlog = admin.list_subscriptions(STORED).await.unwrap().remove(0);
+    admin.seek_subscription(STORED, &backlog.name, Place::Earliest).await.unwrap();
+    let long_poll = json!({"QueueUrl": "q.fifo", "MaxNumberOfMessages": 10, "WaitTimeSeconds": 20});
+    fixture.ok("ReceiveMessage", long_poll).await["Messages"].as_array().cloned().unwrap_or_default()
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_seek_replays_what_was_published_before_the_subscription() {
     let (fixture, topic) = archived_topic().await;
@@ -36,10 +45,7 @@ async fn a_seek_replays_what_was_published_before_the_subscription() {
     fixture.subscribe(&topic, "q.fifo", &[RAW]).await;
     assert!(fixture.arrived("q.fifo").await.is_empty());
 
-    let admin = fixture.client.admin();
-    let backlog = admin.list_subscriptions(STORED).await.unwrap().remove(0);
-    admin.seek_subscription(STORED, &backlog.name, Place::Earliest).await.unwrap();
-    assert_eq!(bodies(&fixture.arrived("q.fifo").await), ["early"]);
+    assert_eq!(bodies(&replay(&fixture).await), ["early"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -82,10 +88,7 @@ async fn a_seek_replays_to_a_queue_that_has_forgotten_the_deduplication_id() {
     fixture.ok("DeleteMessage", json!({"QueueUrl": "q.fifo", "ReceiptHandle": first["ReceiptHandle"]})).await;
     tokio::time::sleep(Duration::from_secs(360)).await;
 
-    let admin = fixture.client.admin();
-    let backlog = admin.list_subscriptions(STORED).await.unwrap().remove(0);
-    admin.seek_subscription(STORED, &backlog.name, Place::Earliest).await.unwrap();
-    assert_eq!(bodies(&fixture.arrived("q.fifo").await), ["again"]);
+    assert_eq!(bodies(&replay(&fixture).await), ["again"]);
 }
 
 #[tokio::test(start_paused = true)]
