@@ -65,6 +65,7 @@ pub fn names() -> Vec<String> {
         "catalog-access",
         "catalog-record",
         "catalog-access-keys",
+        "catalog-access-subscribe",
         "catalog-subscription",
         "subscription",
         "binding",
