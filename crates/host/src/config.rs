@@ -1,5 +1,6 @@
 //! The configuration of a node together with that of its gateways.
 
+mod credential_files;
 mod file;
 mod numbers;
 

@@ -40,6 +40,7 @@ mod recover;
 mod recovery;
 mod revoke;
 mod search;
+mod server_check;
 mod stats;
 mod streams;
 mod traces;

@@ -15,6 +15,10 @@ use crate::terminal::output::{self, Failure, Outcome};
 pub async fn run(args: ServerArgs) -> Outcome {
     let config = read(&args)?;
     if args.check {
+        // These are no errors, because the node may run on another machine or as another user.
+        for problem in config.unreadable_files() {
+            output::note(&format!("warning: {problem}"));
+        }
         output::print_line("configuration is valid");
         return Ok(());
     }
