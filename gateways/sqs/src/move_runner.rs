@@ -135,7 +135,8 @@ impl Runner {
             Err(error) => return Err(error),
         };
         let finish = |stored: &mut MoveTask| {
-            (stored.moved, stored.status) = (task.moved, Status::Completed);
+            stored.moved = task.moved;
+            stored.status = Status::Completed;
             if let Some(reason) = failure {
                 fail(stored, reason);
             }

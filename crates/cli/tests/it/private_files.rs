@@ -32,7 +32,8 @@ fn assert_private(path: &Path) {
 async fn a_node_and_the_commands_write_private_files_and_old_data_is_closed() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut options = ClusterOptions::new(env!("CARGO_BIN_EXE_phalanx"), dir.path());
-    (options.nodes, options.shards) = (1, 1);
+    options.nodes = 1;
+    options.shards = 1;
     let mut cluster = LocalCluster::start(&options).await.expect("it starts");
     let servers = cluster.addresses().join(",");
     for line in [

@@ -22,7 +22,7 @@ use openidconnect::{
 
 use crate::{IssuerClient, IssuerError, IssuerMetadata, check_url};
 pub use flows::PendingLogin;
-pub use tokens::LoginTokens;
+pub use tokens::{LoginTokens, unverified_claims};
 
 /// Error codes that say nothing about the person who logs in. Keycloak gives the last for a wrong secret.
 const ISSUER_FAULTS: [&str; 4] =

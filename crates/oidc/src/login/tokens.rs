@@ -97,8 +97,9 @@ impl LoginTokens {
     }
 }
 
-/// `null` if the token is no JWT.
-fn unverified_claims(token: &str) -> Value {
+/// What a token says of itself, which proves nothing. `null` if it is no JWT.
+#[must_use]
+pub fn unverified_claims(token: &str) -> Value {
     let payload = token.split('.').nth(1).and_then(|part| URL_SAFE_NO_PAD.decode(part).ok());
     payload.and_then(|json| serde_json::from_slice::<Value>(&json).ok()).unwrap_or_default()
 }

@@ -115,8 +115,10 @@ async fn wait_for_outage(root: &Client, is_expected: bool) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_valid_token_has_its_own_roles_through_every_node() {
-    let (dir, issuer) = (tempfile::tempdir().unwrap(), LoopbackIssuer::start().await);
-    let (signer, in_file) = (Signer::new("a"), Signer::new("file"));
+    let dir = tempfile::tempdir().unwrap();
+    let issuer = LoopbackIssuer::start().await;
+    let signer = Signer::new("a");
+    let in_file = Signer::new("file");
     issuer.publish(&[&signer]);
     let mut cluster = issuer.cluster(3, dir.path());
     let file = dir.path().join("keys.json");
@@ -165,7 +167,8 @@ async fn each_valid_token_has_its_own_roles_through_every_node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_key_works_at_once_and_a_withdrawn_one_ends_its_sessions() {
-    let (dir, issuer) = (tempfile::tempdir().unwrap(), LoopbackIssuer::start().await);
+    let dir = tempfile::tempdir().unwrap();
+    let issuer = LoopbackIssuer::start().await;
     let [old, new, unknown] = ["old", "new", "unknown"].map(Signer::new);
     issuer.publish(&[&old]);
     let began_at = Instant::now();
@@ -198,8 +201,10 @@ async fn a_new_key_works_at_once_and_a_withdrawn_one_ends_its_sessions() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_issuer_that_is_down_stops_no_start_ends_no_session_and_lets_nobody_in() {
-    let (dir, issuer) = (tempfile::tempdir().unwrap(), LoopbackIssuer::start().await);
-    let (signer, claims) = (Signer::new("a"), issuer.claims(&["dev"]));
+    let dir = tempfile::tempdir().unwrap();
+    let issuer = LoopbackIssuer::start().await;
+    let signer = Signer::new("a");
+    let claims = issuer.claims(&["dev"]);
     let mut cluster = issuer.cluster(1, dir.path());
     cluster.config_mut(1).access.oidc.refresh_seconds = 1;
     let root = start(&mut cluster).await;

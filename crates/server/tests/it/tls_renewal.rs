@@ -94,7 +94,10 @@ async fn echo(stream: &mut TlsStream<TcpStream>) -> io::Result<u8> {
 
 #[tokio::test]
 async fn gateways_show_their_own_certificate_and_renew_it_and_its_ca_admits_nobody() {
-    let (dir, ca, public, next) = (tempfile::tempdir().unwrap(), Ca::new(), Ca::new(), Ca::new());
+    let dir = tempfile::tempdir().unwrap();
+    let ca = Ca::new();
+    let public = Ca::new();
+    let next = Ca::new();
     let section = TlsSection {
         client_certificates: true,
         gateway_certificate: dir.path().join("gateways.pem"),
@@ -130,12 +133,14 @@ async fn gateways_show_their_own_certificate_and_renew_it_and_its_ca_admits_nobo
 
 #[tokio::test]
 async fn a_revocation_ends_idle_connections_on_every_listener_and_no_others() {
-    let (dir, ca) = (tempfile::tempdir().unwrap(), Ca::new());
+    let dir = tempfile::tempdir().unwrap();
+    let ca = Ca::new();
     let crl = dir.path().join("crl.pem");
     let section = TlsSection { client_certificates: true, crl, ..ca.write_node_files(dir.path()) };
     fs::write(&section.crl, list(&ca, &[])).unwrap();
     let tls = Tls::load(&section, true).unwrap().unwrap();
-    let (lost, kept) = (ca.sign(&[NODE_NAME]), ca.sign(&[NODE_NAME]));
+    let lost = ca.sign(&[NODE_NAME]);
+    let kept = ca.sign(&[NODE_NAME]);
     let mut connected = Vec::new();
     for kind in GATEWAYS.into_iter().chain([ListenerKind::Clients, ListenerKind::Peers]) {
         let address = listen(&tls, kind).await;
@@ -154,7 +159,8 @@ async fn a_revocation_ends_idle_connections_on_every_listener_and_no_others() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_revoked_client_is_told_why_and_nodes_outlive_the_revocation_of_their_old_certificate() {
-    let (dir, ca) = (tempfile::tempdir().unwrap(), Ca::new());
+    let dir = tempfile::tempdir().unwrap();
+    let ca = Ca::new();
     let crl = dir.path().join("crl.pem");
     let section = TlsSection { client_certificates: true, crl, ..ca.write_node_files(dir.path()) };
     fs::write(&section.crl, list(&ca, &[])).unwrap();

@@ -178,7 +178,9 @@ def test_a_move_task_needs_its_callers_right_to_send(nodes, endpoint, owner):
 @pytest.mark.parametrize("user", ["named", "back"])
 def test_a_move_task_outlasts_its_caller_and_follows_no_forged_origin(nodes, endpoint, owner, user):
     mover = connect(endpoint, key=create_user(nodes, user, [("allow", "send,manage", "{}")]))
-    dead, alive, closed = f"{user}-dead", f"{user}-alive", f"closed-to-{user}"
+    dead = f"{user}-dead"
+    alive = f"{user}-alive"
+    closed = f"closed-to-{user}"
     source = {"SourceArn": queue_arn(dead)}
     policy = json.dumps({"deadLetterTargetArn": source["SourceArn"], "maxReceiveCount": 1})
     owner.create_queue(QueueName=dead)

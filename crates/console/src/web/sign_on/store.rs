@@ -3,11 +3,11 @@
 //! A record is encrypted with a key that only the browser's cookie gives. So neither an administrator nor a
 //! backup has anybody's tokens.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use phalanx_client::{Error, Records};
+use phalanx_client::{Error, Records, unix_ms};
 use phalanx_oidc::login::LoginTokens;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use serde::{Deserialize, Serialize};
@@ -149,7 +149,7 @@ pub fn surplus(records: Vec<String>, new: &SignOnKey) -> Vec<String> {
 }
 
 pub fn now_ms() -> u64 {
-    UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
+    unix_ms(SystemTime::now())
 }
 
 /// Takes a cookie, or the key of a record.

@@ -31,9 +31,11 @@ impl Audit {
         let Some(silent) = silent else { return };
         // A subscription of SNS is named after its endpoint.
         let name = mask_url(&change.name);
-        let (namespace, name) = (cut(&change.namespace), cut(&name));
+        let namespace = cut(&change.namespace);
+        let name = cut(&name);
         let detail = format!("{protocol}: {}", cut(&change.action));
-        let (who, action) = (caller.principal.name(), ASK_GATEWAY.path);
+        let who = caller.principal.name();
+        let action = ASK_GATEWAY.path;
         tracing::info!(
             target: TARGET,
             who,

@@ -90,7 +90,8 @@ impl Tls {
             let mut configs = files.configs(&self.section, self.asks_clients)?;
             configs.show_on_gateways(self.gateway_certificate.as_ref());
             let mut loaded = self.loaded.lock();
-            (loaded.files, loaded.configs) = (files, configs);
+            loaded.files = files;
+            loaded.configs = configs;
             tracing::info!("new certificates are in use");
         }
         Ok(())

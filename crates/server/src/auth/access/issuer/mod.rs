@@ -9,10 +9,9 @@ mod keys;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::{AlgorithmFamily, Header, Validation};
+use phalanx_oidc::login::unverified_claims;
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
@@ -83,9 +82,7 @@ impl IssuerVerifier {
 
     /// Whether the token claims to be from this issuer. That proves nothing.
     fn is_named_by(&self, token: &str) -> bool {
-        let payload = token.split('.').nth(1).and_then(|part| URL_SAFE_NO_PAD.decode(part).ok());
-        let claims = payload.and_then(|json| serde_json::from_slice::<Value>(&json).ok());
-        claims.is_some_and(|claims| claims["iss"].as_str() == Some(self.section.issuer.as_str()))
+        unverified_claims(token)["iss"].as_str() == Some(self.section.issuer.as_str())
     }
 
     async fn check(&self, token: &str) -> Result<VerifiedToken, TokenFailure> {
