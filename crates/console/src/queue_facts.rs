@@ -19,11 +19,6 @@ pub async fn split_subscription<'a>(
     Ok((request.admin.kind_of(name).await? == ResourceKind::Subscription).then_some(names))
 }
 
-/// What a caller must manage to change a subscription: its topic, or a standalone one itself.
-pub fn managed_name<'a>(queue: &'a str, topic: &'a str) -> &'a str {
-    if topic.is_empty() { queue } else { topic }
-}
-
 /// All messages of a queue.
 pub fn message_count(info: &QueueInfo) -> u64 {
     info.ready + info.leased + info.parked + info.leaving

@@ -15,7 +15,7 @@ use crate::web::request::PageRequest;
 pub async fn ask_purge(request: &PageRequest) -> PageResult<Confirmation> {
     let queue = request.name();
     let target = RemovalTarget::read(request, queue, Removal::Purge).await?;
-    let permissions = Permissions::read(request, target.managed_name()).await;
+    let missing = target.missing_right(request).await;
     let command = target.command(request);
     let info = target.info;
     let what = html! {
@@ -28,7 +28,7 @@ pub async fn ask_purge(request: &PageRequest) -> PageResult<Confirmation> {
         command,
         button: format!("Purge {}", messages(message_count(&info))),
         is_destructive: true,
-        missing: permissions.lacks(AccessAction::Manage),
+        missing,
         back: request.link_to("queue", queue),
     })
 }
@@ -44,7 +44,7 @@ pub async fn purge(request: &PageRequest) -> PageResult<Done> {
 pub async fn ask_delete(request: &PageRequest) -> PageResult<Confirmation> {
     let queue = request.name();
     let target = RemovalTarget::read(request, queue, Removal::Delete).await?;
-    let permissions = Permissions::read(request, target.managed_name()).await;
+    let missing = target.missing_right(request).await;
     let command = target.command(request);
     let info = target.info;
     let consumers = info.consumers.len() as u64;
@@ -62,7 +62,7 @@ pub async fn ask_delete(request: &PageRequest) -> PageResult<Confirmation> {
         command,
         button: format!("Delete it with {}", messages(message_count(&info))),
         is_destructive: true,
-        missing: permissions.lacks(AccessAction::Manage),
+        missing,
         back: request.link_to("queue", queue),
     })
 }

@@ -1,15 +1,15 @@
 //! Creates a queue, and changes the settings of a queue or a subscription.
 
 use maud::html;
-use phalanx_client::{AccessAction, Annotations, Error, Extended, Queue, Subscription};
+use phalanx_client::{Annotations, Error, Extended, Queue, Subscription};
 
 use super::settings_form::SettingsForm;
 use super::{Confirmation, Done, seen_field, text_field};
 use crate::html::widgets::name;
-use crate::queue_facts::{managed_name, subscription_names};
+use crate::queue_facts::subscription_names;
 use crate::settings::settings_of;
 use crate::web::error::PageResult;
-use crate::web::permissions::Permissions;
+use crate::web::permissions::lacks_to_change;
 use crate::web::request::PageRequest;
 
 pub async fn ask_create(request: &PageRequest) -> PageResult<Confirmation> {
@@ -40,9 +40,9 @@ pub async fn create(request: &PageRequest) -> PageResult<Done> {
 pub async fn ask_update(request: &PageRequest) -> PageResult<Confirmation> {
     let queue = request.name();
     let subscription = subscription_names(request).await?;
-    let owner = subscription.map_or(queue, |(topic, _)| managed_name(queue, topic));
-    let (info, permissions) =
-        tokio::join!(request.admin.extended().queue_info(queue), Permissions::read(request, owner));
+    let owner = subscription.map_or("", |(topic, _)| topic);
+    let (info, missing) =
+        tokio::join!(request.admin.extended().queue_info(queue), lacks_to_change(request, owner, queue));
     let info = info?;
     let form = form_of(request, &info.queue(), subscription.is_some());
     let command = match subscription {
@@ -60,7 +60,7 @@ pub async fn ask_update(request: &PageRequest) -> PageResult<Confirmation> {
         command: form.add_changes(command),
         button: "Save".to_owned(),
         is_destructive: false,
-        missing: permissions.lacks(AccessAction::Manage),
+        missing,
         back: request.link_to("queue", queue),
     })
 }

@@ -13,7 +13,6 @@ use crate::html::widgets::{columns, name, queue_link, table};
 use crate::queue_facts::message_count;
 use crate::web::error::{PageError, PageResult};
 use crate::web::params::Choice;
-use crate::web::permissions::Permissions;
 use crate::web::request::PageRequest;
 
 /// Queues of one change: a page of the list.
@@ -24,9 +23,8 @@ const REMOVALS: [Choice<Removal>; 2] =
 pub async fn ask(request: &PageRequest) -> PageResult<Confirmation> {
     let &(word, verb, removal) = request.params.choice("do", &REMOVALS)?;
     let targets = read_targets(request, removal).await?;
-    let checks: Vec<_> = targets.iter().map(|one| Permissions::read(request, one.managed_name())).collect();
-    let lacking: Vec<_> =
-        join_all(checks).await.iter().map(|one| one.lacks(phalanx_client::AccessAction::Manage)).collect();
+    let checks: Vec<_> = targets.iter().map(|one| one.missing_right(request)).collect();
+    let lacking: Vec<_> = join_all(checks).await;
     let queues = counted(targets.len() as u64, "queue");
     let rows = html! {
         @for (index, target) in targets.iter().enumerate() {

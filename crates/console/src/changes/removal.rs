@@ -5,8 +5,9 @@ use phalanx_gateway::objects::{Inputs, ObjectError, Role};
 
 use crate::html::command::ShellCommand;
 use crate::objects::{DELETE, Ownership, kind_title, stored_queue};
-use crate::queue_facts::{managed_name, split_subscription};
+use crate::queue_facts::split_subscription;
 use crate::web::error::{PageError, PageResult};
+use crate::web::permissions::{MissingRight, lacks_to_change};
 use crate::web::request::PageRequest;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,12 +63,13 @@ impl<'a> RemovalTarget<'a> {
         }))
     }
 
-    /// The name on which the viewer needs the right to manage.
-    pub fn managed_name(&self) -> &str {
-        match (self.removal, self.subscription) {
-            (Removal::Delete, Some((topic, _))) => managed_name(self.name, topic),
-            _ => self.name,
-        }
+    /// The right that the viewer lacks for it.
+    pub async fn missing_right(&self, request: &PageRequest) -> MissingRight {
+        let topic = match (self.removal, self.subscription) {
+            (Removal::Delete, Some((topic, _))) => topic,
+            _ => "",
+        };
+        lacks_to_change(request, topic, self.name).await
     }
 
     pub fn command(&self, request: &PageRequest) -> ShellCommand {

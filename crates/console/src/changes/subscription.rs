@@ -1,7 +1,6 @@
 //! Moves a subscription in the log of its topic, and marks its position.
 
 use maud::html;
-use phalanx_client::AccessAction;
 use phalanx_formats::parse;
 
 use super::{Confirmation, Done, check_name_field, name_field, text_field};
@@ -9,7 +8,7 @@ use crate::html::text::{Visible, messages, thousands};
 use crate::html::widgets::name;
 use crate::queue_facts::message_count;
 use crate::web::error::{PageError, PageResult};
-use crate::web::permissions::Permissions;
+use crate::web::permissions::lacks_to_change;
 use crate::web::request::PageRequest;
 
 const PLACE_HINT: &str = "earliest, latest, a sequence, how long ago (such as 15m), or mark:NAME";
@@ -17,8 +16,11 @@ const PLACE_HINT: &str = "earliest, latest, a sequence, how long ago (such as 15
 pub async fn ask_seek(request: &PageRequest) -> PageResult<Confirmation> {
     let (queue, (topic, own_name)) = (request.name(), names(request)?);
     let admin = &request.admin;
-    let (info, log, permissions) =
-        tokio::join!(admin.queue_info(queue), admin.topic_info(topic), Permissions::read(request, topic));
+    let (info, log, missing) = tokio::join!(
+        admin.queue_info(queue),
+        admin.topic_info(topic),
+        lacks_to_change(request, topic, queue)
+    );
     let (info, log) = (info?, log?);
     let content = html! {
         p {
@@ -44,7 +46,7 @@ pub async fn ask_seek(request: &PageRequest) -> PageResult<Confirmation> {
         command: request.command("subscription seek").argument(topic).argument(own_name).argument(place),
         button: "Seek".to_owned(),
         is_destructive: true,
-        missing: permissions.lacks(AccessAction::Manage),
+        missing,
         back: request.link_to("topic", topic),
     })
 }
@@ -78,7 +80,7 @@ pub async fn ask_mark(request: &PageRequest) -> PageResult<Confirmation> {
         command: request.command("subscription mark").argument(topic).argument(own_name).argument(mark),
         button: "Set the mark".to_owned(),
         is_destructive: false,
-        missing: Permissions::read(request, topic).await.lacks(AccessAction::Manage),
+        missing: lacks_to_change(request, topic, queue).await,
         back: request.link_to("topic", topic),
     })
 }

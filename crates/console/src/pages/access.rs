@@ -9,6 +9,7 @@ use crate::html::text::{Visible, counted, thousands};
 use crate::html::widgets::{
     Tone, banner, button, card, columns, empty, hidden_fields, name, offset_links, options, pager, table,
 };
+use crate::queue_facts::split_subscription;
 use crate::web::error::PageResult;
 use crate::web::params::Choice;
 use crate::web::permissions::{Permissions, action_name};
@@ -133,13 +134,22 @@ fn question_form(request: &PageRequest, me: &str) -> Markup {
 }
 
 async fn answer(request: &PageRequest, me: Option<&AccessCheck>) -> PageResult<Markup> {
-    let (queue, (_, verb, action)) =
+    let (queue, (word, verb, action)) =
         (request.params.typed("name"), *request.params.choice("to", &QUESTIONS)?);
     let subject = subject_name(request.params.text("who"));
     let other =
         Some(&*subject).filter(|subject| !subject.is_empty() && me.is_none_or(|me| me.subject != *subject));
-    let check =
-        request.admin.check_access(other, &[AccessQuestion::new(action, request.namespace(), queue)]).await?;
+    let changes_subscription = matches!(word, "change" | "delete")
+        && matches!(split_subscription(request, queue).await, Ok(Some((topic, _))) if !topic.is_empty());
+    let about = |asked| [AccessQuestion::new(asked, request.namespace(), queue)];
+    // Older nodes refuse a question about `subscribe`.
+    let check = if changes_subscription
+        && let Ok(check) = request.admin.check_access(other, &about(AccessAction::Subscribe)).await
+    {
+        check
+    } else {
+        request.admin.check_access(other, &about(action)).await?
+    };
     let decision = check.decisions.first().cloned().unwrap_or_default();
     let text = html! {
         b { @if decision.is_allowed { "Yes" } @else { "No" } } ": "

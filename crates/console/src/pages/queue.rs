@@ -18,7 +18,7 @@ use crate::objects::{Ownership, mark_dead_letter_queues, stored_queue};
 use crate::queue_facts::{count_in, message_count};
 use crate::settings::{self, COMMON_COUNT, default_text, inherited, own_text, settings_of};
 use crate::web::error::PageResult;
-use crate::web::permissions::{MissingRight, Permissions};
+use crate::web::permissions::{MissingRight, Permissions, lacks_to_change};
 use crate::web::reply::Page;
 use crate::web::request::{PageRequest, part};
 
@@ -60,7 +60,7 @@ pub async fn show(request: &PageRequest) -> PageResult {
     );
     let missing_for_settings =
         match queue.rsplit_once('/').filter(|(topic, _)| stats.is_subscription && !topic.is_empty()) {
-            Some((topic, _)) => Permissions::read(request, topic).await.lacks(AccessAction::Manage),
+            Some((topic, _)) => lacks_to_change(request, topic, queue).await,
             None => permissions.lacks(AccessAction::Manage),
         };
     let has_own_name =

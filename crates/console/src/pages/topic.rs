@@ -11,7 +11,7 @@ use crate::html::widgets::{button, card, columns, empty, figures, name, queue_li
 use crate::html::{object_detail, queue_table};
 use crate::objects::{Ownership, stored_link};
 use crate::web::error::PageResult;
-use crate::web::permissions::Permissions;
+use crate::web::permissions::{MissingRight, Permissions, lacks_for_subscriptions};
 use crate::web::reply::Page;
 use crate::web::request::{PageRequest, part};
 
@@ -30,6 +30,8 @@ pub async fn show(request: &PageRequest) -> PageResult {
         admin.list_standalone_subscriptions(Some(topic)),
         bindings(request, topic, ROWS_SHOWN),
     )?;
+    let names: Vec<&str> = stats.iter().map(|queue| queue.name.as_str()).collect();
+    let lacking = lacks_for_subscriptions(request, topic, &names).await;
     let log = if permissions.lacks(AccessAction::Browse).is_none() {
         Some(log::section(request).await?)
     } else {
@@ -44,7 +46,7 @@ pub async fn show(request: &PageRequest) -> PageResult {
             (log.unwrap_or_default())
             (crate::html::books::cards(&books, None))
             @if !subscriptions.is_empty() {
-                (subscription_card(request, &stats, &subscriptions, &permissions))
+                (subscription_card(request, &stats, &subscriptions, &lacking))
             }
             @if !standalone.is_empty() { (standalone_card(request, &info.topic.namespace, &standalone)) }
             @if !bindings.is_empty() { (binding_card(request, &bindings)) }
@@ -79,7 +81,7 @@ pub async fn show(request: &PageRequest) -> PageResult {
         ]))
         (crate::html::books::cards(&books, None))
         @if standalone.is_empty() || !subscriptions.is_empty() {
-            (subscription_card(request, &stats, &subscriptions, &permissions))
+            (subscription_card(request, &stats, &subscriptions, &lacking))
         }
         @if !standalone.is_empty() { (standalone_card(request, &info.topic.namespace, &standalone)) }
         @if !bindings.is_empty() { (binding_card(request, &bindings)) }
@@ -104,11 +106,10 @@ fn subscription_card(
     request: &PageRequest,
     stats: &[QueueStats],
     all: &[Subscription],
-    permissions: &Permissions,
+    lacking: &[MissingRight],
 ) -> Markup {
-    let missing = permissions.lacks(AccessAction::Manage);
     let rows = html! {
-        @for queue in stats {
+        @for (queue, missing) in stats.iter().zip(lacking.iter().copied()) {
             @let settings =
                 all.iter().find(|subscription| subscription.uid == queue.uid).map(|found| &found.settings);
             tr {

@@ -23,6 +23,35 @@ pub fn action_name(action: AccessAction) -> &'static str {
 /// The right that the viewer lacks for something; `None`: it is allowed.
 pub type MissingRight = Option<&'static str>;
 
+/// What the viewer lacks to change, seek or delete each of these subscriptions of `topic`.
+pub async fn lacks_for_subscriptions(
+    request: &PageRequest,
+    topic: &str,
+    names: &[&str],
+) -> Vec<MissingRight> {
+    if names.is_empty() {
+        return Vec::new();
+    }
+    let questions: Vec<_> = names
+        .iter()
+        .map(|name| AccessQuestion::new(AccessAction::Subscribe, request.namespace(), *name))
+        .collect();
+    let Ok(check) = part(request.admin.check_access(None, &questions)).await else {
+        // Older nodes refuse the question, and decide by the topic alone.
+        return vec![Permissions::read(request, topic).await.lacks(AccessAction::Manage); names.len()];
+    };
+    let right = action_name(AccessAction::Manage);
+    check.decisions.iter().map(|decision| (!decision.is_allowed).then_some(right)).collect()
+}
+
+/// What the viewer lacks to change `queue`. `topic` is empty unless the rules of its topic count, too.
+pub async fn lacks_to_change(request: &PageRequest, topic: &str, queue: &str) -> MissingRight {
+    if topic.is_empty() {
+        return Permissions::read(request, queue).await.lacks(AccessAction::Manage);
+    }
+    lacks_for_subscriptions(request, topic, &[queue]).await.pop().flatten()
+}
+
 /// What the viewer may do with one queue or topic.
 #[derive(Clone, Debug, Default)]
 pub struct Permissions {

@@ -150,6 +150,27 @@ def rights_grey_out_buttons_and_name_their_rule(page, shop):
     assert shop.info("uploads")["ready"] == 900
 
 
+def a_subscriber_is_offered_changes_of_its_own_subscription(page, shop):
+    shop.run("topic", "create", "offers")
+    for name in ["ours", "theirs"]:
+        shop.run("subscription", "create", "offers", name)
+    shop.run("access", "allow", "user:guest", "subscribe", "offers")
+    shop.run("access", "allow", "user:guest", "manage", "offers/ours")
+    shop.run("access", "deny", "user:bob", "manage", "offers")
+    with page.context.browser.new_context() as context:
+        guest = sign_in(context, shop.url(), "guest")
+        for path in ["queue", "change-queue", "delete-queue", "seek", "mark"]:
+            for name in ["ours", "theirs"]:
+                assert guest.goto(f"{shop.url()}{path}?ns=shop&name=offers/{name}").ok
+                refused = guest.get_by_role("button", name="needs manage")
+                assert (refused.count() == 0) == (name == "ours"), (path, name)
+        guest.goto(f"{shop.url()}topic?ns=shop&name=offers")
+        expect(guest.get_by_role("button", name="Mark needs manage")).to_have_count(1)
+    for question, answer in [("purge", "Yes"), ("delete", "No")]:
+        page.goto(f"{shop.url()}access?ns=shop&who=bob&to={question}&name=offers/ours")
+        expect(page.locator("#answer")).to_contain_text(f"{answer}: user:bob")
+
+
 def a_page_on_another_port_cannot_send_a_form(page, shop):
     def answer(request):
         request.send_response(200)
@@ -323,6 +344,7 @@ def main(binary):
             it_works_behind_three_prefixes,
             commands_to_copy_do_what_the_pages_say,
             the_command_serves_it_with_a_key_that_works_once,
+            a_subscriber_is_offered_changes_of_its_own_subscription,
             without_a_majority_the_overview_still_says_what_is_wrong,
         ]:
             check(function)
