@@ -167,6 +167,9 @@ impl NodeState {
     pub fn admit(&self, caller: &Caller, rule: &Rule, target: &Target<'_>) -> Result<(), Status> {
         // A client may send the headers of a call long before its first message.
         denial::check_password_holds(caller)?;
+        if let Target::Queue { namespace, name } = *target {
+            self.access.load_row(&self.catalog.group, namespace, name);
+        }
         let allowed = authorize::check(self.authorizer.as_ref(), caller, rule, target);
         self.access.audit.record_call(caller, rule, target, allowed.is_ok());
         if let Err(denied) = allowed {
@@ -180,6 +183,34 @@ impl NodeState {
             return Err(status::unavailable("the node is stopping"));
         }
         Ok(())
+    }
+
+    /// Whether the call is allowed for a name whose row this node lacks. If so, it needs
+    /// [`Self::admit_again`] when the row is found, which may be that of a namesake.
+    pub(crate) fn is_allowed_without_row(
+        &self,
+        caller: &Caller,
+        rule: &Rule,
+        namespace: &str,
+        name: &str,
+    ) -> bool {
+        let target = Target::Queue { namespace, name };
+        self.access.lacks_row(namespace, name)
+            && authorize::check(self.authorizer.as_ref(), caller, rule, &target).is_ok()
+    }
+
+    /// Like [`Self::admit`], but only a refusal is audited.
+    pub(crate) fn admit_again(
+        &self,
+        caller: &Caller,
+        rule: &Rule,
+        namespace: &str,
+        name: &str,
+    ) -> Result<(), Status> {
+        let target = Target::Queue { namespace, name };
+        self.access.load_row(&self.catalog.group, namespace, name);
+        authorize::check(self.authorizer.as_ref(), caller, rule, &target)
+            .or_else(|_| self.admit(caller, rule, &target))
     }
 
     /// Whether a caller that may list a namespace may see this queue in it.

@@ -114,8 +114,12 @@ pub async fn find_queue(state: &NodeState, namespace: &str, queue: &str) -> Resu
 }
 
 /// Finds a queue that the local copy lacks. The call was admitted without knowing what kind of object it is.
-/// If that matters to a rule, the caller must come again.
-async fn find_new_queue(state: &NodeState, namespace: &str, queue: &str) -> Result<QueueEntry, Status> {
+/// If that matters to a rule, the call must be repeated and admitted again.
+pub(crate) async fn find_new_queue(
+    state: &NodeState,
+    namespace: &str,
+    queue: &str,
+) -> Result<QueueEntry, Status> {
     let was_known = find_queue_local(state, namespace, queue).is_some();
     let entry = find_queue_at_leader(state, namespace, queue).await?;
     if !was_known && state.access.needs_row(&entry) {

@@ -36,6 +36,15 @@ async fn assert_warns(root: &Admin, part: &str) {
     assert!(warnings.iter().any(|warning| warning.text.contains(part)), "{part}: {warnings:?}");
 }
 
+async fn assert_new_namesakes_are_closed(root: &Admin, ann: &Admin) {
+    set_rules(root, vec![exactly(false, &[Manage], "wages")]).await;
+    for partition in 0..8 {
+        let name = format!("wages~{partition}");
+        root.create_queue(&name, QueueSettings::default()).await.unwrap();
+        denied(ann.purge_queue(&name).await, "may not");
+    }
+}
+
 async fn assert_older_client_cannot_drop_subscribe(cluster: &TestCluster) {
     let header = format!("Basic {}", STANDARD.encode(format!("administrator:{PASSWORD}")));
     let header = HeaderValue::from_str(&header).unwrap();
@@ -85,10 +94,14 @@ async fn a_rule_has_the_effect_that_it_reads_as_or_a_warning() {
     root.create_subscription("news", "theirs", settings()).await.unwrap();
     set_rules(&root, vec![exactly(false, &[Subscribe], "news"), rule(&[Manage], "news/ann")]).await;
     ann.create_subscription("news", "ann-1", settings()).await.unwrap();
+    let questions = ["news/ann-1", "news/theirs"].map(|name| AccessQuestion::new(Subscribe, "", name));
+    let decisions = ann.check_access(None, &questions).await.unwrap().decisions;
+    assert!(decisions[0].is_allowed && !decisions[1].is_allowed, "{decisions:?}");
     denied(ann.delete_subscription("news", "theirs").await, "may not");
     ann.delete_subscription("news", "ann-1").await.unwrap();
     set_rules(&root, vec![rule(&[Manage], ""), exactly(true, &[Subscribe], "news")]).await;
     denied(ann.create_subscription("news", "ann-2", settings()).await, "subscribe to");
     assert_older_client_cannot_drop_subscribe(&cluster).await;
+    assert_new_namesakes_are_closed(&root, &ann).await;
     cluster.stop_all().await;
 }

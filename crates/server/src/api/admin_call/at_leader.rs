@@ -188,8 +188,15 @@ impl AnyCall<'_> {
         expected: ExpectedQueue,
         serve: &(dyn Fn(Arc<Replica>, QueueEntry) -> LocalAnswer<'a> + Sync),
     ) -> Result<Response<AnyAnswer>, Status> {
+        let is_new = self.state.is_allowed_without_row(self.caller, self.rule, self.namespace, name);
         let attempt = || async {
-            let entry = router::find_queue_at_leader(self.state, self.namespace, name).await?;
+            let entry = if is_new {
+                let entry = router::find_new_queue(self.state, self.namespace, name).await?;
+                self.state.admit_again(self.caller, self.rule, self.namespace, name)?;
+                entry
+            } else {
+                router::find_queue_at_leader(self.state, self.namespace, name).await?
+            };
             let entry = if entry.is_partitioned() { expected.check(entry)? } else { entry };
             router::check_has_one_shard(&entry)?;
             let (group, uid) = (entry.group, entry.uid);

@@ -59,9 +59,10 @@ async fn serve_any<'a>(
     request: AnyRequest<'_>,
     serve: &(dyn Fn(LocalQueue) -> LocalAnswer<'a> + Sync),
 ) -> Result<Response<AnyAnswer>, Status> {
+    let is_new = call.state.is_allowed_without_row(call.caller, call.rule, call.namespace, call.queue);
     let mut unknown = None;
     loop {
-        match retry(call.caller, call.deadline, || attempt(call, request, serve)).await {
+        match retry(call.caller, call.deadline, || attempt(call, is_new, request, serve)).await {
             Err(error) if unknown.is_none() && call.may_repeat_after(&error) => unknown = Some(error),
             // A refusal of the repetition does not prove that the first attempt wrote nothing.
             answer => return answer.map_err(|error| unknown.unwrap_or(error)),
@@ -71,11 +72,17 @@ async fn serve_any<'a>(
 
 async fn attempt<'a>(
     call: &QueueCall<'_>,
+    is_new: bool,
     request: AnyRequest<'_>,
     serve: &(dyn Fn(LocalQueue) -> LocalAnswer<'a> + Sync),
 ) -> Result<Response<AnyAnswer>, AttemptError> {
     let answer = match router::resolve(call.state, call.caller, call.namespace, call.queue).await? {
-        Route::Local(local) => serve(local).await.map(Response::new),
+        Route::Local(local) => {
+            if is_new {
+                call.state.admit_again(call.caller, call.rule, call.namespace, call.queue)?;
+            }
+            serve(local).await.map(Response::new)
+        }
         Route::Remote(remote) => {
             let limit = time_left(call.deadline);
             let answer = forward::any_unary(call.caller, &remote, call.rule, request, call.kind, limit).await;

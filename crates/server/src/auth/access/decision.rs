@@ -134,6 +134,37 @@ impl AccessTable {
                 && self.allows(name, action, own)
     }
 
+    /// Decides as the calls do that create, change, seek and delete the subscription `typed`. `None`: it is
+    /// no subscription of a topic that exists.
+    fn decide_subscription_change(&self, name: &str, namespace: &str, typed: &str) -> Option<Decision> {
+        let kind_of = |row: &str| self.objects.read().marks(namespace, row).map(|marks| marks.kind);
+        let mut names = self.objects_called(namespace, typed);
+        names.truncate(1);
+        let is_new = names.is_empty();
+        if is_new {
+            names.push(typed.to_owned());
+            names.extend(stored_paths(typed));
+        }
+        let (topic, own) = names.iter().find_map(|own| {
+            let (topic, _) = own.rsplit_once('/')?;
+            let is_subscription = kind_of(own).is_none_or(|kind| kind == QueueKind::Subscription);
+            (is_subscription && kind_of(topic) == Some(QueueKind::Topic)).then_some((topic, own.as_str()))
+        })?;
+        let topic = Target::Queue { namespace, name: topic };
+        let own = Target::Queue { namespace, name: own };
+        let mut decision = if is_new && self.denies(name, Action::Subscribe, &topic) {
+            self.decide(name, Action::Subscribe, &topic)
+        } else {
+            let is_own = self.is_decided_by_subscription(name, Action::Manage, &topic, &own);
+            self.decide(name, Action::Manage, if is_own { &own } else { &topic })
+        };
+        if is_new {
+            let remark = "this is about creating a subscription; a topic string is `topic:STRING`";
+            decision.remarks.push(remark.to_owned());
+        }
+        Some(decision)
+    }
+
     /// Decides about the first of the objects with this name, and remarks on those that differ.
     pub(super) fn decide_by_name(
         &self,
@@ -142,6 +173,12 @@ impl AccessTable {
         namespace: &str,
         typed: &str,
     ) -> Decision {
+        // Nobody subscribes to a subscription, and `manage` on its name is about its messages.
+        if action == Action::Subscribe
+            && let Some(decision) = self.decide_subscription_change(name, namespace, typed)
+        {
+            return decision;
+        }
         let on = |action, stored: &str| self.decide(name, action, &Target::Queue { namespace, name: stored });
         let mut objects = self.objects_called(namespace, typed);
         if objects.is_empty() {
@@ -241,17 +278,12 @@ impl AccessTable {
         if action == Action::Subscribe
             && let Some(needed) = self.subscriber_action(name, namespace, stored)
         {
-            uses.push(("subscribers of JMS", may(needed)));
+            uses.push(("subscribers of JMS (check `receive`)", may(needed)));
         }
         if action == Action::Manage
-            && kind.is_none_or(|kind| kind == QueueKind::Subscription)
-            && let Some((topic, _)) = stored.rsplit_once('/')
-            && kind_of(topic) == Some(QueueKind::Topic)
+            && let Some(change) = self.decide_subscription_change(name, namespace, stored)
         {
-            let topic = Target::Queue { namespace, name: topic };
-            let is_own = self.is_decided_by_subscription(name, action, &topic, &target);
-            let is_allowed = self.allows(name, action, if is_own { &target } else { &topic });
-            uses.push(("creating, changing and deleting it, where the topic's rules count", is_allowed));
+            uses.push(("creating, changing and deleting it (check `subscribe`)", change.is_allowed));
         }
         if kind.is_none() && form.is_none_or(|form| form.kind().is_some()) {
             uses.push((

@@ -23,6 +23,24 @@ impl AccessControl {
         self.is_enabled && self.current_table().needs_row(&IndexedRow::of(entry))
     }
 
+    /// Whether decisions about this name are made without its row.
+    pub(crate) fn lacks_row(&self, namespace: &str, name: &str) -> bool {
+        self.is_enabled && self.table.read().objects.read().uid(namespace, name).is_none()
+    }
+
+    /// Loads a row that the replica has applied and the copy of names still lacks, so that it does not pass
+    /// for its namesake. Calls about other rows load nothing. The caller must not hold the catalog's lock.
+    pub(crate) fn load_row(&self, catalog: &Group, namespace: &str, name: &str) {
+        if !self.is_enabled {
+            return;
+        }
+        let applied = catalog.read(|machine| Some(machine.catalog_state()?.lookup(namespace, name)?.uid));
+        let copied = self.table.read().objects.read().uid(namespace, name);
+        if applied != copied {
+            self.load_rules(catalog);
+        }
+    }
+
     /// Loads the rules from this node's replica of the catalog, and returns its [`table_digest`].
     pub fn load_rules(&self, catalog: &Group) -> u64 {
         let _learning = self.load_lock.lock();

@@ -253,10 +253,10 @@ fn an_entry_can_deny_a_topic_and_allow_its_subscription_of_the_same_name() {
 #[test]
 fn a_check_says_where_a_client_meets_another_answer() {
     for (bit, ruled, action, typed, ending) in [
-        (AccessRule::RECEIVE, "news", Action::Subscribe, "news", "JMS: yes"),
-        (AccessRule::MANAGE, "news", Action::Subscribe, "news", "JMS: no"),
-        (AccessRule::MANAGE, "news", Action::Manage, "news/a", "rules count: yes"),
-        (AccessRule::MANAGE, "news/a", Action::Manage, "news/a", "rules count: no"),
+        (AccessRule::RECEIVE, "news", Action::Subscribe, "news", "JMS (check `receive`): yes"),
+        (AccessRule::MANAGE, "news", Action::Subscribe, "news", "JMS (check `receive`): no"),
+        (AccessRule::MANAGE, "news", Action::Manage, "news/a", "(check `subscribe`): yes"),
+        (AccessRule::MANAGE, "news/a", Action::Manage, "news/a", "(check `subscribe`): no"),
         (AccessRule::SEND, "t", Action::Send, "t.topic", "this name: no"),
         (AccessRule::MANAGE, "bonus", Action::Manage, "Bonus", "`bonus`: yes"),
         (AccessRule::SEND, "~kafka.transaction.*", Action::Send, "news", "transaction.news`: yes"),
@@ -264,6 +264,28 @@ fn a_check_says_where_a_client_meets_another_answer() {
         let table = table(&[rule(false, bit, ruled)], &[("news", "news", Topic)]);
         let remarks = table.decide_by_name(ANN, action, "n", typed).remarks;
         assert!(remarks.len() == 1 && remarks[0].ends_with(ending), "{ruled} {typed}: {remarks:?}");
+    }
+}
+
+#[test]
+fn a_check_of_subscribe_on_a_subscription_says_who_may_change_or_create_it() {
+    let objects = [("news", "News", Topic), ("news/old", "News/Subscriptions/Old", Subscription)];
+    let manage = |deny, name| rule(deny, AccessRule::MANAGE, name);
+    let subscribe = |deny| rule(deny, AccessRule::SUBSCRIBE, "news");
+    for (rules, expected) in [
+        (vec![manage(false, "news")], [true, true]),
+        (vec![manage(false, "news/*")], [false, false]),
+        (vec![manage(false, "news/*"), subscribe(false)], [true, true]),
+        (vec![manage(false, "news"), subscribe(true)], [true, false]),
+        (vec![manage(false, "news"), manage(true, "news/old")], [false, true]),
+        (vec![manage(false, "*"), subscribe(false), manage(true, "news")], [false, false]),
+    ] {
+        let table = table(&rules, &objects);
+        for names in [["news/old", "news/new"], ["News/Subscriptions/Old", "News/Subscriptions/New"]] {
+            let found =
+                names.map(|typed| table.decide_by_name(ANN, Action::Subscribe, "n", typed).is_allowed);
+            assert_eq!(found, expected, "{names:?} {rules:?}");
+        }
     }
 }
 

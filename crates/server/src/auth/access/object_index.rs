@@ -150,9 +150,13 @@ impl ObjectIndex {
         self.namespaces.get(namespace)?.rows.get(stored).map(|(_, marks)| *marks)
     }
 
+    pub(super) fn uid(&self, namespace: &str, stored: &str) -> Option<QueueUid> {
+        self.namespaces.get(namespace)?.rows.get(stored).map(|(uid, _)| *uid)
+    }
+
     /// Whether the row `stored` exists, and came before the row `other`, which need not exist yet.
     pub(super) fn is_older(&self, namespace: &str, stored: &str, other: &str) -> bool {
-        let uid = |name: &str| self.namespaces.get(namespace)?.rows.get(name).map(|(uid, _)| *uid);
+        let uid = |name: &str| self.uid(namespace, name);
         uid(stored).is_some_and(|own| uid(other).is_none_or(|later| own < later))
     }
 
