@@ -46,6 +46,11 @@ pub(crate) async fn commit(
         coordinator.flush().await
     };
     let outcome = committed.await;
+    if outcome == Err(ErrorCode::NotCoordinator) {
+        // Other gateways may still send the client here, and librdkafka would use up its six attempts before
+        // they agree. Only the refusal waits: a commit that waited could overwrite a later one.
+        session.gateway.brokers.await_late_win().await;
+    }
     set_error(&mut topics, outcome);
     let with_id =
         |(id, topic): (Uuid, &TopicErrors)| TopicErrorsById { id, partitions: topic.partitions.clone() };

@@ -166,6 +166,31 @@ async fn gateways_find_each_other_and_another_coordinates_when_one_is_gone() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_few_attempts_of_a_commit_last_until_the_gateways_agree_on_the_coordinator() {
+    /// Those of librdkafka.
+    const ATTEMPTS_MAX: usize = 6;
+    let (fixture, _client) = Fixture::start(&[]).await;
+    fixture.gateway.shutdown.cancel();
+    let start = async |id| {
+        let mut settings = Settings::default();
+        settings.broker_id = id;
+        let gateway = TestGateway::start(&fixture.native, settings, OpenDirectory);
+        assert_eq!(gateway.connect().call(MetadataRequest::default()).await.controller, 1);
+        gateway
+    };
+    let (first, second) = (start(1).await, start(2).await);
+    let mut member = TestMember::new(second.connect(), None);
+    assert_eq!(member.commit(1).await, ErrorCode::NotCoordinator);
+    first.shutdown.cancel();
+    for _ in 0..ATTEMPTS_MAX {
+        if member.commit(5).await == ErrorCode::None {
+            break;
+        }
+    }
+    assert_eq!(member.client.committed().await, Ok(5));
+}
+
+#[tokio::test(start_paused = true)]
 async fn lag_is_reported_and_offsets_end_with_their_topic() {
     let (fixture, mut client) = Fixture::start(&[]).await;
     client.produce(batch(&["a", "b", "c"])).await.unwrap();
