@@ -7,6 +7,7 @@ import re
 import unittest
 from pathlib import Path
 from typing import Any, List
+from unittest import mock
 
 import fake
 import grpc
@@ -44,6 +45,23 @@ class Calls(unittest.TestCase):
         self.assertEqual(len(ids), 3)
         self.assertEqual(len(set(ids)), 1)
         self.assertEqual(len(ids[0]), 16)
+
+    @fake.on_the_loop
+    async def test_an_attempt_without_an_answer_does_not_hide_the_refusal_before_it(self) -> None:
+        refusals = ["NO_LEADER"]
+
+        async def send(_request: messages_pb2.SendRequest, context: Any) -> None:
+            if refusals:
+                await fake.refuse(context, grpc.StatusCode.UNAVAILABLE, refusals.pop(), 10)
+            await context.abort(grpc.StatusCode.DEADLINE_EXCEEDED, "too late")
+
+        node = fake.Node()
+        node.unary(rpc.SEND, send)
+        async with node, aio.Client([node.address]) as client:
+            # The second pause would pass the deadline, so the second attempt is the last.
+            pauses = mock.patch.object(Backoff, "next", side_effect=[0, float("inf")])
+            with pauses, self.assertRaisesRegex(phalanx.OutcomeUnknown, "too late.*NO_LEADER"):
+                await client.send("q", b"x")
 
     @fake.on_the_loop
     async def test_the_status_of_another_node_is_never_that_of_an_old_node_which_answered(self) -> None:

@@ -53,6 +53,8 @@ struct Attempts {
     backoff: Backoff,
     /// One of them may have been carried out.
     outcome_unknown: bool,
+    /// Why a node has turned down the last one.
+    refusal: Option<Box<Error>>,
 }
 
 impl Shared {
@@ -95,7 +97,7 @@ impl Shared {
         &'a self,
         call: Call<'a>,
         target: &'a Target,
-        failure: Failure,
+        mut failure: Failure,
         attempts: &'a mut Attempts,
     ) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
@@ -112,11 +114,18 @@ impl Shared {
             };
             let pause = attempts.backoff.next(&self.entropy, failure.retry_after);
             if !may_retry || Instant::now() + pause >= call.deadline {
+                // The deadline may have left this attempt too little time to get the same refusal.
+                if let (Error::OutcomeUnknown { message }, Some(refusal)) =
+                    (&mut failure.error, &attempts.refusal)
+                {
+                    *message = format!("{message}; the attempt before it failed with \"{refusal}\"");
+                }
                 return Err(final_error(call.idempotency, attempts.outcome_unknown, failure.error));
             }
             if let Some(metrics) = &self.metrics {
                 metrics.retried(call.queue.map(QueueKey::as_name), &failure.error);
             }
+            attempts.refusal = (failure.class == ErrorClass::Retryable).then(|| Box::new(failure.error));
             tokio::time::sleep(pause).await;
             Ok(())
         })

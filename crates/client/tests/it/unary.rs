@@ -49,6 +49,16 @@ async fn a_refusal_after_a_lost_answer_does_not_claim_that_nothing_happened() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_attempt_that_the_deadline_cuts_off_does_not_hide_the_refusal_before_it() {
+    let cluster = Cluster::start(1);
+    let client = cluster.builder().request_deadline(Duration::from_secs(1)).connect().await.unwrap();
+    cluster.lock().send_faults.extend([Fault::Refuse("OVERLOADED"), Fault::Swallow]);
+    let error = client.send("q", ["a"]).await.unwrap_err();
+    assert!(error.is_outcome_unknown(), "{error}");
+    assert!(error.to_string().to_lowercase().contains("overloaded"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_overloaded_server_is_asked_again() {
     let cluster = Cluster::start(1);
     let client = cluster.client().await;

@@ -89,6 +89,7 @@ class Core:
         attempt_max = self.settings.stall_timeout * 2 + extra
         backoff = Backoff()
         outcome_unknown = False
+        refusal: Optional[errors.Error] = None
         while True:
             if self.router.closed:
                 raise _final_error(idempotency, outcome_unknown, errors.Closed("the client was closed"))
@@ -114,7 +115,11 @@ class Core:
             if definite_error is not None and isinstance(outcome.error, definite_error):
                 raise outcome.error
             if not may_retry or outcome.error.reason == final_reason or time.monotonic() + pause >= end:
+                # The deadline may have left this attempt too little time to get the same refusal.
+                if refusal is not None and outcome.error_class is ErrorClass.OUTCOME_UNKNOWN:
+                    outcome.error.message += f'; the attempt before it failed with "{refusal}"'
                 raise _final_error(idempotency, outcome_unknown, outcome.error)
+            refusal = outcome.error if outcome.error_class is ErrorClass.RETRYABLE else None
             await asyncio.sleep(pause)
 
     async def _attempt(
