@@ -2,7 +2,10 @@
 //!
 //! ```text
 //! 2:u8  crc32c:u32le (of key, then all that follows)  file:u64le  offset:u64le  bytes:u32le  start:8 bytes
+//! 3:u8  the same fields  head_bytes:u8  head  tail
 //! ```
+//! The second kind points into an adopted segment of the log, which has only the middle of the value.
+//!
 //! The first byte is where a [frame](crate::checkpoint::frame) has its version. So a pointer that is damaged,
 //! or read by a program without a value log, is refused as a row.
 
@@ -12,6 +15,9 @@ use crate::checkpoint::engine::ValueHead;
 use crate::format::Fields;
 
 const TAG: u8 = 2;
+const TAG_WITH_PARTS: u8 = 3;
+/// The most that a pointer holds of its value, bytes.
+pub(super) const INLINE_BYTES_MAX: usize = u8::MAX as usize;
 /// Bytes before the fields.
 const HEAD_BYTES: usize = 1 + 4;
 const POINTER_BYTES: usize = HEAD_BYTES + 8 + 8 + 4 + 8;
@@ -20,6 +26,7 @@ const POINTER_BYTES: usize = HEAD_BYTES + 8 + 8 + 4 + 8;
 pub(super) struct ValuePointer {
     pub(super) file: u64,
     pub(super) offset: u64,
+    /// The length of the range in the file, without the [`inline_parts`].
     pub(super) bytes: u32,
     /// The first bytes of the value. With them its row can be deleted without being read.
     pub(super) start: [u8; 8],
@@ -31,13 +38,25 @@ fn crc(key: &[u8], fields: &[u8]) -> u32 {
 
 impl ValuePointer {
     pub(super) fn encode(self, key: &[u8]) -> Bytes {
-        let mut stored = Vec::with_capacity(POINTER_BYTES);
-        stored.put_u8(TAG);
+        self.encode_with_parts(key, &[], &[])
+    }
+
+    /// For a value that consists of `head`, the range in the file, and `tail`.
+    pub(super) fn encode_with_parts(self, key: &[u8], head: &[u8], tail: &[u8]) -> Bytes {
+        let inline_bytes = head.len() + tail.len();
+        assert!(inline_bytes <= INLINE_BYTES_MAX, "a value with larger parts is copied");
+        let mut stored = Vec::with_capacity(POINTER_BYTES + usize::from(inline_bytes > 0) + inline_bytes);
+        stored.put_u8(if inline_bytes == 0 { TAG } else { TAG_WITH_PARTS });
         stored.put_u32_le(0);
         stored.put_u64_le(self.file);
         stored.put_u64_le(self.offset);
         stored.put_u32_le(self.bytes);
         stored.put_slice(&self.start);
+        if inline_bytes > 0 {
+            stored.put_u8(head.len() as u8);
+            stored.put_slice(head);
+            stored.put_slice(tail);
+        }
         let crc = crc(key, &stored[HEAD_BYTES..]);
         (&mut stored[1..]).put_u32_le(crc);
         stored.into()
@@ -46,26 +65,40 @@ impl ValuePointer {
     /// `None`: what is stored is the value itself, or damaged.
     pub(super) fn decode(key: &[u8], stored: &[u8]) -> Option<Self> {
         let mut fields = Fields::new(stored);
-        let is_pointer = stored.len() == POINTER_BYTES
-            && fields.u8()? == TAG
-            && fields.u32()? == crc(key, &stored[HEAD_BYTES..]);
-        if !is_pointer {
+        let is_whole = match fields.u8()? {
+            TAG => stored.len() == POINTER_BYTES,
+            TAG_WITH_PARTS => split_parts(stored).is_some(),
+            _ => false,
+        };
+        if !is_whole || fields.u32()? != crc(key, &stored[HEAD_BYTES..]) {
             return None;
         }
         Some(Self {
             file: fields.u64()?,
             offset: fields.u64()?,
             bytes: fields.u32()?,
-            start: *stored.last_chunk()?,
+            start: *stored[..POINTER_BYTES].last_chunk()?,
         })
     }
+}
+
+fn split_parts(stored: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (head_bytes, parts) = stored.get(POINTER_BYTES..)?.split_first()?;
+    parts.split_at_checked(usize::from(*head_bytes))
+}
+
+/// What the value of a decoded pointer has before and after its range in the file.
+pub(super) fn inline_parts(stored: &[u8]) -> (&[u8], &[u8]) {
+    split_parts(stored).unwrap_or_default()
 }
 
 /// The head of the value of a pair of the tree.
 pub(super) fn head_of(key: &[u8], stored: Bytes) -> ValueHead {
     match ValuePointer::decode(key, &stored) {
         Some(pointer) => {
-            ValueHead { start: Bytes::copy_from_slice(&pointer.start), bytes: pointer.bytes as usize }
+            let (head, tail) = inline_parts(&stored);
+            let bytes = head.len() + pointer.bytes as usize + tail.len();
+            ValueHead { start: Bytes::copy_from_slice(&pointer.start), bytes }
         }
         None => stored.into(),
     }
@@ -86,10 +119,12 @@ mod tests {
 
     #[test]
     fn no_flipped_bit_makes_another_pointer() {
-        for bit in 0..POINTER_BYTES * 8 {
-            let mut flipped = POINTER.encode(b"key").to_vec();
-            flipped[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(ValuePointer::decode(b"key", &flipped), None, "bit {bit}");
+        for stored in [POINTER.encode(b"key"), POINTER.encode_with_parts(b"key", b"head", b"tail")] {
+            for bit in 0..stored.len() * 8 {
+                let mut flipped = stored.to_vec();
+                flipped[bit / 8] ^= 1 << (bit % 8);
+                assert_eq!(ValuePointer::decode(b"key", &flipped), None, "bit {bit}");
+            }
         }
     }
 }
