@@ -56,6 +56,9 @@ pub trait System: Sync {
     /// Has later reads of the file come from the disk, where the system can. Unsynced data stays in memory.
     fn drop_page_cache(&self, file: &File) -> io::Result<()>;
 
+    /// Begins to read the bytes from `start` to `end` into the page cache, where the system can.
+    fn read_ahead(&self, file: &File, start: u64, end: u64) -> io::Result<()>;
+
     /// True when the disk or the file system says that it cannot read these bytes.
     fn is_unreadable(&self, error: &io::Error) -> bool;
 

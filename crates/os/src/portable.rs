@@ -48,6 +48,10 @@ impl System for Portable {
         Ok(())
     }
 
+    fn read_ahead(&self, _: &File, _: u64, _: u64) -> io::Result<()> {
+        Ok(())
+    }
+
     fn is_unreadable(&self, error: &io::Error) -> bool {
         matches!(error.raw_os_error(), Some(libc::EIO | libc::EBADMSG))
     }

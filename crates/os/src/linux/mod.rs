@@ -4,6 +4,7 @@ mod sled_barrier;
 
 use std::fs::File;
 use std::io;
+use std::num::NonZeroU64;
 use std::os::fd::BorrowedFd;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
@@ -47,6 +48,15 @@ impl System for Linux {
     /// Applications Recover from fsync Failures?", USENIX ATC 2020).
     fn drop_page_cache(&self, file: &File) -> io::Result<()> {
         Ok(fadvise(file, 0, None, Advice::DontNeed)?)
+    }
+
+    fn read_ahead(&self, file: &File, start: u64, end: u64) -> io::Result<()> {
+        /// Linux cuts each hint down to about the largest request of the device.
+        const HINT_BYTES_MAX: u64 = 256 * 1024;
+        for offset in (start..end).step_by(HINT_BYTES_MAX as usize) {
+            fadvise(file, offset, NonZeroU64::new(HINT_BYTES_MAX.min(end - offset)), Advice::WillNeed)?;
+        }
+        Ok(())
     }
 
     fn is_unreadable(&self, error: &io::Error) -> bool {

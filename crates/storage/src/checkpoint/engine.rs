@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
+use super::row_parts::StoredParts;
 use super::split_value::{SplitValue, map_values};
 use crate::Error;
 use crate::fail_point::FailPoint;
@@ -75,6 +76,20 @@ pub trait Engine: Send + Sync + 'static {
         rows_max: usize,
         bytes_max: usize,
     ) -> Result<Vec<(Vec<u8>, Bytes)>, Error>;
+
+    /// All pairs with keys in `start..end`, in order. Values may share a buffer with their neighbours.
+    ///
+    /// # Errors
+    /// As [`Engine::get`], and also when a value is missing, or was moved during the call.
+    fn scan_parts(&self, start: &[u8], end: &[u8]) -> Result<Vec<(Vec<u8>, StoredParts)>, Error> {
+        let pairs = self.scan(start, end, usize::MAX, usize::MAX)?;
+        Ok(pairs.into_iter().map(|(key, value)| (key, value.into())).collect())
+    }
+
+    /// A hint that the first `bytes` of the values in `start..end` will be read soon.
+    fn read_ahead(&self, start: &[u8], end: &[u8], bytes: usize) {
+        let _ = (start, end, bytes);
+    }
 
     /// As [`Engine::get`], for a value that is about to be replaced or deleted.
     ///

@@ -6,6 +6,9 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use rustix::buffer::spare_capacity;
+use rustix::io::{Errno, pread};
+
 use crate::Error;
 use crate::checkpoint::rewriting_engine::sync_path;
 use crate::checkpoint::space_reserve::SpaceReserve;
@@ -46,6 +49,16 @@ pub(super) trait AppendFile: Send {
 pub(super) trait ReadFile {
     /// Fills `buffer` from `offset` on, or fails with [`ErrorKind::UnexpectedEof`].
     fn fill(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;
+    /// As [`Self::fill`], into new memory.
+    fn read_range(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
+        let mut buffer = vec![0; bytes];
+        self.fill(&mut buffer, offset)?;
+        Ok(buffer)
+    }
+    /// A hint that the bytes from `start` to `end` will be read soon.
+    fn read_ahead(&self, start: u64, end: u64) {
+        let _ = (start, end);
+    }
     /// Has the next reads come from the disk.
     fn drop_cache(&self) {}
 }
@@ -136,6 +149,27 @@ impl AppendFile for RealAppendFile {
 impl ReadFile for File {
     fn fill(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
         self.read_exact_at(buffer, offset)
+    }
+
+    /// The standard library reads at an offset only into memory that was zeroed first.
+    fn read_range(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
+        let mut buffer: Vec<u8> = Vec::with_capacity(bytes);
+        while buffer.len() < bytes {
+            let position = offset + buffer.len() as u64;
+            match pread(self, spare_capacity(&mut buffer), position) {
+                Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
+                Ok(_) | Err(Errno::INTR) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        buffer.truncate(bytes);
+        Ok(buffer)
+    }
+
+    fn read_ahead(&self, start: u64, end: u64) {
+        if let Err(error) = phalanx_os::system().read_ahead(self, start, end) {
+            tracing::debug!(%error, "a file of the value log is not read ahead");
+        }
     }
 
     fn drop_cache(&self) {

@@ -14,6 +14,7 @@ mod disk;
 mod files;
 mod pointer;
 mod reader;
+mod runs;
 mod sim;
 
 pub use sim::{SimStore, ValueLogCounts};
@@ -34,6 +35,7 @@ use self::pointer::{ValuePointer, head_of};
 use self::reader::ValueReader;
 use super::engine::{Engine, StoreCondition, ValueHead};
 use super::rewriting_engine::{OpenStore, RewritingEngine};
+use super::row_parts::StoredParts;
 use super::rows::Batch;
 use super::split_value::{SplitBatch, SplitValue, map_values};
 use super::store_maintenance::quarantine;
@@ -270,6 +272,14 @@ impl Engine for ValueLogEngine {
                 }
             }
         }
+    }
+
+    fn scan_parts(&self, start: &[u8], end: &[u8]) -> Result<Vec<(Vec<u8>, StoredParts)>, Error> {
+        self.read_runs(start, end)
+    }
+
+    fn read_ahead(&self, start: &[u8], end: &[u8], bytes: usize) {
+        self.read_runs_ahead(start, end, bytes);
     }
 
     fn get_head(&self, key: &[u8]) -> Result<Option<ValueHead>, Error> {

@@ -6,6 +6,7 @@ mod engine;
 mod full_disk;
 mod garbage;
 mod golden;
+mod runs;
 mod stores;
 mod stream;
 mod summaries;
