@@ -18,6 +18,7 @@ use crate::brokers::{Brokers, Network};
 use crate::config::Settings;
 use crate::connection;
 use crate::coordinator::{self, CoordinatorSlot, StagedTransactions};
+use crate::fetch_sessions::FetchSessions;
 use crate::group_configs::GroupConfigs;
 use crate::health::HealthMonitor;
 use crate::limits::CONVERSIONS_MAX;
@@ -42,6 +43,7 @@ pub(crate) struct GatewayState {
     pub(crate) connections: Connections,
     pub(crate) topics: Topics,
     pub(crate) group_configs: GroupConfigs,
+    pub(crate) fetch_sessions: FetchSessions,
     pub(crate) share_sessions: ShareSessions,
     pub(crate) share_locks: GroupLocks,
     pub(crate) log_ends: LogEnds,
@@ -77,12 +79,13 @@ impl KafkaGateway {
             connections: Connections::new(Self::NAME, settings.broker_id as u64, callers.clone()),
             group_configs: GroupConfigs::new(&settings, &own),
             topics: Topics::new(own.clone(), Arc::clone(&level), settings.retention_check_interval_ms),
+            fetch_sessions: FetchSessions::new(metrics.fetch_sessions.clone()),
             share_sessions: ShareSessions::new(own.clone(), settings.groups.share_sessions as usize),
             share_locks: GroupLocks::default(),
             level,
             staged: StagedTransactions::default(),
             conversions: Semaphore::new(CONVERSIONS_MAX),
-            log_ends: LogEnds::new(own.clone(), shutdown.clone()),
+            log_ends: LogEnds::new(own.clone(), metrics.followed_partitions.clone(), shutdown.clone()),
             opener: BatchOpener::new(&settings.memory),
             coordinator: CoordinatorSlot::default(),
             move_memory: RelayMemory::new(settings.memory.pool("moves", None)),

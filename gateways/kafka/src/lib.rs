@@ -7,6 +7,7 @@
 //! | `api/` | a file for each call or family of calls |
 //! | `health/` | which nodes have the replicas of a partition, and which of these are in sync |
 //! | `partitions/` | appending to partitions, and waiting at their ends |
+//! | `fetch_sessions/` | what consumers have asked for and were told, so that fetches name only changes |
 //! | `topics/` | which topics exist, with which partitions and settings |
 //! | `coordinator/` | consumer groups, their offsets, and transactions |
 //! | `group_configs/` | settings of groups, with their defaults and bounds |
@@ -27,6 +28,7 @@ mod connection;
 mod coordinator;
 mod error;
 mod feature_level;
+mod fetch_sessions;
 #[doc(hidden)]
 pub mod fuzzing;
 mod gateway;

@@ -23,6 +23,14 @@ pub(crate) const FETCH_BYTES_MAX: usize = 8 * MIB;
 pub(crate) const CONVERSIONS_MAX: usize = 2;
 /// Longest wait of a fetch.
 pub(crate) const FETCH_WAIT_MAX: Duration = Duration::from_secs(30);
+/// Most fetch sessions of one gateway: Kafka's default of `max.incremental.fetch.session.cache.slots`.
+pub(crate) const FETCH_SESSIONS_MAX: usize = 1000;
+/// Most memory of one fetch session, bytes.
+pub(crate) const FETCH_SESSION_BYTES_MAX: usize = 4 * MIB;
+/// Most memory of all fetch sessions of one gateway, bytes.
+pub(crate) const FETCH_CACHE_BYTES_MAX: usize = 32 * MIB;
+/// A fetch session of this age yields to a larger one. If it was unused for this long, it yields to any.
+pub(crate) const FETCH_SESSION_EVICTION_AGE: Duration = Duration::from_secs(120);
 /// Calls to the cluster that one request makes at a time.
 pub(crate) const CALLS_PER_REQUEST_MAX: usize = 16;
 

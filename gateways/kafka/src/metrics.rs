@@ -7,6 +7,8 @@ use crate::codec::{ApiKey, ErrorCode};
 pub(crate) struct KafkaMetrics {
     pub(crate) connections: IntGauge,
     pub(crate) waiting_fetches: IntGauge,
+    pub(crate) fetch_sessions: IntGauge,
+    pub(crate) followed_partitions: IntGauge,
     pub(crate) is_coordinator: IntGauge,
     pub(crate) memory_bytes: IntGaugeVec,
     pub(crate) produced_records: IntCounter,
@@ -32,6 +34,9 @@ impl KafkaMetrics {
         Self {
             connections: metrics.gauge("phalanx_kafka_connections", "Open connections."),
             waiting_fetches: metrics.gauge("phalanx_kafka_waiting_fetches", "Fetches that wait for records."),
+            fetch_sessions: metrics.gauge("phalanx_kafka_fetch_sessions", "Cached fetch sessions."),
+            followed_partitions: metrics
+                .gauge("phalanx_kafka_followed_partitions", "Partitions that are watched for new records."),
             is_coordinator: metrics
                 .gauge("phalanx_kafka_coordinator", "1 if this gateway coordinates groups and transactions."),
             memory_bytes: metrics.gauges("phalanx_kafka_memory_bytes", "Memory for clients.", &["pool"]),

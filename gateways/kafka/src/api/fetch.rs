@@ -1,7 +1,7 @@
 //! `Fetch`. A fetch that waits holds no records and makes no call: it watches the ends of its partitions.
 //!
 //! With `read_committed` a partition ends at its first open transaction, and the consumer leaves out the
-//! aborted ones that the response names. There are no fetch sessions.
+//! aborted ones that the response names.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -74,10 +74,38 @@ pub(crate) async fn fetch(
     version: i16,
     request: FetchRequest,
 ) -> (FetchResponse, Option<Reservation>) {
-    // The epochs 0 and -1 name all partitions, and close any session. kafka-go sends them with the id -1.
-    if request.session_id != 0 && !matches!(request.session_epoch, 0 | -1) {
-        return (FetchResponse { error: ErrorCode::FetchSessionIdNotFound, ..Default::default() }, None);
-    }
+    let outcome = fetch_in_session(session, version, request).await;
+    outcome.unwrap_or_else(|error| (FetchResponse { error, ..Default::default() }, None))
+}
+
+async fn fetch_in_session(
+    session: &mut Session,
+    version: i16,
+    mut request: FetchRequest,
+) -> Result<(FetchResponse, Option<Reservation>), ErrorCode> {
+    let context =
+        session.gateway.fetch_sessions.begin(session.caller.identity(), version >= 13, &mut request)?;
+    let ranks = context.as_ref().and_then(|context| context.ranks.as_deref());
+    let reading = Box::pin(fetch_partitions(session, version, request, ranks));
+    let Some(context) = &context else { return Ok(reading.await) };
+    let (mut response, memory) = tokio::select! {
+        biased;
+        fetched = reading => fetched,
+        () = context.superseded.cancelled(), if ranks.is_some() => {
+            return Err(ErrorCode::InvalidFetchSessionEpoch);
+        }
+    };
+    session.gateway.fetch_sessions.finish(context, &mut response)?;
+    Ok((response, memory))
+}
+
+/// Answers for all partitions of the request. Without `ranks` from a session, they take turns at being first.
+async fn fetch_partitions(
+    session: &mut Session,
+    version: i16,
+    request: FetchRequest,
+    ranks: Option<&[Vec<u64>]>,
+) -> (FetchResponse, Option<Reservation>) {
     let deadline = Instant::now() + Duration::from_millis(request.wait_ms.max(0) as u64).min(FETCH_WAIT_MAX);
     let bytes_max = (request.bytes_max.max(1) as usize).min(FETCH_BYTES_MAX);
     let (mut response, mut readers, mut has_errors) =
@@ -85,9 +113,13 @@ pub(crate) async fn fetch(
     if let Some(listing) = &mut session.listing {
         listing.note_fetch(readers.iter().map(|reader| &reader.log));
     }
-    session.fetch_count += 1;
-    let first = session.fetch_count % readers.len().max(1);
-    readers.rotate_left(first);
+    if let Some(ranks) = ranks {
+        readers.sort_by_cached_key(|reader| ranks[reader.position.0][reader.position.1]);
+    } else {
+        session.fetch_count += 1;
+        let first = session.fetch_count % readers.len().max(1);
+        readers.rotate_left(first);
+    }
     if session.take_departure()
         && let Some(reader) = readers.pop()
     {
@@ -101,10 +133,15 @@ pub(crate) async fn fetch(
             needed_bytes = round.refused_bytes;
             continue;
         }
-        let is_enough = round.bytes >= request.bytes_min.max(0) as usize;
+        // Java's consumer closes its session by a fetch without partitions, and waits for the response.
+        let is_enough = readers.is_empty() || round.bytes >= request.bytes_min.max(0) as usize;
         if is_enough || round.is_final || has_errors || Instant::now() >= deadline {
             session.gateway.metrics.fetched_bytes.inc_by(round.bytes as u64);
             session.refused_bytes = round.refused_bytes;
+            // A followed end lags a moment, which only a client that is willing to wait cannot notice.
+            if round.bytes > 0 && request.wait_ms > 0 && request.bytes_min > 0 {
+                follow_idle(session, &readers);
+            }
             let gaps = overtaken(&readers, &mut response);
             session.gateway.note_gaps(gaps).await;
             return (response, round.memory);
@@ -125,6 +162,15 @@ pub(crate) async fn fetch(
         for denied in readers.extract_if(.., |reader| !may_read(reader)) {
             denied.slot(&mut response).error = ErrorCode::TopicAuthorizationFailed;
             has_errors = true;
+        }
+    }
+}
+
+/// A consumer with one busy partition never waits. Its idle ones must not take a call in each fetch.
+fn follow_idle(session: &Session, readers: &[Reader]) {
+    for reader in readers {
+        if let Some(seen) = reader.bounds.filter(|bounds| reader.is_at_end(*bounds)) {
+            session.gateway.log_ends.follow(&reader.log, seen);
         }
     }
 }
@@ -194,9 +240,7 @@ async fn read_all(
     let mut behind = Vec::new();
     for reader in readers {
         match session.gateway.log_ends.known(&reader.log) {
-            Some(bounds) if (reader.end_of(bounds)..=bounds.end_offset).contains(&reader.offset) => {
-                reader.report(bounds, response)
-            }
+            Some(bounds) if reader.is_at_end(bounds) => reader.report(bounds, response),
             _ => behind.push(reader),
         }
     }
@@ -291,6 +335,10 @@ impl Reader {
     fn open(&self, session: &Session) -> TopicLog {
         let log = session.client.log(&self.log);
         if self.is_committed { log.stable() } else { log.uncommitted() }
+    }
+
+    fn is_at_end(&self, bounds: LogBounds) -> bool {
+        (self.end_of(bounds)..=bounds.end_offset).contains(&self.offset)
     }
 
     /// The offset before which this consumer may read.

@@ -63,11 +63,9 @@ async fn a_record_with_acks_1_survives_a_crash() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_fetch_sessions_leader_epochs_or_streams_groups_are_offered() {
+async fn no_leader_epochs_or_streams_groups_are_offered() {
     const STREAMS_GROUP_HEARTBEAT: i16 = 88;
     let (_fixture, mut client) = Fixture::start(&[]).await;
-    let response = client.call(FetchRequest { session_epoch: 0, ..fetch(&[(0, 0)], 0) }).await;
-    assert_eq!((response.error, response.session_id), (ErrorCode::None, 0));
     assert_eq!(client.metadata("t", 0).await.partitions[0].leader_epoch, -1);
     let apis = client.call(ApiVersionsRequest::default()).await.apis;
     assert!(apis.iter().all(|api| api.key != STREAMS_GROUP_HEARTBEAT));

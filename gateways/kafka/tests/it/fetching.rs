@@ -94,3 +94,21 @@ async fn compaction_leaves_offsets_as_they_were() {
         "an empty batch for 3 and 4"
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_partition_beside_a_busy_one_is_followed_for_as_long_as_it_is_fetched() {
+    const FOLLOWED: &str = "phalanx_kafka_followed_partitions";
+    let (fixture, mut client) = Fixture::start(&[]).await;
+    client.produce(batch(&["a"])).await.unwrap();
+    let request = fetch(&[(0, 0), (1, 0)], 500);
+    for _ in 0..10 {
+        client.call(request.clone()).await;
+        tokio::time::sleep(Duration::from_secs(3)).await;
+        assert_eq!(fixture.gateway.metric(FOLLOWED), 1);
+    }
+    client.call(produce(1, batch(&["b"]))).await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(values(&client.call(request).await.topics[0].partitions[1]), log(&["b"]));
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    assert_eq!(fixture.gateway.metric(FOLLOWED), 0);
+}

@@ -1,35 +1,11 @@
 //! Access rules.
 
-use std::sync::{Arc, Mutex};
-
 use phalanx_client::AccessAction;
-use phalanx_gateway::{AccessKey, Directory, Resource};
 
 use super::*;
+use crate::rules::Rules;
 
 const GROUP: &str = "~kafka.group.g";
-
-/// Allows all but one action on one name.
-#[derive(Clone, Default)]
-struct Rules(Arc<Mutex<Option<(AccessAction, &'static str)>>>);
-
-impl Rules {
-    fn deny(&self, action: AccessAction, name: &'static str) {
-        *self.0.lock().unwrap() = Some((action, name));
-    }
-}
-
-impl Directory for Rules {
-    fn access_key(&self, _: &str) -> Option<AccessKey> {
-        None
-    }
-    fn is_proof_required(&self) -> bool {
-        true
-    }
-    fn allows(&self, _: &str, action: AccessAction, resource: Resource<'_>, _: Option<&'static str>) -> bool {
-        !matches!(resource, Resource::Name { name, .. } if *self.0.lock().unwrap() == Some((action, name)))
-    }
-}
 
 #[tokio::test(start_paused = true)]
 async fn each_call_needs_its_permission_on_the_group_and_on_the_topic() {
