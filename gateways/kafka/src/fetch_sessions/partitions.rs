@@ -9,7 +9,7 @@ use crate::codec::{ErrorCode, Uuid};
 const PARTITION_BYTES: usize = 128;
 /// What a topic counts in addition to its name, bytes. Its map has at least one whole node.
 const TOPIC_BYTES: usize = 1024;
-/// The high watermark of a partition that was not read, because the response was full.
+/// The high watermark of a partition that was not read, because the fetch ran out of room or time.
 const UNKNOWN_OFFSET: i64 = -1;
 
 #[derive(Default)]
@@ -23,7 +23,7 @@ pub(super) struct CachedPartitions {
 struct CachedPartition {
     offset: i64,
     bytes_max: i32,
-    /// The lowest is read first. A partition gets the highest when it is added or brings records.
+    /// The lowest is read first. A partition gets the highest when it is added, brings records or fails.
     rank: u64,
     /// The start, stable offset and high watermark that the consumer knows.
     reported: Option<[i64; 3]>,
@@ -87,12 +87,17 @@ impl CachedPartitions {
 
     /// Remembers what a response says. From an incremental one, it removes what the consumer knows already.
     pub(super) fn note_response(&mut self, topics: &mut Vec<FetchedTopic>, is_incremental: bool) {
+        let all = || topics.iter().flat_map(|topic| &topic.partitions);
+        let is_stalled = all().any(is_unread) && all().all(|one| one.records.is_empty());
         for topic in topics.iter_mut() {
             let Some(partitions) = self.topics.get_mut(&(topic.id, topic.name.clone())) else { continue };
             topic.partitions.retain(|fetched| {
                 let Some(cached) = partitions.get_mut(&fetched.index) else { return true };
                 let has_records = !fetched.records.is_empty();
-                if has_records {
+                // Partitions that use up the time of a fetch, as those without a leader do, must not
+                // stay ahead of the others.
+                let has_failed = fetched.error != ErrorCode::None;
+                if has_records || has_failed || (is_stalled && !is_unread(fetched)) {
                     self.last_rank += 1;
                     cached.rank = self.last_rank;
                 }
@@ -112,7 +117,7 @@ impl CachedPartition {
             return true;
         }
         let bounds = [fetched.start_offset, fetched.last_stable_offset, fetched.high_watermark];
-        fetched.high_watermark != UNKNOWN_OFFSET && self.reported.replace(bounds) != Some(bounds)
+        !is_unread(fetched) && self.reported.replace(bounds) != Some(bounds)
     }
 }
 
@@ -121,6 +126,31 @@ pub(super) fn bytes_of(topics: &[FetchTopic]) -> usize {
     topics.iter().map(|topic| topic_bytes(&topic.name, topic.partitions.len())).sum()
 }
 
+fn is_unread(fetched: &FetchedPartition) -> bool {
+    fetched.error == ErrorCode::None && fetched.high_watermark == UNKNOWN_OFFSET
+}
+
 fn topic_bytes(name: &str, partition_count: usize) -> usize {
     TOPIC_BYTES + name.len() + partition_count * PARTITION_BYTES
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_partition_that_was_not_reached_is_left_out_and_comes_first_next_time() {
+        for (error, high_watermark) in [(ErrorCode::NotLeaderOrFollower, -1), (ErrorCode::None, 0)] {
+            let mut cached = CachedPartitions::default();
+            let partitions = (0..2).map(|index| FetchPartition { index, ..Default::default() }).collect();
+            cached.update(&[FetchTopic { partitions, ..Default::default() }]);
+            let slow = FetchedPartition { error, high_watermark, ..Default::default() };
+            let unread = FetchedPartition { index: 1, ..Default::default() };
+            let mut topics =
+                vec![FetchedTopic { partitions: vec![slow.clone(), unread], ..Default::default() }];
+            cached.note_response(&mut topics, true);
+            assert_eq!(topics[0].partitions, [slow]);
+            assert_eq!(cached.ranks(), [[3, 2]]);
+        }
+    }
 }
