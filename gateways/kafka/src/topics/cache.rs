@@ -19,6 +19,9 @@ pub(super) const TOPICS_MAX: usize = 100_000;
 const AGE_MAX: Duration = Duration::from_secs(10);
 /// What is older is used after all if the catalog does not answer within this time.
 const REFRESH_WAIT: Duration = Duration::from_millis(500);
+/// Longest wait for the shards of logs while none are known. Their list grows with the partitions. A client
+/// that gets guessed leaders instead keeps them for minutes, and most of its calls take a second hop.
+const SHARDS_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// Clones share what is known.
 #[derive(Clone)]
@@ -71,9 +74,9 @@ impl TopicCache {
         self.topics.get_fresh(name, read).await
     }
 
-    /// They are only a hint, so nobody waits long for them, even if none are known.
+    /// They are only a hint, so the wait for them is limited even if none are known.
     pub(super) async fn shards<F: Future<Output = Shards>>(&self, read: impl FnOnce() -> F) -> Shards {
-        let read = || async { timeout(REFRESH_WAIT, read()).await.ok()? };
+        let read = || async { timeout(SHARDS_WAIT_MAX, read()).await.ok()? };
         self.shards.get_or_stale(&(), REFRESH_WAIT, read).await
     }
 
@@ -101,5 +104,22 @@ impl RecordTable for TopicCache {
 
     fn remove(&mut self, key: &str) {
         self.forget(key);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    async fn list_in(time: Duration) -> Shards {
+        tokio::time::sleep(time).await;
+        Some(Arc::default())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_list_of_shards_is_awaited_but_not_for_ever() {
+        let cache = TopicCache::new();
+        assert!(cache.shards(|| list_in(SHARDS_WAIT_MAX * 2)).await.is_none());
+        assert!(cache.shards(|| list_in(REFRESH_WAIT * 2)).await.is_some());
     }
 }
