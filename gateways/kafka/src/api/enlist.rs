@@ -1,19 +1,44 @@
 //! Makes sure that the coordinator knows the partitions of a transactional `Produce`. Otherwise no marker
 //! would come, and their readers would wait for ever.
+//!
+//! A connection reuses the coordinator's answer for partitions that it has asked about. That is safe however
+//! old the answer is: these partitions get the transaction's marker, and then refuse its number.
 
 use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
 
+use parking_lot::Mutex;
 use phalanx_client::AccessAction;
 use phalanx_kafka_records::{ProducerStamp, RecordBatch};
+use tokio::time::Instant;
 
 use super::transactions::tell_abortable;
 use crate::codec::ErrorCode;
-use crate::codec::messages::ProduceTopic;
+use crate::codec::messages::{ProduceResponse, ProduceTopic};
 use crate::connection::Session;
 use crate::coordinator::TransactionTopicRow;
 use crate::coordinator::transactions::peers::{self, PeerQuestion};
 use crate::error::Refusal;
 use crate::feature_level::MARKERS_LEVEL;
+use crate::gateway::GatewayState;
+
+/// How long an answer of the coordinator is reused.
+const ANSWER_AGE_MAX: Duration = Duration::from_secs(1);
+const FENCED: &str = "the producer was replaced, or its transaction timed out";
+
+/// What the coordinator last said of a connection's transaction. Clones share it.
+#[derive(Clone, Default)]
+pub(crate) struct EnlistmentCache(Arc<Mutex<Option<Enlistment>>>);
+
+struct Enlistment {
+    id: String,
+    stamp: ProducerStamp,
+    number: u64,
+    /// Partitions that are in the transaction's stored row, whose limit so bounds them.
+    logs: HashSet<String>,
+    answered_at: Instant,
+}
 
 /// The transaction that the batches of a request belong to.
 pub(super) struct RequestTransaction {
@@ -23,6 +48,77 @@ pub(super) struct RequestTransaction {
     pub(super) number: u64,
     /// The partitions that it may write to.
     pub(super) logs: HashSet<String>,
+    cache: EnlistmentCache,
+    /// Set if `number` is from the cache.
+    gateway_to_ask: Option<Arc<GatewayState>>,
+}
+
+impl Enlistment {
+    fn is_for(&self, transaction: &RequestTransaction) -> bool {
+        self.id == transaction.id
+            && self.stamp.id == transaction.stamp.id
+            && self.stamp.epoch == transaction.stamp.epoch
+            && self.answered_at.elapsed() < ANSWER_AGE_MAX
+    }
+}
+
+impl RequestTransaction {
+    /// After a refusal the coordinator is asked again, and a fenced producer learns that at once.
+    pub(super) async fn conclude(self, response: &mut ProduceResponse) {
+        if response.topics.iter().flat_map(|topic| &topic.partitions).all(|one| one.error == ErrorCode::None)
+        {
+            return;
+        }
+        self.forget();
+        let Some(gateway) = &self.gateway_to_ask else { return };
+        let question = self.question(Vec::new(), false);
+        let answer = Box::pin(peers::ask(gateway, &question)).await;
+        if answer != Err(ErrorCode::InvalidProducerEpoch) {
+            return;
+        }
+        for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+            if partition.error != ErrorCode::None {
+                partition.error = ErrorCode::InvalidProducerEpoch;
+                partition.message = Some(FENCED.to_owned());
+            }
+        }
+    }
+
+    fn question(&self, topics: Vec<TransactionTopicRow>, adds: bool) -> PeerQuestion {
+        PeerQuestion {
+            transactional_id: self.id.clone(),
+            producer_id: self.stamp.id,
+            epoch: self.stamp.epoch.into(),
+            topics,
+            adds,
+            ..PeerQuestion::default()
+        }
+    }
+
+    fn cached_number(&self) -> Option<u64> {
+        let cache = self.cache.0.lock();
+        let known = cache.as_ref()?;
+        (known.is_for(self) && self.logs.is_subset(&known.logs)).then_some(known.number)
+    }
+
+    fn remember(&self) {
+        let mut cache = self.cache.0.lock();
+        let same = cache.take().filter(|known| known.is_for(self) && known.number == self.number);
+        let mut logs = same.map(|known| known.logs).unwrap_or_default();
+        logs.extend(self.logs.iter().cloned());
+        // A staged transaction has no markers.
+        *cache = (self.number != 0).then(|| Enlistment {
+            id: self.id.clone(),
+            stamp: self.stamp,
+            number: self.number,
+            logs,
+            answered_at: Instant::now(),
+        });
+    }
+
+    fn forget(&self) {
+        *self.cache.0.lock() = None;
+    }
 }
 
 pub(super) async fn enlist(
@@ -32,6 +128,10 @@ pub(super) async fn enlist(
     produced: &[ProduceTopic],
 ) -> Result<RequestTransaction, Refusal> {
     session.check_transactional_id(id)?;
+    // This version comes without `AddPartitionsToTxn`, and each transaction has its own epoch (KIP-890).
+    let adds = version >= 12;
+    // Otherwise only an unanswered request suggests that the transaction is still the same.
+    let mut may_reuse = adds || session.lanes.has_requests_in_flight();
     let mut first_stamp = None;
     let mut logs = HashSet::new();
     let mut topics = Vec::new();
@@ -44,6 +144,8 @@ pub(super) async fn enlist(
                 && let Some(stamp) = batch.producer().filter(|stamp| stamp.is_transactional)
             {
                 first_stamp.get_or_insert(stamp);
+                // A partition that was created again has lost the marker, and would take a first batch.
+                may_reuse &= stamp.sequence != 0;
                 logs.insert(log);
                 row.is_native = topic.is_native;
                 row.partitions.push(partition.index);
@@ -52,36 +154,35 @@ pub(super) async fn enlist(
         topics.extend((!row.partitions.is_empty()).then_some(row));
     }
     let stamp = first_stamp.ok_or(ErrorCode::NotEnoughReplicas)?;
-    let question = PeerQuestion {
-        transactional_id: id.to_owned(),
-        producer_id: stamp.id,
-        epoch: stamp.epoch.into(),
-        topics,
-        // This version comes without `AddPartitionsToTxn` (KIP-890).
-        adds: version >= 12,
-        aborts_in: None,
-        gaps: Vec::new(),
-        topic_to_delete: None,
-    };
+    let cache = session.enlistment.clone();
+    let mut transaction =
+        RequestTransaction { id: id.to_owned(), stamp, number: 0, logs, cache, gateway_to_ask: None };
+    if may_reuse && let Some(number) = transaction.cached_number() {
+        transaction.number = number;
+        transaction.gateway_to_ask = Some(Arc::clone(&session.gateway));
+        return Ok(transaction);
+    }
     let level = &session.gateway.level;
     // Another broker may just have told the client of the upgrade. A batch that was staged without its
     // partition being added would be left out of the commit.
-    let has_markers = if question.adds {
+    let has_markers = if adds {
         level.has_reached(MARKERS_LEVEL).await.map_err(|_| ErrorCode::NotEnoughReplicas)?
     } else {
         level.is_at_least(MARKERS_LEVEL).await
     };
-    let mut number = 0;
     if has_markers {
-        number = peers::ask(&session.gateway, &question).await.map_err(|error| refusal(error, version))?;
+        let answer = peers::ask(&session.gateway, &transaction.question(topics, adds)).await;
+        transaction.number =
+            answer.inspect_err(|_| transaction.forget()).map_err(|error| refusal(error, version))?;
+        transaction.remember();
     }
-    Ok(RequestTransaction { id: question.transactional_id, stamp, number, logs })
+    Ok(transaction)
 }
 
 fn refusal(error: ErrorCode, version: i16) -> Refusal {
     let message = match error {
         ErrorCode::InvalidTxnState => "the partition was not added to an open transaction",
-        ErrorCode::InvalidProducerEpoch => "the producer was replaced, or its transaction timed out",
+        ErrorCode::InvalidProducerEpoch => FENCED,
         ErrorCode::InvalidProducerIdMapping => "the transactional id has expired, or has another producer",
         ErrorCode::PolicyViolation => "the transaction has too many partitions",
         // Producers retry this code, and not those about coordinators.

@@ -7,7 +7,7 @@ pub(crate) mod config_resources;
 pub(crate) mod configs;
 pub(crate) mod consumers;
 pub(crate) mod declined;
-mod enlist;
+pub(crate) mod enlist;
 pub(crate) mod features;
 pub(crate) mod fetch;
 pub(crate) mod fetch_memory;

@@ -48,6 +48,9 @@ struct Enqueued {
     unknown_offset: i64,
 }
 
+/// The batches of a request for one topic, each with the index of its partition.
+type EnqueuedPartitions = Vec<(i32, Result<Enqueued, BatchRefusal>)>;
+
 /// Checks the batches and puts them in line. The future that it returns waits until they are stored.
 pub(crate) async fn begin(
     session: &Session,
@@ -55,11 +58,12 @@ pub(crate) async fn begin(
     request: ProduceRequest,
     memory: Arc<Reservation>,
 ) -> impl Future<Output = ProduceResponse> + use<> {
+    let bytes = record_bytes(&request);
     let transaction = match &request.transactional_id {
         Some(id) => {
             // The gateway appends these in its own name. It waits first, so that the coordinator's answer is
             // fresh.
-            Box::pin(session.gateway.callers.throttle(&session.caller, record_bytes(&request))).await;
+            Box::pin(session.gateway.callers.throttle(&session.caller, bytes)).await;
             Box::pin(enlist(session, version, id, &request.topics)).await
         }
         None => Err(ErrorCode::TransactionalIdAuthorizationFailed.into()),
@@ -86,32 +90,42 @@ pub(crate) async fn begin(
         }
         pending.push((name, enqueued));
     }
+    let in_flight = session.lanes.end_request(bytes);
     async move {
-        let mut response = ProduceResponse::default();
-        for (name, enqueued) in pending {
-            let mut partitions = Vec::new();
-            for (index, enqueued) in enqueued {
-                partitions.push(match stored(enqueued).await {
-                    Ok(produced) => ProducedPartition { index, ..produced },
-                    // Java repeats a batch of an unknown producer for ever unless it is told a start.
-                    Err(BatchRefusal { refusal, invalid_records }) => ProducedPartition {
-                        index,
-                        error: refusal.code,
-                        message: refusal.message,
-                        record_errors: invalid_records
-                            .into_iter()
-                            .map(|index| RecordError { index, message: None })
-                            .collect(),
-                        start_offset: 0,
-                        ..Default::default()
-                    },
-                });
-            }
-            response.topics.push(ProducedTopic { name, partitions });
+        let mut response = response_to(pending).await;
+        if let Ok(transaction) = transaction {
+            transaction.conclude(&mut response).await;
         }
+        drop(in_flight);
         drop(memory);
         response
     }
+}
+
+async fn response_to(pending: Vec<(String, EnqueuedPartitions)>) -> ProduceResponse {
+    let mut response = ProduceResponse::default();
+    for (name, enqueued) in pending {
+        let mut partitions = Vec::new();
+        for (index, enqueued) in enqueued {
+            partitions.push(match stored(enqueued).await {
+                Ok(produced) => ProducedPartition { index, ..produced },
+                // Java repeats a batch of an unknown producer for ever unless it is told a start.
+                Err(BatchRefusal { refusal, invalid_records }) => ProducedPartition {
+                    index,
+                    error: refusal.code,
+                    message: refusal.message,
+                    record_errors: invalid_records
+                        .into_iter()
+                        .map(|index| RecordError { index, message: None })
+                        .collect(),
+                    start_offset: 0,
+                    ..Default::default()
+                },
+            });
+        }
+        response.topics.push(ProducedTopic { name, partitions });
+    }
+    response
 }
 
 async fn enqueue(
@@ -200,6 +214,7 @@ fn sequence_of(stamp: ProducerStamp) -> ProducerSequence {
 
 /// The request has memory only for the compressed form, and could wait for ever for more of its own pool.
 async fn convert(session: &Session, message_set: Bytes) -> Result<(RecordBatch, Arc<Reservation>), Refusal> {
+    session.lanes.flush();
     let mut memory = session.gateway.response_memory.reserve(BATCH_BYTES_MAX).await;
     let batch = session.gateway.opener.spawn(move || from_message_set(message_set, BATCH_BYTES_MAX)).await?;
     if batch.bytes().len() > BATCH_BYTES_MAX {

@@ -132,6 +132,7 @@ async fn next_response<'a>(
         let slot = in_flight.acquire().await.map_err(closed)?;
         return Ok((dispatch::produce(session, header, body, Arc::clone(memory)).await?, slot));
     }
+    session.lanes.flush();
     let slots = in_flight.acquire_many(REQUESTS_IN_FLIGHT_MAX as u32).await.map_err(closed)?;
     let login_ended = session.ended();
     let answer = pin!(dispatch::answer(session, login, &header, body, memory));

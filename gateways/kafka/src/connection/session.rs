@@ -11,6 +11,7 @@ use phalanx_gateway::{Caller, LoginOrigin, Peer, Resource};
 
 use super::listing::Listing;
 use crate::acl::{GROUP_PREFIX, TRANSACTION_PREFIX};
+use crate::api::enlist::EnlistmentCache;
 use crate::brokers::Network;
 use crate::codec::{ErrorCode, Uuid};
 use crate::error::Refusal;
@@ -30,6 +31,7 @@ pub(crate) struct Session {
     /// Calls in the caller's name.
     pub(crate) client: Client,
     pub(crate) lanes: AppendLanes,
+    pub(crate) enlistment: EnlistmentCache,
     /// Fetches so far. Partitions take turns at being the first by it.
     pub(crate) fetch_count: usize,
     /// The memory that the last fetch lacked for a page, or 0. The next one waits for that much, so that
@@ -55,6 +57,7 @@ impl Session {
             caller,
             client,
             lanes,
+            enlistment: EnlistmentCache::default(),
             fetch_count: 0,
             refused_bytes: 0,
             knows_unknown_offset: false,

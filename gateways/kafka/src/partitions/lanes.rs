@@ -1,11 +1,13 @@
 //! Keeps the batches of one connection in order for each partition. One append is in flight for a partition,
-//! and the next one takes all that has arrived meanwhile.
+//! and the next one takes all that has arrived meanwhile. Batches enter their lanes in [rounds](super::rounds).
 //!
 //! A waiting batch holds memory of its request, so the pool of requests bounds batches and tasks.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use phalanx_client::{Client, ProducerSequence};
 use phalanx_gateway::{KeyedBatcher, Lane, Reservation};
@@ -13,12 +15,27 @@ use tokio::sync::oneshot;
 
 use super::resumption::RefusedBatches;
 use super::retries::AwaitedRetries;
+use super::rounds::ProduceRounds;
 use super::{CheckedBatch, Destination, Stored, append_all, transactional};
 use crate::error::Refusal;
 use crate::gateway::GatewayState;
 
-#[derive(Default)]
 pub(crate) struct AppendLanes {
+    rounds: ProduceRounds<RoundBatch>,
+    retries: Arc<Mutex<AwaitedRetries>>,
+}
+
+/// A batch whose round has not started.
+struct RoundBatch {
+    gateway: Arc<GatewayState>,
+    client: Client,
+    to: Destination,
+    batch: CheckedBatch,
+    waiter: Waiter,
+}
+
+#[derive(Default)]
+struct PartitionLanes {
     waiting: KeyedBatcher<LaneKey, (CheckedBatch, Waiter)>,
     refused: Arc<Mutex<RefusedBatches>>,
     retries: Arc<Mutex<AwaitedRetries>>,
@@ -38,8 +55,17 @@ struct Waiter {
     _memory: Arc<Reservation>,
 }
 
+impl Default for AppendLanes {
+    fn default() -> Self {
+        let lanes = PartitionLanes::default();
+        let retries = Arc::clone(&lanes.retries);
+        Self { rounds: ProduceRounds::new(move |round| lanes.start(round)), retries }
+    }
+}
+
 impl AppendLanes {
     /// The batch is appended even if nobody waits for the outcome, as with `acks=0`.
+    /// [`Self::end_request`] must follow the last batch of a request.
     pub(crate) fn enqueue(
         &self,
         (gateway, client): (&Arc<GatewayState>, &Client),
@@ -48,13 +74,29 @@ impl AppendLanes {
         memory: Arc<Reservation>,
     ) -> oneshot::Receiver<Result<Stored, Refusal>> {
         let (done, outcome) = oneshot::channel();
-        let key = LaneKey { log: to.topic.log_name(to.partition), stage: to.stage.clone() };
-        if let Some(lane) = self.waiting.push(key, (batch, Waiter { done, _memory: memory })) {
-            let refused = Arc::clone(&self.refused);
-            let retries = Arc::clone(&self.retries);
-            tokio::spawn(drain(lane, Arc::clone(gateway), client.clone(), to, refused, retries));
-        }
+        let waiter = Waiter { done, _memory: memory };
+        self.rounds.push(RoundBatch {
+            gateway: Arc::clone(gateway),
+            client: client.clone(),
+            to,
+            batch,
+            waiter,
+        });
         outcome
+    }
+
+    /// Ends a request with so many bytes of records. It is in flight until the result is dropped.
+    pub(crate) fn end_request(&self, bytes: usize) -> impl Send + use<> {
+        self.rounds.end_request(bytes)
+    }
+
+    /// Appends the batches that are held. Call it before waiting for them, or for their memory.
+    pub(crate) fn flush(&self) {
+        self.rounds.flush();
+    }
+
+    pub(crate) fn has_requests_in_flight(&self) -> bool {
+        self.rounds.has_requests_in_flight()
     }
 
     /// For a batch that was refused before it reached its lane.
@@ -66,6 +108,25 @@ impl AppendLanes {
         refusal: &mut Refusal,
     ) {
         self.retries.lock().note(topic, partition, batch, Some(refusal));
+    }
+}
+
+impl PartitionLanes {
+    /// The lanes that a round opens share a task. With a task for each, a shard's batcher would run right
+    /// after the first of them, and cut an entry for that partition alone.
+    fn start(&self, round: Vec<RoundBatch>) {
+        let mut opened = FuturesUnordered::new();
+        for RoundBatch { gateway, client, to, batch, waiter } in round {
+            let key = LaneKey { log: to.topic.log_name(to.partition), stage: to.stage.clone() };
+            if let Some(lane) = self.waiting.push(key, (batch, waiter)) {
+                let refused = Arc::clone(&self.refused);
+                let retries = Arc::clone(&self.retries);
+                opened.push(drain(lane, gateway, client, to, refused, retries));
+            }
+        }
+        if !opened.is_empty() {
+            tokio::spawn(async move { while opened.next().await.is_some() {} });
+        }
     }
 }
 

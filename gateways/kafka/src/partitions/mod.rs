@@ -8,6 +8,7 @@ mod opener;
 mod parts;
 mod resumption;
 mod retries;
+mod rounds;
 mod transactional;
 
 pub(crate) use self::bounds::{TopicBounds, read_partitions};

@@ -119,6 +119,33 @@ async fn a_batch_at_any_gateway_begins_a_transaction_and_its_producer_goes_on_af
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_connection_that_knows_its_transaction_still_adds_partitions_and_is_fenced() {
+    let (fixture, mut client) = Fixture::start(&[]).await;
+    let mut old = TestProducer::init(fixture.gateway.connect()).await;
+    for (partition, offset) in [(0, 0), (0, 1), (1, 0), (1, 1), (0, 2)] {
+        assert_eq!(old.produce_in(12, partition, "zombie").await, Ok(offset));
+    }
+    TestProducer::init(fixture.gateway.connect()).await;
+    assert_eq!(old.produce_in(12, 0, "late").await, Err(ErrorCode::InvalidProducerEpoch));
+    assert_eq!([client.offset_at(1, -1).await, client.end_of(1).await], [Ok(4), Ok(3)]);
+    assert!(client.read_committed().await.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_never_joins_an_ended_transaction_that_its_connection_remembers() {
+    let (fixture, mut client) = Fixture::start(&[]).await;
+    let mut producer = TestProducer::init(fixture.gateway.connect()).await;
+    producer.produce_in(12, 0, "aborted").await.unwrap();
+    // This version keeps the epoch, so the next batch looks like one of the same transaction.
+    assert_eq!(producer.client.call_in(4, producer.ending(false)).await.error, ErrorCode::None);
+    assert_eq!(producer.produce_in(12, 0, "a").await, Err(ErrorCode::NotEnoughReplicas));
+    producer.sequences[0] -= 1;
+    assert_eq!(producer.produce_in(12, 0, "a").await, Ok(2));
+    assert_eq!(producer.end(true).await, ErrorCode::None);
+    assert_eq!(client.read_committed().await, ["a"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_producer_whose_epochs_are_used_up_gets_a_new_id_also_with_a_retry() {
     // The epoch 32,765 and the number 1.
     let (_fixture, mut producer) = crate::staged::with_row(b"\x18\xfd\xff\x01\x78\x01").await;

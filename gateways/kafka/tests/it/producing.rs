@@ -51,6 +51,40 @@ async fn requests_that_are_sent_without_waiting_keep_their_order() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_window_of_full_batches_keeps_its_order_in_each_partition_and_stores_a_retry_once() {
+    let (_fixture, mut client) = Fixture::start(&[]).await;
+    let value = "x".repeat(8 * 1024);
+    let sequences: Vec<i32> = (0..12).chain(9..20).collect();
+    for position in 0..sequences.len() + 5 {
+        if let Some(answered) = position.checked_sub(5) {
+            let response = client.receive::<ProduceRequest>().await;
+            assert_eq!(produced(&response), Ok(i64::from(sequences[answered])));
+            assert_eq!(response.topics[1].partitions[0].base_offset, answered as i64);
+        }
+        if let Some(sequence) = sequences.get(position) {
+            let mut request = produce(0, numbered(0, *sequence, &[&value]));
+            let records = batch(&["without a producer"]);
+            request.topics.extend(produce(1, records).topics);
+            client.send(request).await;
+        }
+    }
+    assert_eq!([client.end_of(0).await, client.end_of(1).await], [Ok(20), Ok(23)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn batches_without_acks_are_stored_in_order_although_their_connection_closes_within_a_round() {
+    let (fixture, mut client) = Fixture::start(&[]).await;
+    let values: Vec<String> = (0..7).map(|number| number.to_string().repeat(8 * 1024)).collect();
+    for value in &values {
+        client.send(ProduceRequest { acks: 0, ..produce(0, batch(&[value])) }).await;
+    }
+    drop(client);
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    let stored = fixture.gateway.connect().read(0).await;
+    assert!(stored.into_iter().map(|(_, value)| value).eq(values));
+}
+
+#[tokio::test(start_paused = true)]
 async fn batches_share_a_call_only_as_far_as_the_node_takes_it() {
     let (fixture, mut client) = Fixture::start(&[]).await;
     let large = batch(&[&"x".repeat(400_000)]);
