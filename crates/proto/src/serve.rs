@@ -18,6 +18,7 @@ use crate::call::Answer;
 use crate::channel::CallError;
 use crate::codec::{self, Shape, Shaped};
 use crate::encoder::exact_buffer;
+use crate::unbuffered::{Bypass, unary_request};
 
 type HttpAnswer = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
 
@@ -64,7 +65,8 @@ fn unary_bytes<B>(
 where
     B: http_body::Body<Error: Into<CallError> + Send> + Send + 'static,
 {
-    let mut grpc = Grpc::new(RequestCodec(shape))
+    let (bypass, request) = unary_request(request, settings.max_decoding_message_size);
+    let mut grpc = Grpc::new(RequestCodec(shape, bypass))
         .apply_compression_config(settings.accept_compression_encodings, settings.send_compression_encodings)
         .apply_max_message_size_config(
             settings.max_decoding_message_size,
@@ -85,8 +87,8 @@ impl UnaryService<Bytes> for Handler {
 }
 
 /// Like [`codec::BoundedCodec`], for a request of this shape that is decoded later.
-#[derive(Clone, Copy)]
-struct RequestCodec(&'static Shape);
+#[derive(Clone)]
+struct RequestCodec(&'static Shape, Option<Bypass>);
 
 impl Codec for RequestCodec {
     type Encode = AnyMessage;
@@ -99,7 +101,7 @@ impl Codec for RequestCodec {
     }
 
     fn decoder(&mut self) -> Self {
-        *self
+        self.clone()
     }
 }
 
@@ -108,6 +110,11 @@ impl Decoder for RequestCodec {
     type Error = Status;
 
     fn decode(&mut self, frame: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
+        if let Some(bypass) = &self.1 {
+            let request = bypass.next_request()?;
+            codec::check(&request, self.0)?;
+            return Ok(Some(request));
+        }
         codec::check(bytes::Buf::chunk(frame), self.0)?;
         AnyMessageCodec.decode(frame)
     }

@@ -25,12 +25,20 @@ use crate::call::{Answer, not_ready};
 use crate::channel::{CallError, Channel};
 use crate::codec::{BoundedCodec, BoundedDecoder, Shaped};
 use crate::encoder::{PresizedEncoder, exact_buffer};
-use crate::framing::{MessageCursor, PREFIX_BYTES};
+use crate::framing::{MessageCursor, PREFIX_BYTES, split_at_prefixes};
 
 /// A smaller message is copied, so that it does not keep the read buffer of its connection, bytes.
 const SHARED_BYTES_MIN: usize = 16 * 1024;
 /// tonic's limit for a server that sets none, bytes.
 const REQUEST_BYTES_DEFAULT: usize = 4 * 1024 * 1024;
+/// A smaller unary request is copied out of the buffer with which tonic's encoder begins, bytes.
+const SHARED_UNARY_BYTES_MIN: usize = 8 * 1024;
+
+/// In the extensions of a request: this process has encoded it, in an allocation that holds little else. So
+/// the server can keep parts of it in place of copies.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct OwnRequest;
 
 /// Carries messages between a codec and a body. tonic takes them one at a time, so at most one waits.
 #[derive(Clone, Default)]
@@ -110,7 +118,28 @@ where
     (codec, request.map(|body| bypass.take_from(Body::new(body), bytes_max, usize::MAX)))
 }
 
+/// Lets tonic copy a unary request only once. An [`OwnRequest`] is not copied: it comes out of the bypass.
+pub(crate) fn unary_request<B>(
+    request: http::Request<B>,
+    bytes_max: Option<usize>,
+) -> (Option<Bypass>, http::Request<Body>)
+where
+    B: http_body::Body<Error: Into<CallError>> + Send + 'static,
+{
+    let request = request.map(split_at_prefixes);
+    if request.extensions().get::<OwnRequest>().is_none() {
+        return (None, request);
+    }
+    let bypass = Bypass::default();
+    let bytes_max = bytes_max.unwrap_or(REQUEST_BYTES_DEFAULT);
+    (Some(bypass.clone()), request.map(|body| bypass.take_from(body, bytes_max, SHARED_UNARY_BYTES_MIN)))
+}
+
 impl Bypass {
+    pub(crate) fn next_request(&self) -> Result<Bytes, Status> {
+        self.messages().pop_front().ok_or_else(|| Status::internal("the request is not gRPC"))
+    }
+
     pub(crate) fn server_codec<Q, A>(&self) -> ServerCodec<Q, A> {
         ServerCodec(self.clone(), PhantomData)
     }
@@ -221,8 +250,7 @@ impl<Q: Message + Default + Shaped> Decoder for RequestDecoder<Q> {
     type Error = Status;
 
     fn decode(&mut self, _: &mut DecodeBuf<'_>) -> Result<Option<Q>, Status> {
-        let bytes =
-            self.0.messages().pop_front().ok_or_else(|| Status::internal("the request is not gRPC"))?;
+        let bytes = self.0.next_request()?;
         crate::codec::check(&bytes, Q::SHAPE)?;
         crate::any_message::decode(bytes).map(Some)
     }
@@ -371,6 +399,20 @@ mod tests {
         let mut stream = Streaming::new_request(codec.decoder(), request.into_body(), None, None);
         let received: v1::Message = block_on(stream.message()).unwrap().unwrap();
         assert!(received == message && received.body.is_unique());
+    }
+
+    #[test]
+    fn a_unary_request_of_this_process_is_not_copied_and_keeps_its_limit() {
+        let sent = Bytes::from([&[0, 0, 0, 64, 0][..], &[7; 16_384]].concat());
+        let receive = |bytes_max| {
+            let mut request = http::Request::new(http_body_util::Full::new(sent.clone()));
+            request.extensions_mut().insert(OwnRequest);
+            let (bypass, request) = unary_request(request, Some(bytes_max));
+            block_on(BodyStream::new(request.into_body()).try_collect::<Vec<_>>())?;
+            bypass.unwrap().next_request()
+        };
+        assert_eq!(receive(16_384).unwrap().as_ptr_range(), sent[PREFIX_BYTES..].as_ptr_range());
+        assert_eq!(receive(16_383).unwrap_err().code(), tonic::Code::OutOfRange);
     }
 
     #[test]

@@ -56,11 +56,12 @@ pub(super) fn needs_transactions_level(batch: &v1::AppendBatch) -> bool {
         || batch.messages.iter().any(|one| one.deletes_key || one.extra_retention_ms != 0)
 }
 
-/// `topic_path` is `namespace/topic`.
+/// `topic_path` is `namespace/topic`. For `shares_frame`, see [`accept_each`].
 pub(super) async fn serve(
     local: LocalQueue,
     batches: &[v1::AppendBatch],
     topic_path: &str,
+    shares_frame: bool,
     deadline: Instant,
 ) -> Result<v1::AppendResponse, Status> {
     // The machine says whether the topic is gone: this replica may not have applied its creation yet.
@@ -71,7 +72,8 @@ pub(super) async fn serve(
         let mut append = Append { uid: local.uid, batches: Vec::with_capacity(batches.len()) };
         let mut refusals = Vec::with_capacity(batches.len());
         for batch in batches {
-            refusals.push(batch_from_proto(batch, topic_path).map(|batch| append.batches.push(batch)).err());
+            let accepted = batch_from_proto(batch, topic_path, shares_frame);
+            refusals.push(accepted.map(|batch| append.batches.push(batch)).err());
         }
         let command = Command::from(CommandKind::Append(append));
         match local.replica.batcher.enqueue(command, deadline)?.await? {
@@ -101,7 +103,11 @@ async fn wait_for_continuation(local: &LocalQueue) {
     }
 }
 
-fn batch_from_proto(batch: &v1::AppendBatch, topic_path: &str) -> Result<AppendBatch, Status> {
+fn batch_from_proto(
+    batch: &v1::AppendBatch,
+    topic_path: &str,
+    shares_frame: bool,
+) -> Result<AppendBatch, Status> {
     let request = convert::optional_id("request_id", &batch.request_id)?;
     if request.is_some() && batch.producer.is_some() {
         return Err(status::invalid("producer", "must not be given together with request_id"));
@@ -111,7 +117,7 @@ fn batch_from_proto(batch: &v1::AppendBatch, topic_path: &str) -> Result<AppendB
     }
     let encoded = batch.messages.iter().map(|one| one.message.clone().unwrap_or_default()).collect();
     let mut largest_body_bytes = 0;
-    let messages = accept_each(encoded, topic_path, |_, body_bytes| {
+    let messages = accept_each(encoded, topic_path, shares_frame, |_, body_bytes| {
         largest_body_bytes = largest_body_bytes.max(body_bytes as u64);
         Ok(())
     })?;

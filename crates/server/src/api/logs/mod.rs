@@ -6,6 +6,7 @@ mod append;
 mod read;
 mod wait;
 
+use phalanx_proto::unbuffered::OwnRequest;
 use phalanx_proto::v1;
 use phalanx_proto::v1::logs_server::Logs;
 use phalanx_state_machine::command::{CommandKind, QueueKind, TrimTopic};
@@ -31,6 +32,7 @@ impl Logs for AdminApi {
         &self,
         request: Request<v1::AppendRequest>,
     ) -> Result<Response<v1::AppendResponse>, Status> {
+        let shares_frame = request.extensions().get::<OwnRequest>().is_some();
         let call = self.admit(request, &authorize::APPEND, |asked| topic(&asked.namespace, &asked.topic))?;
         let asked = &call.request;
         check_offsets_level(call.state, "Append")?;
@@ -52,7 +54,7 @@ impl Logs for AdminApi {
             if append::needs_kept_keys(&local, &asked.batches) {
                 check_supported(call.state, KEY_RETENTION_LEVEL, "keeps_key")?;
             }
-            append::serve(local, &asked.batches, &path, call.deadline).await
+            append::serve(local, &asked.batches, &path, shares_frame, call.deadline).await
         };
         call.at_known_queue(&asked.topic, CallKind::Write, serve).await
     }

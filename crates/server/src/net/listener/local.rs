@@ -12,6 +12,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use http_body::{Frame, SizeHint};
 use phalanx_proto::channel::CallError;
+use phalanx_proto::unbuffered::OwnRequest;
 use tokio_util::sync::WaitForCancellationFutureOwned;
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
@@ -78,6 +79,7 @@ impl Service<http::Request<Body>> for LocalApi {
             let error = status::unauthenticated("authorization: `Bearer anonymous` or `Bearer name:NAME`");
             return Box::pin(std::future::ready(Ok(error.into_http())));
         };
+        request.extensions_mut().insert(OwnRequest::default());
         let client = ClientConnection { stated_caller: Some(caller), address, ..ClientConnection::default() };
         request.extensions_mut().insert(client);
         let (mut routes, abort) = (calls.routes.clone(), calls.shutdown.abort.clone());
