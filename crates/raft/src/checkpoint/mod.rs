@@ -1,5 +1,6 @@
 //! Checkpoints of the state machine: writing them often enough, and reading payloads back from them.
 
+pub mod bulk_read;
 pub mod checkpoint_backlog;
 pub mod log_holds;
 pub mod move_reader;

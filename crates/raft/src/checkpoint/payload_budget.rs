@@ -4,10 +4,13 @@
 //! from memory, as far as a checkpoint has them; a group below its part keeps everything.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 use phalanx_state_machine::ids::RaftGroupId;
+use tokio::sync::Semaphore;
 
+use crate::checkpoint::bulk_read::BULK_READS_MAX;
 use crate::checkpoint::checkpoint_backlog::CheckpointBacklog;
 use crate::checkpoint::read_back::PageCache;
 
@@ -18,6 +21,8 @@ pub struct PayloadBudget {
     group_bytes: Mutex<BTreeMap<RaftGroupId, u64>>,
     /// Pages that were read back lately. They are not part of the budget.
     pub(crate) read_back_cache: Mutex<PageCache>,
+    /// Limits the threads that readers of logs take.
+    pub(crate) bulk_reads: Arc<Semaphore>,
     pub(crate) backlog: CheckpointBacklog,
 }
 
@@ -29,6 +34,7 @@ impl PayloadBudget {
             bytes_max,
             group_bytes: Mutex::default(),
             read_back_cache: Mutex::default(),
+            bulk_reads: Arc::new(Semaphore::new(BULK_READS_MAX)),
             backlog: CheckpointBacklog::default(),
         }
     }

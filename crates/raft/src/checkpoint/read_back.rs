@@ -164,7 +164,7 @@ impl Group {
 
     /// The keys of the pages that hold the payloads, for messages that still exist. One call for all of them,
     /// because under load each access to the machine waits for its lock.
-    fn page_keys(&self, uid: QueueUid, sequences: &[Sequence]) -> Vec<(BodyCheck, Bytes)> {
+    pub(super) fn page_keys(&self, uid: QueueUid, sequences: &[Sequence]) -> Vec<(BodyCheck, Bytes)> {
         self.read(|machine| {
             let keys = sequences
                 .iter()

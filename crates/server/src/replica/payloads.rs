@@ -38,6 +38,8 @@ pub enum ReadPurpose {
     /// It passes them on, or moves past them. A stand-in will do only for a body that was given up: a disk
     /// that fails to read may recover.
     Consume,
+    /// As `Consume`, for a reader that goes through a log: see [`Group::payloads_in_bulk`].
+    Fetch,
 }
 
 /// Reads messages, in order, and returns each with the value that came with it. Spilled payloads are read
@@ -69,7 +71,12 @@ pub async fn read_payloads<T>(
     reserve_response(wanted.iter().map(|(_, payload, _)| payload.len()).sum()).await;
     let spilled =
         wanted.iter().filter_map(|(sequence, payload, _)| payload.is_spilled().then_some(*sequence));
-    let mut read = SpilledPayloads::read(group, uid, spilled.collect()).await;
+    let spilled: Vec<Sequence> = spilled.collect();
+    let mut read = if purpose == ReadPurpose::Fetch && !spilled.is_empty() {
+        SpilledPayloads(group.payloads_in_bulk(uid, spilled).await)
+    } else {
+        SpilledPayloads::read(group, uid, spilled).await
+    };
     let loss_min = if purpose == ReadPurpose::Look { BodyLoss::Unreadable } else { BodyLoss::Lost };
     for (sequence, loss) in read.recover(group, uid).await? {
         if loss < loss_min {

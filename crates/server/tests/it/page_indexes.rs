@@ -107,8 +107,25 @@ async fn a_wrong_body_is_not_read_back_and_a_replica_that_has_lost_a_page_is_ref
     let alone = group(&cluster, 1, shard).await;
     let uid = alone.read(|machine| machine.queue_uids().max()).unwrap();
     assert_eq!(alone.payloads(uid, vec![20, 21, 22]).await.failed, [21]);
+    // Readers of logs get the same, also around a hole.
+    let sequences: Vec<u64> = (2..8).chain(17..30).collect();
+    let bulk = alone.payloads_in_bulk(uid, sequences.clone()).await;
+    assert_eq!(bulk.failed, [21]);
+    assert!(bulk.found == alone.payloads(uid, sequences).await.found);
     cluster.start_some(&[2, 3]).await;
     wait_for_repair(&cluster, 2).await;
     assert_eq!(drain(&client, "jobs", MESSAGES).await, bodies());
     assert_eq!(cluster.fatal_errors(), Vec::<String>::new());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_bulk_read_goes_by_the_hash_of_each_body_and_not_by_the_checksum_of_its_page() {
+    let (mut cluster, _client, shard, _) = stopped_with_indexes().await;
+    damage_page(&*cluster.engine(1), DAMAGED);
+    cluster.start_some(&[1]).await;
+    let alone = group(&cluster, 1, shard).await;
+    let uid = alone.read(|machine| machine.queue_uids().max()).unwrap();
+    let read = alone.payloads_in_bulk(uid, (10..30).collect()).await;
+    assert_eq!(read.failed, [21]);
+    assert_eq!(read.found.len(), 19);
 }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use prost::Message as _;
 
 use super::{BodyCheck, LoadError, Machine, RowChange};
@@ -104,7 +104,15 @@ impl Machine {
     /// # Errors
     /// If the row is not a page.
     pub fn payloads_in_page(row: &Bytes) -> Result<BTreeMap<Sequence, Bytes>, LoadError> {
-        let page = PageRow::decode(row.clone()).map_err(|cause| LoadError(format!("page row: {cause}")))?;
+        Ok(Self::payloads_in_parts(row.clone())?.into_iter().collect())
+    }
+
+    /// As [`Self::payloads_in_page`], for a row that need not be in one buffer.
+    ///
+    /// # Errors
+    /// If the row is not a page.
+    pub fn payloads_in_parts(row: impl Buf) -> Result<Vec<(Sequence, Bytes)>, LoadError> {
+        let page = PageRow::decode(row).map_err(|cause| LoadError(format!("page row: {cause}")))?;
         let messages = page.messages.into_iter().filter(|one| !one.is_settled && one.lost.is_none());
         let payloads = messages
             .filter_map(|message| Some((page.first.checked_add(message.offset.into())?, message.payload)));

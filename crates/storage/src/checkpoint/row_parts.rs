@@ -87,8 +87,8 @@ impl Buf for StoredParts {
 }
 
 impl ReplicaCheckpoint {
-    /// All rows from `first` to `last`, whose size the caller must know. It takes no lock that a commit needs,
-    /// and checks nothing: a row may be damaged, lack pieces, or mix two versions. So the caller needs its own
+    /// All rows from `first` to `last`, whose size the caller must know. It does not hold up a commit, and
+    /// checks nothing: a row may be damaged, lack pieces, or mix two versions. So the caller needs its own
     /// hash of all that it uses, and reads what fails by [`Self::get`], which notes damage.
     ///
     /// # Errors

@@ -49,7 +49,7 @@ pub(super) async fn fetch(
     let ((page, next_offset), mut bounds) =
         with_log(&local, |log| (isolated(log, isolation).fetch(request.offset, bytes_max), bounds_of(log)))?;
     let sequences: Vec<Sequence> = page.iter().map(|message| message.sequence).collect();
-    let found = with_payloads(&local, page).await?;
+    let found = with_payloads(&local, page, ReadPurpose::Fetch).await?;
     let missing = sequences.into_iter().zip(&found).filter(|(_, message)| message.is_none());
     let missing: Vec<Sequence> = missing.map(|(sequence, _)| sequence).collect();
     let mut messages: Vec<_> = found.into_iter().flatten().collect();
@@ -127,7 +127,8 @@ pub(super) async fn read_latest(
 ) -> Result<v1::ReadLatestResponse, Status> {
     linearize(&local.replica, time_left(deadline)).await?;
     let latest = with_log(&local, |log| check_known(log, keys).map(|()| latest_of_first_keys(log, keys)))??;
-    let mut found = with_payloads(&local, latest.iter().flatten().cloned().collect()).await?.into_iter();
+    let messages = latest.iter().flatten().cloned().collect();
+    let mut found = with_payloads(&local, messages, ReadPurpose::Consume).await?.into_iter();
     // A message that was replaced while it was read ends the answer: its key must not look deleted.
     let results: Vec<_> = latest
         .iter()
@@ -167,6 +168,7 @@ fn latest_of_first_keys(log: LogView<'_>, keys: &[Bytes]) -> Vec<Option<OffsetMe
 async fn with_payloads(
     local: &LocalQueue,
     messages: Vec<OffsetMessage>,
+    purpose: ReadPurpose,
 ) -> Result<Vec<Option<v1::FetchedMessage>>, Status> {
     let wanted = messages.into_iter().map(|message| {
         let fetched = v1::FetchedMessage {
@@ -185,8 +187,7 @@ async fn with_payloads(
         };
         (message.sequence, message.payload, fetched)
     });
-    let found =
-        read_payloads(&local.replica.group, local.uid, wanted.collect(), ReadPurpose::Consume).await?;
+    let found = read_payloads(&local.replica.group, local.uid, wanted.collect(), purpose).await?;
     let complete = |(_, message, fetched): (_, Option<Bytes>, _)| {
         message.is_some().then_some(v1::FetchedMessage { message, ..fetched })
     };

@@ -1,6 +1,7 @@
 //! Reads values that are neighbours in a file with one call, into one buffer.
 //!
-//! These reads do not keep files from being removed, so that a slow disk holds up nobody else. They fail then.
+//! These reads do not keep files from being removed, so that a slow disk holds up nobody else. A read of a
+//! removed file fails.
 
 use std::io;
 
@@ -8,15 +9,13 @@ use bytes::Bytes;
 
 use super::disk::ReadFile;
 use super::files::file_path;
-use super::pointer::ValuePointer;
+use super::pointer::{ValuePointer, inline_parts};
 use super::{SCAN_STEP_PAIRS, ValueLogEngine};
 use crate::Error;
 use crate::checkpoint::row_parts::StoredParts;
 
 /// A read includes a gap of up to this fraction of the value behind it. The gap stays in memory with it.
 const GAP_DIVISOR: u64 = 16;
-/// A gap of up to this multiple of the value behind it is read ahead, too, which saves the disk a request.
-const READ_AHEAD_GAP_FACTOR: u64 = 4;
 
 /// A range of a file.
 #[derive(Clone, Copy)]
@@ -49,16 +48,17 @@ fn locate((key, stored): (Vec<u8>, Bytes)) -> LocatedValue {
     };
     let end = pointer.offset + u64::from(pointer.bytes);
     let extent = FileExtent { file: pointer.file, start: pointer.offset, end };
-    LocatedValue { key, head: Bytes::new(), extent: Some(extent), tail: Bytes::new() }
+    let (head, tail) = inline_parts(&stored);
+    LocatedValue { key, head: stored.slice_ref(head), extent: Some(extent), tail: stored.slice_ref(tail) }
 }
 
 /// Joins the extents that follow each other closely. Returns each run with its number of extents.
-fn runs_of(values: &[LocatedValue], gap_bytes_max: fn(FileExtent) -> u64) -> Vec<(FileExtent, usize)> {
+fn runs_of(values: &[LocatedValue]) -> Vec<(FileExtent, usize)> {
     let mut runs: Vec<(FileExtent, usize)> = Vec::new();
     for next in values.iter().filter_map(|value| value.extent) {
         if let Some((run, count)) = runs.last_mut()
             && run.file == next.file
-            && (run.end..=run.end + gap_bytes_max(next)).contains(&next.start)
+            && (run.end..=run.end + next.bytes() as u64 / GAP_DIVISOR).contains(&next.start)
         {
             run.end = next.end;
             *count += 1;
@@ -76,7 +76,7 @@ impl ValueLogEngine {
         let mut last_file = None;
         // For each extent: the buffer of its run, and where that begins in the file.
         let mut buffers = Vec::with_capacity(values.len());
-        for (run, count) in runs_of(&values, |next| next.bytes() as u64 / GAP_DIVISOR) {
+        for (run, count) in runs_of(&values) {
             let buffer = self
                 .open_for_run(&mut last_file, run.file)
                 .and_then(|file| file.read_range(run.start, run.bytes()))
@@ -113,7 +113,7 @@ impl ValueLogEngine {
                     break;
                 }
             }
-            for (run, _) in runs_of(&values, |next| READ_AHEAD_GAP_FACTOR * next.bytes() as u64) {
+            for (run, _) in runs_of(&values) {
                 if let Ok(file) = self.open_for_run(&mut last_file, run.file) {
                     file.read_ahead(run.start, run.end);
                 }

@@ -1,0 +1,83 @@
+//! Reads back the payloads for a reader of a log, who asks for many pages at once and does not ask again.
+//!
+//! Such a reader may be a day behind, and must not slow others. So its pages are not cached, it holds no lock
+//! while the disk works, and it leaves threads for checkpoints. Invariant: a payload is returned only if it
+//! matches the hash that the machine took when it was sent. That covers the disk, so it is the only check.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use phalanx_state_machine::ids::{QueueUid, Sequence};
+use phalanx_state_machine::limits::PAGE_BYTES_MAX;
+use phalanx_state_machine::machine::{BodyCheck, Machine};
+use phalanx_state_machine::rows;
+use phalanx_storage::checkpoint::ReplicaCheckpoint;
+
+use crate::checkpoint::read_back::ReadBack;
+use crate::group::Group;
+
+/// Reads that a node makes at a time: half of its threads for blocking jobs.
+pub(crate) const BULK_READS_MAX: usize = 2;
+
+/// A payload's check, and the key of its page.
+type WantedPayload = (BodyCheck, Bytes);
+
+impl Group {
+    /// As [`Self::payloads`], for rising sequences. What fails is read again that way, which finds damage.
+    pub fn payloads_in_bulk(&self, uid: QueueUid, mut sequences: Vec<Sequence>) -> BoxFuture<'_, ReadBack> {
+        Box::pin(async move {
+            let mut found = self.read_in_bulk(uid, &sequences).await;
+            sequences.retain(|sequence| !found.contains_key(sequence));
+            if sequences.is_empty() {
+                return ReadBack { found, failed: Vec::new() };
+            }
+            let mut read = self.payloads(uid, sequences).await;
+            read.found.append(&mut found);
+            read
+        })
+    }
+
+    async fn read_in_bulk(&self, uid: QueueUid, sequences: &[Sequence]) -> BTreeMap<Sequence, Bytes> {
+        let wanted = self.page_keys(uid, sequences);
+        let bytes: usize = wanted.iter().map(|(check, _)| check.bytes as usize).sum();
+        if bytes < PAGE_BYTES_MAX {
+            // This reader will come back for the rest of the page, so the cache serves it better.
+            return BTreeMap::new();
+        }
+        let permit = Arc::clone(&self.context.payload_budget.bulk_reads).acquire_owned().await;
+        let job = self.store().checkpoint().run_job(move |checkpoint| {
+            // The job keeps its thread even if the reader gives up.
+            let _permit = permit;
+            let found = read_checked(checkpoint, &wanted);
+            if let Some((_, last)) = wanted.last()
+                && let Some(end) = rows::key_behind_pages(last)
+            {
+                checkpoint.read_ahead(last, &end, bytes);
+            }
+            Ok(found)
+        });
+        job.await.unwrap_or_default()
+    }
+}
+
+/// The wanted payloads that are intact.
+fn read_checked(checkpoint: &ReplicaCheckpoint, wanted: &[WantedPayload]) -> BTreeMap<Sequence, Bytes> {
+    let mut found = BTreeMap::new();
+    // A hole ends a run, because any number of unwanted pages may lie in it.
+    let runs = wanted
+        .chunk_by(|(check, key), (next, next_key)| check.sequence + 1 == next.sequence || key == next_key);
+    for run in runs {
+        let pages = checkpoint.unverified_rows(&run[0].1, &run[run.len() - 1].1).unwrap_or_default();
+        let payloads =
+            pages.into_iter().flat_map(|page| Machine::payloads_in_parts(page).unwrap_or_default());
+        for (sequence, payload) in payloads {
+            let position = run.binary_search_by_key(&sequence, |(check, _)| check.sequence);
+            if position.is_ok_and(|position| run[position].0.matches(&payload)) {
+                found.insert(sequence, payload);
+            }
+        }
+    }
+    found
+}
