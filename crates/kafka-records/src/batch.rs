@@ -297,13 +297,13 @@ impl RecordBatch {
         Self(bytes.into())
     }
 
-    /// Writes the batch as consumers get it.
-    pub(crate) fn write_at(&self, offset: u64, output: &mut Vec<u8>) {
+    /// Writes the start of the batch as consumers get it. Returns the rest, which is as it was stored.
+    pub(crate) fn write_start(&self, offset: u64, output: &mut Vec<u8>) -> Bytes {
         output.put_u64(offset);
         output.put_slice(&self.0[LENGTH..LEADER_EPOCH]);
         // Clients ignore metadata with a lower epoch than one that they have seen, so there are none.
         output.put_i32(-1);
-        output.put_slice(&self.0[MAGIC..]);
+        self.0.slice(MAGIC..)
     }
 
     pub(crate) fn open(&self) -> Result<Bytes, BatchError> {

@@ -16,8 +16,8 @@ pub use batch::{BatchBuilder, BatchSummary, CONTENT_TYPE, ProducerStamp, RecordB
 pub use compression::OPENED_BYTES_MAX;
 pub use error::BatchError;
 pub use message::{
-    append_page, has_empty_value, mark_append_time, mark_empty_value, to_fitting_message, to_message,
-    whole_batch,
+    append_page, append_page_shared, has_empty_value, mark_append_time, mark_empty_value, to_fitting_message,
+    to_message, whole_batch,
 };
 pub use message_set::{MessageFormat, MessageSetWriter, from_message_set, is_message_set};
 pub use record::Record;

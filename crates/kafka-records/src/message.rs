@@ -251,11 +251,25 @@ pub fn whole_batch(fetched: &FetchedMessage) -> Option<RecordBatch> {
 
 /// Writes a page that was read from `offset` on as record batches.
 pub fn append_page(page: FetchPage, offset: u64, is_compacted: bool, output: &mut Vec<u8>) {
+    append_page_shared(page, offset, is_compacted, usize::MAX, output);
+}
+
+/// As [`append_page`], but does not copy stored batches of about `shared_bytes_min` or more. Returns what it
+/// has left out of them, each with the position in `output` at which it belongs.
+pub fn append_page_shared(
+    page: FetchPage,
+    offset: u64,
+    is_compacted: bool,
+    shared_bytes_min: usize,
+    output: &mut Vec<u8>,
+) -> Vec<(usize, Bytes)> {
+    let mut shared = Vec::new();
     if page.messages.is_empty() && page.next_offset > offset {
         // Compaction has left nothing here. An empty batch takes the consumer past the hole.
         let mut empty = BatchBuilder::new(offset);
         empty.skip_to(page.next_offset - 1);
-        return empty.finish(None, output);
+        empty.finish(None, output);
+        return shared;
     }
     let mut open: Option<(BatchBuilder, Option<ProducerStamp>)> = None;
     let mut last_transaction = None;
@@ -289,7 +303,12 @@ pub fn append_page(page: FetchPage, offset: u64, is_compacted: bool, output: &mu
             BatchBuilder::marker(fetched.offset, time_ms, marker == LogMarker::Commit).finish(stamp, output);
         } else if let Some(batch) = whole {
             let batch = if let Some(stamp) = stamp { batch.in_transaction(stamp) } else { batch };
-            batch.write_at(fetched.offset, output);
+            let rest = batch.write_start(fetched.offset, output);
+            if rest.len() < shared_bytes_min {
+                output.extend_from_slice(&rest);
+            } else {
+                shared.push((output.len(), rest));
+            }
         } else {
             let record = to_record(fetched.message, fetched.time_ms, published_ms, is_compacted);
             let (builder, _) = open.get_or_insert_with(|| (BatchBuilder::new(fetched.offset), stamp));
@@ -300,6 +319,7 @@ pub fn append_page(page: FetchPage, offset: u64, is_compacted: bool, output: &mu
     if let Some((builder, stamp)) = open {
         builder.finish(stamp, output);
     }
+    shared
 }
 
 #[cfg(test)]

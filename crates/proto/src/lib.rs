@@ -14,6 +14,7 @@ pub mod encoded;
 pub mod encoder;
 pub mod framing;
 pub mod grant;
+pub mod handover;
 pub mod health;
 pub mod lineage;
 pub mod parts;

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use phalanx_proto::handover::FetchHandover;
 use phalanx_proto::v1;
 use phalanx_proto::v1::find_offset_request::Find;
 use phalanx_proto::v1::logs_client::LogsClient;
@@ -147,6 +148,19 @@ impl TopicLog {
     /// # Errors
     /// [`Error::QueueNotFound`].
     pub async fn fetch(&self, offset: u64, bytes_max: u32) -> Result<FetchPage, Error> {
+        self.fetch_page(offset, bytes_max, false).await
+    }
+
+    /// As [`Self::fetch`], for gateways. A node in the same process shares its buffers instead of copying the
+    /// messages. These buffers may be much larger than the page, so do not keep it for long.
+    ///
+    /// # Errors
+    /// As [`Self::fetch`].
+    pub async fn fetch_shared(&self, offset: u64, bytes_max: u32) -> Result<FetchPage, Error> {
+        self.fetch_page(offset, bytes_max, true).await
+    }
+
+    async fn fetch_page(&self, offset: u64, bytes_max: u32, is_shared: bool) -> Result<FetchPage, Error> {
         let (namespace, topic) = self.names();
         let request = v1::FetchRequest {
             namespace,
@@ -156,8 +170,17 @@ impl TopicLog {
             isolation: self.isolation.into(),
         };
         let response = self.client.shared.call(self.call(Idempotency::ReadOnly), |target, _| {
-            let request = request.clone();
-            async move { logs_client(&target).fetch(request).await }
+            let mut request = tonic::Request::new(request.clone());
+            // Each attempt has its own, so that one which failed leaves no messages behind.
+            let handover = FetchHandover::default();
+            if is_shared {
+                request.extensions_mut().insert(handover.clone());
+            }
+            async move {
+                let mut response = logs_client(&target).fetch(request).await?;
+                handover.put_into(response.get_mut());
+                Ok::<_, tonic::Status>(response)
+            }
         });
         let v1::FetchResponse { messages, next_offset, bounds } = response.await?;
         let messages = messages.into_iter().map(FetchedMessage::from_wire).collect::<Result<_, _>>()?;

@@ -2,9 +2,10 @@
 
 use std::fs::File;
 use std::sync::Arc;
+use std::time::Duration;
 
 use http::HeaderValue;
-use phalanx_client::{Access, AccessAction, AccessRule, Client, Error, QueueSettings, Quota};
+use phalanx_client::{Access, AccessAction, AccessRule, Client, Error, QueueSettings, Quota, TopicSettings};
 use phalanx_proto::channel::Channel;
 use phalanx_proto::v1;
 use phalanx_proto::v1::messages_client::MessagesClient;
@@ -147,4 +148,32 @@ async fn a_node_that_crashes_cuts_its_own_calls_off() {
     tokio::time::timeout(SOON, cluster.crash(1)).await.expect("it ends");
     tokio::time::timeout(SOON, reading).await.expect("the stream ends").unwrap();
     eventually("nothing of the node is left", async || state.upgrade().is_none().then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_shared_fetch_copies_nothing_in_the_process_and_also_works_over_a_socket() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut cluster, root) = start(dir.path(), Quota::default()).await;
+    let kept = TopicSettings { retain: Some(Duration::from_secs(3600)), ..TopicSettings::default() };
+    root.admin().create_topic("events", kept).await.unwrap();
+    root.send("events", ["one"]).await.unwrap();
+    let api = cluster.node(1).local_api();
+    let builder = Client::builder().addresses([cluster.client_address(1)]).go_to_leader(false);
+    let builder = builder.connector(move |_| Channel::over(api.clone()));
+    let local = builder.token(|| "name:user:administrator".to_owned()).connect().await.unwrap();
+    let body = async |client: &Client| {
+        let mut page = client.log("events").fetch_shared(0, 0).await.unwrap();
+        assert_eq!(page.messages.len(), 1);
+        page.messages.remove(0).message.body
+    };
+    assert_eq!(body(&root).await, "one");
+    // A checkpoint may move the body between two fetches.
+    eventually("two fetches share a buffer", async || {
+        let first = body(&local).await;
+        let second = body(&local).await;
+        assert_eq!(first, "one");
+        (first.as_ptr() == second.as_ptr()).then_some(())
+    })
+    .await;
+    cluster.stop_all().await;
 }

@@ -11,13 +11,13 @@ use futures::future::{join_all, select_all};
 use phalanx_client::{AccessAction, Error, FetchPage, LogBounds, TopicLog};
 use phalanx_gateway::Reservation;
 use phalanx_gateway::metrics::GaugeGuard;
-use phalanx_kafka_records::{MessageFormat, MessageSetWriter, append_page, mark_empty_value};
+use phalanx_kafka_records::{MessageFormat, MessageSetWriter, append_page_shared, mark_empty_value};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::fetch_memory::FetchMemory;
 use super::positions::READ_COMMITTED;
 use crate::codec::messages::*;
-use crate::codec::{ErrorCode, Uuid};
+use crate::codec::{ByteParts, ErrorCode, Uuid};
 use crate::connection::Session;
 use crate::error::Refusal;
 use crate::limits::{BATCH_BYTES_MAX, FETCH_BYTES_MAX, FETCH_WAIT_MAX};
@@ -25,6 +25,8 @@ use crate::topics::KafkaTopic;
 
 /// Partitions that are read at a time. Each brings at least one batch, whatever room is left.
 const READS_MAX: usize = 8;
+/// A smaller batch is copied into the response, so that it does not keep a large buffer in memory, bytes.
+const SHARED_BYTES_MIN: usize = 4096;
 /// Most partitions of a full response whose ends are read. Each takes a call.
 const END_READS_MAX: usize = 64;
 /// Longest read of a partition, and the time after which a fetch begins no further ones. Partitions without a
@@ -49,7 +51,7 @@ struct Reader {
 
 /// What was read of a partition, in the consumer's format.
 struct Page {
-    records: Vec<u8>,
+    records: ByteParts,
     aborted: Vec<AbortedTransaction>,
     bounds: LogBounds,
     has_more: bool,
@@ -150,7 +152,7 @@ async fn fetch_partitions(
         drop(round.memory);
         if round.bytes > 0 {
             let partitions = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
-            partitions.for_each(|partition| partition.records = bytes::Bytes::new());
+            partitions.for_each(|partition| partition.records = ByteParts::default());
             sleep_until(deadline.min(Instant::now() + REREAD_PAUSE)).await;
         }
         let may_read = |reader: &Reader| session.allows(AccessAction::Browse, &reader.log, None);
@@ -354,19 +356,24 @@ impl Reader {
         let aborted = if self.is_committed { find_aborted(&mut page) } else { Vec::new() };
         let bounds = page.bounds;
         let has_more = page.next_offset < self.end_of(bounds);
-        let mut records = Vec::with_capacity(page.messages.iter().map(|one| one.message.body.len()).sum());
-        append_page(page, self.offset, self.topic.is_compacted, &mut records);
+        let mut own = Vec::new();
+        let shared =
+            append_page_shared(page, self.offset, self.topic.is_compacted, SHARED_BYTES_MIN, &mut own);
+        // Only its length is counted.
+        own.shrink_to_fit();
+        let mut records = ByteParts::spliced(own, shared);
         if let Some(format) = self.format {
             let writer = MessageSetWriter::new(format, self.offset as i64, self.bytes_max.min(share));
-            let converted = session.gateway.opener.spawn(move || writer.convert(records.into())).await;
-            records = converted.map_err(|refusal| refusal.code)?;
+            let batches = std::mem::take(&mut records).to_bytes();
+            let converted = session.gateway.opener.spawn(move || writer.convert(batches)).await;
+            records = converted.map_err(|refusal| refusal.code)?.into();
             // Without its compression, a batch must not hold more memory than a stored one can.
             if records.len() > BATCH_BYTES_MAX {
                 return Err(ErrorCode::MessageTooLarge);
             }
         }
         if !memory.claim(records.len()) {
-            return Ok(Page { records: Vec::new(), aborted: Vec::new(), bounds, has_more: true });
+            return Ok(Page { records: ByteParts::default(), aborted: Vec::new(), bounds, has_more: true });
         }
         Ok(Page { records, aborted, bounds, has_more })
     }
@@ -376,7 +383,7 @@ impl Reader {
         let read = async {
             let mut offset = self.offset;
             loop {
-                let mut page = log.fetch(offset, self.bytes_max.min(share) as u32).await?;
+                let mut page = log.fetch_shared(offset, self.bytes_max.min(share) as u32).await?;
                 if self.format.is_some() {
                     // These formats have no markers.
                     page.messages
@@ -420,7 +427,7 @@ impl Reader {
         // The first batch comes however large it is, or the consumer would stand still for ever (KIP-74).
         if round.bytes == 0 || round.bytes + records.len() <= bytes_max {
             round.bytes += records.len();
-            self.slot(response).records = records.into();
+            self.slot(response).records = records;
             self.slot(response).aborted = aborted;
         } else {
             (round.is_full, round.is_final) = (true, true);

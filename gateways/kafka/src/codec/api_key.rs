@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use bytes::Bytes;
 
 use super::messages::*;
-use super::{DecodeError, Decoder, Encoder, ErrorCode, Wire};
+use super::{ByteParts, DecodeError, Decoder, Encoder, ErrorCode, Wire};
 
 /// The request of a call.
 pub trait Request: Wire {
@@ -178,7 +178,7 @@ impl RequestHeader {
 }
 
 /// The frame of a response, with its length, and the first error in it.
-pub fn encode_response(header: &RequestHeader, response: &impl Wire) -> (Bytes, ErrorCode) {
+pub fn encode_response(header: &RequestHeader, response: &impl Wire) -> (ByteParts, ErrorCode) {
     let mut encoder = Encoder::new(header.version, header.key.is_flexible(header.version));
     header.correlation_id.encode(&mut encoder);
     // A client reads this response before it knows which versions there are.
@@ -200,7 +200,7 @@ pub fn encode_request<R: Request>(version: i16, correlation_id: i32, client_id: 
     encoder.is_flexible = R::KEY.is_flexible(version);
     encoder.no_tagged_fields();
     request.encode(&mut encoder);
-    finish(encoder)
+    finish(encoder).to_bytes()
 }
 
 /// Reads the frame of a response, without its length. Returns its correlation id, too.
@@ -220,9 +220,10 @@ fn decode<R: Wire>(key: ApiKey, version: i16, body: Bytes) -> Result<R, DecodeEr
     R::decode(&mut Decoder::new(body, version, key.is_flexible(version)))
 }
 
-fn finish(encoder: Encoder) -> Bytes {
+fn finish(encoder: Encoder) -> ByteParts {
     let mut frame = encoder.output;
-    let length = (frame.len() - 4) as u32;
+    let shared_bytes: usize = encoder.shared.iter().map(|(_, part)| part.len()).sum();
+    let length = (frame.len() - 4 + shared_bytes) as u32;
     frame[..4].copy_from_slice(&length.to_be_bytes());
-    frame.into()
+    ByteParts::spliced(frame, encoder.shared)
 }

@@ -4,10 +4,12 @@
 //! client.
 
 mod api_key;
+mod byte_parts;
 mod error_code;
 pub mod messages;
 mod wire;
 
 pub use api_key::{ApiKey, Request, RequestHeader, decode_response, encode_request, encode_response};
+pub use byte_parts::ByteParts;
 pub use error_code::ErrorCode;
 pub use wire::{DecodeError, Decoder, Encoder, Uuid, Wire};

@@ -5,7 +5,7 @@
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 
-use super::ErrorCode;
+use super::{ByteParts, ErrorCode};
 
 /// Most array elements of one request. An element takes far more memory than bytes, so this bounds the
 /// memory.
@@ -37,6 +37,8 @@ pub struct Decoder {
 #[derive(Debug)]
 pub struct Encoder {
     pub(super) output: Vec<u8>,
+    /// Records that are not copied, each with its position in `output`. No tagged field has any.
+    pub(super) shared: Vec<(usize, Bytes)>,
     pub(super) version: i16,
     pub(super) is_flexible: bool,
     /// The first error that was written, for metrics.
@@ -121,7 +123,7 @@ impl Decoder {
 impl Encoder {
     /// Leaves room for the length of the frame.
     pub(super) fn new(version: i16, is_flexible: bool) -> Self {
-        Self { output: vec![0; 4], version, is_flexible, first_error: ErrorCode::None }
+        Self { output: vec![0; 4], shared: Vec::new(), version, is_flexible, first_error: ErrorCode::None }
     }
 
     pub(super) fn no_tagged_fields(&mut self) {
@@ -138,7 +140,7 @@ impl Encoder {
         default: &T,
     ) -> Option<TaggedField> {
         (value != default).then(|| {
-            let mut field = Self { output: Vec::new(), ..*self };
+            let mut field = Self { output: Vec::new(), shared: Vec::new(), ..*self };
             value.encode(&mut field);
             (tag, field.output)
         })
@@ -247,6 +249,17 @@ impl Wire for Bytes {
     }
     fn encode(&self, encoder: &mut Encoder) {
         encoder.bytes(Some(self), LengthWidth::Long);
+    }
+}
+
+impl Wire for ByteParts {
+    fn decode(decoder: &mut Decoder) -> Result<Self, DecodeError> {
+        Bytes::decode(decoder).map(Self::from)
+    }
+    fn encode(&self, encoder: &mut Encoder) {
+        encoder.length(Some(self.len()), LengthWidth::Long);
+        let position = encoder.output.len();
+        encoder.shared.extend(self.parts().map(|part| (position, part.clone())));
     }
 }
 

@@ -8,6 +8,7 @@
 mod dispatch;
 mod listing;
 mod login;
+mod output;
 mod permissions;
 mod session;
 
@@ -25,9 +26,10 @@ use tokio::time::timeout;
 
 use self::listing::Listing;
 use self::login::Login;
+use self::output::write_frame;
 pub(crate) use self::session::Session;
 use crate::brokers::Network;
-use crate::codec::{ApiKey, DecodeError, RequestHeader};
+use crate::codec::{ApiKey, ByteParts, DecodeError, RequestHeader};
 use crate::gateway::GatewayState;
 use crate::limits::{
     LOGIN_BYTES_MAX, PRODUCE_BYTES_MAX, REQUEST_BYTES_MAX, REQUESTS_IN_FLIGHT_MAX, TRANSFER_MAX,
@@ -56,7 +58,7 @@ enum CloseReason {
 #[derive(Default)]
 struct Response {
     /// Empty for `acks=0`.
-    frame: Bytes,
+    frame: ByteParts,
     memory: Option<Reservation>,
     is_last: bool,
 }
@@ -207,7 +209,7 @@ async fn write_responses(
         let mut memory = response.memory.unwrap_or_else(|| pool.empty_reservation());
         memory.resize(response.frame.len());
         if !response.frame.is_empty() {
-            timeout(TRANSFER_MAX, output.write_all(&response.frame)).await??;
+            timeout(TRANSFER_MAX, write_frame(&mut output, response.frame)).await??;
             timeout(TRANSFER_MAX, output.flush()).await??;
         }
         if response.is_last {

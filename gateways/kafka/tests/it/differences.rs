@@ -87,7 +87,7 @@ async fn the_codec_of_a_topic_does_not_change_its_batches() {
     client.produce(sent.clone()).await.unwrap();
     let response = client.call(fetch(&[(0, 0)], 0)).await;
     // The attributes, which name the codec, begin at byte 21.
-    assert_eq!(response.topics[0].partitions[0].records[21..], sent[21..]);
+    assert_eq!(response.topics[0].partitions[0].records.to_bytes()[21..], sent[21..]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -89,7 +89,7 @@ async fn compaction_leaves_offsets_as_they_were() {
     assert_eq!(client.read(0).await, [(1, "b".to_owned()), (2, "a".to_owned())]);
     let hole = &client.call(fetch(&[(0, 3)], 0)).await.topics[0].partitions[0];
     assert_eq!(
-        (values(hole).len(), &hole.records[23..27]),
+        (values(hole).len(), &hole.records.to_bytes()[23..27]),
         (0, &[0, 0, 0, 1][..]),
         "an empty batch for 3 and 4"
     );
@@ -111,4 +111,21 @@ async fn an_idle_partition_beside_a_busy_one_is_followed_for_as_long_as_it_is_fe
     assert_eq!(values(&client.call(request).await.topics[0].partitions[1]), log(&["b"]));
     tokio::time::sleep(Duration::from_secs(30)).await;
     assert_eq!(fixture.gateway.metric(FOLLOWED), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn shared_and_copied_batches_keep_their_order_and_offsets_in_one_response() {
+    let (_fixture, mut client) = Fixture::start(&[]).await;
+    let large = "x".repeat(5000);
+    let sent = [large.as_str(), "a", "b", "c", "d", &large, &large, "e"];
+    for index in [0, 1] {
+        for pair in sent.chunks(2) {
+            produced(&client.call(produce(index, batch(pair))).await).unwrap();
+        }
+    }
+    for version in [4, 12] {
+        let response = client.call_in(version, fetch(&[(0, 0), (1, 0)], 0)).await;
+        let received: Vec<_> = response.topics[0].partitions.iter().map(values).collect();
+        assert_eq!(received, [log(&sent), log(&sent)]);
+    }
 }

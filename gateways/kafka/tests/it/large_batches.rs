@@ -70,8 +70,8 @@ async fn a_record_with_a_large_key_or_large_headers_is_kept_and_compacted() {
     let tombstone = Record { value: None, ..traced.clone() };
     for record in [traced, keyed, tombstone] {
         let offset = client.produce(batch_with(&record)).await.unwrap();
-        let mut fetched = client.call(fetch(&[(0, offset)], 0)).await;
-        let batch = RecordBatch::split_from(&mut fetched.topics[0].partitions[0].records).unwrap();
+        let fetched = client.call(fetch(&[(0, offset)], 0)).await;
+        let batch = RecordBatch::split_from(&mut fetched.topics[0].partitions[0].records.to_bytes()).unwrap();
         let latest = fixture.native.log("t~0").latest(vec!["k".into()]).await.unwrap();
         assert_eq!(latest[0].is_some(), record.value.is_some());
         assert_eq!(batch.records().unwrap(), [(0, record)]);

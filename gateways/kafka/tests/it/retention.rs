@@ -19,7 +19,7 @@ async fn delete_key(client: &mut TestClient, key: &'static str) {
 }
 
 async fn batches(client: &mut TestClient) -> Vec<RecordBatch> {
-    let mut rest = client.call(fetch(&[(0, 0)], 0)).await.topics[0].partitions[0].records.clone();
+    let mut rest = client.call(fetch(&[(0, 0)], 0)).await.topics[0].partitions[0].records.to_bytes();
     std::iter::from_fn(|| RecordBatch::split_from(&mut rest).ok()).collect()
 }
 

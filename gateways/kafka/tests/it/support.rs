@@ -287,7 +287,7 @@ pub fn fetch(positions: &[(i32, i64)], wait_ms: i32) -> FetchRequest {
 
 pub fn values(partition: &FetchedPartition) -> Vec<(i64, String)> {
     assert_eq!(partition.error, ErrorCode::None);
-    let (mut rest, mut values) = (partition.records.clone(), Vec::new());
+    let (mut rest, mut values) = (partition.records.to_bytes(), Vec::new());
     let mut aborted = partition.aborted.clone();
     while !rest.is_empty() {
         let batch = RecordBatch::split_from(&mut rest).unwrap();

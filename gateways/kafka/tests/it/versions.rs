@@ -31,7 +31,8 @@ async fn each_version_of_fetch_reads_what_each_version_of_produce_wrote() {
         // This gateway has not heard of the topic yet.
         let mut partition = fetch_in(&mut fixture.successor(), version, id, 0).await;
         if version < 4 {
-            partition.records = from_message_set(partition.records, 0).unwrap().bytes().clone();
+            partition.records =
+                from_message_set(partition.records.to_bytes(), 0).unwrap().bytes().clone().into();
         }
         assert_eq!(values(&partition), log(&["a"; 13]), "version {version}");
     }
@@ -42,7 +43,7 @@ async fn an_old_consumer_gets_records_from_its_offset_within_its_limit_unless_th
     let (_fixture, mut client) = Fixture::start(&[]).await;
     client.produce(batch(&["a", "b", "c"])).await.unwrap();
     let response = client.call_in(3, FetchRequest { bytes_max: 1, ..fetch(&[(0, 1)], 0) }).await;
-    let set = response.topics[0].partitions[0].records.clone();
+    let set = response.topics[0].partitions[0].records.to_bytes();
     assert_eq!(set[..8], 1_i64.to_be_bytes());
     assert_eq!(from_message_set(set.clone(), 0).unwrap().count(), 1);
     for damaged in [set.slice(..set.len() - 1), [&set[..set.len() - 1], b"x"].concat().into()] {

@@ -6,6 +6,7 @@ mod append;
 mod read;
 mod wait;
 
+use phalanx_proto::handover::FetchHandover;
 use phalanx_proto::unbuffered::OwnRequest;
 use phalanx_proto::v1;
 use phalanx_proto::v1::logs_server::Logs;
@@ -59,10 +60,19 @@ impl Logs for AdminApi {
         call.at_known_queue(&asked.topic, CallKind::Write, serve).await
     }
 
-    async fn fetch(&self, request: Request<v1::FetchRequest>) -> Result<Response<v1::FetchResponse>, Status> {
+    async fn fetch(
+        &self,
+        mut request: Request<v1::FetchRequest>,
+    ) -> Result<Response<v1::FetchResponse>, Status> {
+        let handover = request.extensions_mut().remove::<FetchHandover>();
         let call = self.admit(request, &authorize::FETCH, |asked| topic(&asked.namespace, &asked.topic))?;
         let serve = |local| read::fetch(local, &call.request, call.deadline);
-        call.at_known_queue(&call.request.topic, CallKind::Read, serve).await
+        let mut response: Response<v1::FetchResponse> =
+            call.at_known_queue(&call.request.topic, CallKind::Read, serve).await?;
+        if let Some(handover) = handover {
+            handover.take_from(response.get_mut());
+        }
+        Ok(response)
     }
 
     async fn wait_for_records(

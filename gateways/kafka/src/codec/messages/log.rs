@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::codec::wire::messages;
-use crate::codec::{ErrorCode, Uuid};
+use crate::codec::{ByteParts, ErrorCode, Uuid};
 
 messages! {
     ProduceRequest {
@@ -65,7 +65,7 @@ messages! {
         start_offset: i64 [5..] = -1,
         aborted: Vec<AbortedTransaction> [4..],
         preferred_replica: i32 [11..] = -1,
-        records: Bytes,
+        records: ByteParts,
     }
     AbortedTransaction { producer_id: i64, first_offset: i64 }
 

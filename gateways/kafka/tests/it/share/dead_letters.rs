@@ -12,7 +12,7 @@ async fn letters(client: &mut TestClient, topic: &str) -> Vec<String> {
     pass_seconds(40).await;
     let mut request = fetch(&[(0, 0)], 0);
     request.topics[0].name = topic.into();
-    let mut rest = client.call(request).await.topics.remove(0).partitions.remove(0).records;
+    let mut rest = client.call(request).await.topics.remove(0).partitions.remove(0).records.to_bytes();
     let mut letters = Vec::new();
     while !rest.is_empty() {
         for (_, record) in RecordBatch::split_from(&mut rest).unwrap().records().unwrap() {

@@ -83,7 +83,8 @@ fn acquired(response: &ShareFetchResponse) -> Vec<Acquired> {
     let mut all = Vec::new();
     for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
         assert_eq!(partition.error, ErrorCode::None, "{:?}", partition.message);
-        let records = values(&FetchedPartition { records: partition.records.clone(), ..Default::default() });
+        let records =
+            values(&FetchedPartition { records: partition.records.clone().into(), ..Default::default() });
         for one in &partition.acquired {
             let has = |offset| records.binary_search_by_key(&offset, |(offset, _)| *offset).is_ok();
             assert!((one.first_offset..=one.last_offset).all(has));
