@@ -49,6 +49,10 @@ impl ByteParts {
         self.0.iter()
     }
 
+    pub(crate) fn append(&mut self, more: Self) {
+        self.0.extend(more.0);
+    }
+
     /// Drops the first `bytes`.
     pub(crate) fn advance(&mut self, mut bytes: usize) {
         while let Some(first) = self.0.front_mut() {

@@ -17,6 +17,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::{BufMut as _, Bytes};
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use phalanx_gateway::metrics::GaugeGuard;
 use phalanx_gateway::{Accepted, LogLimit, MemoryPool, Pace, Reservation, paced_socket};
@@ -41,6 +42,8 @@ const SMALL_REQUEST_BYTES: usize = 4096;
 const DECODED_FACTOR: usize = 8;
 /// A batch is in memory as it came, and in its call to the node.
 const PRODUCE_COPIES: usize = 2;
+/// No further response joins a write of this size, bytes.
+const JOINED_BYTES_MAX: usize = 64 * 1024;
 
 /// Why the gateway closes a connection.
 #[derive(Debug, thiserror::Error)]
@@ -203,8 +206,26 @@ async fn write_responses(
     mut pending: mpsc::Receiver<(PendingResponse, SemaphorePermit<'_>)>,
     pool: &MemoryPool,
 ) -> Result<(), CloseReason> {
-    while let Some((response, _slot)) = pending.recv().await {
-        let response = response.await;
+    let mut next: Option<(PendingResponse, SemaphorePermit<'_>)> = None;
+    loop {
+        if next.is_none() {
+            next = pending.recv().await;
+        }
+        let Some((response, mut slots)) = next.take() else { break };
+        let mut response = response.await;
+        // The requests of a round end together. One write wakes the producer once, and it replaces them all.
+        while !response.is_last
+            && response.frame.len() < JOINED_BYTES_MAX
+            && let Ok((mut following, slot)) = pending.try_recv()
+        {
+            let Some(ready) = following.as_mut().now_or_never() else {
+                next = Some((following, slot));
+                break;
+            };
+            response.frame.append(ready.frame);
+            response.is_last = ready.is_last;
+            slots.merge(slot);
+        }
         // Only fetches have reserved memory before. The metadata of many topics can be large, too.
         let mut memory = response.memory.unwrap_or_else(|| pool.empty_reservation());
         memory.resize(response.frame.len());
