@@ -65,6 +65,12 @@ class DifferentialTest {
         });
     }
 
+    @Test
+    void fetchSessionsHaveTheSameOutcomes() throws Exception {
+        var expected = FetchSessions.outcomes(servers.kafka.address());
+        assertEquals(expected, FetchSessions.outcomes(servers.phalanx.address()));
+    }
+
     private static void check(List<String> names, Function<String, List<Step>> programs) throws Exception {
         assertFalse(names.isEmpty(), "no program is selected");
         var kinds = new Survey(servers).run(names, programs);
