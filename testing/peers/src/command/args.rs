@@ -21,7 +21,7 @@ pub struct Cli {
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Run workloads on the systems in turn, and report the results.
-    Run(RunArgs),
+    Run(Box<RunArgs>),
     /// Report the results of earlier runs again.
     Report {
         /// Files of JSON lines that `run` has written.
@@ -48,6 +48,10 @@ pub struct RunArgs {
     /// Counted time of each timed workload, in seconds. Default 10; with --quick 3.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=3600))]
     pub seconds: Option<u64>,
+    /// Run W2 on the new servers for this long before each workload, without counting it.
+    #[arg(long, value_name = "SECONDS", default_value_t = 0)]
+    #[arg(value_parser = clap::value_parser!(u64).range(0..=3600))]
+    pub warm_up: u64,
     /// W4: number of messages. Default 1,000,000; with --quick 100,000.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=100_000_000))]
     pub messages: Option<u64>,

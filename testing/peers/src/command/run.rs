@@ -116,6 +116,7 @@ fn sizes(args: &RunArgs) -> Sizes {
         (limits::KILL_SECONDS, limits::OVERLOAD_SECONDS)
     };
     Sizes {
+        warm_up: Duration::from_secs(args.warm_up),
         span: Duration::from_secs(seconds),
         kill_span: Duration::from_secs(seconds.max(kill)),
         overload_span: Duration::from_secs(overload),
@@ -160,11 +161,19 @@ async fn dispatch(
         }
         #[cfg(feature = "clients")]
         SystemName::Nats => {
-            workload::run::<crate::system::NatsCluster<false>>(system, workload, sizes, paths).await
+            workload::run::<crate::system::NatsCluster<false, false>>(system, workload, sizes, paths).await
         }
         #[cfg(feature = "clients")]
         SystemName::NatsFsync => {
-            workload::run::<crate::system::NatsCluster<true>>(system, workload, sizes, paths).await
+            workload::run::<crate::system::NatsCluster<true, false>>(system, workload, sizes, paths).await
+        }
+        #[cfg(feature = "clients")]
+        SystemName::NatsBatch => {
+            workload::run::<crate::system::NatsCluster<false, true>>(system, workload, sizes, paths).await
+        }
+        #[cfg(feature = "clients")]
+        SystemName::NatsBatchFsync => {
+            workload::run::<crate::system::NatsCluster<true, true>>(system, workload, sizes, paths).await
         }
         #[cfg(feature = "clients")]
         SystemName::Redis => {

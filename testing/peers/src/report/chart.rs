@@ -44,8 +44,8 @@ fn color(system: SystemName) -> &'static str {
         SystemName::PhalanxServicebus => "#20a0c0",
         SystemName::Rabbitmq => "#e07020",
         SystemName::RabbitmqAmqp10 => "#e0a040",
-        SystemName::Nats => "#20a060",
-        SystemName::NatsFsync => "#105030",
+        SystemName::Nats | SystemName::NatsBatch => "#20a060",
+        SystemName::NatsFsync | SystemName::NatsBatchFsync => "#105030",
         SystemName::Redis => "#c03040",
     }
 }

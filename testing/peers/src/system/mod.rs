@@ -47,6 +47,10 @@ pub enum SystemName {
     Nats,
     /// NATS JetStream: three replicas on disk, with a sync for each write.
     NatsFsync,
+    /// As `nats`, but producers send fast-ingest batches. Needs NATS 2.14.
+    NatsBatch,
+    /// As `nats-fsync`, but producers send fast-ingest batches. Needs NATS 2.14.
+    NatsBatchFsync,
     /// Redis streams: one node, with a sync for each write.
     Redis,
 }
@@ -63,6 +67,8 @@ impl SystemName {
             Self::RabbitmqAmqp10 => "rabbitmq-amqp10",
             Self::Nats => "nats",
             Self::NatsFsync => "nats-fsync",
+            Self::NatsBatch => "nats-batch",
+            Self::NatsBatchFsync => "nats-batch-fsync",
             Self::Redis => "redis",
         }
     }

@@ -15,16 +15,16 @@ use crate::{Error, limits};
 const FAILOVER_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
 
 /// JetStream on three nodes. With `FSYNC` each write is synced, otherwise data is synced every two minutes,
-/// the default.
+/// the default. With `BATCHES`, producers send batches.
 #[derive(Debug)]
-pub struct NatsCluster<const FSYNC: bool> {
+pub struct NatsCluster<const FSYNC: bool, const BATCHES: bool> {
     nodes: Vec<Option<Peer>>,
     ports: Vec<NodePorts>,
     data_dirs: Vec<PathBuf>,
     version: String,
 }
 
-impl<const FSYNC: bool> NatsCluster<FSYNC> {
+impl<const FSYNC: bool, const BATCHES: bool> NatsCluster<FSYNC, BATCHES> {
     const NAME: &str = if FSYNC { "nats-fsync" } else { "nats" };
 
     fn addresses(&self, avoid: Option<usize>) -> Vec<String> {
@@ -46,7 +46,7 @@ impl<const FSYNC: bool> NatsCluster<FSYNC> {
     }
 }
 
-impl<const FSYNC: bool> System for NatsCluster<FSYNC> {
+impl<const FSYNC: bool, const BATCHES: bool> System for NatsCluster<FSYNC, BATCHES> {
     type Target = Nats;
 
     async fn start(place: &RunPaths) -> Result<Self, Error> {
@@ -88,7 +88,7 @@ impl<const FSYNC: bool> System for NatsCluster<FSYNC> {
     }
 
     async fn connect(&self, ClientOptions { avoid, .. }: ClientOptions) -> Result<Nats, Error> {
-        Ok(Nats::connect(self.addresses(avoid), avoid.map(|_| FAILOVER_TIMEOUT)).await?)
+        Ok(Nats::connect(self.addresses(avoid), avoid.map(|_| FAILOVER_TIMEOUT)).await?.with_batches(BATCHES))
     }
 
     async fn leader(&self, target: &Nats, queue: &str) -> Result<Option<usize>, Error> {

@@ -5,6 +5,8 @@ mod amqp10;
 #[cfg(feature = "clients")]
 mod nats;
 #[cfg(feature = "clients")]
+mod nats_batch;
+#[cfg(feature = "clients")]
 mod pubsub;
 #[cfg(feature = "clients")]
 mod rabbitmq;

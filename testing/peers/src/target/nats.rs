@@ -10,7 +10,9 @@ use async_nats::jetstream::{Context, Message};
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _};
 use phalanx_bench::Error;
+use tokio::sync::{mpsc, oneshot};
 
+use super::nats_batch::{NatsBatcher, UnsentNatsMessage};
 use super::{Consumer, Delivery, Producer, SendError, Target};
 use crate::limits;
 
@@ -29,9 +31,10 @@ pub struct Nats {
     addresses: Vec<String>,
     context: Context,
     confirm_timeout: Duration,
+    is_batched: bool,
 }
 
-fn failed(error: impl std::fmt::Display) -> Error {
+pub(super) fn failed(error: impl std::fmt::Display) -> Error {
     Error::failed("nats", error)
 }
 
@@ -49,7 +52,25 @@ impl Nats {
     pub async fn connect(addresses: Vec<String>, confirm_timeout: Option<Duration>) -> Result<Self, Error> {
         let confirm_timeout = confirm_timeout.unwrap_or(CONFIRM_TIMEOUT);
         let context = context(&addresses, limits::WINDOW, confirm_timeout).await?;
-        Ok(Self { addresses, context, confirm_timeout })
+        Ok(Self { addresses, context, confirm_timeout, is_batched: false })
+    }
+
+    /// Whether producers send batches, which needs server 2.14.
+    #[must_use]
+    pub fn with_batches(self, is_batched: bool) -> Self {
+        Self { is_batched, ..self }
+    }
+
+    /// The client knows this setting only with a feature that the other loads do not need.
+    async fn allow_batches(&self, stream: &Config) -> Result<(), Error> {
+        let mut config = serde_json::to_value(stream).map_err(failed)?;
+        config["allow_batched"] = serde_json::Value::Bool(true);
+        let subject = format!("STREAM.UPDATE.{}", stream.name);
+        let response: serde_json::Value = self.context.request(subject, &config).await.map_err(failed)?;
+        match response["config"]["allow_batched"].as_bool() {
+            Some(true) => Ok(()),
+            _ => Err(failed(format!("the stream takes no batches: {response}"))),
+        }
     }
 
     /// Name of the server that leads a queue.
@@ -77,6 +98,9 @@ impl Target for Nats {
             ..Config::default()
         };
         let stream = self.context.create_stream(stream).await.map_err(failed)?;
+        if self.is_batched {
+            self.allow_batches(&stream.cached_info().config).await?;
+        }
         let consumer = pull::Config {
             durable_name: Some(DURABLE.to_owned()),
             ack_policy: AckPolicy::Explicit,
@@ -95,7 +119,10 @@ impl Target for Nats {
 
     async fn producer(&self, queue: &str, window: usize) -> Result<Self::Producer, Error> {
         let context = context(&self.addresses, window, self.confirm_timeout).await?;
-        Ok(NatsProducer { context, queue: queue.to_owned() })
+        let batcher = self
+            .is_batched
+            .then(|| NatsBatcher::spawn(context.client(), queue.to_owned(), window, self.confirm_timeout));
+        Ok(NatsProducer { context, queue: queue.to_owned(), batcher })
     }
 
     async fn consumer(&self, queue: &str, window: usize) -> Result<Self::Consumer, Error> {
@@ -112,12 +139,18 @@ impl Target for Nats {
 pub struct NatsProducer {
     context: Context,
     queue: String,
+    batcher: Option<mpsc::Sender<UnsentNatsMessage>>,
 }
 
 impl Producer for NatsProducer {
     type Confirmation = BoxFuture<'static, Result<(), SendError>>;
 
     async fn send(&mut self, body: Vec<u8>) -> Result<Self::Confirmation, SendError> {
+        if let Some(batcher) = &self.batcher {
+            let (confirm, outcome) = oneshot::channel();
+            batcher.send((body, confirm)).await.map_err(|_| batcher_ended())?;
+            return Ok(async move { outcome.await.unwrap_or_else(|_| Err(batcher_ended())) }.boxed());
+        }
         let sent = self.context.publish(self.queue.clone(), body.into()).await.map_err(send_error)?;
         Ok(async move { sent.await.map(drop).map_err(send_error) }.boxed())
     }
@@ -125,6 +158,10 @@ impl Producer for NatsProducer {
     async fn close(self) -> Result<(), Error> {
         self.context.client().drain().await.map_err(failed)
     }
+}
+
+fn batcher_ended() -> SendError {
+    SendError::Broken { message: "an earlier batch has failed".to_owned() }
 }
 
 fn send_error(error: PublishError) -> SendError {

@@ -10,12 +10,13 @@ mod overload;
 use std::time::Duration;
 
 use clap::ValueEnum;
-use phalanx_bench::load::{LoadResult, Quantiles};
+use phalanx_bench::load::{Load, LoadPlan, LoadResult, Quantiles, StopAfter};
 use phalanx_bench::machine::ResourceMonitor;
 use serde::{Deserialize, Serialize};
 
 use crate::report::Record;
-use crate::system::{RunPaths, System, SystemName};
+use crate::system::{ClientOptions, RunPaths, System, SystemName};
+use crate::target::Target as _;
 use crate::{Error, disk, limits};
 
 /// The workloads.
@@ -75,11 +76,14 @@ impl Workload {
                 matches!(system, SystemName::PhalanxAmqp | SystemName::Rabbitmq)
             }
             // A million messages synced one by one take an hour.
-            Self::W4 => system != SystemName::NatsFsync,
-            // Redis runs as a single node, and the clients for Pub/Sub and AMQP 1.0 do not reconnect.
+            Self::W4 => !matches!(system, SystemName::NatsFsync | SystemName::NatsBatchFsync),
+            // Redis runs as a single node, and the clients for NATS's batches, Pub/Sub and AMQP 1.0 do not
+            // reconnect.
             Self::W5 => !matches!(
                 system,
                 SystemName::Redis
+                    | SystemName::NatsBatch
+                    | SystemName::NatsBatchFsync
                     | SystemName::PhalanxPubsub
                     | SystemName::PhalanxServicebus
                     | SystemName::RabbitmqAmqp10
@@ -95,6 +99,8 @@ impl Workload {
 /// Sizes of the workloads.
 #[derive(Clone, Copy, Debug)]
 pub struct Sizes {
+    /// Time of W2 before the workload.
+    pub warm_up: Duration,
     /// Counted time of timed workloads.
     pub span: Duration,
     /// W5: counted time, long enough for the slowest failover.
@@ -118,6 +124,7 @@ struct WorkloadRun<S: System> {
 
 /// Queue of the workloads that use a single one.
 const QUEUE: &str = "bench";
+const WARM_UP_QUEUE: &str = "warm-up";
 
 /// Starts the system, runs the workload on it, ends the system, and returns the results.
 ///
@@ -131,6 +138,9 @@ pub async fn run<S: System>(
 ) -> Result<Record, Error> {
     let probe = disk::measure_sync_latency(&paths.dir)?;
     let system = S::start(paths).await?;
+    if !sizes.warm_up.is_zero() {
+        warm_up(&system, sizes.warm_up).await?;
+    }
     let watch = ResourceMonitor::start(pids(&system));
     let mut record = Record::new(name, system.version(), workload, probe);
     let mut stage = WorkloadRun { system, watch, sizes };
@@ -167,6 +177,15 @@ pub async fn run<S: System>(
     }
     system.stop().await?;
     Ok(record)
+}
+
+/// Lets new servers load their code and grow their heaps, and leaves them without a queue.
+async fn warm_up<S: System>(system: &S, span: Duration) -> Result<(), Error> {
+    let target = system.connect(ClientOptions::default()).await?;
+    target.create_queue(WARM_UP_QUEUE).await?;
+    let plan = LoadPlan::full(StopAfter::Time(span));
+    Load::start(&target, &[WARM_UP_QUEUE.to_owned()], plan).await?.finish().await?;
+    Ok(target.delete_queue(WARM_UP_QUEUE).await?)
 }
 
 fn pids<S: System>(system: &S) -> Vec<u32> {
