@@ -12,7 +12,7 @@ permissions:
 jobs:
   packages:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 240
     steps:
       - uses: actions/checkout@v5
         with:
@@ -26,7 +26,7 @@ jobs:
       - name: Compile in the image's build stage
         run: |
           docker build --file deploy/docker/Dockerfile --target build --tag phalanx-build \
-            --build-arg "PHALANX_BUILD=$(git rev-parse --short=8 HEAD)" .
+            --build-arg PGO=true --build-arg "PHALANX_BUILD=$(git rev-parse --short=8 HEAD)" .
           docker cp "$(docker create phalanx-build):/image/usr/local/bin/phalanx" "$RUNNER_TEMP/phalanx"
       - name: Build the packages
         env:

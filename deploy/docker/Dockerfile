@@ -16,7 +16,9 @@ WORKDIR /source
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target \
     case $PGO in \
-      true) binary=target/pgo/phalanx && rustup component add llvm-tools && deploy/pgo/build ;; \
+      true) binary=target/pgo/phalanx && rustup component add llvm-tools \
+        && apt-get update && apt-get install --yes --no-install-recommends python3-dev python3-venv \
+        && deploy/pgo/build ;; \
       false) binary=target/release/phalanx && cargo build --locked --release -p phalanx-cli ;; \
       *) echo "PGO must be true or false" >&2 && exit 2 ;; \
     esac \

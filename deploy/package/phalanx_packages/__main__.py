@@ -25,7 +25,8 @@ FAST_GZIP_LEVEL = 1
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="deploy/package/build", description=__doc__)
     parser.add_argument("kinds", nargs="*", metavar="PACKAGE", help=f"{', '.join(KINDS)}; default: all")
-    parser.add_argument("--binary", type=Path, metavar="FILE", help="default: compile a release build")
+    parser.add_argument("--binary", type=Path, metavar="FILE", help="default: compile with deploy/pgo/build")
+    parser.add_argument("--no-pgo", action="store_true", help="compile a plain release build, in half the time")
     parser.add_argument(
         "--output",
         type=Path,
@@ -42,6 +43,8 @@ def parse_arguments() -> argparse.Namespace:
         parser.error(f"there is no package {unknown[0]}, only: {', '.join(KINDS)}")
     if arguments.binary and not arguments.binary.is_file():
         parser.error(f"--binary: {arguments.binary} is not a file")
+    if arguments.binary and arguments.no_pgo:
+        parser.error("--no-pgo has no effect with --binary")
     if arguments.base_image and "image" not in arguments.kinds:
         parser.error("--base-image needs the package `image`")
     return arguments
@@ -67,7 +70,11 @@ def choose_builders(arguments: argparse.Namespace) -> dict[str, Builder]:
     return {kind: builders[kind] for kind in arguments.kinds}
 
 
-def compile_binary() -> Path:
+def compile_binary(has_profile: bool) -> Path:
+    if has_profile:
+        # Standard output has only the paths of the packages.
+        subprocess.run([ROOT / "deploy/pgo/build"], stdout=sys.stderr, check=True)
+        return ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "pgo/phalanx"
     options = ["--locked", "--release", "--message-format=json-render-diagnostics"]
     messages = map(json.loads, run("cargo", "build", "--package=phalanx-cli", *options).splitlines())
     return next(Path(message["executable"]) for message in messages if message.get("executable"))
@@ -90,7 +97,7 @@ def main() -> None:
     if arguments.output.exists() and any(arguments.output.iterdir()):
         raise PackageError(f"{arguments.output} is not empty: remove it, or choose another --output")
     package_version = version.of_checkout(arguments.release)
-    binary = arguments.binary.resolve() if arguments.binary else compile_binary()
+    binary = arguments.binary.resolve() if arguments.binary else compile_binary(has_profile=not arguments.no_pgo)
     version.check_binary(binary, package_version)
     # dpkg-deb and the Python client's build backend read it.
     os.environ["SOURCE_DATE_EPOCH"] = str(package_version.time_s)
