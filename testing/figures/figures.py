@@ -1,10 +1,12 @@
 """Measures the figures of docs/reference/performance.md, and prints their tables.
 
-Needs Linux, micromamba, kcat, 10 GB of disk and an otherwise idle machine. Binaries that are not given are
-built. A part that fails does not stop the others; it is listed in the end, and the exit status is 1.
+Needs Linux, micromamba, kcat, a JDK, Maven, 12 GB of disk and an otherwise idle machine. Binaries that are not given
+are built. A part that fails does not stop the others; it is listed in the end, and the exit status is 1.
 """
 
 import argparse
+import contextlib
+import itertools
 import json
 import os
 import platform
@@ -14,18 +16,23 @@ import sys
 import time
 import traceback
 from collections.abc import Callable, Iterator
+from dataclasses import replace
+from enum import Enum, auto
 from functools import partial
 from pathlib import Path
 from typing import Literal, NamedTuple
 
 import backup
+import beside_kafka
 import capacity
 import footprint
 import growth
 import idle_shards
+import kafka_tools
 import moves
 import paired
 import partitioned
+import perf_test
 import programs
 import ratios
 import restart
@@ -38,6 +45,21 @@ from samples import BASELINE, Sample, tables
 
 #: Time limit of a part, seconds. It grows with `--scale`.
 PART_S_MAX = 400
+#: The same beside Kafka, where a part has the turns of all systems, and may begin with the warm-up.
+KAFKA_PART_S_MAX = 3_000
+TESTBED = beside_kafka.Testbed()
+
+
+class Phase(Enum):
+    """All rounds of a phase come before the next phase."""
+
+    #: Each part starts its own servers, and no others are up.
+    OWN_SERVERS = auto()
+    WARM_KAFKA = auto()
+    #: These loads leave many groups and a grown heap behind.
+    LARGE_KAFKA = auto()
+    #: A killed broker comes back cold.
+    KILLED_KAFKA = auto()
 
 
 class Part(NamedTuple):
@@ -49,6 +71,13 @@ class Part(NamedTuple):
     tool: Literal["bench", "jepsen", None] = None
     #: With `--baseline`, it runs on that binary too.
     is_compared: bool = False
+    phase: Phase = Phase.OWN_SERVERS
+
+
+def in_turns(
+    name: str, turn: Callable[..., Iterator[Sample]], phase: Phase = Phase.WARM_KAFKA, is_repeated: bool = True
+) -> Part:
+    return Part(name, partial(TESTBED.measure, turn), is_repeated, phase=phase)
 
 
 def side_by_side(workload: str, *systems: str, is_repeated: bool = True) -> list[Part]:
@@ -65,12 +94,14 @@ PARTS = [
     *(Part(f"footprint/{name}", partial(footprint.measure, name), False) for name in footprint.SERVERS),
     *side_by_side("w2", *BESIDE_RABBITMQ),
     *side_by_side("w2", *OTHER_SYSTEMS, is_repeated=False),
-    *side_by_side("w1", *workloads.SYSTEMS, is_repeated=False),
+    *side_by_side("w1", *(system for system in workloads.SYSTEMS if "batch" not in system), is_repeated=False),
     *side_by_side("w3", *BESIDE_RABBITMQ),
     *side_by_side("w2-headers", "phalanx-amqp", "rabbitmq"),
     *side_by_side("w3-headers", "phalanx-amqp", "rabbitmq"),
     *side_by_side("w4", "phalanx", is_repeated=False),
     *side_by_side("w5", *BESIDE_RABBITMQ, is_repeated=False),
+    Part("perftest/phalanx-amqp", partial(perf_test.measure, "phalanx-amqp"), is_compared=True),
+    Part("perftest/rabbitmq", partial(perf_test.measure, "rabbitmq")),
     Part("busy-queues", workloads.busy_queues, is_compared=True),
     Part("baseline", paired.measure, is_repeated=False),
     Part("kafka", workloads.kafka, is_compared=True),
@@ -91,6 +122,16 @@ PARTS = [
     Part("moves/pause", moves.pause, is_repeated=False),
     Part("moves/balance", moves.balance, is_repeated=False),
     *(Part(f"shards/{count}", partial(idle_shards.measure, count), False) for count in idle_shards.SHARDS),
+    *(
+        in_turns(f"kafka-loads/{name}", partial(beside_kafka.throughput, load))
+        for name, load in kafka_tools.LOADS.items()
+    ),
+    in_turns("kafka-latency/paced", partial(beside_kafka.throughput, kafka_tools.PACED)),
+    in_turns("kafka-latency/end-to-end", beside_kafka.end_to_end),
+    in_turns("kafka-behind", beside_kafka.far_behind),
+    in_turns("kafka-steady", beside_kafka.steady, Phase.LARGE_KAFKA, is_repeated=False),
+    in_turns("kafka-wide", beside_kafka.wide, Phase.LARGE_KAFKA),
+    in_turns("kafka-kill", beside_kafka.kill, Phase.KILLED_KAFKA),
 ]
 
 
@@ -101,9 +142,10 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--baseline", type=Path, help="an older release build, to run the same loads on")
     parser.add_argument("--bench", type=Path, help="a release build of phalanx-bench with the feature clients")
     parser.add_argument("--jepsen", type=Path, help="the binary of jepsen-tests")
-    parser.add_argument("--rounds", type=int, default=3, help="default: 3")
+    parser.add_argument("--rounds", type=int, default=4, help="default: 4")
+    parser.add_argument("--without-kafka", action="store_true", help="run Kafka's tools only on Phalanx")
     parser.add_argument("--scale", type=float, default=1, help="factor for sizes and durations; default: 1")
-    parser.add_argument("--minutes", type=float, default=60, help="then nothing is repeated; default: 60")
+    parser.add_argument("--minutes", type=float, default=300, help="then nothing is repeated; default: 300")
     parser.add_argument("--out", type=Path, default=ROOT / "target/figures", help="default: target/figures")
     options = parser.parse_args()
     if options.rounds < 1 or options.scale <= 0:
@@ -143,7 +185,8 @@ def run_part(part: Part, setup: Setup, samples: list[Sample]) -> bool:
     """Adds the samples of a part, also those from before a failure. Returns whether it succeeded."""
     # Otherwise this part would pay for the writes of the one before it.
     os.sync()
-    signal.alarm(max(PART_S_MAX, setup.scaled(PART_S_MAX)))
+    limit_s = PART_S_MAX if part.phase is Phase.OWN_SERVERS else KAFKA_PART_S_MAX
+    signal.alarm(max(limit_s, setup.scaled(limit_s)))
     try:
         for sample in part.measure(setup):
             samples.append(sample)
@@ -175,6 +218,7 @@ def main() -> int:
         out=options.out,
         scale=options.scale,
         baseline=options.baseline and options.baseline.resolve(),
+        has_kafka=not options.without_kafka,
     )
     setup.out.mkdir(parents=True, exist_ok=True)
     for folder in [setup.out, setup.out / workloads.BASELINE_FOLDER]:
@@ -185,20 +229,22 @@ def main() -> int:
     samples: list[Sample] = []
     failures = ""
     start = time.monotonic()
-    # Each round has all systems, so that a slow spell of the machine does not hit only one of them.
-    for number in range(1, options.rounds + 1):
-        first_sample = len(samples)
-        for part in with_baseline(parts, number) if setup.baseline else parts:
-            if number > 1 and not part.is_repeated and not options.parts:
-                continue
-            if number > 1 and time.monotonic() - start > 60 * options.minutes:
-                failures += f"\nOut of time: {part.name} in round {number}"
-                continue
-            print(f"{time.monotonic() - start:4.0f} s: round {number}, {part.name}", file=sys.stderr)
-            if not run_part(part, setup, samples):
-                failures += f"\nFailed: {part.name} in round {number}"
-            save(setup, heading, samples, failures)
-        samples += ratios.of_round(samples[first_sample:])
+    with contextlib.closing(TESTBED):
+        # Each round has all systems, so that a slow spell of the machine does not hit only one of them.
+        for phase, number in itertools.product(Phase, range(1, options.rounds + 1)):
+            first_sample = len(samples)
+            for part in with_baseline(parts, number) if setup.baseline else parts:
+                if part.phase is not phase or (number > 1 and not part.is_repeated and not options.parts):
+                    continue
+                if number > 1 and time.monotonic() - start > 60 * options.minutes:
+                    failures += f"\nOut of time: {part.name} in round {number}"
+                    continue
+                print(f"{time.monotonic() - start:4.0f} s: round {number}, {part.name}", file=sys.stderr)
+                if not run_part(part, replace(setup, round_number=number), samples):
+                    failures += f"\nFailed: {part.name} in round {number}"
+                save(setup, heading, samples, failures)
+            samples += ratios.of_round(samples[first_sample:])
+    samples += list(ratios.of_run(samples))
     save(setup, heading, samples, failures)
     print(heading + tables(samples) + failures)
     return 1 if failures else 0

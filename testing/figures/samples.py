@@ -45,5 +45,7 @@ def _cell(values: Sequence[float]) -> str:
 
 
 def _number(value: float) -> str:
-    """Three significant digits, and two below 100."""
-    return f"{float(f'{value:.3g}'):,.0f}" if value >= 10 else f"{value:.2g}"
+    """Three significant digits, but no decimals from 10 on, and two digits below 1."""
+    if value < 1:
+        return f"{value:.2g}"
+    return f"{float(f'{value:.3g}'):,.0f}" if value >= 10 else f"{value:.3g}"

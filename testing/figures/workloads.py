@@ -24,10 +24,14 @@ SYSTEMS = {
     "rabbitmq-amqp10": "RabbitMQ through AMQP 1.0",
     "nats": "NATS",
     "nats-fsync": "NATS with fsync",
+    "nats-batch": "NATS in batches",
+    "nats-batch-fsync": "NATS in batches with fsync",
     "redis": "Redis",
 }
 #: Counted time of a load, seconds.
 LOAD_S = 3
+#: Time of W2 on new servers before W1, W2 or W3, seconds.
+WARM_UP_S = 10
 OVERLOAD_S = 5
 SQS_S = 2
 FILL_MESSAGES = 500_000
@@ -83,6 +87,8 @@ def bench(workload: str, system: str, setup: Setup) -> Iterator[Sample]:
         "messages": setup.scaled(FILL_MESSAGES),
         "connections": setup.scaled(IDLE_CONNECTIONS),
     }
+    if workload.startswith(("w1", "w2", "w3")):
+        options["warm-up"] = setup.scaled(WARM_UP_S)
     if system.startswith("rabbitmq"):
         options["rabbitmq-scripts"] = programs.rabbitmq_prefix() / rabbitmq.SCRIPTS
         environment["PATH"] = f"{programs.rabbitmq_prefix()}/bin:{environment['PATH']}"

@@ -21,10 +21,13 @@ def rabbitmq_node(
     plugins: Sequence[str] = (),
     settings: Sequence[str] = (),
     erlang_flags: str = "",
+    name: str = "original",
+    starts_mapper: bool = True,
 ) -> Iterator[list[subprocess.Popen[bytes]]]:
     """Yields Erlang's port mapper and the server, without waiting until they are ready.
 
     `prefix` has the package, and `home` gets the files. The `ports` are for clients, peers and the mapper.
+    The nodes of a cluster share a mapper, so only the first one starts it.
     """
     client_port, peer_port, mapper_port = map(str, ports)
     (home / "plugins").write_text(f"[{', '.join(plugins)}].\n")
@@ -33,7 +36,7 @@ def rabbitmq_node(
         "PATH": f"{prefix}/bin:{os.environ['PATH']}",
         "HOME": home,
         "ERL_EPMD_PORT": mapper_port,
-        "RABBITMQ_NODENAME": "original@localhost",
+        "RABBITMQ_NODENAME": f"{name}@localhost",
         "RABBITMQ_NODE_IP_ADDRESS": "127.0.0.1",
         "RABBITMQ_NODE_PORT": client_port,
         "RABBITMQ_DIST_PORT": peer_port,
@@ -46,9 +49,10 @@ def rabbitmq_node(
         "RUNNING_UNDER_SYSTEMD": "true",
     }
     mapper = [f"{prefix}/bin/epmd", "-port", mapper_port, "-address", "127.0.0.1"]
+    server = [f"{prefix}/{SCRIPTS}/rabbitmq-server"]
     with contextlib.ExitStack() as stack:
         processes = []
-        for command in (mapper, [f"{prefix}/{SCRIPTS}/rabbitmq-server"]):
+        for command in [mapper, server] if starts_mapper else [server]:
             process = subprocess.Popen(command, env=environment, cwd=home, stdout=subprocess.DEVNULL)
             stack.callback(process.wait)
             stack.callback(process.kill)
