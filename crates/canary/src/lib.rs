@@ -65,11 +65,27 @@ pub enum Canary {
     CopyWithoutLog,
     /// The status of a node leaves out what is wrong with it.
     ConditionsWithheld,
+    /// The name of an adopted segment is not synced before a pointer into it is written.
+    LinkNotSynced,
+    /// The log writes over a segment that the value log has adopted.
+    LentSegmentReused,
+    /// The space of a spare segment is not durable before the segment is lent.
+    SpareNotReserved,
+    /// A spare segment gets its final name before its first block is synced.
+    SpareNotSynced,
+    /// The log writes to a spare segment before its final name is synced.
+    ReplacementNotSynced,
+    /// A start does not sync the names that a killed process has left in the directory of the log.
+    StartTrustsNames,
+    /// An adopted segment gets new pointers after the value log has begun to remove it.
+    RemovedFileAdopted,
+    /// The log gives up a spare before the removal of the adopted file is synced.
+    RemovalNotSynced,
 }
 
 impl Canary {
     /// Every canary.
-    pub const ALL: [Self; 25] = [
+    pub const ALL: [Self; 33] = [
         Self::AckBeforeFsync,
         Self::DedupNotInSnapshot,
         Self::LeaseByWallClock,
@@ -95,6 +111,14 @@ impl Canary {
         Self::DescriptorsUnbounded,
         Self::CopyWithoutLog,
         Self::ConditionsWithheld,
+        Self::LinkNotSynced,
+        Self::LentSegmentReused,
+        Self::SpareNotReserved,
+        Self::SpareNotSynced,
+        Self::ReplacementNotSynced,
+        Self::StartTrustsNames,
+        Self::RemovedFileAdopted,
+        Self::RemovalNotSynced,
     ];
 
     /// Its name. Only for tests: if product code used it, the binary would contain it.
@@ -126,6 +150,14 @@ impl Canary {
             Self::DescriptorsUnbounded => "descriptors-unbounded",
             Self::CopyWithoutLog => "copy-without-log",
             Self::ConditionsWithheld => "conditions-withheld",
+            Self::LinkNotSynced => "link-not-synced",
+            Self::LentSegmentReused => "lent-segment-reused",
+            Self::SpareNotReserved => "spare-not-reserved",
+            Self::SpareNotSynced => "spare-not-synced",
+            Self::ReplacementNotSynced => "replacement-not-synced",
+            Self::StartTrustsNames => "start-trusts-names",
+            Self::RemovedFileAdopted => "removed-file-adopted",
+            Self::RemovalNotSynced => "removal-not-synced",
         }
     }
 
@@ -139,6 +171,22 @@ impl Canary {
                 | Self::DescriptorsUnbounded
                 | Self::CopyWithoutLog
                 | Self::ConditionsWithheld
+        )
+    }
+
+    /// Whether only a crash at one certain step shows this bug. The tests of `phalanx-storage` try each step.
+    #[must_use]
+    pub const fn needs_crash_at_each_step(self) -> bool {
+        matches!(
+            self,
+            Self::LinkNotSynced
+                | Self::LentSegmentReused
+                | Self::SpareNotReserved
+                | Self::SpareNotSynced
+                | Self::ReplacementNotSynced
+                | Self::StartTrustsNames
+                | Self::RemovedFileAdopted
+                | Self::RemovalNotSynced
         )
     }
 

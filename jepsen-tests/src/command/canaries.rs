@@ -31,7 +31,7 @@ const SECONDS: u64 = 45;
 /// Canaries that must also be caught through a gateway, with their workloads and faults.
 const THROUGH_GATEWAYS: [(Canary, (&str, &str)); 1] = [(Canary::LeaseByWallClock, ("sqs", "skew,strobe"))];
 
-/// The workload and the faults that show a canary; `None`: only the simulation has them.
+/// The workload and the faults that show a canary; `None`: other tests look for it.
 fn workload_and_faults(canary: Canary) -> Option<(&'static str, &'static str)> {
     Some(match canary {
         Canary::AckBeforeFsync => ("queue", "power-cut-all,power-cut-majority"),
@@ -58,6 +58,14 @@ fn workload_and_faults(canary: Canary) -> Option<(&'static str, &'static str)> {
         | Canary::BrokenLinkIgnored
         | Canary::StreamEndsAtOnce
         | Canary::StandbyTakesAnyOrder
+        | Canary::LinkNotSynced
+        | Canary::LentSegmentReused
+        | Canary::SpareNotReserved
+        | Canary::SpareNotSynced
+        | Canary::ReplacementNotSynced
+        | Canary::StartTrustsNames
+        | Canary::RemovedFileAdopted
+        | Canary::RemovalNotSynced
         | Canary::ReplacedClusterServes => return None,
     })
 }

@@ -56,7 +56,11 @@ pub struct Outcome {
 
 fn setup() -> Setup {
     Setup {
-        value_log: ValueLogLimits { value_bytes_min: 256, file_bytes_max: 16 * 1024 },
+        value_log: ValueLogLimits {
+            value_bytes_min: 256,
+            file_bytes_max: 16 * 1024,
+            adopts_every_segment: true,
+        },
         nodes: 3,
         has_spare: false,
         standbys: 0,

@@ -2,6 +2,7 @@
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -9,6 +10,7 @@ use super::row_parts::StoredParts;
 use super::split_value::{SplitValue, map_values};
 use crate::Error;
 use crate::fail_point::FailPoint;
+use crate::wal::Wal;
 
 /// What an engine knows of a value without reading it from the value log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -122,6 +124,18 @@ pub trait Engine: Send + Sync + 'static {
     /// engine's own. Programs that have no value log cannot read the store after that.
     fn enable_value_log(&self, file_bytes: u64) {
         let _ = file_bytes;
+    }
+
+    /// From now on, the value log may keep segments of this log in place of copies of their large bodies.
+    /// Programs that cannot do so open neither the store nor the log after that. Only the first call counts.
+    fn adopt_segments_of(&self, wal: &Arc<Wal>) {
+        let _ = wal;
+    }
+
+    /// What this process did not have to write because of [`Engine::adopt_segments_of`], bytes. Does not
+    /// touch the disk.
+    fn adopted_bytes(&self) -> u64 {
+        0
     }
 
     /// Tells by their keys which rows are seldom written again. From now on these go to the value log even if

@@ -17,6 +17,7 @@ use crate::keyspace;
 use super::engine::Engine;
 use super::garbage::{Garbage, KeyRange, destroyed_mark};
 use super::install::CheckpointInstall;
+use super::logged_body::LoggedBody;
 use super::manifest::{Manifest, ManifestFields};
 use super::rows::ReplicaRows;
 use super::scratch::ScratchRows;
@@ -173,6 +174,21 @@ impl ReplicaCheckpoint {
         rows: Vec<(Bytes, Option<Bytes>)>,
         garbage: Vec<(Bytes, Bytes)>,
     ) -> Result<Manifest, Error> {
+        self.commit_logged(fields, rows, garbage, &BTreeMap::new())
+    }
+
+    /// As [`Self::commit`]. `bodies` says, by the keys of rows, what the log has of them. The store may point
+    /// to that in place of a copy, see [`Engine::adopt_segments_of`].
+    ///
+    /// # Errors
+    /// As [`Self::commit`].
+    pub fn commit_logged(
+        &self,
+        fields: ManifestFields,
+        rows: Vec<(Bytes, Option<Bytes>)>,
+        garbage: Vec<(Bytes, Bytes)>,
+        bodies: &BTreeMap<Bytes, LoggedBody>,
+    ) -> Result<Manifest, Error> {
         let inner = &self.inner;
         let _writer = inner.writer.lock();
         let reached = |step| inner.engine.hit_fail_point(FailPoint::new(WriteKind::Checkpoint, step));
@@ -181,7 +197,11 @@ impl ReplicaCheckpoint {
         let rows: BTreeMap<Bytes, Option<Bytes>> = rows.into_iter().collect();
         let mut batch = Vec::with_capacity(rows.len() + 1);
         for (key, value) in &rows {
+            let first_piece = batch.len();
             inner.change_row(&mut manifest, key, value.as_ref(), &mut batch)?;
+            if let Some((row, body)) = value.as_ref().zip(bodies.get(key)) {
+                body.mark(row, batch[first_piece..].iter_mut().filter_map(|(_, piece)| piece.as_mut()));
+            }
             inner.summaries.lock().invalidate(key);
         }
         batch.push((keyspace::manifest(inner.replica), Some(manifest.encode(inner.replica).into())));

@@ -2,9 +2,12 @@
 //!
 //! Joining them copies every body into new memory. The value log writes both from where they are.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
 use super::frame::HEAD_BYTES;
+use super::logged_body::ValueOrigin;
 
 /// Changes of stored pairs; `None` deletes.
 pub(super) type SplitBatch = Vec<(Vec<u8>, Option<SplitValue>)>;
@@ -14,17 +17,18 @@ pub(super) type SplitBatch = Vec<(Vec<u8>, Option<SplitValue>)>;
 pub struct SplitValue {
     head: Option<[u8; HEAD_BYTES]>,
     rest: Bytes,
+    pub(super) origin: Option<Box<ValueOrigin>>,
 }
 
 impl From<Bytes> for SplitValue {
     fn from(whole: Bytes) -> Self {
-        Self { head: None, rest: whole }
+        Self { head: None, rest: whole, origin: None }
     }
 }
 
 impl SplitValue {
     pub(super) fn new(head: [u8; HEAD_BYTES], payload: Bytes) -> Self {
-        Self { head: Some(head), rest: payload }
+        Self { head: Some(head), rest: payload, origin: None }
     }
 
     pub(super) fn parts(&self) -> [&[u8]; 2] {
@@ -39,6 +43,12 @@ impl SplitValue {
     pub(super) fn start<const BYTES: usize>(&self) -> [u8; BYTES] {
         let mut bytes = self.parts().into_iter().flatten().copied();
         std::array::from_fn(|_| bytes.next().unwrap_or(0))
+    }
+
+    /// What comes before and after a range that lies behind the head.
+    pub(super) fn around(&self, range: &Range<usize>) -> (Vec<u8>, &[u8]) {
+        let [head, rest] = self.parts();
+        ([head, &rest[..range.start - head.len()]].concat(), &rest[range.end - head.len()..])
     }
 
     pub(super) fn join(self) -> Bytes {

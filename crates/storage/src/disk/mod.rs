@@ -46,6 +46,8 @@ pub trait Disk: Send + Sync + 'static {
     fn remove(&self, path: &Path) -> Result<(), Error>;
     /// Renames, replacing an existing target.
     fn rename(&self, from: &Path, to: &Path) -> Result<(), Error>;
+    /// How many names the file has; 0 if it is missing.
+    fn link_count(&self, path: &Path) -> Result<u64, Error>;
     /// Makes creations, renames and removals in the directory durable.
     fn sync_dir(&self, dir: &Path) -> Result<(), Error>;
     /// Takes an exclusive lock on the file (created if needed), held until the guard is dropped or the
@@ -87,6 +89,9 @@ pub trait DiskFile: Send + Sync + 'static {
     }
     /// Truncates the file, or extends it with zeros.
     fn set_len(&self, bytes: u64) -> Result<(), Error>;
+    /// Gives an empty file `bytes` of disk space that read as zeros, without writing them. `false`: the file
+    /// system cannot do that.
+    fn allocate(&self, bytes: u64) -> Result<bool, Error>;
 }
 
 /// Holds a lock taken by [`Disk::lock`] until it is dropped.

@@ -7,7 +7,7 @@ use phalanx_os::system;
 use rustix::fs::statvfs;
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -92,6 +92,14 @@ impl Disk for RealDisk {
         std::fs::rename(from, to).map_err(|e| Error::io("rename", from, e))
     }
 
+    fn link_count(&self, path: &Path) -> Result<u64, Error> {
+        match std::fs::metadata(path) {
+            Ok(metadata) => Ok(metadata.nlink()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(0),
+            Err(error) => Err(Error::io("stat", path, error)),
+        }
+    }
+
     fn sync_dir(&self, dir: &Path) -> Result<(), Error> {
         sync_directory(dir)
     }
@@ -152,6 +160,10 @@ impl DiskFile for RealFile {
 
     fn len(&self) -> Result<u64, Error> {
         self.file.metadata().map(|m| m.len()).map_err(|e| Error::io("stat", &self.path, e))
+    }
+
+    fn allocate(&self, bytes: u64) -> Result<bool, Error> {
+        system().allocate(&self.file, 0, bytes).map_err(|e| Error::io("allocate", &self.path, e))
     }
 
     fn set_len(&self, bytes: u64) -> Result<(), Error> {

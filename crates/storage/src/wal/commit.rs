@@ -142,8 +142,9 @@ impl Wal {
             }
             slots.create_now()?;
         }
+        let slot = slots.take_free()?;
         self.shared.lock().files.clone_from(&slots.files);
-        Ok(slots.free.pop_front().expect("checked above"))
+        Ok(slot)
     }
 
     /// Writes and syncs the batch in flight, then publishes it.

@@ -14,6 +14,9 @@ pub(crate) const INVENTORY_FILE: &str = "inventory";
 const INVENTORY_FILE_NEW: &str = "inventory.new";
 /// Far more slots than any budget has: a larger count is damage.
 const SLOTS_MAX: u32 = 1 << 20;
+/// Stored in the size of segments. Releases that would write over a lent segment refuse an odd size before
+/// they change anything, whereas they would take an unknown field for damage and go on.
+const HAS_LENT: u64 = 1;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SlotUse {
@@ -26,13 +29,16 @@ pub(crate) enum SlotUse {
 pub(crate) struct Inventory {
     pub(crate) segment_bytes: u64,
     pub(crate) slots: Vec<SlotUse>,
+    /// The log has lent a segment to the value log at some time.
+    pub(crate) has_lent: bool,
 }
 
 impl Inventory {
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         bytes.extend_from_slice(&MAGIC.to_le_bytes());
-        bytes.extend_from_slice(&self.segment_bytes.to_le_bytes());
+        let flags = if self.has_lent { HAS_LENT } else { 0 };
+        bytes.extend_from_slice(&(self.segment_bytes | flags).to_le_bytes());
         bytes.extend_from_slice(&(self.slots.len() as u32).to_le_bytes());
         bytes.extend(self.slots.iter().map(|slot| u8::from(*slot == SlotUse::Quarantined)));
         let crc = crc32c::crc32c(&bytes);
@@ -49,13 +55,15 @@ impl Inventory {
         if fields.u64()? != MAGIC {
             return None;
         }
-        let segment_bytes = fields.u64()?;
+        let size_and_flags = fields.u64()?;
+        let segment_bytes = size_and_flags & !HAS_LENT;
+        let has_lent = size_and_flags & HAS_LENT != 0;
         let count = fields.u32()?;
         let mut slots = Vec::new();
         for _ in 0..count {
             slots.push(if fields.u8()? == 0 { SlotUse::InService } else { SlotUse::Quarantined });
         }
-        fields.is_empty().then_some(Self { segment_bytes, slots })
+        fields.is_empty().then_some(Self { segment_bytes, slots, has_lent })
     }
 
     /// Loads the inventory. `None` if it is missing or damaged: then the files found are taken to be all
@@ -90,8 +98,11 @@ mod tests {
 
     #[test]
     fn every_flipped_bit_is_seen() {
-        let inventory =
-            Inventory { segment_bytes: 65536, slots: vec![SlotUse::InService, SlotUse::Quarantined] };
+        let inventory = Inventory {
+            segment_bytes: 65536,
+            slots: vec![SlotUse::InService, SlotUse::Quarantined],
+            has_lent: true,
+        };
         let bytes = inventory.encode();
         assert_eq!(Inventory::decode(&bytes), Some(inventory));
         for bit in 0..bytes.len() * 8 {

@@ -19,6 +19,7 @@ pub(crate) mod fuzzing;
 mod head;
 mod index;
 mod inventory;
+mod lending;
 pub mod log_state;
 mod move_forward;
 mod options;
@@ -29,10 +30,12 @@ mod retire;
 mod scrub;
 mod shared;
 mod slots;
+mod spares;
 mod types;
 
 #[doc(hidden)]
 pub use batch::find_batches;
+pub(crate) use lending::{BodyLocation, LoggedEntry};
 pub use options::WalOptions;
 pub use scrub::LogScrub;
 pub use types::{
@@ -226,12 +229,15 @@ impl Wal {
         let result = {
             let mut slots = self.slots.lock();
             self.shared.lock().check_alive()?;
-            if !slots.wants_more() {
+            if slots.wants_more() {
+                let result = slots.create_step();
+                self.shared.lock().files.clone_from(&slots.files);
+                result.map(|_| slots.wants_more())
+            } else if let Some(slot) = slots.spares.next_to_fill(self.stats().batches) {
+                slots.spares.fill_step(slot).map(|()| true)
+            } else {
                 return Ok(false);
             }
-            let result = slots.create_step();
-            self.shared.lock().files.clone_from(&slots.files);
-            result.map(|_| slots.wants_more())
         };
         let mut committer = self.committer.lock();
         let space_left = self.space_left(&committer, &self.slots.lock());

@@ -63,6 +63,8 @@ pub(super) struct Shared {
     pub(super) files: Files,
     /// The incarnation that each slot is used under.
     pub(super) incarnations: Vec<u64>,
+    /// The incarnation of the first segment that this process has written.
+    pub(super) first_incarnation: u64,
     /// Space for further entries, as far as is known, bytes.
     pub(super) free_bytes: u64,
     pub(super) failure: Option<Error>,
@@ -90,6 +92,7 @@ impl Shared {
             unwritten_committed: BTreeMap::new(),
             files: Vec::new(),
             incarnations: Vec::new(),
+            first_incarnation: 0,
             free_bytes: u64::MAX,
             failure: None,
             pressure: None,

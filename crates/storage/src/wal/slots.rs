@@ -8,6 +8,7 @@
 use super::batch::{BatchBuilder, BatchKind};
 use super::inventory::{Inventory, SlotUse};
 use super::options::{SEGMENTS_MIN, WalOptions};
+use super::spares::Spares;
 use crate::disk::{Disk, DiskFile};
 use crate::error::Error;
 use crate::fail_point::{FailPoint, WriteKind, WriteStep};
@@ -50,6 +51,7 @@ pub(crate) struct Slots {
     inventory: Inventory,
     pub(crate) files: Files,
     pub(crate) free: VecDeque<u32>,
+    pub(super) spares: Spares,
     unfinished: Option<UnfinishedSegment>,
     step_bytes: u64,
     is_sparse: bool,
@@ -70,6 +72,7 @@ impl Slots {
         options: &WalOptions,
     ) -> Self {
         Self {
+            spares: Spares::new(Arc::clone(&disk), dir, options),
             disk,
             dir: dir.to_path_buf(),
             inventory,
@@ -188,6 +191,32 @@ impl Slots {
         Ok(())
     }
 
+    /// Takes the next free slot, with a file that may be written over.
+    pub(crate) fn take_free(&mut self) -> Result<u32, Error> {
+        for place in 0..self.free.len() {
+            let slot = self.free[place];
+            match self.spares.replace_if_lent(slot) {
+                Ok(None) => {}
+                Ok(file) => self.files[slot as usize] = file,
+                // Its spare is gone, as after a power cut that brought back a name which was being removed.
+                Err(Error::DiskFull { .. }) => continue,
+                Err(error) => return Err(error),
+            }
+            self.free.remove(place);
+            return Ok(slot);
+        }
+        Err(Error::DiskFull { path: self.dir.clone() })
+    }
+
+    /// Keeps releases out of this log that know nothing of lent segments.
+    pub(super) fn note_lending(&mut self) -> Result<(), Error> {
+        if !self.inventory.has_lent {
+            Inventory { has_lent: true, ..self.inventory.clone() }.save(&*self.disk, &self.dir)?;
+            self.inventory.has_lent = true;
+        }
+        Ok(())
+    }
+
     /// Saves the inventory. Recovery calls it after it has adopted files.
     pub(crate) fn save_inventory(&self) -> Result<(), Error> {
         self.inventory.save(&*self.disk, &self.dir)
@@ -211,6 +240,7 @@ impl Slots {
         for slot in slots {
             self.files[*slot as usize] = None;
             self.free.retain(|free| free != slot);
+            self.spares.remove(*slot)?;
             let from = self.dir.join(slot_name(*slot));
             match self.disk.rename(&from, &self.dir.join(quarantined_name(*slot))) {
                 Ok(()) => {}

@@ -58,7 +58,8 @@ pub(super) fn command(words: &[&str]) -> Result<ExitCode, String> {
     let only = options.value("--only")?;
     let json = options.flag("--json");
     options.end()?;
-    let all = Canary::ALL.into_iter().filter(|canary| !canary.needs_real_processes()).collect();
+    let is_simulated = |canary: &Canary| !canary.needs_real_processes() && !canary.needs_crash_at_each_step();
+    let all = Canary::ALL.into_iter().filter(is_simulated).collect();
     let canaries = only.map_or(Ok(all), |name| find(name).map(|canary| vec![canary]))?;
     let program = canary_build::build()?;
     let runner = CanaryRunner { program: &program, transport, from, seeds_max, jobs, bar: bar() };

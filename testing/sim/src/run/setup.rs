@@ -103,6 +103,8 @@ pub(super) fn of_mix(seed: u64, mix: &Mix, nodes: Option<u64>, pace: &Timing) ->
     }
     if mix.has(Feature::SmallDisks) {
         setup.disk_free_bytes = DISK_FREE_BYTES;
+        // These disks are sized for their messages, not for segments that are nearly all garbage.
+        setup.value_log.adopts_every_segment = false;
     }
     setup
 }
@@ -125,5 +127,6 @@ fn value_log_limits(seed: u64) -> ValueLogLimits {
     ValueLogLimits {
         value_bytes_min: random.within(64..512) as usize,
         file_bytes_max: random.within(4 * 1024..24 * 1024),
+        adopts_every_segment: true,
     }
 }

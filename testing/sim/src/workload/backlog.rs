@@ -12,6 +12,9 @@ const BODY_BYTES: usize = 4_200;
 const PAGES: usize = 4;
 /// Each later message ends the index, and another is made before the next one.
 const PAUSE: Duration = Duration::from_millis(2_000);
+/// The first later messages are large enough to have their segments adopted while faults strike.
+const LATER_BYTES: usize = 2_100;
+const LARGE_LATER_MESSAGES: usize = 32;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// Creates and fills the topic. Tries until it succeeds.
@@ -28,9 +31,11 @@ pub(super) async fn prepare(client: &Client) {
 /// Runs until the faults end.
 pub(super) async fn grow(client: Client, shared: SharedState) {
     tokio::time::sleep(PAUSE).await;
+    let mut large = std::iter::repeat_n("y".repeat(LATER_BYTES), LARGE_LATER_MESSAGES);
     while matches!(shared.phase(), Phase::Prepare | Phase::Work) {
+        let body = large.next().unwrap_or_else(|| "later".to_owned());
         // The rules compare replicas, so the outcome does not matter.
-        let _ = client.send(TOPIC, vec!["later".to_owned()]).await;
+        let _ = client.send(TOPIC, vec![body]).await;
         tokio::time::sleep(PAUSE).await;
     }
 }

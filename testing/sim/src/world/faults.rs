@@ -190,6 +190,8 @@ impl FaultTarget for World {
     }
 
     fn flip_bits(&mut self, node: u64, random: &mut Random) -> String {
+        // The damaged segment may be a file of the value log, too.
+        self.damaged_value_logs.insert(node);
         let machine = &self.nodes[node as usize - 1];
         let mut done = Vec::new();
         if random.chance(30) {
@@ -224,6 +226,8 @@ impl FaultTarget for World {
     }
 
     fn damage_log_end(&mut self, node: u64, random: &mut Random) -> String {
+        // The damaged segment may be a file of the value log, too.
+        self.damaged_value_logs.insert(node);
         let machine = &self.nodes[node as usize - 1];
         let mut newest = None;
         for name in machine.disk.list(Path::new(WAL)).unwrap_or_default() {

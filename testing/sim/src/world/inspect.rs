@@ -96,6 +96,7 @@ impl World {
     pub fn value_log_counts(&self) -> BTreeMap<String, u64> {
         let all = || self.nodes.iter().map(|machine| machine.store.counts());
         BTreeMap::from([
+            ("segments adopted".to_owned(), all().map(|counts| counts.segments_adopted).sum()),
             ("starts from indexes".to_owned(), self.indexed_starts),
             ("value files created".to_owned(), all().map(|counts| counts.files_created).sum()),
             ("value files removed".to_owned(), all().map(|counts| counts.files_removed).sum()),

@@ -23,7 +23,7 @@ fn seeds_are_sound_and_the_same_seed_gives_the_same_trace() {
             ["sweep", "--transport", transport, "--seeds", "2", "--jobs", "2", "--check-determinism", "1"];
         let (code, text) = sim(&sweep);
         assert_eq!(code, Some(0), "{text}");
-        for what in ["value files created", "value files removed", "values swept"] {
+        for what in ["value files created", "value files removed", "values swept", "segments adopted"] {
             let count = text.lines().find_map(|line| line.strip_prefix(what)).unwrap();
             assert_ne!(count.trim(), "0", "the seeds do not reach the value log: {text}");
         }

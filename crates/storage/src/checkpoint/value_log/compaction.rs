@@ -7,6 +7,8 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
+use phalanx_canary::Canary;
+
 use super::files::{FileUsage, ValueFiles, file_path};
 use super::pointer::ValuePointer;
 use super::{ValueLogEngine, WriteState};
@@ -38,7 +40,7 @@ pub(super) struct Sweep {
 impl Sweep {
     /// A sweep if there is too much garbage. It then frees at least half as much as it writes.
     fn plan(files: &ValueFiles, file_bytes: u64, has_space_for: impl Fn(u64) -> bool) -> Option<Self> {
-        let garbage = |usage: FileUsage| usage.bytes.saturating_sub(usage.live_bytes);
+        let garbage = |usage: FileUsage| usage.bytes.saturating_sub(usage.live_bytes + usage.unclaimed_bytes);
         let movable = || files.closed().filter(|(_, usage)| !usage.is_stuck);
         let garbage_bytes: u64 = movable().map(|(_, usage)| garbage(usage)).sum();
         let allowed = |live_bytes| live_bytes / LIVE_BYTES_PER_GARBAGE_BYTE;
@@ -64,9 +66,13 @@ impl ValueLogEngine {
     /// Removes some files without live values. Returns whether there were any.
     pub(super) fn remove_dead_files(&self) -> Result<bool, Error> {
         let dead: Vec<u64> = {
-            let writes = self.writes.lock();
-            let dead = writes.files.closed().filter(|(_, usage)| usage.live_bytes == 0);
-            dead.map(|(number, _)| number).take(STEP_FILES).collect()
+            let WriteState { files, adoptions, .. } = &mut *self.writes.lock();
+            let dead = files.closed().filter(|(_, usage)| usage.live_bytes == 0);
+            let dead: Vec<u64> = dead.map(|(number, _)| number).take(STEP_FILES).collect();
+            if !Canary::RemovedFileAdopted.is_planted() {
+                dead.iter().for_each(|number| adoptions.close(*number, files));
+            }
+            dead
         };
         if dead.is_empty() {
             return Ok(false);
@@ -77,6 +83,7 @@ impl ValueLogEngine {
         drop(self.reads.write());
         for number in dead {
             self.disk.remove(&file_path(&self.dir, number))?;
+            self.has_removed_files.store(true, Ordering::Relaxed);
             let files = &mut self.writes.lock().files;
             files.forget(number);
             self.log_bytes.store(files.bytes(), Ordering::Relaxed);
@@ -88,9 +95,12 @@ impl ValueLogEngine {
     pub(super) fn sweep_step(&self) -> Result<bool, Error> {
         let Some(file_bytes) = self.file_bytes_max() else { return Ok(false) };
         let mut writes = self.writes.lock();
+        self.close_adoptions(&mut writes);
         let has_space_for = |bytes| self.disk.has_space_for(bytes);
         let sweep = writes.sweep.take().or_else(|| Sweep::plan(&writes.files, file_bytes, has_space_for));
         let Some(mut sweep) = sweep else { return Ok(false) };
+        let WriteState { files, adoptions, .. } = &mut *writes;
+        sweep.sparse_files.iter().for_each(|number| adoptions.close(*number, files));
         if self.move_values(&mut writes, &mut sweep)? {
             writes.sweep = Some(sweep);
         } else {
@@ -139,7 +149,7 @@ impl ValueLogEngine {
                 && sweep.sparse_files.contains(&pointer.file)
             {
                 bytes += pointer.bytes as usize;
-                match reader.read(pointer) {
+                match reader.resolve(key, stored.clone()) {
                     Ok(value) if value.starts_with(&pointer.start) => {
                         moved.push((key.clone(), Some(value.into())))
                     }

@@ -23,6 +23,10 @@ pub(super) trait ValueDisk: Send + Sync {
     fn list(&self, dir: &Path) -> Result<Vec<(String, u64)>, Error>;
     /// Creates an empty file, and its directory if need be. Their names are durable on return.
     fn create(&self, path: &Path) -> Result<Box<dyn AppendFile>, Error>;
+    /// Gives a segment of the log a second name, and creates its directory if need be.
+    fn link(&self, segment: &Path, path: &Path) -> Result<(), Error>;
+    /// Makes the name of `dir` and the names in it durable.
+    fn sync_names(&self, dir: &Path) -> Result<(), Error>;
     /// Opens a file for reading.
     fn open(&self, path: &Path) -> io::Result<Box<dyn ReadFile>>;
     /// Removes a file, unless it is gone already.
@@ -98,14 +102,26 @@ impl ValueDisk for RealValueDisk {
             open_waiting(path, File::create)
         });
         let file = created.map_err(|error| Error::io("create", path, error))?;
-        sync_path(dir)?;
-        sync_path(dir.parent().unwrap_or(Path::new(".")))?;
+        self.sync_names(dir)?;
         Ok(Box::new(RealAppendFile {
             path: path.to_owned(),
             file,
             direct: DirectWriter::open(path),
             reserve: Arc::clone(&self.reserve),
         }))
+    }
+
+    fn link(&self, segment: &Path, path: &Path) -> Result<(), Error> {
+        fs::create_dir_all(path.parent().unwrap_or(Path::new(".")))
+            .and_then(|()| fs::hard_link(segment, path))
+            .map_err(|error| Error::io("link", path, error))
+    }
+
+    fn sync_names(&self, dir: &Path) -> Result<(), Error> {
+        // A directory that was set aside is no failed sync, which would end the process.
+        fs::metadata(dir).map_err(|error| Error::io("stat", dir, error))?;
+        sync_path(dir)?;
+        sync_path(dir.parent().unwrap_or(Path::new(".")))
     }
 
     fn open(&self, path: &Path) -> io::Result<Box<dyn ReadFile>> {

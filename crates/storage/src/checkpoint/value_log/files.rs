@@ -10,6 +10,7 @@ use super::disk::{AppendFile, BLOCK_BYTES, ValueDisk};
 use super::pointer::ValuePointer;
 use crate::Error;
 use crate::checkpoint::split_value::SplitValue;
+use crate::wal::{BodyLocation, LoggedEntry, Wal};
 
 const EXTENSION: &str = ".values";
 /// The newest file is closed early if none of it is needed and it has this share of a whole one.
@@ -24,6 +25,8 @@ pub(super) struct FileUsage {
     pub(super) bytes: u64,
     /// Of the values that the tree points to.
     pub(super) live_bytes: u64,
+    /// What later checkpoints may still point to, in an adopted segment. It is no garbage yet.
+    pub(super) unclaimed_bytes: u64,
     /// A sweep could not empty it, because it is damaged.
     pub(super) is_stuck: bool,
 }
@@ -69,6 +72,45 @@ impl ValueFiles {
         appended
     }
 
+    /// Makes the segment of an entry a file of the value log, durably. `None`: its bodies must be copied.
+    pub(super) fn adopt(
+        &mut self,
+        wal: &Wal,
+        entry: LoggedEntry,
+        location: BodyLocation,
+    ) -> Result<Option<u64>, Error> {
+        if !wal.has_space_to_lend() {
+            return Ok(None);
+        }
+        let number = self.next_number;
+        let lent = wal.lend(entry, location, |segment| {
+            // If a later step fails, the file is removed like any other without values.
+            let bytes = wal.segment_bytes();
+            self.usage.insert(number, FileUsage { bytes, unclaimed_bytes: bytes, ..FileUsage::default() });
+            self.next_number = number.saturating_add(1);
+            self.disk.link(segment, &file_path(&self.dir, number))
+        });
+        // Not within the loan, for which the log's committer may be waiting.
+        let synced = lent.and_then(|is_lent| {
+            if is_lent && !Canary::LinkNotSynced.is_planted() {
+                self.disk.sync_names(&self.dir)?;
+            }
+            Ok(is_lent.then_some(number))
+        });
+        synced.or_else(|error| {
+            if let Error::SyncFailed { why } = &error {
+                self.sync_failure = Some(why.clone());
+                return Err(error);
+            }
+            tracing::debug!(%error, "a segment of the log cannot be adopted, so its bodies are copied");
+            Ok(None)
+        })
+    }
+
+    pub(super) fn stop_growing(&mut self, number: u64) {
+        self.usage.entry(number).and_modify(|usage| usage.unclaimed_bytes = 0);
+    }
+
     pub(super) fn check_syncs(&self) -> Result<(), Error> {
         self.sync_failure.clone().map_or(Ok(()), |why| Err(Error::SyncFailed { why }))
     }
@@ -106,6 +148,7 @@ impl ValueFiles {
     pub(super) fn add_live(&mut self, pointer: ValuePointer) {
         let usage = self.usage.entry(pointer.file).or_default();
         usage.live_bytes += u64::from(pointer.bytes);
+        usage.unclaimed_bytes = usage.unclaimed_bytes.saturating_sub(pointer.bytes.into());
         usage.bytes = usage.bytes.max(pointer.offset.saturating_add(pointer.bytes.into()));
         self.next_number = self.next_number.max(pointer.file.saturating_add(1));
     }

@@ -1,13 +1,14 @@
 //! Keeps large values out of the engine's tree, in files that are only appended to (docs/adr/0042).
 //!
 //! ```text
-//! <dir>/values/00000001.values        values as they were given, one after the other
+//! <dir>/values/00000001.values        values as they were given, one after the other; or a segment of the log
 //! <dir>/store-00000001/...            the tree: small values, and a pointer for each large one
 //! ```
 //! Invariants: a value is durable before its pointer is written, because an engine may flush at any time; a
 //! file is removed only when the durable tree has no pointer into it. What is live is stored nowhere, but
 //! counted from the tree by each process.
 
+mod adoption;
 mod compaction;
 mod counting;
 mod disk;
@@ -21,12 +22,13 @@ pub use sim::{SimStore, ValueLogCounts};
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
+use self::adoption::Adoptions;
 use self::compaction::Sweep;
 use self::counting::UncountedKeys;
 use self::disk::{RealValueDisk, ValueDisk};
@@ -40,6 +42,7 @@ use super::rows::Batch;
 use super::split_value::{SplitBatch, SplitValue, map_values};
 use super::store_maintenance::quarantine;
 use crate::fail_point::FailPoint;
+use crate::wal::Wal;
 use crate::{Error, keyspace};
 
 /// The size at which a node closes a file of the value log, bytes.
@@ -64,6 +67,8 @@ pub struct ValueLogLimits {
     pub value_bytes_min: usize,
     /// Caps the size that [`Engine::enable_value_log`] is given, bytes.
     pub file_bytes_max: u64,
+    /// Segments of the log are adopted even if they have few large bodies.
+    pub adopts_every_segment: bool,
 }
 
 pub(super) struct ValueLogEngine {
@@ -79,6 +84,12 @@ pub(super) struct ValueLogEngine {
     is_cold: OnceLock<fn(&[u8]) -> bool>,
     /// See [`StoreCondition::damaged_values`].
     damaged_values: AtomicU64,
+    /// See [`Engine::adopt_segments_of`]. The store must not keep the log's directory locked.
+    wal: OnceLock<Weak<Wal>>,
+    /// See [`Engine::adopted_bytes`].
+    adopted_bytes: AtomicU64,
+    /// The log may keep spares for files that are gone.
+    has_removed_files: AtomicBool,
     writes: Mutex<WriteState>,
     /// Shared from finding a pointer until its value is read.
     reads: RwLock<()>,
@@ -86,6 +97,7 @@ pub(super) struct ValueLogEngine {
 
 struct WriteState {
     files: ValueFiles,
+    adoptions: Adoptions,
     /// Keys, small values and pointers.
     tree_bytes: u64,
     /// Neither `files` nor `tree_bytes` has these yet.
@@ -108,7 +120,11 @@ impl ValueLogEngine {
         }
         let tree = RewritingEngine::open(dir, rewrite_bytes_min, open)?;
         let disk = RealValueDisk { reserve: Arc::clone(tree.reserve()) };
-        let limits = ValueLogLimits { value_bytes_min: VALUE_BYTES_MIN, file_bytes_max: u64::MAX };
+        let limits = ValueLogLimits {
+            value_bytes_min: VALUE_BYTES_MIN,
+            file_bytes_max: u64::MAX,
+            adopts_every_segment: false,
+        };
         Self::over(Arc::new(tree), Arc::new(disk), values, limits)
     }
 
@@ -121,6 +137,7 @@ impl ValueLogEngine {
     ) -> Result<Self, Error> {
         let mut writes = WriteState {
             files: ValueFiles::list(&dir, Arc::clone(&disk))?,
+            adoptions: Adoptions::default(),
             tree_bytes: 0,
             uncounted: UncountedKeys::default(),
             stored_next_file: None,
@@ -136,6 +153,9 @@ impl ValueLogEngine {
             file_bytes_max: AtomicU64::new(0),
             log_bytes: AtomicU64::new(writes.files.bytes()),
             is_cold: OnceLock::new(),
+            wal: OnceLock::new(),
+            adopted_bytes: AtomicU64::new(0),
+            has_removed_files: AtomicBool::new(false),
             writes: Mutex::new(writes),
             damaged_values: AtomicU64::new(0),
             reads: RwLock::new(()),
@@ -157,7 +177,7 @@ impl ValueLogEngine {
     }
 
     fn write_locked(&self, writes: &mut WriteState, batch: SplitBatch) -> Result<(), Error> {
-        let WriteState { files, uncounted, .. } = writes;
+        let WriteState { files, adoptions, uncounted, .. } = writes;
         files.check_syncs()?;
         let sizes = batch.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, SplitValue::len));
         let batch_bytes = sizes.sum::<usize>() as u64;
@@ -184,7 +204,7 @@ impl ValueLogEngine {
         if self.file_bytes_max().is_some() && !for_log.is_empty() {
             // Space that the values take is lost if the tree then finds none, and acknowledgements need it.
             if self.disk.has_space_for(TREE_HEADROOM_BYTES + 2 * batch_bytes) {
-                append_values(files, for_log)?;
+                self.store_values(files, adoptions, for_log)?;
                 self.log_bytes.store(files.bytes(), Ordering::Relaxed);
             } else if for_log.iter().any(|(_, value)| self.limits.is_large(value.len())) {
                 return Err(Error::DiskFull { path: self.dir.clone() });
@@ -308,6 +328,14 @@ impl Engine for ValueLogEngine {
         self.file_bytes_max.store(file_bytes.min(self.limits.file_bytes_max), Ordering::Relaxed);
     }
 
+    fn adopt_segments_of(&self, wal: &Arc<Wal>) {
+        self.wal.get_or_init(|| Arc::downgrade(wal));
+    }
+
+    fn adopted_bytes(&self) -> u64 {
+        self.adopted_bytes.load(Ordering::Relaxed)
+    }
+
     fn set_cold_rows(&self, is_cold: fn(&[u8]) -> bool) {
         self.is_cold.get_or_init(|| is_cold);
     }
@@ -345,6 +373,7 @@ impl Engine for ValueLogEngine {
         let _no_reads = self.reads.write();
         let path = self.tree.set_aside()?;
         writes.files.forget_all();
+        writes.adoptions = Adoptions::default();
         writes.tree_bytes = 0;
         writes.uncounted = UncountedKeys::default();
         writes.stored_next_file = None;
@@ -362,6 +391,7 @@ impl Engine for ValueLogEngine {
     }
 
     fn rewrite_step(&self, live_bytes: u64) -> Result<bool, Error> {
+        self.end_loans()?;
         if self.count_step()? || self.remove_dead_files()? || self.sweep_step()? || self.move_out_of_tree()? {
             return Ok(true);
         }

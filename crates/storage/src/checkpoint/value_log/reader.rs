@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::disk::{ReadFile, ValueDisk};
 use super::files::file_path;
-use super::pointer::ValuePointer;
+use super::pointer::{ValuePointer, inline_parts};
 use crate::Error;
 
 /// For one call. It keeps only the last file open: a large store has more files than a process may open.
@@ -24,13 +24,16 @@ impl<'a> ValueReader<'a> {
 
     /// The value of a pair of the tree.
     pub(super) fn resolve(&mut self, key: &[u8], stored: Bytes) -> Result<Bytes, Error> {
-        ValuePointer::decode(key, &stored).map_or(Ok(stored), |pointer| self.read(pointer))
+        match ValuePointer::decode(key, &stored) {
+            Some(pointer) => self.read(pointer, &stored),
+            None => Ok(stored),
+        }
     }
 
     /// A value that is missing, or that the disk cannot read, reads as empty, which fails the checks of its
     /// row. So only that row counts as damaged, and it can still be found, replaced and deleted.
-    pub(super) fn read(&mut self, pointer: ValuePointer) -> Result<Bytes, Error> {
-        self.read_exact(pointer).or_else(|error| {
+    fn read(&mut self, pointer: ValuePointer, stored: &[u8]) -> Result<Bytes, Error> {
+        self.read_exact(pointer, stored).or_else(|error| {
             let path = file_path(self.dir, pointer.file);
             if !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::UnexpectedEof)
                 && !phalanx_os::system().is_unreadable(&error)
@@ -42,13 +45,17 @@ impl<'a> ValueReader<'a> {
         })
     }
 
-    fn read_exact(&mut self, pointer: ValuePointer) -> io::Result<Bytes> {
+    fn read_exact(&mut self, pointer: ValuePointer, stored: &[u8]) -> io::Result<Bytes> {
         let file = match self.open.take() {
             Some((number, file)) if number == pointer.file => file,
             _ => self.disk.open(&file_path(self.dir, pointer.file))?,
         };
-        let mut value = vec![0; pointer.bytes as usize];
-        self.open.insert((pointer.file, file)).1.fill(&mut value, pointer.offset)?;
+        let (head, tail) = inline_parts(stored);
+        let range = head.len()..head.len() + pointer.bytes as usize;
+        let mut value = vec![0; range.end + tail.len()];
+        value[..range.start].copy_from_slice(head);
+        value[range.end..].copy_from_slice(tail);
+        self.open.insert((pointer.file, file)).1.fill(&mut value[range], pointer.offset)?;
         Ok(value.into())
     }
 }

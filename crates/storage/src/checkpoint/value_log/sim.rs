@@ -8,11 +8,12 @@ use parking_lot::Mutex;
 
 use super::disk::{AppendFile, ReadFile, ValueDisk};
 use super::files::file_path;
-use super::pointer::ValuePointer;
+use super::pointer::{ValuePointer, inline_parts};
 use super::reader::ValueReader;
 use super::{ValueLogEngine, ValueLogLimits};
 use crate::Error;
 use crate::checkpoint::engine::Engine;
+use crate::checkpoint::frame;
 use crate::checkpoint::memory::MemoryEngine;
 use crate::checkpoint::store_maintenance::for_each_head;
 use crate::disk::{Disk as _, DiskFile, SimDisk};
@@ -31,6 +32,8 @@ pub struct SimStore {
 pub struct ValueLogCounts {
     /// Files that were created.
     pub files_created: u64,
+    /// Segments of the log that were adopted.
+    pub segments_adopted: u64,
     /// Files that were removed.
     pub files_removed: u64,
     /// Values that a sweep has moved to another file.
@@ -76,20 +79,23 @@ impl SimStore {
         *self.disk.counts.lock()
     }
 
-    /// Describes a value that the tree points to, and that is missing or does not begin as its pointer says.
+    /// Describes a value that the tree points to, and that is missing or is not what its pointer says.
     ///
     /// # Errors
     /// When the machine has no power.
     pub fn find_lost_value(&self) -> Result<Option<String>, Error> {
-        let mut pointers = Vec::new();
+        let mut reader = ValueReader::new(&*self.disk, &self.dir);
+        let mut lost = None;
         for_each_head(&*self.tree, ALL_KEYS.0, ALL_KEYS.1, |key, head| {
-            pointers.extend(ValuePointer::decode(key, &head.start));
+            let Some(pointer) = ValuePointer::decode(key, &head.start) else { return Ok(()) };
+            let value = reader.resolve(key, head.start.clone()).unwrap_or_default();
+            // The start of an adopted value comes from the pointer itself, and proves nothing.
+            let is_adopted = !inline_parts(&head.start).0.is_empty();
+            if !value.starts_with(&pointer.start) || is_adopted && frame::decode(key, &value).is_err() {
+                lost.get_or_insert(pointer);
+            }
             Ok(())
         })?;
-        let mut reader = ValueReader::new(&*self.disk, &self.dir);
-        let lost = pointers
-            .into_iter()
-            .find(|pointer| !reader.read(*pointer).is_ok_and(|value| value.starts_with(&pointer.start)));
         Ok(lost.map(|lost| format!("{} at {}", file_path(&self.dir, lost.file).display(), lost.offset)))
     }
 }
@@ -116,6 +122,14 @@ impl ValueDisk for SimValueDisk {
         self.disk.sync_dir(path.parent().unwrap_or(Path::new(".")))?;
         self.counts.lock().files_created += 1;
         Ok(Box::new(file))
+    }
+
+    fn link(&self, segment: &Path, path: &Path) -> Result<(), Error> {
+        self.disk.link(segment, path).inspect(|()| self.counts.lock().segments_adopted += 1)
+    }
+
+    fn sync_names(&self, dir: &Path) -> Result<(), Error> {
+        self.disk.sync_dir(dir)
     }
 
     fn open(&self, path: &Path) -> io::Result<Box<dyn ReadFile>> {

@@ -15,6 +15,8 @@ pub(super) struct Faults {
     pub(super) fail_sync_in: Option<u64>,
     /// Syncs succeed without doing anything.
     pub(super) lies: bool,
+    /// The file system has no hard links.
+    pub(super) refuses_links: bool,
     /// Bytes by which files may still grow.
     pub(super) free_bytes: Option<u64>,
     /// The fail point at which the process ends, and how often it is passed before.
@@ -30,6 +32,7 @@ impl Faults {
             is_power_off: false,
             fail_sync_in: None,
             lies: false,
+            refuses_links: false,
             free_bytes: None,
             fail_point: None,
         }

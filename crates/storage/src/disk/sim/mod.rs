@@ -120,6 +120,25 @@ impl SimDisk {
         self.state.lock().faults.lies = true;
     }
 
+    /// From now on, no file gets a second name.
+    pub fn refuse_links(&self) {
+        self.state.lock().faults.refuses_links = true;
+    }
+
+    /// Gives a file a second name.
+    pub(crate) fn link(&self, from: &Path, to: &Path) -> Result<(), Error> {
+        let mut state = self.state.lock();
+        if state.begin_operation(to)? {
+            return Err(power_off(to));
+        }
+        if state.faults.refuses_links {
+            return Err(Error::io("link", to, std::io::ErrorKind::Unsupported.into()));
+        }
+        let id = state.names.get(from).ok_or_else(|| missing("link", from))?;
+        state.names.create(to, id);
+        Ok(())
+    }
+
     /// Removes planted faults that have not happened yet, and any limit on space. What was lost stays lost.
     pub fn heal(&self) {
         let faults = &mut self.state.lock().faults;
@@ -300,6 +319,11 @@ impl Disk for SimDisk {
         }
     }
 
+    fn link_count(&self, path: &Path) -> Result<u64, Error> {
+        let state = self.state.lock();
+        if state.faults.is_power_off { Err(power_off(path)) } else { Ok(state.names.link_count(path)) }
+    }
+
     fn sync_dir(&self, dir: &Path) -> Result<(), Error> {
         let mut state = self.state.lock();
         if state.begin_operation(dir)? {
@@ -409,6 +433,10 @@ impl DiskFile for SimFile {
 
     fn len(&self) -> Result<u64, Error> {
         self.with_open_file(|file, _| Ok(file.cache.len() as u64))
+    }
+
+    fn allocate(&self, bytes: u64) -> Result<bool, Error> {
+        self.set_len(bytes).map(|()| true)
     }
 
     fn set_len(&self, bytes: u64) -> Result<(), Error> {

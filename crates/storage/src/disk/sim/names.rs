@@ -56,6 +56,11 @@ impl Names {
             || self.unsynced.iter().any(|c| matches!(c, Change::Create { file: f, .. } if *f == file))
     }
 
+    pub(super) fn link_count(&self, path: &Path) -> u64 {
+        let file = self.get(path);
+        self.visible.values().filter(|other| Some(**other) == file).count() as u64
+    }
+
     pub(super) fn list(&self, dir: &Path) -> Vec<String> {
         let inside = self.visible.keys().filter(|p| p.parent() == Some(dir));
         inside.filter_map(|p| p.file_name()).map(|n| n.to_string_lossy().into_owned()).collect()

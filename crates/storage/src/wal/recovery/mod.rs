@@ -20,8 +20,10 @@ use super::log_state::LogState;
 use super::options::WalOptions;
 use super::shared::Shared;
 use super::slots::{Files, Slots, quarantined_name, slot_name, slot_of};
+use super::spares::slot_of_spare;
 use crate::disk::{Disk, DiskFile, DiskLock};
 use crate::error::Error;
+use phalanx_canary::Canary;
 use replay::Replayed;
 use scan::{Head, SegmentProbe};
 use std::cmp::Reverse;
@@ -47,6 +49,10 @@ pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path, mut options: WalOptions) -> 
     options.check()?;
     disk.create_dir_all(dir)?;
     let lock = disk.lock(&dir.join(LOCK_NAME))?;
+    // A killed process may have renamed a spare. A power cut must not undo that once the file has entries.
+    if !Canary::StartTrustsNames.is_planted() {
+        disk.sync_dir(dir)?;
+    }
     let found = scan_directory(&*disk, dir, &options)?;
     if found.inventory.segment_bytes != options.segment_bytes {
         let (asked, kept) = (options.segment_bytes, found.inventory.segment_bytes);
@@ -95,7 +101,8 @@ fn scan_directory(disk: &dyn Disk, dir: &Path, options: &WalOptions) -> Result<L
                 bytes = file.len()?.max(bytes);
             }
             let segment_bytes = if bytes == 0 { options.segment_bytes } else { bytes };
-            Inventory { segment_bytes, slots: Vec::new() }
+            let has_lent = names.iter().any(|name| slot_of_spare(name).is_some());
+            Inventory { segment_bytes, slots: Vec::new(), has_lent }
         }
     };
     // A file that the inventory does not name was created but never used. Without an inventory, every file is
@@ -221,10 +228,11 @@ fn start(
     let protected = found.protected();
     let unused = |slot: &u32| !protected.contains(slot) && !evidence.contains(slot);
     slots.free = found.files.keys().copied().filter(unused).collect();
+    slots.spares.find()?;
     if slots.free.is_empty() {
         slots.create_now()?;
     }
-    let slot = slots.free.pop_front().expect("one was made");
+    let slot = slots.take_free()?;
 
     let moved = tail_copy::take_tail(&mut log_state, &groups, tail.as_ref(), options.segment_bytes);
     let file = slots.files[slot as usize].clone().expect("a free slot has a file");
@@ -232,6 +240,7 @@ fn start(
     tail_copy::write_head(&mut committer, slot, &moved, tail.as_ref(), &mut groups);
     let mut shared = Shared::new(groups, committer.log_state.node_quarantine.as_ref());
     shared.files.clone_from(&slots.files);
+    shared.first_incarnation = incarnation;
     shared.incarnations = vec![0; slots.files.len()];
     for segment in &committer.log_state.segments {
         shared.incarnations[segment.slot as usize] = segment.incarnation;

@@ -1,5 +1,7 @@
 //! What a replica's checkpoint promises, tested on every engine.
 
+mod adoption;
+mod adoption_crashes;
 mod copy;
 mod damage;
 mod engine;
