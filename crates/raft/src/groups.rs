@@ -58,6 +58,8 @@ pub struct DiskUsage {
     pub log_bytes: u64,
     /// Entries are refused for lack of space.
     pub log_is_full: bool,
+    /// Bodies that checkpoints have left where the log wrote them, since the start, bytes.
+    pub adopted_bytes: u64,
 }
 
 impl Groups {
@@ -97,7 +99,11 @@ impl Groups {
     #[must_use]
     pub fn disk_usage(&self) -> DiskUsage {
         let wal = &self.context.wal;
-        DiskUsage { log_bytes: wal.stats().used_bytes, log_is_full: wal.is_full() }
+        DiskUsage {
+            log_bytes: wal.stats().used_bytes,
+            log_is_full: wal.is_full(),
+            adopted_bytes: self.context().engine.adopted_bytes(),
+        }
     }
 
     /// The size of all entries that this node has logged since its start, bytes.

@@ -224,6 +224,7 @@ impl MachineStore {
         let (term, index) = crate::types::position(&entry.log_id);
         let decoded = match entry.payload {
             EntryPayload::Normal(body) => {
+                let body = body.wrapped(|bytes| self.inner.checkpoint.origins.track((term, index), bytes));
                 Some(MachineEntry { index, term, batch: body.decode().map_err(io::Error::from)? })
             }
             EntryPayload::Blank => None,

@@ -159,3 +159,5 @@ pub const RESTARTS_LEVEL: u32 = 10;
 pub const EVICTION_BY_ARRIVAL_LEVEL: u32 = 10;
 /// In a fair queue, no message moves up into a taken round when one that was parked before is removed.
 pub const FREE_ROUNDS_LEVEL: u32 = 10;
+/// The value log keeps segments of the log, so that large bodies are written once.
+pub const ADOPTED_SEGMENTS_LEVEL: u32 = 10;

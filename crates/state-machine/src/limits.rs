@@ -344,6 +344,8 @@ pub const RECENT_DIGESTS_MAX: usize = 256;
 
 /// Most payload bytes in one page row; a longer payload has a page of its own.
 pub const PAGE_BYTES_MAX: usize = 8 * 1024;
+/// From this size on, a checkpoint may leave a payload with a page of its own where the log has it, bytes.
+pub const LARGE_PAYLOAD_BYTES_MIN: usize = 2 * 1024;
 /// Most messages of an arriving queue that one step of a live move indexes.
 pub const PREPARED_MESSAGES_MAX: usize = 128 * 1024;
 

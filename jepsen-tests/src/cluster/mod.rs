@@ -165,6 +165,12 @@ impl Cluster {
         Ok(())
     }
 
+    /// The value of a node's counter; `None` if the node does not tell it.
+    pub async fn counter(&mut self, id: u64, name: &str) -> Option<u64> {
+        let address = format!("{}:{}", self.network.listen_host(id), PORTS[2]);
+        ready::counter(&address, name).await
+    }
+
     /// Waits until a node serves.
     ///
     /// # Errors

@@ -115,9 +115,9 @@ fn percent(fault: Fault) -> u32 {
     }
 }
 
-/// All workloads but `mixed`, which only stands for others.
+/// All workloads but `mixed`, which only stands for others, and `bulk`, which needs the log for itself.
 fn workload_names() -> impl Iterator<Item = &'static str> {
-    workload::ALL.iter().map(|row| row.0).filter(|name| *name != "mixed")
+    workload::ALL.iter().map(|row| row.0).filter(|name| !["mixed", "bulk"].contains(name))
 }
 
 fn names() -> Vec<&'static str> {

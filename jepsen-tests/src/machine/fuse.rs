@@ -130,7 +130,7 @@ fn attributes(tree: &FileTree, id: u64) -> Result<FileAttr, Refusal> {
         crtime: now,
         kind: kind(is_directory),
         perm: if is_directory { 0o755 } else { 0o644 },
-        nlink: 1,
+        nlink: tree.link_count(id).max(1),
         uid: 0,
         gid: 0,
         rdev: 0,
@@ -204,6 +204,11 @@ impl Filesystem for Mounted {
     fn mkdir(&self, _: &Request, parent: INodeNo, name: &OsStr, _mode: u32, _umask: u32, reply: ReplyEntry) {
         let made = self.tree.lock().make(parent.0, name, true);
         self.entry(made, reply);
+    }
+
+    fn link(&self, _: &Request, ino: INodeNo, newparent: INodeNo, newname: &OsStr, reply: ReplyEntry) {
+        let linked = self.tree.lock().link(ino.0, newparent.0, newname);
+        self.entry(linked.map(|()| ino.0), reply);
     }
 
     fn unlink(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {

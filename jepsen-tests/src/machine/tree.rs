@@ -150,6 +150,25 @@ impl FileTree {
         Ok(id)
     }
 
+    /// Gives a file another name.
+    ///
+    /// # Errors
+    /// When the name is taken, or there is no such file.
+    pub fn link(&mut self, id: u64, directory: u64, name: &OsStr) -> Result<(), Refusal> {
+        self.inode(id)?;
+        if self.names(directory)?.contains_key(name) {
+            return Err(Refusal::Taken);
+        }
+        self.change(vec![(directory, name.to_owned(), Some(id))]);
+        Ok(())
+    }
+
+    /// How many names of a file programs see.
+    pub fn link_count(&self, id: u64) -> u32 {
+        let directories = self.inodes.values().filter_map(|inode| inode.names.as_ref());
+        directories.flat_map(|(seen, _)| seen.values()).filter(|named| **named == id).count() as u32
+    }
+
     /// Removes a name.
     ///
     /// # Errors
@@ -161,7 +180,9 @@ impl FileTree {
             names if names.is_some() != is_directory => return Err(Refusal::WrongKind),
             _ => {}
         }
-        self.release(id, 0)?;
+        if self.link_count(id) == 1 {
+            self.release(id, 0)?;
+        }
         self.change(vec![(directory, name.to_owned(), None)]);
         Ok(())
     }

@@ -1,5 +1,6 @@
 //! One run: a cluster, clients and faults. In the end everything is healed, emptied, compared and judged.
 
+mod adoption;
 mod cold_copy;
 mod failover;
 mod finish;
@@ -170,6 +171,7 @@ async fn act(settings: &Settings, recorder: &Recorder, watch: &mut dyn Watch) ->
     };
     let mut clients = Clients::new(shared, settings.seed);
     let mut standby = start_work(settings, &mut nemesis, &mut clients).await?;
+    adoption::wait_for_adoption(settings, &mut nemesis.cluster).await?;
     let faults = strike_until_time_is_over(settings, &mut nemesis, watch);
     let result = match &mut standby {
         Some(standby) => standby.cut_off_during(faults).await,
@@ -178,6 +180,7 @@ async fn act(settings: &Settings, recorder: &Recorder, watch: &mut dyn Watch) ->
     result.map_err(|error| format!("a fault could not be caused: {error}"))?;
     watch.tell(settings.time, recorder.counts().0, recorder.counts().1, 0, "healed, draining");
     finish::wait_for_leaders(&mut nemesis, &client).await;
+    adoption::wait_for_adoption(settings, &mut nemesis.cluster).await?;
     stop.send_replace(true);
     clients.join().await?;
     finish::finish(&mut nemesis, &client).await?;

@@ -37,7 +37,7 @@ pub(super) async fn start(clients: &mut Clients, resting_messages: usize) -> Res
         clients.add(queue, move |actor| async move {
             fill(&actor, MOVING_MESSAGES, MOVING_BODY_BYTES).await;
             drop(filling);
-            keep_moving(actor, AUTO_ACK_CLASSES.contains(&class)).await;
+            keep_moving(actor, MOVING_BODY_BYTES, AUTO_ACK_CLASSES.contains(&class)).await;
         })?;
     }
     clients.add(RESTING, move |actor| async move {
@@ -46,6 +46,17 @@ pub(super) async fn start(clients: &mut Clients, resting_messages: usize) -> Res
     })?;
     filled.recv().await;
     Ok(())
+}
+
+/// Keeps 24 MiB moving, which is more than the log holds: it comes back to segments that it has lent.
+pub(super) async fn move_bulk(actor: Actor) {
+    for _ in 0..ARCHIVE_MESSAGES {
+        if actor.must_stop() {
+            return;
+        }
+        send(&actor, RESTING_BODY_BYTES).await;
+    }
+    keep_moving(actor, RESTING_BODY_BYTES, false).await;
 }
 
 async fn fill(actor: &Actor, messages: usize, bytes: usize) {
@@ -61,11 +72,11 @@ async fn send(actor: &Actor, bytes: usize) -> bool {
     actor.calls.send(&actor.client, message, value, Facts::default(), None).await == Kind::Ok
 }
 
-async fn keep_moving(mut actor: Actor, is_auto_ack: bool) {
+async fn keep_moving(mut actor: Actor, bytes: usize, is_auto_ack: bool) {
     let receiver = actor.client.receiver(&actor.calls.queue);
     let receiver = if is_auto_ack { receiver.auto_ack() } else { receiver };
     while !actor.must_stop() {
-        if send(&actor, MOVING_BODY_BYTES).await
+        if send(&actor, bytes).await
             && let Ok(Some(delivery)) = actor.calls.receive(&receiver, WAIT).await
         {
             actor.calls.ack(delivery).await;

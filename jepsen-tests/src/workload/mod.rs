@@ -38,7 +38,7 @@ use client::{AbandonedAttempts, RecordedCalls};
 use queues::{DELIVERIES_MAX, lease};
 
 /// Every workload, and its description.
-pub const ALL: [(&str, &str); 38] = [
+pub const ALL: [(&str, &str); 39] = [
     ("queue", "producers, pipelined and by call; consumers that sometimes nack"),
     ("fifo", "one message at a time, by calls, with receives of an empty queue"),
     ("groups", "ordering groups and a strict queue, with consumers that nack"),
@@ -69,6 +69,7 @@ pub const ALL: [(&str, &str); 38] = [
         "backlogs of large messages that leaders read back from disk: plain, strict, auto-ack, at rest",
     ),
     ("archive", "the same, with 24 MiB at rest"),
+    ("bulk", "a backlog of bodies that are written once; the run fails unless the nodes count such bodies"),
     ("parts", "partitioned queues of 8 parts on 8 shards: plain, with ordering groups, with repeated sends"),
     ("forwarding", "queues that forward to a queue on another shard, with and without a consumer there"),
     ("selectors", "consumers with disjoint selectors, and messages that nobody selects"),
@@ -327,6 +328,7 @@ impl Clients {
             "reads" => client_mix::reads(self),
             "backlog" => backlog::start(self, backlog::RESTING_MESSAGES).await,
             "archive" => backlog::start(self, backlog::ARCHIVE_MESSAGES).await,
+            "bulk" => self.add("bulk", backlog::move_bulk),
             "parts" => parts::start(self, client).await,
             "forwarding" => forwarding::start(self, client).await,
             "selectors" => selectors::start(self),

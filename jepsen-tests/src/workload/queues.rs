@@ -71,6 +71,7 @@ pub fn of(workload: &str) -> Vec<(&'static str, &'static str, QueueSettings)> {
         "dedup" => vec![("dedup", "dedup", lease(8))],
         "pauses" => vec![("pauses", "plain", lease(2))],
         "owned" => vec![("unowned", "plain", lease(8))],
+        "bulk" => vec![("bulk", "plain", lease(8))],
         "reads" => vec![("reads", "plain", lease(8))],
         "backlog" | "archive" => {
             let settings = |class| QueueSettings { strict: class == "strict", ..lease(ONCE_LEASE_S) };

@@ -7,6 +7,7 @@ pub mod move_reader;
 pub mod page_compaction;
 pub mod page_indexer;
 pub mod payload_budget;
+pub mod payload_origins;
 pub mod read_back;
 pub mod reader;
 pub mod replica_maintenance;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver as _;
-use phalanx_state_machine::feature_level::VALUE_LOG_LEVEL;
+use phalanx_state_machine::feature_level::{ADOPTED_SEGMENTS_LEVEL, VALUE_LOG_LEVEL};
 use phalanx_state_machine::machine::Machine;
 use phalanx_storage::checkpoint::VALUE_FILE_BYTES;
 use tokio::time::Instant;
@@ -45,8 +45,12 @@ pub(crate) async fn run(group: Arc<Group>) {
             }
             () = until_next_check(&group, is_done) => {}
         }
-        if group.read(Machine::level) >= VALUE_LOG_LEVEL {
+        let level = group.read(Machine::level);
+        if level >= VALUE_LOG_LEVEL {
             group.context.engine.enable_value_log(VALUE_FILE_BYTES);
+        }
+        if level >= ADOPTED_SEGMENTS_LEVEL {
+            group.context.engine.adopt_segments_of(&group.context.wal);
         }
         let is_pinning = pinned_index(&group).is_some();
         if is_pinning || is_due(&group, last_checkpoint, &mut last_entry) {

@@ -18,6 +18,7 @@ use phalanx_storage::wal::{DurableCallback, Wal};
 
 use crate::blocking;
 use crate::checkpoint::payload_budget::PayloadBudget;
+use crate::checkpoint::payload_origins::PayloadOrigins;
 use crate::context::{Executor, FatalError};
 use crate::snapshot::copies::Copies;
 
@@ -44,6 +45,7 @@ pub(crate) struct CheckpointStore {
     write_lock: Arc<tokio::sync::Mutex<()>>,
     durable: Mutex<DurableCheckpoints>,
     copies: Copies,
+    pub(crate) origins: PayloadOrigins,
     /// The size of the pages that the start has left out, until the scrubber has read them all.
     pub(crate) unread_bytes: AtomicU64,
     /// See [`crate::Group::had_wrong_index`].
@@ -98,6 +100,7 @@ impl CheckpointStore {
             group,
             kind,
             copies: Copies::new(group, kind, rows.clone(), &shared),
+            origins: PayloadOrigins::default(),
             unread_bytes: rows.summarized_bytes().into(),
             had_wrong_index: AtomicBool::new(false),
             rows: Arc::new(rows),
@@ -196,10 +199,12 @@ impl CheckpointStore {
         let rows: Vec<(Bytes, Option<Bytes>)> =
             changes.rows.into_iter().map(|change| (change.key, change.value)).collect();
         let garbage = changes.garbage;
+        let bodies = Arc::new(self.origins.take(self.group, fields.index, changes.large_payloads));
         let mut is_waiting = false;
         loop {
             let (fields, rows, garbage) = (fields.clone(), rows.clone(), garbage.clone());
-            match self.run_job(move |store| store.commit(fields, rows, garbage)).await {
+            let bodies = Arc::clone(&bodies);
+            match self.run_job(move |store| store.commit_logged(fields, rows, garbage, &bodies)).await {
                 Ok(manifest) => {
                     self.record_durable(manifest.fields.clone(), manifest.batch);
                     done();

@@ -42,6 +42,11 @@ impl Body {
         Batch::decode(self.0.slice(1..)).map_err(|error| CodecError::new("batch", error))
     }
 
+    /// The same body under another owner. `wrap` must return the bytes that it is given.
+    pub(crate) fn wrapped(self, wrap: impl FnOnce(Bytes) -> Bytes) -> Self {
+        Self(wrap(self.0))
+    }
+
     /// Stored size, bytes.
     #[must_use]
     #[allow(clippy::len_without_is_empty)] // never empty: there is always the kind

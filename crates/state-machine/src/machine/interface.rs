@@ -41,6 +41,9 @@ pub struct Changes {
     /// Key ranges `start..end` whose rows have no meaning any more. They may be deleted later, in slices:
     /// `load` ignores such rows and reports them again.
     pub garbage: Vec<(Bytes, Bytes)>,
+    /// The keys of new pages that consist of one large payload, each with that payload. It mostly shares the
+    /// memory of the entry that has brought it, which tells where the log has it.
+    pub large_payloads: Vec<(Bytes, Bytes)>,
 }
 
 /// The rows of a checkpoint do not describe a valid machine.

@@ -105,3 +105,20 @@ fn space_that_one_file_gives_back_on_a_full_disk_can_be_allocated_to_another() {
     tree.remove(ROOT, name("f"), false).unwrap();
     assert_eq!(tree.free_bytes, Some(7));
 }
+
+#[test]
+fn a_second_name_needs_a_sync_and_keeps_the_space_of_its_file() {
+    let linked = || {
+        let (mut tree, id) = synced(b"abc");
+        tree.link(id, ROOT, name("g")).unwrap();
+        assert_eq!(tree.link_count(id), 2);
+        tree
+    };
+    assert_eq!(after_cuts(linked, "g"), BTreeSet::from([None, Some(b"abc".to_vec())]));
+    let mut tree = linked();
+    tree.free_bytes = Some(0);
+    for (file, free_bytes) in [("f", 0), ("g", 3)] {
+        tree.remove(ROOT, name(file), false).unwrap();
+        assert_eq!(tree.free_bytes, Some(free_bytes));
+    }
+}

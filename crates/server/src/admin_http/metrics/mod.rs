@@ -115,6 +115,11 @@ fn node(page: &mut MetricsPage, state: &NodeState) {
         .add(&[], state.used_id_memory_bytes());
     page.gauge("phalanx_checkpoint_bytes", "Checkpoint store on disk.")
         .add(&[], state.disk_monitor.checkpoint_bytes());
+    page.counter(
+        "phalanx_checkpoint_adopted_bytes_total",
+        "Large bodies that were not written a second time.",
+    )
+    .add(&[], disk.adopted_bytes);
     page.gauge("phalanx_payload_memory_limit_bytes", "limits.payload_memory_bytes.")
         .add(&[], state.config.limits.payload_memory_bytes);
     page.gauge("phalanx_memory_resident_bytes", "Resident memory of the process.")

@@ -3,8 +3,9 @@
 use bytes::Bytes;
 
 use crate::ids::{Id128, QueueUid};
+use crate::limits::LARGE_PAYLOAD_BYTES_MIN;
 use crate::machine::{Changes, LoadError, RowChange};
-use crate::rows::{Table, queue_row_key};
+use crate::rows::{PageRow, Table, queue_row_key};
 
 /// Collects the changed rows of one queue. Deletions come before writes of the same key.
 pub(in crate::queue) struct RowWriter<'a> {
@@ -31,6 +32,17 @@ impl<'a> RowWriter<'a> {
     /// Writes a row whose id is a number.
     pub(in crate::queue) fn put_numbered(&mut self, table: Table, number: u64, row: &impl prost::Message) {
         self.put(table, &[&number.to_be_bytes()], row);
+    }
+
+    /// Writes a new page.
+    pub(in crate::queue) fn put_page(&mut self, page: &PageRow) {
+        self.put_numbered(Table::Pages, page.first, page);
+        if let [message] = &page.messages[..]
+            && message.payload.len() >= LARGE_PAYLOAD_BYTES_MIN
+            && let Some(row) = self.changes.rows.last()
+        {
+            self.changes.large_payloads.push((row.key.clone(), message.payload.clone()));
+        }
     }
 
     pub(in crate::queue) fn delete_numbered(&mut self, table: Table, number: u64) {

@@ -206,7 +206,7 @@ fn write_pages(
         }
         chunk.meta.page_starts |= 1 << start;
         chunk.meta.dirty |= 1 << start; // so that `write_states` looks at the page
-        rows.put_numbered(Table::Pages, page.first, &page);
+        rows.put_page(&page);
     }
     written
 }
