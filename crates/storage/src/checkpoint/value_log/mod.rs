@@ -1,7 +1,7 @@
 //! Keeps large values out of the engine's tree, in files that are only appended to (docs/adr/0042).
 //!
 //! ```text
-//! <dir>/values/00000001.values        values as they were given, one after the other; or a segment of the log
+//! <dir>/values/00000001.values        values one after the other, or an adopted segment of the log
 //! <dir>/store-00000001/...            the tree: small values, and a pointer for each large one
 //! ```
 //! Invariants: a value is durable before its pointer is written, because an engine may flush at any time; a

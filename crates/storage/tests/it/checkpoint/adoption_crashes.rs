@@ -1,8 +1,10 @@
 //! Ends a process at each disk operation while segments are lent, replaced, swept and given back.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use phalanx_storage::Error;
+use phalanx_storage::disk::Disk as _;
 
 use super::adoption::{AdoptingMachine, AdoptingProcess, ENTRY_BYTES, GROUP, entry_body};
 
@@ -83,7 +85,7 @@ fn crash_at(step: u64, fault: AdoptionFault, seed: u64) -> bool {
     }
     machine.disk.power_cut();
     machine.store.tree().power_cut();
-    // Acknowledgements need all slots of the log, whatever has filled the disk.
+    // Acknowledgements need the log, whatever has filled the disk.
     machine.disk.set_free_bytes(Some(0));
     let process = machine.start();
     durable.check(&process);
@@ -95,7 +97,7 @@ fn crash_at(step: u64, fault: AdoptionFault, seed: u64) -> bool {
 }
 
 #[test]
-fn no_crash_costs_an_entry_a_row_or_a_slot_of_the_log() {
+fn no_crash_costs_an_entry_or_a_row_or_stops_the_log() {
     for seed in 0..4 {
         for fault in [AdoptionFault::PowerCut, AdoptionFault::Kill, AdoptionFault::FailedSync] {
             let mut step = 0;
@@ -125,6 +127,23 @@ fn segments_that_were_given_back_stay_usable_after_a_power_cut_on_a_full_disk() 
     }
 }
 
+#[test]
+fn lent_segments_are_replaced_after_a_power_cut_on_a_full_disk() {
+    for seed in 0..32 {
+        let machine = AdoptingMachine::new(seed);
+        let process = machine.start();
+        for _ in 0..8 {
+            process.store(process.append(ENTRY_BYTES).unwrap(), ENTRY_BYTES).unwrap();
+        }
+        machine.disk.power_cut();
+        machine.disk.set_free_bytes(Some(0));
+        machine.start().go_round();
+        for segment in ["/wal/00000000.seg", "/wal/00000001.seg"] {
+            assert_eq!(machine.disk.link_count(Path::new(segment)).unwrap(), 1, "{segment} is out of use");
+        }
+    }
+}
+
 /// A canary is planted for the whole process, so this test must run alone.
 #[cfg(phalanx_test)]
 #[test]
@@ -132,8 +151,9 @@ fn each_planted_bug_is_caught() {
     for canary in phalanx_canary::Canary::ALL.into_iter().filter(|canary| canary.needs_crash_at_each_step()) {
         canary.plant();
         let outcome = std::panic::catch_unwind(|| {
+            lent_segments_are_replaced_after_a_power_cut_on_a_full_disk();
             segments_that_were_given_back_stay_usable_after_a_power_cut_on_a_full_disk();
-            no_crash_costs_an_entry_a_row_or_a_slot_of_the_log();
+            no_crash_costs_an_entry_or_a_row_or_stops_the_log();
         });
         assert!(outcome.is_err(), "{} was not caught", canary.name());
     }
