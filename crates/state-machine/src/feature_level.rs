@@ -130,6 +130,8 @@ pub const FILTER_OPTIONS_LEVEL: u32 = 10;
 pub const RETIRED_CONSUMERS_LEVEL: u32 = 10;
 /// A message can say in headers how its deduplication id counts.
 pub const DEDUP_OPTIONS_LEVEL: u32 = 10;
+/// The consumers of a `single_active` queue keep their places through a change of leader.
+pub const KEPT_PLACES_LEVEL: u32 = 10;
 /// Dead letters reach a gateway in the order in which they have left, whatever their priorities.
 pub const ORDERED_TRANSIT_LEVEL: u32 = 10;
 /// Messages have the larger headers and higher priorities of [`MessageLimits`](crate::limits::MessageLimits).

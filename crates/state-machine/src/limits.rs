@@ -43,6 +43,9 @@ pub const LEASE_MAX_MS: u64 = 12 * 3_600_000;
 pub const RESUME_DEFAULT_MS: u64 = 10_000;
 /// The same for a `single_active` queue, where all messages wait for that one consumer, ms.
 pub const RESUME_SINGLE_DEFAULT_MS: u64 = 1_000;
+/// How long a consumer of a `single_active` queue keeps its place without a stream, ms. One that comes back
+/// later would unseat a successor that has settled in.
+pub const PLACE_KEPT_MS: u64 = 2_000;
 /// Longest resume time, ms.
 pub const RESUME_MAX_MS: u64 = 600_000;
 /// How long after the end of a stream the receipts for its deliveries may take, through another node, ms.

@@ -24,7 +24,7 @@ const FIRST_POLL_PAUSE: Duration = Duration::from_millis(25);
 const POLLS_UNTIL_GONE: u32 = 3;
 /// A gateway that cannot read the queue for this long knows no winner.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
-/// A candidate keeps its rank for this long while it reconnects, so a change of leader does not move the job.
+/// A candidate that has lost its connection is listed as absent for this long.
 const RESUME: Duration = Duration::from_secs(10);
 /// Longest wait of the shutdown for the others to be told.
 const RESIGN_WAIT: Duration = Duration::from_secs(3);

@@ -39,7 +39,8 @@ impl Queue {
             Err(rejection) => return Reply::Rejected(rejection),
         };
         let seen_through = self.last_possibly_seen(number, attach, context.level);
-        self.consumers.attach(number, attach, self.settings().single_active);
+        let join_order = self.join_order_of(context, number);
+        self.consumers.attach(number, attach, join_order);
         let group_window_before = self.consumers.get(number).map(|consumer| consumer.options.group_window);
         self.consumers.set_options(number, options);
         if options.retired {

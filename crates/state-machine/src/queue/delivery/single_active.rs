@@ -8,6 +8,8 @@
 
 use super::group_modes::allows_owners;
 use crate::command::QueueSettings;
+use crate::feature_level::KEPT_PLACES_LEVEL;
+use crate::limits::PLACE_KEPT_MS;
 use crate::queue::store::consumers::{Consumer, ConsumerPhase};
 use crate::queue::{ApplyContext, Queue};
 
@@ -19,6 +21,28 @@ impl Queue {
             || old.shared_receives != new.shared_receives
             || old.priority_burst != new.priority_burst
             || (self.consumers.any_owner().is_some() && allows_owners(old) && !allows_owners(new))
+    }
+
+    /// The place of a consumer that attaches, among those of its priority.
+    ///
+    /// A change of leader ends all streams. If everybody then went to the back, the quickest to attach again
+    /// would become the active one.
+    pub(in crate::queue) fn join_order_of(&mut self, context: &ApplyContext<'_>, number: u64) -> u64 {
+        if !self.settings().single_active {
+            return 0;
+        }
+        let fresh = self.detached_phase(number, context.now_ms);
+        let is_back_soon = |consumer: &&Consumer| match (consumer.phase, fresh) {
+            (ConsumerPhase::Detached(until_ms), ConsumerPhase::Detached(fresh_ms)) => {
+                let absent_ms = fresh_ms.saturating_sub(until_ms);
+                context.now_ms < until_ms && absent_ms < PLACE_KEPT_MS
+            }
+            _ => false,
+        };
+        match self.consumers.get(number).filter(is_back_soon) {
+            Some(consumer) if context.level >= KEPT_PLACES_LEVEL => consumer.join_order,
+            _ => self.consumers.next_join_order(),
+        }
     }
 
     /// Whether a consumer may get messages now; `None` stands for a new one.

@@ -100,6 +100,7 @@ impl Queue {
         }
         self.streams += 1;
         let streams = self.streams;
+        let resume_ms = self.settings.resume_ms;
         let known = self.consumer_mut(attach.consumer);
         if known.stream == Stream::Attached && attach.incarnation < known.incarnation {
             let refused = *reply == Reply::Rejected(Rejection::ConsumerReplaced);
@@ -115,11 +116,17 @@ impl Queue {
         if matches!(known.stream, Stream::None { until_ms } if until_ms <= now_ms) {
             known.last_token = None; // it may have been forgotten meanwhile
         }
+        let is_back_soon = matches!(known.stream, Stream::Broken { until_ms }
+            if now_ms < until_ms && now_ms + resume_ms < until_ms + 2_000);
+        if !(has_options && is_back_soon) {
+            known.joined = streams;
+        }
         known.stream = Stream::Attached;
         known.retired = false;
         let priority =
             i64::from(attach.priority) - if has_options { i64::from(attach.negative_priority) } else { 0 };
-        (known.priority, known.joined, known.auto_ack) = (priority, streams, attach.auto_ack);
+        known.priority = priority;
+        known.auto_ack = attach.auto_ack;
         if has_options {
             (known.exclusive, known.keep_leases, known.precedence) =
                 (attach.exclusive, attach.keep_leases, priority);

@@ -61,6 +61,22 @@ fn a_lost_consumer_is_waited_for_a_second_and_then_the_next_begins() {
 }
 
 #[test]
+fn the_active_consumer_stays_it_after_a_change_of_leader_if_it_is_back_soon() {
+    for (level, absent_ms, active) in [(10, 1_999, "ann"), (10, 2_000, "bob"), (9, 2, "bob")] {
+        let settings = QueueSettings { single_active: true, resume_ms: 10_000, ..QueueSettings::default() };
+        let mut queue = Scenario::at_level(level, settings);
+        queue.join(0, "ann", 0).expect_empty();
+        queue.join(1, "bob", 0).expect_empty();
+        queue.at(100).term(2);
+        queue.join(101, "bob", 0).expect_empty();
+        queue.restart();
+        queue.join(100 + absent_ms, "ann", 0).expect_empty();
+        queue.at(5_000).send(&["m1"]);
+        queue.delivered(active).expect(&["m1"]);
+    }
+}
+
+#[test]
 fn a_higher_priority_takes_over_when_the_other_has_finished_what_it_had() {
     let mut queue = single();
     queue.join(0, "spare", 1).expect_empty();

@@ -59,7 +59,7 @@ pub(in crate::queue) struct Consumer {
     /// A higher one gets messages first; on a `single_active` queue all of them.
     pub(in crate::queue) priority: u32,
     /// The order among consumers of one priority: lower first.
-    pub(super) join_order: u64,
+    pub(in crate::queue) join_order: u64,
     /// Its messages are not delivered again, unless it returns them.
     pub(in crate::queue) auto_ack: bool,
     pub(in crate::queue) options: StreamOptions,

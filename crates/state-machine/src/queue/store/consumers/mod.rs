@@ -230,10 +230,16 @@ impl Consumers {
         }
     }
 
-    /// A consumer begins a stream. `joins`: it comes behind the others of its priority.
-    pub(in crate::queue) fn attach(&mut self, number: u64, attach: &Attach, joins: bool) {
+    /// An order of joining that puts a consumer behind all others of its priority.
+    pub(in crate::queue) fn next_join_order(&mut self) -> u64 {
+        self.next_number += 1;
+        self.next_number - 1
+    }
+
+    /// A consumer begins a stream.
+    pub(in crate::queue) fn attach(&mut self, number: u64, attach: &Attach, join_order: u64) {
         self.set_phase(number, ConsumerPhase::Attached);
-        self.set_priority(number, attach.priority, joins);
+        self.set_priority(number, attach.priority, join_order);
         self.set_window(number, attach.window_messages, attach.window_bytes);
         let Some(consumer) = self.touch(number) else { return };
         consumer.incarnation = attach.incarnation;
@@ -284,12 +290,10 @@ impl Consumers {
     }
 
     /// Sets the priority of an attached consumer.
-    fn set_priority(&mut self, number: u64, priority: u32, joins: bool) {
-        let joined = if joins { self.next_number } else { 0 };
-        self.next_number += u64::from(joins);
+    fn set_priority(&mut self, number: u64, priority: u32, join_order: u64) {
         let Some(consumer) = self.touch(number) else { return };
         let before = attached_key(number, consumer);
-        (consumer.priority, consumer.join_order) = (priority, joined);
+        (consumer.priority, consumer.join_order) = (priority, join_order);
         let after = attached_key(number, consumer);
         self.attached.remove(&before);
         self.attached.insert(after);
