@@ -16,7 +16,7 @@ use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 /// Kafka's idempotent producers have up to five requests in flight. One with fewer has no backlog.
-const WINDOW_REQUESTS_MIN: u64 = 5;
+const WINDOW_REQUESTS: u64 = 5;
 /// Nor has one that sends a smaller request: this is half of Java's default batch, bytes.
 const BACKLOG_BYTES_MIN: usize = 8 * 1024;
 /// A round of this size starts at once, bytes.
@@ -47,6 +47,9 @@ struct RoundState<T> {
     answered_count: u64,
     /// The most requests that were in flight since the last round started.
     window: u64,
+    /// It once had more than [`WINDOW_REQUESTS`] in flight. Such a producer sends at its own pace, so no
+    /// response brings a replacement, and each held request would only widen the window that it waits for.
+    has_exceeded_window: bool,
     started_at: Instant,
     answered_at: Instant,
     /// Starts the round if the window does not fill.
@@ -66,6 +69,7 @@ impl<T: Send + 'static> ProduceRounds<T> {
             started_count: 0,
             answered_count: 0,
             window: 0,
+            has_exceeded_window: false,
             started_at: now,
             answered_at: now,
             timer: None,
@@ -87,7 +91,11 @@ impl<T: Send + 'static> ProduceRounds<T> {
         state.read_count += 1;
         state.held_bytes += bytes;
         state.window = state.window.max(state.in_flight_count());
-        let has_backlog = state.window >= WINDOW_REQUESTS_MIN && bytes >= BACKLOG_BYTES_MIN;
+        if state.window > WINDOW_REQUESTS {
+            state.has_exceeded_window = true;
+        }
+        let has_backlog =
+            state.window == WINDOW_REQUESTS && !state.has_exceeded_window && bytes >= BACKLOG_BYTES_MIN;
         let held_count = state.read_count - state.started_count;
         if !has_backlog || held_count >= state.window || state.held_bytes >= ROUND_BYTES_MAX {
             state.start_round();
@@ -226,8 +234,17 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_producer_that_does_not_stop_at_the_window_is_never_held_again() {
+        let mut producer = WindowedProducer::new();
+        assert_eq!(producer.send(8, FULL).await, [1, 1, 1, 1, 2, 1, 1]);
+        producer.answer(8).await;
+        assert_eq!(producer.send(5, FULL).await, [1; 5]);
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_round_that_is_not_answered_holds_the_next_one_only_for_a_while() {
         let mut producer = WindowedProducer::with_backlog().await;
+        producer.answer(2).await;
         assert!(producer.send(2, FULL).await.is_empty());
         sleep(EARLIER_WAIT_MAX + REFILL_WAIT_MAX).await;
         assert_eq!(producer.send(0, FULL).await, [2]);

@@ -74,7 +74,7 @@ async fn a_window_of_full_batches_keeps_its_order_in_each_partition_and_stores_a
 #[tokio::test(start_paused = true)]
 async fn batches_without_acks_are_stored_in_order_although_their_connection_closes_within_a_round() {
     let (fixture, mut client) = Fixture::start(&[]).await;
-    let values: Vec<String> = (0..7).map(|number| number.to_string().repeat(8 * 1024)).collect();
+    let values: Vec<String> = (0..5).map(|number| number.to_string().repeat(8 * 1024)).collect();
     for value in &values {
         client.send(ProduceRequest { acks: 0, ..produce(0, batch(&[value])) }).await;
     }
