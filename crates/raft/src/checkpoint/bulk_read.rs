@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use futures::future::BoxFuture;
 use phalanx_state_machine::ids::{QueueUid, Sequence};
 use phalanx_state_machine::limits::PAGE_BYTES_MAX;
@@ -50,11 +50,12 @@ impl Group {
         let job = self.store().checkpoint().run_job(move |checkpoint| {
             // The job keeps its thread even if the reader gives up.
             let _permit = permit;
-            let found = read_checked(checkpoint, &wanted);
+            let (found, page_bytes) = read_checked(checkpoint, &wanted);
             if let Some((_, last)) = wanted.last()
                 && let Some(end) = rows::key_behind_pages(last)
             {
-                checkpoint.read_ahead(last, &end, bytes);
+                // In a compacted log, the payloads may be a small part of their pages.
+                checkpoint.read_ahead(last, &end, page_bytes);
             }
             Ok(found)
         });
@@ -62,14 +63,19 @@ impl Group {
     }
 }
 
-/// The wanted payloads that are intact.
-fn read_checked(checkpoint: &ReplicaCheckpoint, wanted: &[WantedPayload]) -> BTreeMap<Sequence, Bytes> {
+/// The wanted payloads that are intact, and the size of the pages that were read for them, bytes.
+fn read_checked(
+    checkpoint: &ReplicaCheckpoint,
+    wanted: &[WantedPayload],
+) -> (BTreeMap<Sequence, Bytes>, usize) {
     let mut found = BTreeMap::new();
+    let mut page_bytes = 0;
     // A hole ends a run, because any number of unwanted pages may lie in it.
     let runs = wanted
         .chunk_by(|(check, key), (next, next_key)| check.sequence + 1 == next.sequence || key == next_key);
     for run in runs {
         let pages = checkpoint.unverified_rows(&run[0].1, &run[run.len() - 1].1).unwrap_or_default();
+        page_bytes += pages.iter().map(Buf::remaining).sum::<usize>();
         let payloads =
             pages.into_iter().flat_map(|page| Machine::payloads_in_parts(page).unwrap_or_default());
         for (sequence, payload) in payloads {
@@ -79,5 +85,5 @@ fn read_checked(checkpoint: &ReplicaCheckpoint, wanted: &[WantedPayload]) -> BTr
             }
         }
     }
-    found
+    (found, page_bytes)
 }

@@ -1,5 +1,6 @@
 //! Tests groups of real replicas over real connections, when nodes die, fall behind or lose stored bytes.
 
+mod bulk_read;
 mod cluster;
 mod committer;
 mod copies;

@@ -18,6 +18,8 @@ pub struct WatchedEngine {
     /// Values that were read by their keys, as the sender of a copy does, bytes.
     pub read_bytes: AtomicUsize,
     pub written_bytes: AtomicUsize,
+    /// What the last hint asked to read ahead, bytes.
+    pub read_ahead_bytes: AtomicUsize,
     /// No checkpoint is written while a test holds this for writing.
     pub checkpoints: RwLock<()>,
     gate: Mutex<Gate>,
@@ -99,6 +101,10 @@ impl Engine for WatchedEngine {
         bytes_max: usize,
     ) -> Result<Vec<(Vec<u8>, Bytes)>, Error> {
         self.rows.scan(start, end, rows_max, bytes_max)
+    }
+
+    fn read_ahead(&self, _: &[u8], _: &[u8], bytes: usize) {
+        self.read_ahead_bytes.store(bytes, Ordering::Relaxed);
     }
 
     fn disk_bytes(&self) -> u64 {
