@@ -7,10 +7,11 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
 use phalanx_canary::Canary;
 
 use super::files::{FileUsage, ValueFiles, file_path};
-use super::pointer::ValuePointer;
+use super::pointer::{ValuePointer, inline_parts};
 use super::{ValueLogEngine, WriteState};
 use crate::Error;
 use crate::checkpoint::engine::Engine as _;
@@ -60,6 +61,12 @@ impl Sweep {
         let sparse_files: BTreeSet<u64> = fitting.map(|(number, _)| number).collect();
         (!sparse_files.is_empty()).then(|| Self { sparse_files, next_key: keyspace::ALL_KEYS.0.to_vec() })
     }
+}
+
+/// The start of an adopted value comes from the pointer itself, so only its checksum tells of the file.
+fn is_as_pointed(key: &[u8], stored: &[u8], pointer: ValuePointer, value: &Bytes) -> bool {
+    let is_copied = inline_parts(stored).0.is_empty();
+    value.starts_with(&pointer.start) && (is_copied || frame::decode(key, value).is_ok())
 }
 
 impl ValueLogEngine {
@@ -150,7 +157,7 @@ impl ValueLogEngine {
             {
                 bytes += pointer.bytes as usize;
                 match reader.resolve(key, stored.clone()) {
-                    Ok(value) if value.starts_with(&pointer.start) => {
+                    Ok(value) if is_as_pointed(key, stored, pointer, &value) => {
                         moved.push((key.clone(), Some(value.into())))
                     }
                     // A new pointer would vouch for the damage.

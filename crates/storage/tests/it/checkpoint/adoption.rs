@@ -252,6 +252,7 @@ fn damage_shows_in_the_log_and_in_one_row_and_the_other_rows_outlive_the_segment
     assert_eq!((process.wal.retire_step().unwrap().len(), machine.spare_count()), (1, 0));
     process.go_round();
     process.tidy().unwrap();
+    assert_eq!(process.engine.condition().damaged_values, 1, "the sweep has not noticed the damage");
     assert!(matches!(process.rows.get(&damaged.to_be_bytes()), Err(Error::Corrupt { .. })));
     assert!(process.has(sound, ENTRY_BYTES) && process.has(later, ENTRY_BYTES));
 }
