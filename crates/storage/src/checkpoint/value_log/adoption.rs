@@ -84,11 +84,13 @@ impl ValueLogEngine {
     }
 
     /// Makes values durable, and puts their pointers in their place. They count as live from now on.
+    /// Spares leave `needed_bytes` of the disk to the rest of the batch.
     pub(super) fn store_values(
         &self,
         files: &mut ValueFiles,
         adoptions: &mut Adoptions,
         pairs: Vec<(&Vec<u8>, &mut SplitValue)>,
+        needed_bytes: u64,
     ) -> Result<(), Error> {
         let Some(wal) = self.wal() else { return append_values(files, pairs) };
         let mut copied = Vec::new();
@@ -107,7 +109,8 @@ impl ValueLogEngine {
         }
         let mut pointers = Vec::with_capacity(located.len());
         for (key, value, origin, location, offset) in located {
-            let Some(file) = self.adopted_file(&wal, files, adoptions, origin.entry, location)? else {
+            let adopted = self.adopted_file(&wal, files, adoptions, origin.entry, location, needed_bytes)?;
+            let Some(file) = adopted else {
                 copied.push((key, value));
                 continue;
             };
@@ -137,12 +140,14 @@ impl ValueLogEngine {
         adoptions: &mut Adoptions,
         entry: LoggedEntry,
         location: BodyLocation,
+        needed_bytes: u64,
     ) -> Result<Option<u64>, Error> {
         let is_worthwhile = self.limits.adopts_every_segment
             || adoptions.is_worthwhile(location.incarnation, wal.segment_bytes());
         let segment = adoptions.0.get_mut(&location.incarnation).expect("its body was just counted");
         if segment.state == AdoptionState::Undecided && is_worthwhile {
-            let file = files.adopt(wal, entry, location)?;
+            let has_space = self.disk.has_space_for(wal.segment_bytes() + needed_bytes);
+            let file = if has_space { files.adopt(wal, entry, location)? } else { None };
             segment.state = file.map_or(AdoptionState::Refused, |file| AdoptionState::Adopted { file });
         }
         Ok(match segment.state {

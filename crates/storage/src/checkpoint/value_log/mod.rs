@@ -203,8 +203,9 @@ impl ValueLogEngine {
         let for_log: Vec<_> = values.filter(|(key, value)| self.belongs_in_log(key, value.len())).collect();
         if self.file_bytes_max().is_some() && !for_log.is_empty() {
             // Space that the values take is lost if the tree then finds none, and acknowledgements need it.
-            if self.disk.has_space_for(TREE_HEADROOM_BYTES + 2 * batch_bytes) {
-                self.store_values(files, adoptions, for_log)?;
+            let needed_bytes = TREE_HEADROOM_BYTES + 2 * batch_bytes;
+            if self.disk.has_space_for(needed_bytes) {
+                self.store_values(files, adoptions, for_log, needed_bytes)?;
                 self.log_bytes.store(files.bytes(), Ordering::Relaxed);
             } else if for_log.iter().any(|(_, value)| self.limits.is_large(value.len())) {
                 return Err(Error::DiskFull { path: self.dir.clone() });

@@ -200,6 +200,20 @@ fn bodies_are_copied_without_links_without_space_and_from_a_sparse_log() {
 }
 
 #[test]
+fn a_spare_does_not_take_the_space_that_its_checkpoint_needs() {
+    const TREE_HEADROOM_BYTES: u64 = 8 << 20;
+    let needed_bytes = TREE_HEADROOM_BYTES + 3 * ENTRY_BYTES as u64;
+    for spares in [0, 1] {
+        let machine = AdoptingMachine::new(1);
+        let process = machine.start();
+        machine.disk.set_free_bytes(Some(needed_bytes + spares * WalOptions::small().segment_bytes));
+        let index = process.send(ENTRY_BYTES);
+        assert_eq!(machine.spare_count() as u64, spares);
+        assert!(process.has(index, ENTRY_BYTES));
+    }
+}
+
+#[test]
 fn a_few_bodies_among_other_entries_are_copied() {
     let process = AdoptingMachine::new(1).start();
     for _ in 0..20 {
