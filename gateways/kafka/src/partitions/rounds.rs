@@ -1,4 +1,4 @@
-//! Lets the requests of a producer with a backlog share their log entries (ADR 0093).
+//! Lets the requests of a producer with a backlog share their log entries (ADR 0092).
 //!
 //! Such a producer keeps a window of requests in flight, and replaces each one that is answered. If each were
 //! appended as it came, the window would stay split over several entries, and an entry costs more than the
