@@ -253,7 +253,7 @@ pub enum EventKind {
     Drained,
     /// A process ended by itself; `planted` names the fault that explains it.
     Stopped { node: u64, why: String, planted: Option<&'static str> },
-    /// A process has left a pointer without its value. `is_damaged`: a bit has flipped in that value log.
+    /// A process has left a pointer without its value. `is_damaged`: flipped bits are the only cause.
     ValueLost { node: u64, place: String, is_damaged: bool },
     /// The last move of a queue was given up.
     MoveFailed { uid: u64, why: String },

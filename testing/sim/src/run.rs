@@ -300,9 +300,11 @@ impl Run {
         if let Some(betrayal) = self.config.planted {
             self.world.add_defect(betrayal);
         }
-        self.world.size_disks(setup::disk_bytes(&self.mix));
         let seed = self.config.seed;
+        let room_bytes = setup::adoption_room_bytes(seed, &self.mix);
+        self.world.size_disks(setup::disk_bytes(&self.mix).map(|bytes| bytes + room_bytes));
         let (during_ms, planned, mut steady_ms) = self.plan();
+        let mut shrink_ms = (room_bytes > 0).then_some(during_ms / 2);
         // Those that see a cold copy, or get the clients, follow until the end.
         let parts_regions = self.mix.has(Feature::Standby)
             && !self.mix.has(Feature::ColdCopy)
@@ -314,6 +316,9 @@ impl Run {
         let mut seen = self.recorder.len();
         loop {
             let now_ms = (self.world.now() - begin).as_millis() as u64;
+            if shrink_ms.take_if(|at_ms| *at_ms <= now_ms).is_some() {
+                self.world.shrink_disks(room_bytes);
+            }
             if first_loss_ms.take_if(|at_ms| *at_ms <= now_ms).is_some() {
                 self.world.cut_standbys_from(1 + seed % self.report.nodes);
             }

@@ -24,6 +24,9 @@ const BALANCER_ROOM_BYTES: u64 = 3 * 1024 * 1024;
 /// A run with a lasting fault is longer. Its clients store so many bytes more, with the garbage that the
 /// value log may keep beside them.
 const LONG_RUN_BYTES: u64 = 512 * 1024;
+/// The log lends only while a segment and twice [`DISK_FREE_BYTES`] are free. With so many bytes more, a
+/// small disk has room for a few adopted segments.
+const ADOPTION_ROOM_BYTES: u64 = DISK_FREE_BYTES + 2 * 1024 * 1024;
 
 /// The durations of a run. With the message transport, runs are shorter and there are more of them.
 pub(super) struct Timing {
@@ -103,10 +106,16 @@ pub(super) fn of_mix(seed: u64, mix: &Mix, nodes: Option<u64>, pace: &Timing) ->
     }
     if mix.has(Feature::SmallDisks) {
         setup.disk_free_bytes = DISK_FREE_BYTES;
-        // These disks are sized for their messages, not for segments that are nearly all garbage.
-        setup.value_log.adopts_every_segment = false;
+        setup.value_log.adopts_every_segment = adoption_room_bytes(seed, mix) > 0;
     }
     setup
+}
+
+/// What small disks have beyond [`disk_bytes`] in the first half of the faults. Segments that are nearly all
+/// garbage may then fill them, so this is only for seeds in which sends may be refused.
+pub(super) fn adoption_room_bytes(seed: u64, mix: &Mix) -> u64 {
+    let may_fill = mix.has(Feature::SmallDisks) && mix.weather == Weather::Stormy;
+    if may_fill && !seed.is_multiple_of(2) { ADOPTION_ROOM_BYTES } else { 0 }
 }
 
 /// The size of the disks, beside the log; `None`: they never fill.

@@ -24,6 +24,14 @@ impl World {
         self.measure_disks();
     }
 
+    /// As if another program took space: the size changes, and a disk that a fault has filled stays full.
+    pub fn shrink_disks(&mut self, by_bytes: u64) {
+        self.adopted_before_shrinking =
+            self.members().iter().map(|machine| machine.store.counts().segments_adopted).sum();
+        self.disk_bytes = self.disk_bytes.map(|bytes| bytes.saturating_sub(by_bytes));
+        self.measure_disks();
+    }
+
     pub(super) fn measure_disks(&mut self) {
         let Some(bytes) = self.disk_bytes else { return };
         for (node, machine) in (1..).zip(self.members()) {

@@ -73,8 +73,7 @@ impl World {
             return None;
         }
         let offset = *random.pick(&written);
-        disk.flip_bit(&path, offset, random.within(0..8) as u8);
-        self.damaged_value_logs.insert(node);
+        self.flipped_bits.entry(node).or_default().flip(disk, &path, offset, random.within(0..8) as u8);
         Some(format!("{} at {offset}", path.display()))
     }
 
@@ -190,8 +189,7 @@ impl FaultTarget for World {
     }
 
     fn flip_bits(&mut self, node: u64, random: &mut Random) -> String {
-        // The damaged segment may be a file of the value log, too.
-        self.damaged_value_logs.insert(node);
+        let flips = self.flipped_bits.entry(node).or_default();
         let machine = &self.nodes[node as usize - 1];
         let mut done = Vec::new();
         if random.chance(30) {
@@ -216,7 +214,7 @@ impl FaultTarget for World {
             }
             let (path, end) = random.pick(&written).clone();
             let offset = random.within(0..end);
-            machine.disk.flip_bit(&path, offset, random.within(0..8) as u8);
+            flips.flip(&machine.disk, &path, offset, random.within(0..8) as u8);
             done.push(format!("{} at {offset}", path.display()));
         }
         if random.chance(30) {
@@ -226,8 +224,7 @@ impl FaultTarget for World {
     }
 
     fn damage_log_end(&mut self, node: u64, random: &mut Random) -> String {
-        // The damaged segment may be a file of the value log, too.
-        self.damaged_value_logs.insert(node);
+        let flips = self.flipped_bits.entry(node).or_default();
         let machine = &self.nodes[node as usize - 1];
         let mut newest = None;
         for name in machine.disk.list(Path::new(WAL)).unwrap_or_default() {
@@ -246,7 +243,7 @@ impl FaultTarget for World {
         }
         let (_, number, offset, content_bytes) = *random.pick(&full);
         let at = offset + BATCH_HEADER_BYTES + random.within(0..u64::from(content_bytes));
-        machine.disk.flip_bit(&path, at, random.within(0..8) as u8);
+        flips.flip(&machine.disk, &path, at, random.within(0..8) as u8);
         format!("node {node}: {} at {at}, batch {number}", path.display())
     }
 

@@ -85,9 +85,15 @@ impl World {
     /// Records a value that the ended process of node `id` has lost. Its peers would refill the replica, so
     /// clients would notice only if a majority lost one.
     pub(super) fn inspect_value_log(&self, id: u64) {
-        let lost = self.nodes[id as usize - 1].store.find_lost_value().expect("the power is back");
-        if let Some(place) = lost {
-            let is_damaged = self.damaged_value_logs.contains(&id);
+        let machine = &self.nodes[id as usize - 1];
+        let find_lost = || machine.store.find_lost_value().expect("the power is back");
+        if let Some(first) = find_lost() {
+            let unexplained = match self.flipped_bits.get(&id) {
+                Some(flips) => flips.while_undone(&machine.disk, find_lost),
+                None => Some(first.clone()),
+            };
+            let is_damaged = unexplained.is_none();
+            let place = unexplained.unwrap_or(first);
             self.recorder.add(EventKind::ValueLost { node: id, place, is_damaged });
         }
     }
@@ -96,6 +102,7 @@ impl World {
     pub fn value_log_counts(&self) -> BTreeMap<String, u64> {
         let all = || self.nodes.iter().map(|machine| machine.store.counts());
         BTreeMap::from([
+            ("adopted, small disks".to_owned(), self.adopted_before_shrinking),
             ("segments adopted".to_owned(), all().map(|counts| counts.segments_adopted).sum()),
             ("starts from indexes".to_owned(), self.indexed_starts),
             ("value files created".to_owned(), all().map(|counts| counts.files_created).sum()),

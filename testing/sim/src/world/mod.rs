@@ -7,6 +7,7 @@
 mod clock;
 mod disk_sizes;
 mod faults;
+mod flipped_bits;
 mod host;
 mod inspect;
 mod regions;
@@ -84,10 +85,12 @@ pub struct World {
     failing_power: BTreeMap<u64, Duration>,
     /// Nodes that may stop by themselves, and why.
     excused_stops: BTreeMap<u64, &'static str>,
-    /// Nodes in whose value log a bit has flipped.
-    damaged_value_logs: BTreeSet<u64>,
+    /// The bits that have flipped in the files of each node.
+    flipped_bits: BTreeMap<u64, flipped_bits::FlippedBits>,
     /// How often a replica has started from page indexes.
     indexed_starts: u64,
+    /// The segments that members had adopted when their disks shrank.
+    adopted_before_shrinking: u64,
     /// Nodes that are kept down.
     is_kept_down: Vec<bool>,
     /// The fail point at which processes end.
@@ -159,8 +162,9 @@ impl World {
             last_samples: BTreeMap::new(),
             failing_power: BTreeMap::new(),
             excused_stops: BTreeMap::new(),
-            damaged_value_logs: BTreeSet::new(),
+            flipped_bits: BTreeMap::new(),
             indexed_starts: 0,
+            adopted_before_shrinking: 0,
             fail_point: None,
             restarts: BTreeMap::new(),
             wanted_states: BTreeMap::new(),
