@@ -11,6 +11,7 @@ pub use rot::{FileKind, StoredFiles};
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _, Seek as _, SeekFrom, Write as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use rand::Rng as _;
@@ -67,7 +68,11 @@ fn unless_gone<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
-/// Flips some bits in the files below a directory, where they hold more than zeros. Returns where.
+/// Follows the place of a flip in a file that the log and the value log share.
+pub(crate) const ADOPTED_MARK: &str = " (adopted)";
+
+/// Flips some bits in the files below a directory, where they hold more than zeros, and one more in an
+/// adopted segment if there is one. Returns where.
 ///
 /// # Errors
 /// When a file cannot be read or written.
@@ -79,11 +84,11 @@ pub fn flip(dir: &Path, random: &mut SmallRng) -> io::Result<Vec<String>> {
     files.retain(|path| !path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("identity")));
     files.sort();
     let mut flipped = Vec::new();
-    for _ in 0..random.random_range(1..4) {
-        if files.is_empty() {
-            break;
-        }
-        let path = &files[random.random_range(0..files.len())];
+    let mut adopted = files.clone();
+    adopted.retain(|path| fs::metadata(path).is_ok_and(|found| found.nlink() > 1));
+    let count = random.random_range(1..4_i32);
+    for candidates in (0..count).map(|_| &files).chain([&adopted]).filter(|paths| !paths.is_empty()) {
+        let path = &candidates[random.random_range(0..candidates.len())];
         let mut file = File::options().read(true).write(true).open(path)?;
         let length = file.metadata()?.len();
         // Looks for a byte that was written, not for preallocated space.
@@ -97,7 +102,8 @@ pub fn flip(dir: &Path, random: &mut SmallRng) -> io::Result<Vec<String>> {
                 file.seek(SeekFrom::Start(at))?;
                 file.write_all(&byte)?;
                 let name = path.strip_prefix(dir).unwrap_or(path).display();
-                flipped.push(format!("{name}@{at}"));
+                let mark = if adopted.contains(path) { ADOPTED_MARK } else { "" };
+                flipped.push(format!("{name}@{at}{mark}"));
                 break;
             }
         }

@@ -184,6 +184,7 @@ async fn act(settings: &Settings, recorder: &Recorder, watch: &mut dyn Watch) ->
     stop.send_replace(true);
     clients.join().await?;
     finish::finish(&mut nemesis, &client).await?;
+    adoption::require_strikes(settings, &nemesis.recorder)?;
     let Some(standby) = standby else { return Ok(()) };
     standby.finish().await.map_err(|error| format!("the standby does not stop: {error}"))
 }
