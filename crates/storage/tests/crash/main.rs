@@ -12,6 +12,7 @@
 #![cfg(target_os = "linux")] // The recording replaces functions of its C library.
 #![allow(clippy::unwrap_used)] // A test that meets an error has failed.
 
+mod adoption;
 mod case;
 mod child;
 mod image;
