@@ -34,6 +34,7 @@ def test_the_topic_has_only_the_committed_batch(nodes):
     producer.flush(TIMEOUT_S)
     for pid in nodes.pids():
         os.kill(pid, signal.SIGSTOP)
+        os.waitid(os.P_PID, pid, os.WSTOPPED)
     producer.produce("t", "2")
     wait_until("the request has timed out", lambda: producer.poll(0.1) and errors)
     for pid in nodes.pids():

@@ -43,11 +43,14 @@ def test_a_group_outlasts_a_frozen_coordinator_without_a_rebalance(nodes):
     consumer.poll(0)
     commits.clear()
     os.kill(nodes.pid(frozen), signal.SIGSTOP)
+    # Until a thread has taken the signal, the others run on, and could answer the commit.
+    os.waitid(os.P_PID, nodes.pid(frozen), os.WSTOPPED)
     try:
         consumer.commit(offsets=[TopicPartition("t", 0, 1)])
         wait_until("the next coordinator has answered", lambda: consumer.poll(0.1) is None and commits)
         assert commits == [None], commits
         before = takeover_count()
+        assert before > 1, "no other node has taken over"
     finally:
         os.kill(nodes.pid(frozen), signal.SIGCONT)
     wait_until("the node is back", lambda: frozen in consumer.list_topics(timeout=TIMEOUT_S).brokers)
