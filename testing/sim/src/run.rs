@@ -154,7 +154,11 @@ impl Run {
             self.world.client(&name, client);
         }
         let shared = self.shared.clone();
-        self.wait_until("the cluster and its queues are there", PREPARE_MAX, move |_| {
+        let free_bytes = setup::free_bytes_while_preparing(seed, &self.mix);
+        self.wait_until("the cluster and its queues are there", PREPARE_MAX, move |world| {
+            if let Some(bytes) = free_bytes {
+                world.set_free_bytes_of_members(bytes);
+            }
             shared.prepared.load(Relaxed)
         })?;
         self.wait_for_standbys().map_err(stuck)?;

@@ -118,6 +118,13 @@ pub(super) fn adoption_room_bytes(seed: u64, mix: &Mix) -> u64 {
     if may_fill && !seed.is_multiple_of(2) { ADOPTION_ROOM_BYTES } else { 0 }
 }
 
+/// Disks get their size only after the large bodies are stored. Until then, a small one must not seem to have
+/// the room to adopt segments that it will never have.
+pub(super) fn free_bytes_while_preparing(seed: u64, mix: &Mix) -> Option<u64> {
+    let lacks_room = mix.has(Feature::SmallDisks) && adoption_room_bytes(seed, mix) == 0;
+    (lacks_room && mix.has(Feature::LargeBodies)).then_some(2 * DISK_FREE_BYTES)
+}
+
 /// The size of the disks, beside the log; `None`: they never fill.
 pub(super) fn disk_bytes(mix: &Mix) -> Option<u64> {
     let extra_bytes = if mix.has(Feature::Balancer) { BALANCER_ROOM_BYTES } else { 0 };

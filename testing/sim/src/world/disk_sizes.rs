@@ -24,6 +24,11 @@ impl World {
         self.measure_disks();
     }
 
+    /// Sets what is free, whatever the members have stored.
+    pub fn set_free_bytes_of_members(&self, bytes: u64) {
+        self.members().iter().for_each(|machine| machine.disk.set_free_bytes(Some(bytes)));
+    }
+
     /// As if another program took space: the size changes, and a disk that a fault has filled stays full.
     pub fn shrink_disks(&mut self, by_bytes: u64) {
         self.adopted_before_shrinking =
