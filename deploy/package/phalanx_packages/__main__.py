@@ -21,6 +21,9 @@ CHECKSUMS = "SHA256SUMS"
 GZIP_LEVEL = 6
 FAST_GZIP_LEVEL = 1
 
+#: The exit status of `deploy/pgo/build` on a machine that is not set up for it.
+PGO_UNAVAILABLE_STATUS = 2
+
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="deploy/package/build", description=__doc__)
@@ -73,8 +76,11 @@ def choose_builders(arguments: argparse.Namespace) -> dict[str, Builder]:
 def compile_binary(has_profile: bool) -> Path:
     if has_profile:
         # Standard output has only the paths of the packages.
-        subprocess.run([ROOT / "deploy/pgo/build"], stdout=sys.stderr, check=True)
-        return ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "pgo/phalanx"
+        built = subprocess.run([ROOT / "deploy/pgo/build"], stdout=sys.stderr, check=False)
+        if built.returncode != PGO_UNAVAILABLE_STATUS:
+            built.check_returncode()
+            return ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "pgo/phalanx"
+        print("compiling a plain release build instead", file=sys.stderr)
     options = ["--locked", "--release", "--message-format=json-render-diagnostics"]
     messages = map(json.loads, run("cargo", "build", "--package=phalanx-cli", *options).splitlines())
     return next(Path(message["executable"]) for message in messages if message.get("executable"))
