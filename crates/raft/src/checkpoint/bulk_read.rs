@@ -5,21 +5,25 @@
 //! matches the hash that the machine took when it was sent. That covers the disk, so it is the only check.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, Either, join, select};
 use phalanx_state_machine::ids::{QueueUid, Sequence};
 use phalanx_state_machine::limits::PAGE_BYTES_MAX;
 use phalanx_state_machine::machine::{BodyCheck, Machine};
 use phalanx_state_machine::rows;
 use phalanx_storage::checkpoint::ReplicaCheckpoint;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use crate::checkpoint::read_back::ReadBack;
 use crate::group::Group;
 
 /// Reads that a node makes at a time: half of its threads for blocking jobs.
 pub(crate) const BULK_READS_MAX: usize = 2;
+/// A read of this size is worth waking a second thread, bytes.
+const SPLIT_BYTES_MIN: usize = 512 * 1024;
 
 /// A payload's check, and the key of its page.
 type WantedPayload = (BodyCheck, Bytes);
@@ -40,26 +44,58 @@ impl Group {
     }
 
     async fn read_in_bulk(&self, uid: QueueUid, sequences: &[Sequence]) -> BTreeMap<Sequence, Bytes> {
-        let wanted = self.page_keys(uid, sequences);
+        let mut wanted = self.page_keys(uid, sequences);
         let bytes: usize = wanted.iter().map(|(check, _)| check.bytes as usize).sum();
         if bytes < PAGE_BYTES_MAX {
             // This reader will come back for the rest of the page, so the cache serves it better.
             return BTreeMap::new();
         }
-        let permit = Arc::clone(&self.context.payload_budget.bulk_reads).acquire_owned().await;
+        let permits = &self.context.payload_budget.bulk_reads;
+        let permit = Arc::clone(permits).acquire_owned().await.expect("the semaphore is never closed");
+        // A consumer with one fetch in flight is idle meanwhile. No permit is free while other readers wait.
+        if bytes >= SPLIT_BYTES_MIN
+            && wanted.len() > 1
+            && let Ok(second_permit) = Arc::clone(permits).try_acquire_owned()
+        {
+            let second_half = wanted.split_off(wanted.len() / 2);
+            let first = self.read_in_job(wanted, permit, 0);
+            let second = self.read_in_job(second_half, second_permit, 2);
+            let (mut found, mut rest) = join(first, second).await;
+            found.append(&mut rest);
+            return found;
+        }
+        self.read_in_job(wanted, permit, 1).await
+    }
+
+    /// Reads on one thread, which then has `ahead_factor` times as much read ahead.
+    async fn read_in_job(
+        &self,
+        wanted: Vec<WantedPayload>,
+        permit: OwnedSemaphorePermit,
+        ahead_factor: usize,
+    ) -> BTreeMap<Sequence, Bytes> {
+        let (sender, receiver) = oneshot::channel();
         let job = self.store().checkpoint().run_job(move |checkpoint| {
             // The job keeps its thread even if the reader gives up.
             let _permit = permit;
             let (found, page_bytes) = read_checked(checkpoint, &wanted);
-            if let Some((_, last)) = wanted.last()
+            // The reader does not wait for the read-ahead, which scans the tree again.
+            let _ = sender.send(found);
+            if ahead_factor > 0
+                && let Some((_, last)) = wanted.last()
                 && let Some(end) = rows::key_behind_pages(last)
             {
                 // In a compacted log, the payloads may be a small part of their pages.
-                checkpoint.read_ahead(last, &end, page_bytes);
+                checkpoint.read_ahead(last, &end, ahead_factor * page_bytes);
             }
-            Ok(found)
+            Ok(())
         });
-        job.await.unwrap_or_default()
+        let job = pin!(job);
+        let found = match select(receiver, job).await {
+            Either::Left((found, _)) => found,
+            Either::Right((_, receiver)) => receiver.await,
+        };
+        found.unwrap_or_default()
     }
 }
 

@@ -22,6 +22,8 @@ pub struct WatchedEngine {
     pub read_ahead_bytes: AtomicUsize,
     /// No checkpoint is written while a test holds this for writing.
     pub checkpoints: RwLock<()>,
+    /// No read-ahead ends while a test holds this for writing.
+    pub read_aheads: RwLock<()>,
     gate: Mutex<Gate>,
     gate_changed: Condvar,
 }
@@ -104,6 +106,7 @@ impl Engine for WatchedEngine {
     }
 
     fn read_ahead(&self, _: &[u8], _: &[u8], bytes: usize) {
+        drop(self.read_aheads.read());
         self.read_ahead_bytes.store(bytes, Ordering::Relaxed);
     }
 
