@@ -17,7 +17,7 @@ use crate::format::BLOCK_BYTES;
 
 /// From this size on, a write is copied to a huge page, bytes. That costs less than the disk would spend on
 /// its scattered pages.
-const HUGE_BYTES_MIN: usize = 64 * 1024;
+pub(crate) const HUGE_BYTES_MIN: usize = 64 * 1024;
 /// Huge pages that are kept between writes: one for each of the two logs.
 const SPARE_PAGES_MAX: usize = 2;
 
@@ -37,6 +37,11 @@ fn take_huge_page() -> Option<HugePage> {
 pub(crate) struct DirectWriter(Option<File>);
 
 impl DirectWriter {
+    /// A writer that always goes through the page cache.
+    pub(super) fn buffered() -> Self {
+        Self(None)
+    }
+
     /// `path` must exist.
     pub(crate) fn open(path: &Path) -> Self {
         let opened = open_waiting(path, |path| system().open_direct(path));

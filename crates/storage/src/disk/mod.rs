@@ -11,7 +11,7 @@ mod direct;
 mod real;
 mod sim;
 
-pub(crate) use direct::{DirectWriter, alignment_gap};
+pub(crate) use direct::{DirectWriter, HUGE_BYTES_MIN, alignment_gap};
 pub(crate) use phalanx_os::descriptors::open_waiting;
 pub use real::RealDisk;
 pub(crate) use real::sync_failed;
@@ -74,7 +74,16 @@ pub trait DiskFile: Send + Sync + 'static {
     fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<(), Error>;
     /// As [`Self::write_at`], for whole blocks that will not be read soon. They may bypass the page cache.
     fn write_direct_at(&self, offset: u64, blocks: &[u8]) -> Result<(), Error> {
-        self.write_at(offset, blocks)
+        self.write_parts_at(offset, &[blocks], true)
+    }
+    /// As [`Self::write_at`], for parts that follow each other and add up to whole blocks. If `is_direct`,
+    /// they may bypass the page cache.
+    fn write_parts_at(&self, offset: u64, parts: &[&[u8]], is_direct: bool) -> Result<(), Error> {
+        let _ = is_direct;
+        match parts {
+            [blocks] => self.write_at(offset, blocks),
+            _ => self.write_at(offset, &parts.concat()),
+        }
     }
     /// Makes all that was written to this file before, and its length, durable. An error is
     /// [`Error::SyncFailed`].

@@ -143,9 +143,13 @@ impl DiskFile for RealFile {
         self.file.write_all_at(bytes, offset).map_err(|e| Error::io("write", &self.path, e))
     }
 
-    fn write_direct_at(&self, offset: u64, blocks: &[u8]) -> Result<(), Error> {
-        debug_assert!(blocks.len().is_multiple_of(BLOCK_BYTES), "padding would overwrite what follows");
-        self.direct.write_blocks(&self.file, offset, &[blocks]).map_err(|e| Error::io("write", &self.path, e))
+    fn write_parts_at(&self, offset: u64, parts: &[&[u8]], is_direct: bool) -> Result<(), Error> {
+        let bytes: usize = parts.iter().map(|part| part.len()).sum();
+        debug_assert!(bytes.is_multiple_of(BLOCK_BYTES), "padding would overwrite what follows");
+        // Buffered parts are joined too: the kernel would read each block that a write only partly fills.
+        let buffered = DirectWriter::buffered();
+        let writer = if is_direct { &self.direct } else { &buffered };
+        writer.write_blocks(&self.file, offset, parts).map_err(|e| Error::io("write", &self.path, e))
     }
 
     fn sync_data(&self) -> Result<(), Error> {

@@ -7,8 +7,9 @@
 //! returned.
 
 use super::record::{self, CrcSeed, Decoded, RecordHeader};
-use crate::disk::alignment_gap;
+use crate::disk::{HUGE_BYTES_MIN, alignment_gap};
 use crate::format::{BLOCK_BYTES, Fields, block_ceil};
+use bytes::Bytes;
 
 /// Size of a batch's header, bytes.
 pub(crate) const HEADER_BYTES: usize = 48;
@@ -16,6 +17,8 @@ const COVERED_BYTES: usize = HEADER_BYTES - 4;
 const MAGIC: u32 = u32::from_le_bytes(*b"PXWB");
 /// Version of the format, of batches and of all that they hold.
 pub(crate) const VERSION: u16 = 1;
+/// A smaller body is cheaper to copy than to keep track of, bytes.
+const SHARED_BYTES_MIN: usize = 4 * 1024;
 
 /// What a batch is for. The numbers are on disk: never reuse one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -88,6 +91,9 @@ pub(crate) struct BatchBuilder {
     bytes: Vec<u8>,
     /// Where the batch begins in `bytes`: at an address that suits a direct write, unless `bytes` has grown.
     start: usize,
+    /// Bodies that are left out of `bytes`, each with the position in it where it belongs.
+    shared: Vec<(usize, Bytes)>,
+    shared_bytes: usize,
     offset: u64,
     seed: Option<CrcSeed>,
     record_count: u32,
@@ -98,6 +104,7 @@ impl BatchBuilder {
     /// Starts a batch that will stand at `offset` of a segment of this incarnation.
     pub(crate) fn begin(&mut self, incarnation: u64, offset: u64) {
         debug_assert!(offset.is_multiple_of(BLOCK_BYTES as u64), "batches start at blocks");
+        self.release_bodies();
         self.bytes.clear();
         self.bytes.reserve(2 * BLOCK_BYTES);
         self.start = alignment_gap(&self.bytes);
@@ -110,9 +117,27 @@ impl BatchBuilder {
 
     /// Adds a record. Returns its offset in the segment.
     pub(crate) fn push(&mut self, header: &RecordHeader, body: &[u8]) -> u64 {
+        let offset = self.push_header(header, body);
+        self.bytes.extend_from_slice(body);
+        offset
+    }
+
+    /// As [`Self::push`], but only refers to a large body of a large batch, which the write copies anyway.
+    /// A small batch stays in one piece, because it is written straight from this buffer.
+    pub(crate) fn push_shared(&mut self, header: &RecordHeader, body: &Bytes) -> u64 {
+        if body.len() < SHARED_BYTES_MIN || self.len() as usize + body.len() < HUGE_BYTES_MIN {
+            return self.push(header, body);
+        }
+        let offset = self.push_header(header, body);
+        self.shared.push((self.bytes.len(), body.clone()));
+        self.shared_bytes += body.len();
+        offset
+    }
+
+    fn push_header(&mut self, header: &RecordHeader, body: &[u8]) -> u64 {
         let offset = self.offset + self.len();
         let seed = self.seed.expect("begin() comes first");
-        let crc = record::encode(&mut self.bytes, seed, offset, header, body);
+        let crc = record::encode_header(&mut self.bytes, seed, offset, header, body);
         self.record_count += 1;
         self.records_crc = crc32c::crc32c_append(self.records_crc, &crc.to_le_bytes());
         offset
@@ -120,7 +145,7 @@ impl BatchBuilder {
 
     /// Bytes so far, header included.
     pub(crate) fn len(&self) -> u64 {
-        (self.bytes.len() - self.start) as u64
+        (self.bytes.len() - self.start + self.shared_bytes) as u64
     }
 
     pub(crate) fn record_count(&self) -> u32 {
@@ -128,7 +153,7 @@ impl BatchBuilder {
     }
 
     /// Completes the header and pads to a whole block.
-    pub(crate) fn finish(&mut self, kind: BatchKind, slot: u32, incarnation: u64, number: u64) -> &[u8] {
+    pub(crate) fn finish(&mut self, kind: BatchKind, slot: u32, incarnation: u64, number: u64) {
         let content = (self.len() - HEADER_BYTES as u64) as u32;
         let mut header = [0u8; HEADER_BYTES];
         header[0..4].copy_from_slice(&MAGIC.to_le_bytes());
@@ -143,13 +168,35 @@ impl BatchBuilder {
         let crc = CrcSeed::new(incarnation).crc_at(self.offset, &header[..COVERED_BYTES]);
         header[COVERED_BYTES..].copy_from_slice(&crc.to_le_bytes());
         self.bytes[self.start..][..HEADER_BYTES].copy_from_slice(&header);
-        self.bytes.resize(self.start + block_ceil(self.len()) as usize, 0);
-        self.finished()
+        self.bytes.resize(self.start + block_ceil(self.len()) as usize - self.shared_bytes, 0);
     }
 
-    /// The batch as [`BatchBuilder::finish`] left it.
+    /// The batch as [`BatchBuilder::finish`] left it, if only [`Self::push`] has added to it.
     pub(crate) fn finished(&self) -> &[u8] {
+        assert!(self.shared.is_empty(), "a batch with shared bodies is in parts");
         &self.bytes[self.start..]
+    }
+
+    /// Passes the finished batch to `write`, as parts that follow each other.
+    pub(crate) fn with_parts<R>(&self, write: impl FnOnce(&[&[u8]]) -> R) -> R {
+        if self.shared.is_empty() {
+            return write(&[self.finished()]);
+        }
+        let mut parts: Vec<&[u8]> = Vec::with_capacity(2 * self.shared.len() + 1);
+        let mut from = self.start;
+        for (at, body) in &self.shared {
+            parts.push(&self.bytes[from..*at]);
+            parts.push(body);
+            from = *at;
+        }
+        parts.push(&self.bytes[from..]);
+        write(&parts)
+    }
+
+    /// Drops the shared bodies. The batch must not be written after that.
+    pub(crate) fn release_bodies(&mut self) {
+        self.shared.clear();
+        self.shared_bytes = 0;
     }
 }
 
@@ -270,4 +317,38 @@ pub fn find_batches(segment: &[u8]) -> Vec<(u64, u64, u64, u32)> {
     }
     found.sort_unstable();
     found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wal::record::RecordKind;
+
+    #[test]
+    fn batch_has_the_same_bytes_whether_its_bodies_are_shared_or_copied() {
+        let unpadded = 2 * HUGE_BYTES_MIN - HEADER_BYTES - record::HEADER_BYTES;
+        let cases = [
+            (vec![7, HUGE_BYTES_MIN + 1, SHARED_BYTES_MIN, 0, SHARED_BYTES_MIN - 1], 5),
+            (vec![unpadded], 3),
+            (vec![SHARED_BYTES_MIN, 7], 1),
+        ];
+        let mut copied = BatchBuilder::default();
+        let mut shared = BatchBuilder::default();
+        for (sizes, part_count) in cases {
+            copied.begin(3, BLOCK_BYTES as u64);
+            shared.begin(3, BLOCK_BYTES as u64);
+            for size in sizes {
+                let header = RecordHeader::new(RecordKind::Entry, 1);
+                let body: Bytes = (size..2 * size).map(|at| (at % 251) as u8).collect();
+                assert_eq!(shared.push_shared(&header, &body), copied.push(&header, &body));
+            }
+            copied.finish(BatchKind::Data, 2, 3, 4);
+            shared.finish(BatchKind::Data, 2, 3, 4);
+            assert_eq!(shared.len(), copied.len());
+            shared.with_parts(|parts| {
+                assert_eq!(parts.len(), part_count);
+                assert!(parts.concat() == copied.finished(), "{part_count} parts");
+            });
+        }
+    }
 }

@@ -152,18 +152,16 @@ impl Wal {
         let Some(in_flight) = committer.in_flight else {
             return Ok(());
         };
-        let bytes = committer.builder.finished();
-        let extent = bytes.len() as u64;
+        let extent = committer.builder.len();
         let reached = |step| self.hit_fail_points(committer, in_flight, step);
         reached(WriteStep::Before)?;
         match in_flight {
             InFlight::Data | InFlight::Mark => {
                 let offset = committer.log_state.segments.back().map_or(0, |s| s.end);
-                if bytes.len() <= self.options.cache_bytes / DIRECT_CACHE_DIVISOR {
-                    committer.file.write_direct_at(offset, bytes)?;
-                } else {
-                    committer.file.write_at(offset, bytes)?;
-                }
+                let is_direct = extent as usize <= self.options.cache_bytes / DIRECT_CACHE_DIVISOR;
+                committer
+                    .builder
+                    .with_parts(|parts| committer.file.write_parts_at(offset, parts, is_direct))?;
                 reached(WriteStep::Written)?;
                 if !Canary::AckBeforeFsync.is_planted() {
                     committer.file.sync_data()?;
@@ -177,7 +175,7 @@ impl Wal {
             InFlight::Head { slot, incarnation } => {
                 let file = self.slots.lock().files[slot as usize].clone();
                 let file = file.expect("a free slot has a file");
-                file.write_at(0, bytes)?;
+                file.write_at(0, committer.builder.finished())?;
                 reached(WriteStep::Written)?;
                 file.sync_data()?;
                 reached(WriteStep::Durable)?;
@@ -187,6 +185,8 @@ impl Wal {
             }
         }
         committer.in_flight = None;
+        // From here on only the cache accounts for them.
+        committer.builder.release_bodies();
         committer.ends_with_mark = in_flight == InFlight::Mark;
         self.publish(committer, extent, matches!(in_flight, InFlight::Head { .. }));
         Ok(())

@@ -123,7 +123,7 @@ impl Committer {
                         }
                         self.write_kinds.insert(WriteKind::Append);
                         let header = RecordHeader::at(RecordKind::Entry, group, position);
-                        let offset = self.builder.push(&header, &entry.body) as u32;
+                        let offset = self.builder.push_shared(&header, &entry.body) as u32;
                         let location = EntryLocation::Stored { slot, offset };
                         self.written_entries.push(WrittenEntry {
                             group,

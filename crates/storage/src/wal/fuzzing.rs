@@ -39,7 +39,8 @@ fn read_batch(bytes: &[u8]) -> bool {
     for (record, body) in &found {
         builder.push(record, body);
     }
-    let again = builder.finish(header.kind, header.slot, header.incarnation, header.number);
+    builder.finish(header.kind, header.slot, header.incarnation, header.number);
+    let again = builder.finished();
     let end = batch::HEADER_BYTES + header.content_bytes as usize;
     assert_eq!(BatchHeader::decode(again, 0), Some(header), "the header has changed");
     assert!(again[batch::HEADER_BYTES..end] == bytes[batch::HEADER_BYTES..end], "the records have changed");
@@ -50,7 +51,8 @@ fn read_batch(bytes: &[u8]) -> bool {
 fn seal(bytes: &mut [u8]) -> bool {
     let mut builder = BatchBuilder::default();
     builder.begin(0, 0);
-    let pattern = builder.finish(BatchKind::Data, 0, 0, 0);
+    builder.finish(BatchKind::Data, 0, 0, 0);
+    let pattern = builder.finished();
     let (magic, version) = (pattern[..4].to_vec(), pattern[4..6].to_vec());
     let Some(header) = bytes.get_mut(..batch::HEADER_BYTES) else { return false };
     header[..4].copy_from_slice(&magic);

@@ -94,8 +94,8 @@ impl CrcSeed {
     }
 }
 
-/// Appends the record that will stand at `offset`. Returns the crc of its header.
-pub(crate) fn encode(
+/// Appends the header of the record that will stand at `offset`. Returns the crc of that header.
+pub(crate) fn encode_header(
     to: &mut Vec<u8>,
     seed: CrcSeed,
     offset: u64,
@@ -111,7 +111,6 @@ pub(crate) fn encode(
     to.extend_from_slice(&seed.crc(body).to_le_bytes());
     let crc = seed.crc_at(offset, &to[start..start + COVERED_BYTES]);
     to.extend_from_slice(&crc.to_le_bytes());
-    to.extend_from_slice(body);
     crc
 }
 

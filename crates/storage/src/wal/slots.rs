@@ -256,7 +256,8 @@ impl Slots {
 pub(crate) fn blank_block(slot: u32) -> Vec<u8> {
     let mut builder = BatchBuilder::default();
     builder.begin(0, 0);
-    let block = builder.finish(BatchKind::Blank, slot, 0, 0).to_vec();
+    builder.finish(BatchKind::Blank, slot, 0, 0);
+    let block = builder.finished().to_vec();
     assert_eq!(block.len(), BLOCK_BYTES, "an empty batch is one block");
     block
 }

@@ -2,7 +2,7 @@
 
 use super::rig::*;
 use phalanx_storage::Error;
-use phalanx_storage::disk::SimDisk;
+use phalanx_storage::disk::{Disk, RealDisk, SimDisk};
 use phalanx_storage::wal::{Wal, WalOptions};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -233,4 +233,31 @@ fn an_old_append_of_an_index_never_answers_for_a_new_one() {
     wal.append(1, entries(1, 2..=2, 2, 10), expect_ok()).unwrap();
     commit_all(&wal);
     assert_eq!(read_all(&wal, 1), [entry(1, 1, 1, 10), entry(1, 2, 2, 10)]);
+}
+
+#[test]
+fn large_bodies_survive_a_restart_and_only_the_cache_keeps_them_in_memory() {
+    let segment_bytes = 1 << 20;
+    // Without a cache, no write is direct.
+    for cache_bytes in [0, 1 << 20] {
+        let options = WalOptions {
+            segment_bytes,
+            budget_bytes: 8 * segment_bytes,
+            batch_bytes_max: 256 * 1024,
+            cache_bytes,
+            ..WalOptions::small()
+        };
+        let real = tempfile::tempdir().unwrap();
+        let disks: [Arc<dyn Disk>; 2] = [Arc::new(SimDisk::new(1)), Arc::new(RealDisk)];
+        for (disk, path) in disks.into_iter().zip([dir(), real.path()]) {
+            let written = vec![entry(1, 1, 1, 100_001), entry(1, 2, 1, 10), entry(1, 3, 1, 5000)];
+            let wal = Wal::open(Arc::clone(&disk), path, options.clone()).unwrap();
+            wal.append(1, written.clone(), expect_ok()).unwrap();
+            commit_all(&wal);
+            assert_eq!(written[0].body.is_unique(), cache_bytes == 0);
+            drop(wal);
+            let wal = Wal::open(disk, path, options.clone()).unwrap();
+            assert!(read_all(&wal, 1) == written, "{}, cache of {cache_bytes}", path.display());
+        }
+    }
 }
