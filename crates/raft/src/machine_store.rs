@@ -201,7 +201,7 @@ impl MachineStore {
         let (term, index) = crate::types::position(&state.applied?);
         self.inner.backlog.begin_checkpoint();
         // Taking the changes counts each changed queue again, so the digest comes after it.
-        let changes = state.machine.take_changes();
+        let changes = state.machine.take_split_changes();
         let fields = ManifestFields {
             term,
             index,
@@ -214,8 +214,12 @@ impl MachineStore {
 
     fn confirm_batch(&self) {
         // A follower drops payloads from memory. If it becomes the leader, it reads them back.
-        let spill = self.is_follower();
-        self.with_machine(|machine| machine.checkpoint_done(spill));
+        if self.is_follower() {
+            self.with_machine(|machine| machine.checkpoint_done(true));
+        } else {
+            let bytes_max = self.inner.checkpoint.payload_budget().loadable_bytes(self.inner.group);
+            self.with_machine(|machine| machine.checkpoint_done_within(bytes_max));
+        }
         self.inner.backlog.finish_checkpoint();
     }
 

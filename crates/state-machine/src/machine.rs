@@ -56,8 +56,8 @@ pub use damaged_page::replacement_page;
 pub use interface::{
     Changes, Conditions, ConsumerInfo, DelayedPage, Entry, GroupInfo, GroupKey, GroupKeyPage, GroupPage,
     Holder, LoadError, MachineKind, MessagePage, MessageState, OutboxMessage, OutboxPage, PeekQuery,
-    PeekScope, PeekedMessage, QueueInfo, QueueNumbers, ReplayTask, RowChange, StateFilter, TransferInfo,
-    TransferRoute,
+    PeekScope, PeekedMessage, QueueInfo, QueueNumbers, ReplayTask, RowChange, SplitPage, StateFilter,
+    TransferInfo, TransferRoute,
 };
 pub use journal::{Journal, MovingQueue};
 pub use loader::MachineLoader;

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use phalanx_state_machine::machine::{Changes, LoadError, Machine, MachineKind};
 use phalanx_storage::checkpoint::{
-    CheckpointInstall, Manifest, ManifestFields, NewSummary, ReplicaCheckpoint,
+    CheckpointInstall, Manifest, ManifestFields, NewSummary, ReplicaCheckpoint, SplitRow,
 };
 use phalanx_storage::fail_point::FailPoint;
 use phalanx_storage::wal::{DurableCallback, Wal};
@@ -196,10 +196,15 @@ impl CheckpointStore {
         self.breakage().map_or(Ok(()), Err)?;
         let durable = self.durable();
         let Some(CheckpointBatch { fields, changes }) = take(durable.as_ref()) else { return Ok(None) };
-        let rows: Vec<(Bytes, Option<Bytes>)> =
-            changes.rows.into_iter().map(|change| (change.key, change.value)).collect();
+        let mut rows: Vec<(Bytes, Option<SplitRow>)> =
+            changes.rows.into_iter().map(|change| (change.key, change.value.map(SplitRow::from))).collect();
+        let mut payloads = Vec::with_capacity(changes.split_pages.len());
+        for (key, page) in changes.split_pages {
+            payloads.push((key.clone(), page.payload.clone()));
+            rows.push((key, Some(SplitRow::new(page.head, page.payload, page.tail))));
+        }
         let garbage = changes.garbage;
-        let bodies = Arc::new(self.origins.take(self.group, fields.index, changes.large_payloads));
+        let bodies = Arc::new(self.origins.take(self.group, fields.index, payloads));
         let mut is_waiting = false;
         loop {
             let (fields, rows, garbage) = (fields.clone(), rows.clone(), garbage.clone());
@@ -273,7 +278,7 @@ impl CheckpointStore {
         changes: Changes,
     ) -> Result<Manifest, phalanx_storage::Error> {
         let rows: Vec<(Bytes, Bytes)> =
-            changes.rows.into_iter().filter_map(|row| Some((row.key, row.value?))).collect();
+            changes.joined().rows.into_iter().filter_map(|row| Some((row.key, row.value?))).collect();
         let mut install = self.begin_install().await?;
         for chunk in rows.chunks(INSTALL_ROWS) {
             install = self.put_rows(install, chunk.to_vec()).await?;

@@ -15,6 +15,12 @@ impl Machine {
     /// The rows that changed since the last call. They must become durable as one batch, or the process must
     /// stop: the machine does not report them again.
     pub fn take_changes(&mut self) -> Changes {
+        self.take_split_changes().joined()
+    }
+
+    /// As [`Self::take_changes`], without copying large payloads: the caller must also write
+    /// [`Changes::split_pages`].
+    pub fn take_split_changes(&mut self) -> Changes {
         let mut changes = std::mem::take(&mut self.pending_changes);
         self.restored_unconfirmed |= std::mem::take(&mut self.restored_bytes) > 0;
         changes.rows.extend(self.restoring.as_mut().and_then(RestoreState::take_change));
@@ -26,6 +32,8 @@ impl Machine {
             }
             self.recount(uid);
         }
+        // A new page replaces the changes of its key so far, and gives way to those that follow.
+        changes.rows.retain(|row| !changes.split_pages.contains_key(&row.key));
         self.take_rewritten_pages(&mut changes.rows);
         if self.kind == MachineKind::Catalog {
             self.catalog.take_changes(&mut changes.rows);
@@ -38,6 +46,7 @@ impl Machine {
         // A key that was deleted and written again comes twice. The later change counts.
         let rows: BTreeMap<Bytes, Option<Bytes>> =
             changes.rows.into_iter().map(|row| (row.key, row.value)).collect();
+        changes.split_pages.retain(|key, _| !rows.contains_key(key));
         changes.rows = rows.into_iter().map(|(key, value)| RowChange { key, value }).collect();
         changes
     }
@@ -55,6 +64,28 @@ impl Machine {
                 self.spill(uid, Sequence::MAX);
             }
         }
+    }
+
+    /// As [`Self::checkpoint_done`] and then [`Self::spill_down_to`], but only the payloads that stay are
+    /// copied out of their entries.
+    pub fn checkpoint_done_within(&mut self, bytes_max: u64) {
+        self.unconfirmed.sort_unstable();
+        let mut first = 0;
+        while let Some(uid) = self.next_to_spill(first, bytes_max) {
+            if self.unconfirmed.binary_search(&uid).is_ok()
+                && let Some(queue) = queue_mut(&mut self.queues, &mut self.topics, uid)
+            {
+                queue.checkpoint_done(true);
+            }
+            self.spill(uid, Sequence::MAX);
+            first = uid + 1;
+        }
+        self.checkpoint_done(false);
+    }
+
+    /// The first queue from `first` on with payloads in memory, if all together have more than `bytes_max`.
+    fn next_to_spill(&self, first: QueueUid, bytes_max: u64) -> Option<QueueUid> {
+        self.resident.range(first..).next().copied().filter(|_| self.resident_bytes > bytes_max)
     }
 
     /// About how many rows and bytes [`Self::take_changes`] would return.
@@ -88,8 +119,7 @@ impl Machine {
     /// memory.
     pub fn spill_down_to(&mut self, bytes_max: u64) {
         let mut first = 0;
-        while let Some(&uid) = self.resident.range(first..).next().filter(|_| self.resident_bytes > bytes_max)
-        {
+        while let Some(uid) = self.next_to_spill(first, bytes_max) {
             self.spill(uid, Sequence::MAX);
             first = uid + 1;
         }

@@ -41,9 +41,36 @@ pub struct Changes {
     /// Key ranges `start..end` whose rows have no meaning any more. They may be deleted later, in slices:
     /// `load` ignores such rows and reports them again.
     pub garbage: Vec<(Bytes, Bytes)>,
-    /// The keys of new pages that consist of one large payload, each with that payload. It mostly shares the
-    /// memory of the entry that has brought it, which tells where the log has it.
-    pub large_payloads: Vec<(Bytes, Bytes)>,
+    /// New pages that consist of one large payload, by keys that `rows` does not have. Only
+    /// [`Machine::take_split_changes`](super::Machine::take_split_changes) returns any.
+    pub split_pages: BTreeMap<Bytes, SplitPage>,
+}
+
+impl Changes {
+    /// The same changes, with the split pages copied into `rows`.
+    #[must_use]
+    pub fn joined(mut self) -> Self {
+        if self.split_pages.is_empty() {
+            return self;
+        }
+        for (key, page) in std::mem::take(&mut self.split_pages) {
+            let value = [&page.head[..], &page.payload[..], &page.tail[..]].concat();
+            self.rows.push(RowChange { key, value: Some(value.into()) });
+        }
+        self.rows.sort_by(|left, right| left.key.cmp(&right.key));
+        self
+    }
+}
+
+/// An encoded page, in parts that spare a copy of its only payload.
+#[derive(Debug)]
+pub struct SplitPage {
+    /// What the row has before the payload.
+    pub head: Bytes,
+    /// It mostly shares the memory of the entry that has brought it, which tells where the log has it.
+    pub payload: Bytes,
+    /// What the row has after the payload.
+    pub tail: Bytes,
 }
 
 /// The rows of a checkpoint do not describe a valid machine.

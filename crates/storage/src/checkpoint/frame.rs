@@ -30,15 +30,17 @@ pub(super) fn crc(key: &[u8], pieces: u16, payload: &[u8]) -> u32 {
 
 /// Frames one piece of a row that has `pieces` of them.
 pub(super) fn encode(key: &[u8], pieces: u16, payload: &[u8]) -> Bytes {
-    [&head(key, pieces, payload), payload].concat().into()
+    [&head(key, pieces, &[payload]), payload].concat().into()
 }
 
-/// What goes before the payload.
-pub(super) fn head(key: &[u8], pieces: u16, payload: &[u8]) -> [u8; HEAD_BYTES] {
+/// What goes before the payload that consists of `parts`.
+pub(super) fn head(key: &[u8], pieces: u16, parts: &[&[u8]]) -> [u8; HEAD_BYTES] {
+    let mut parts = parts.iter().copied().filter(|part| !part.is_empty());
+    let first = crc(key, pieces, parts.next().unwrap_or_default());
     let mut head = [0; HEAD_BYTES];
     let mut fields = &mut head[..];
     fields.put_u8(VERSION);
-    fields.put_u32_le(crc(key, pieces, payload));
+    fields.put_u32_le(parts.fold(first, crc32c::crc32c_append));
     fields.put_u16_le(pieces);
     head
 }

@@ -117,7 +117,7 @@ impl CheckpointInstall {
         let mut batch = Vec::with_capacity(rows.len());
         let mut manifest = self.manifest.clone();
         for (key, value) in &rows {
-            self.inner.change_row(&mut manifest, key, Some(value), &mut batch)?;
+            self.inner.change_row(&mut manifest, key, Some(&value.clone().into()), &mut batch)?;
         }
         let engine = &self.inner.engine;
         engine.hit_fail_point(FailPoint::new(WriteKind::Install, WriteStep::Before))?;

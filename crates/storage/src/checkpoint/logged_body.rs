@@ -1,17 +1,12 @@
 //! Tells the store which bytes of a row the log has already.
 
-use std::ops::Range;
-
 use bytes::Bytes;
 
-use super::frame::{HEAD_BYTES, PIECE_BYTES_MAX};
+use super::split_row::SplitRow;
 use super::split_value::SplitValue;
 use crate::wal::{LogPosition, LoggedEntry};
 
-/// A body is looked for this far into its row, bytes. A page has a few tags and lengths before it.
-const PREFIX_BYTES_MAX: usize = 32;
-
-/// A part of an entry that a row is expected to repeat. The store compares the two.
+/// A part of an entry that is expected to be the body of a row. The store checks that it is the same memory.
 #[derive(Clone, Debug)]
 pub struct LoggedBody {
     entry: LoggedEntry,
@@ -19,12 +14,11 @@ pub struct LoggedBody {
     bytes: Bytes,
 }
 
-/// Says that a range of a stored value equals the body of an entry from `offset` on.
+/// Says that the body of a stored value equals that of an entry from `offset` on.
 #[derive(Clone, Debug)]
 pub(super) struct ValueOrigin {
     pub(super) entry: LoggedEntry,
     pub(super) offset: usize,
-    pub(super) range: Range<usize>,
 }
 
 impl LoggedBody {
@@ -39,19 +33,15 @@ impl LoggedBody {
     }
 
     /// Notes in each piece of `row` what it has of this body.
-    pub(super) fn mark<'a>(&self, row: &[u8], pieces: impl Iterator<Item = &'a mut SplitValue>) {
-        let is_at = |start: &usize| row.get(*start..).is_some_and(|rest| rest.starts_with(&self.bytes));
-        let Some(start) = (0..=PREFIX_BYTES_MAX).find(is_at) else { return };
-        for (piece_start, piece) in (0..).step_by(PIECE_BYTES_MAX).zip(pieces) {
-            let from = start.max(piece_start);
-            let to = (start + self.bytes.len()).min(piece_start + PIECE_BYTES_MAX);
-            piece.origin = (from < to).then(|| {
-                Box::new(ValueOrigin {
-                    entry: self.entry,
-                    offset: self.offset + from - start,
-                    range: HEAD_BYTES + from - piece_start..HEAD_BYTES + to - piece_start,
-                })
-            });
+    pub(super) fn mark<'a>(&self, row: &SplitRow, pieces: impl Iterator<Item = &'a mut SplitValue>) {
+        // Both are alive and immutable, so the same address and length prove the same bytes.
+        if row.body().as_ptr_range() != self.bytes.as_ptr_range() {
+            return;
+        }
+        let mut offset = self.offset;
+        for piece in pieces.filter(|piece| piece.body_bytes() > 0) {
+            piece.origin = Some(Box::new(ValueOrigin { entry: self.entry, offset }));
+            offset += piece.body_bytes();
         }
     }
 }

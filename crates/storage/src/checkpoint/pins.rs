@@ -15,6 +15,7 @@ use crate::Error;
 use super::marks::{RowHeads, RowMark};
 use super::rows::{ReplicaRows, SCAN_BYTES, SCAN_PAIRS};
 use super::scratch::ScratchRows;
+use super::split_row::SplitRow;
 
 /// Streams of one replica at a time: a copy for each other replica, and some backups.
 pub const STREAMS_MAX: usize = 8;
@@ -202,7 +203,7 @@ impl ReplicaRows {
     /// so no stream begins meanwhile. Only a fatal error is returned.
     pub(super) fn save_for_streams(
         self: &Arc<Self>,
-        changes: &BTreeMap<Bytes, Option<Bytes>>,
+        changes: &BTreeMap<Bytes, Option<SplitRow>>,
     ) -> Result<(), Error> {
         let streams: Vec<u64> = self.pinned.lock().by_stream.keys().copied().collect();
         for stream in streams {
@@ -221,7 +222,7 @@ impl ReplicaRows {
     fn save_for_stream(
         self: &Arc<Self>,
         stream: u64,
-        changes: &BTreeMap<Bytes, Option<Bytes>>,
+        changes: &BTreeMap<Bytes, Option<SplitRow>>,
     ) -> Result<(), Error> {
         let save = |changed| self.pinned.lock().get(stream).map_or(Ok(()), |pin| pin.save(self, changed));
         let (mut changed, mut changed_bytes) = (Vec::new(), 0);
@@ -247,8 +248,9 @@ impl ReplicaRows {
     }
 
     /// Whether `value` is what a damaged row held, as far as its heads tell.
-    fn restores(&self, generation: u32, key: &Bytes, value: Option<&Bytes>) -> bool {
+    fn restores(&self, generation: u32, key: &Bytes, value: Option<&SplitRow>) -> bool {
+        let value = value.cloned().map(SplitRow::join);
         let stored = self.heads_of(generation, key.clone()).and_then(|heads| heads.mark());
-        value.is_some_and(|value| stored.is_ok_and(|stored| stored == RowMark::of(key.clone(), value)))
+        value.is_some_and(|value| stored.is_ok_and(|stored| stored == RowMark::of(key.clone(), &value)))
     }
 }

@@ -21,6 +21,7 @@ use super::logged_body::LoggedBody;
 use super::manifest::{Manifest, ManifestFields};
 use super::rows::ReplicaRows;
 use super::scratch::ScratchRows;
+use super::split_row::SplitRow;
 use super::stream::RowStream;
 use super::summary_set::SummarySet;
 use super::verified_rows::{CheckpointItem, VerifiedRows};
@@ -174,6 +175,7 @@ impl ReplicaCheckpoint {
         rows: Vec<(Bytes, Option<Bytes>)>,
         garbage: Vec<(Bytes, Bytes)>,
     ) -> Result<Manifest, Error> {
+        let rows = rows.into_iter().map(|(key, value)| (key, value.map(SplitRow::from))).collect();
         self.commit_logged(fields, rows, garbage, &BTreeMap::new())
     }
 
@@ -185,7 +187,7 @@ impl ReplicaCheckpoint {
     pub fn commit_logged(
         &self,
         fields: ManifestFields,
-        rows: Vec<(Bytes, Option<Bytes>)>,
+        rows: Vec<(Bytes, Option<SplitRow>)>,
         garbage: Vec<(Bytes, Bytes)>,
         bodies: &BTreeMap<Bytes, LoggedBody>,
     ) -> Result<Manifest, Error> {
@@ -194,7 +196,7 @@ impl ReplicaCheckpoint {
         let reached = |step| inner.engine.hit_fail_point(FailPoint::new(WriteKind::Checkpoint, step));
         let mut manifest = inner.next_manifest()?;
         manifest.fields = fields;
-        let rows: BTreeMap<Bytes, Option<Bytes>> = rows.into_iter().collect();
+        let rows: BTreeMap<Bytes, Option<SplitRow>> = rows.into_iter().collect();
         let mut batch = Vec::with_capacity(rows.len() + 1);
         for (key, value) in &rows {
             let first_piece = batch.len();
@@ -222,7 +224,7 @@ impl ReplicaCheckpoint {
     fn record_garbage(
         &self,
         generation: u32,
-        rows: &BTreeMap<Bytes, Option<Bytes>>,
+        rows: &BTreeMap<Bytes, Option<SplitRow>>,
         ranges: &[(Bytes, Bytes)],
     ) {
         let replica = self.inner.replica;

@@ -16,6 +16,7 @@ use super::frame::{self, PIECE_BYTES_MAX};
 use super::garbage::Garbage;
 use super::manifest::Manifest;
 use super::pins::Pins;
+use super::split_row::SplitRow;
 use super::split_value::{SplitBatch, SplitValue};
 use super::summary_set::SummarySet;
 
@@ -79,7 +80,7 @@ impl ReplicaRows {
         &self,
         manifest: &mut Manifest,
         key: &[u8],
-        value: Option<&Bytes>,
+        value: Option<&SplitRow>,
         batch: &mut SplitBatch,
     ) -> Result<(), Error> {
         let generation = manifest.generation;
@@ -94,7 +95,7 @@ impl ReplicaRows {
                 let from = usize::from(piece) * PIECE_BYTES_MAX;
                 let payload = value.slice(from..value.len().min(from + PIECE_BYTES_MAX));
                 let stored_key = keyspace::row(self.replica, generation, key, piece);
-                let head = frame::head(&stored_key, pieces, &payload);
+                let head = frame::head(&stored_key, pieces, &payload.parts());
                 let framed = SplitValue::new(head, payload);
                 manifest.add_by_start(&stored_key, &head, framed.len());
                 batch.push((stored_key, Some(framed)));

@@ -13,6 +13,7 @@ use crate::keyspace;
 use super::manifest::Manifest;
 use super::marks::RowHeads;
 use super::rows::ReplicaRows;
+use super::split_row::SplitRow;
 
 /// No row of a state machine begins with this byte.
 pub(super) const SCRATCH_PREFIX: u8 = 0xFF;
@@ -49,6 +50,7 @@ impl ScratchRows {
         let mut totals = self.totals.clone();
         let mut batch = Vec::with_capacity(rows.len());
         for (key, value) in rows {
+            let value = value.clone().map(SplitRow::from);
             self.inner.change_row(&mut totals, &prefixed(key), value.as_ref(), &mut batch)?;
         }
         self.inner.engine.write_split(batch)?;

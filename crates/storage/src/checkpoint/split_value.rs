@@ -2,12 +2,11 @@
 //!
 //! Joining them copies every body into new memory. The value log writes both from where they are.
 
-use std::ops::Range;
-
 use bytes::Bytes;
 
 use super::frame::HEAD_BYTES;
 use super::logged_body::ValueOrigin;
+use super::split_row::SplitRow;
 
 /// Changes of stored pairs; `None` deletes.
 pub(super) type SplitBatch = Vec<(Vec<u8>, Option<SplitValue>)>;
@@ -16,27 +15,33 @@ pub(super) type SplitBatch = Vec<(Vec<u8>, Option<SplitValue>)>;
 #[derive(Clone, Debug)]
 pub struct SplitValue {
     head: Option<[u8; HEAD_BYTES]>,
-    rest: Bytes,
+    rest: SplitRow,
     pub(super) origin: Option<Box<ValueOrigin>>,
 }
 
 impl From<Bytes> for SplitValue {
     fn from(whole: Bytes) -> Self {
-        Self { head: None, rest: whole, origin: None }
+        Self { head: None, rest: whole.into(), origin: None }
     }
 }
 
 impl SplitValue {
-    pub(super) fn new(head: [u8; HEAD_BYTES], payload: Bytes) -> Self {
+    pub(super) fn new(head: [u8; HEAD_BYTES], payload: SplitRow) -> Self {
         Self { head: Some(head), rest: payload, origin: None }
     }
 
-    pub(super) fn parts(&self) -> [&[u8]; 2] {
-        [self.head.as_slice().as_flattened(), &self.rest]
+    pub(super) fn parts(&self) -> [&[u8]; 4] {
+        let [before, body, after] = self.rest.parts();
+        [self.head.as_slice().as_flattened(), before, body, after]
     }
 
     pub(super) fn len(&self) -> usize {
-        self.parts()[0].len() + self.rest.len()
+        self.parts().iter().map(|part| part.len()).sum()
+    }
+
+    /// How much it has of the body of its row.
+    pub(super) fn body_bytes(&self) -> usize {
+        self.rest.body().len()
     }
 
     /// The first bytes, filled up with zeros.
@@ -45,14 +50,14 @@ impl SplitValue {
         std::array::from_fn(|_| bytes.next().unwrap_or(0))
     }
 
-    /// What comes before and after a range that lies behind the head.
-    pub(super) fn around(&self, range: &Range<usize>) -> (Vec<u8>, &[u8]) {
-        let [head, rest] = self.parts();
-        ([head, &rest[..range.start - head.len()]].concat(), &rest[range.end - head.len()..])
+    /// What comes before and after the body.
+    pub(super) fn around_body(&self) -> (Vec<u8>, &[u8]) {
+        let [head, before, _, after] = self.parts();
+        ([head, before].concat(), after)
     }
 
     pub(super) fn join(self) -> Bytes {
-        if self.head.is_some() { self.parts().concat().into() } else { self.rest }
+        if self.head.is_some() { self.parts().concat().into() } else { self.rest.join() }
     }
 }
 

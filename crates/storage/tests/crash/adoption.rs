@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use phalanx_storage::checkpoint::{LoggedBody, ManifestFields, ReplicaCheckpoint};
+use phalanx_storage::checkpoint::{LoggedBody, ManifestFields, ReplicaCheckpoint, SplitRow};
 use phalanx_storage::disk::RealDisk;
 use phalanx_storage::wal::{LogEntry, Wal, WalOptions};
 
@@ -52,7 +52,7 @@ fn log_and_store(wal: &Wal, checkpoint: &ReplicaCheckpoint, commit: u64) {
     wal.purge(GROUP, (1, index - 1), Box::new(drop));
     while wal.commit_pending().unwrap() {}
     let logged = LoggedBody::within(GROUP, (1, index), &entry, &entry).unwrap();
-    let mut rows = vec![(key(commit), Some(row(commit)))];
+    let mut rows = vec![(key(commit), Some(SplitRow::new("head".into(), entry, "tail".into())))];
     if commit > KEPT_ROWS {
         rows.insert(0, (key(commit - KEPT_ROWS), None));
     }

@@ -186,3 +186,17 @@ fn follower_keeps_no_payload_that_a_checkpoint_has() {
     assert!(taken.rows.iter().any(|row| row.key == key));
     phalanx_state_machine::invariants::check(&queue.machine).unwrap();
 }
+
+#[test]
+fn leader_keeps_the_payloads_of_a_checkpoint_only_within_its_budget() {
+    for (bytes_max, kept_bytes) in [(11, 11), (10, 5), (0, 5)] {
+        let mut queue = Scenario::new();
+        queue.at(0).send(&["one", "two"]);
+        queue.machine.take_changes();
+        queue.at(1).send(&["three"]);
+        queue.machine.checkpoint_done_within(bytes_max);
+        assert_eq!(queue.machine.resident_bytes(), kept_bytes, "within {bytes_max}");
+        assert!(queue.machine.page_key_of(UID, 2).is_some());
+        phalanx_state_machine::invariants::check(&queue.machine).unwrap();
+    }
+}

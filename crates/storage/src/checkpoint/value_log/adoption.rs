@@ -96,12 +96,11 @@ impl ValueLogEngine {
         let mut copied = Vec::new();
         let mut located = Vec::new();
         for (key, value) in pairs {
-            let origin =
-                value.origin.take().filter(|origin| value.len() - origin.range.len() <= INLINE_BYTES_MAX);
+            let origin = value.origin.take().filter(|_| value.len() - value.body_bytes() <= INLINE_BYTES_MAX);
             match origin.and_then(|origin| Some((wal.locate_body(origin.entry)?, origin))) {
                 Some((location, origin)) => {
                     let offset = location.offset + origin.offset as u64;
-                    adoptions.want(location.incarnation, offset, origin.range.len() as u64);
+                    adoptions.want(location.incarnation, offset, value.body_bytes() as u64);
                     located.push((key, value, origin, location, offset));
                 }
                 None => copied.push((key, value)),
@@ -115,8 +114,8 @@ impl ValueLogEngine {
                 continue;
             };
             let pointer =
-                ValuePointer { file, offset, bytes: origin.range.len() as u32, start: value.start() };
-            let (head, tail) = value.around(&origin.range);
+                ValuePointer { file, offset, bytes: value.body_bytes() as u32, start: value.start() };
+            let (head, tail) = value.around_body();
             *value = pointer.encode_with_parts(key, &head, tail).into();
             pointers.push(pointer);
         }

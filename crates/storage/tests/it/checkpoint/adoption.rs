@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use phalanx_storage::Error;
 use phalanx_storage::checkpoint::{
-    Engine, LoggedBody, ReplicaCheckpoint, SimStore, ValueLogLimits, open_redb,
+    Engine, LoggedBody, ReplicaCheckpoint, SimStore, SplitRow, ValueLogLimits, open_redb,
 };
 use phalanx_storage::disk::{Disk, RealDisk, SimDisk};
 use phalanx_storage::wal::{LogEntry, Wal, WalOptions};
@@ -99,8 +99,15 @@ impl AdoptingProcess {
         self.store_row((1, index), &entry, &page(&entry))
     }
 
+    /// The row shares the memory of the entry, unless its payload differs.
     fn store_row(&self, position: (u64, u64), entry: &Bytes, row: &[u8]) -> Result<(), Error> {
-        let row = put(position.1.to_be_bytes(), row);
+        let (key, row) = put(position.1.to_be_bytes(), row);
+        let mut tail = row.unwrap();
+        let head = tail.split_to(b"head".len());
+        let shared = entry.slice(COMMAND_BYTES..);
+        let own = tail.split_to(shared.len());
+        let payload = if own == shared { shared } else { own };
+        let row = (key, Some(SplitRow::new(head, payload, tail)));
         let body = LoggedBody::within(GROUP, position, entry, &entry[COMMAND_BYTES..]).unwrap();
         let bodies = BTreeMap::from([(row.0.clone(), body)]);
         self.rows.commit_logged(fields(position.1), vec![row], Vec::new(), &bodies).map(drop)
