@@ -107,11 +107,13 @@ class System(NamedTuple):
         return sum(psutil.Process(pid).io_counters().write_bytes for pid in self.nodes.pids())
 
     def disk_bytes(self) -> int:
-        total = 0
+        """An adopted segment has a name in the log and one in the value log, and counts once."""
+        blocks_by_inode: dict[int, int] = {}
         for path in self.files():
             with contextlib.suppress(FileNotFoundError):
-                total += path.stat().st_blocks * BLOCK_BYTES
-        return total
+                status = path.stat()
+                blocks_by_inode[status.st_ino] = status.st_blocks
+        return BLOCK_BYTES * sum(blocks_by_inode.values())
 
     def wait_quiet(self) -> None:
         """Waits for the writes that follow a load, such as checkpoints."""
