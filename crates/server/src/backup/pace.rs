@@ -5,12 +5,8 @@
 
 use std::time::Duration;
 
-use tokio::time::Instant;
+use crate::replica::log_load::{BUSY_BYTES_PER_SECOND, LogLoad};
 
-/// A node is busy while its log takes more than this, as a leader or a follower.
-const BUSY_BYTES_PER_SECOND: u128 = 512 * 1024;
-/// The log's rate is measured over at least this time.
-const WINDOW: Duration = Duration::from_millis(100);
 /// The pause is this multiple of a read. Sending, checking and storing the rows cost several times as much
 /// as reading them.
 const PAUSE_PER_READ: u32 = 12;
@@ -18,32 +14,24 @@ const PAUSE_PER_READ: u32 = 12;
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 
 /// See the module.
-pub(super) struct BackupPace {
-    window_start: Instant,
-    /// What the log had taken by then, bytes.
-    logged_bytes: u64,
-    is_busy: bool,
-}
+pub(super) struct BackupPace(LogLoad);
 
 impl BackupPace {
     pub(super) fn new(logged_bytes: u64) -> Self {
-        Self { window_start: Instant::now(), logged_bytes, is_busy: false }
+        Self(LogLoad::new(logged_bytes))
     }
 
     /// The pause after a read that took `read_time`, if the log has taken `logged_bytes` by now.
     pub(super) fn pause_after(&mut self, read_time: Duration, logged_bytes: u64) -> Option<Duration> {
-        let window = self.window_start.elapsed();
-        if window >= WINDOW {
-            let rate = u128::from(logged_bytes - self.logged_bytes) * 1_000 / window.as_millis();
-            *self = Self { is_busy: rate > BUSY_BYTES_PER_SECOND, ..Self::new(logged_bytes) };
-        }
-        self.is_busy.then(|| PAUSE_MAX.min(read_time * PAUSE_PER_READ))
+        let is_busy = self.0.bytes_per_second(logged_bytes) > BUSY_BYTES_PER_SECOND;
+        is_busy.then(|| PAUSE_MAX.min(read_time * PAUSE_PER_READ))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::replica::log_load::WINDOW;
 
     #[tokio::test(start_paused = true)]
     async fn a_backup_pauses_only_while_the_log_is_busy() {

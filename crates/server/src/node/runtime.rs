@@ -43,6 +43,7 @@ use crate::platform::threads::CommitterHandle;
 use crate::replica::Replica;
 use crate::replica::dispatch::Dispatcher;
 use crate::replica::effects::EffectRouter;
+use crate::replica::read_throttle::ReadThrottle;
 use crate::replica::remains::RemainsFolder;
 use crate::replica::scrub_report::ScrubReport;
 use crate::replica::traces::Traces;
@@ -419,6 +420,8 @@ async fn open_catalog(
         dispatcher,
         stats: NodeStats::new(Arc::clone(&platform.clock), Arc::clone(&catalog)),
         call_metrics: Arc::default(),
+        pacer: Arc::clone(&manager.pacer),
+        read_throttle: ReadThrottle::new(manager.groups.logged_bytes()),
         gateways: Default::default(),
         gateway_metrics: OnceLock::new(),
         stop: manager.stop.clone(),

@@ -25,7 +25,9 @@ use crate::net::peers::Peers;
 use crate::platform::clock::Clock;
 use crate::platform::disk_monitor::DiskMonitor;
 use crate::replica::Replica;
+use crate::replica::batcher::Pacer;
 use crate::replica::dispatch::Dispatcher;
+use crate::replica::read_throttle::ReadThrottle;
 use crate::replica::scrub_report::ScrubReport;
 use crate::routing::resources::ResourceMonitor;
 use crate::stats::NodeStats;
@@ -75,6 +77,10 @@ pub struct NodeStateFields {
     pub membership_steps: Mutex<BTreeMap<RaftGroupId, String>>,
     /// Cancelled when the node stops. Ends all streams and waiting receives.
     pub stop: CancellationToken,
+    /// Aligns the entries of the groups that this node leads, and knows whether they queue.
+    pub(crate) pacer: Arc<Pacer>,
+    /// Keeps readers that are far behind from delaying writers.
+    pub(crate) read_throttle: ReadThrottle,
     /// The gateways that take questions from this node.
     pub(crate) gateways: super::attached_gateways::AttachedGateways,
     /// Writes the metrics of the gateways in this process.

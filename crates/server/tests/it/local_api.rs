@@ -4,6 +4,7 @@ use std::fs::File;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::{join_all, try_join_all};
 use http::HeaderValue;
 use phalanx_client::{Access, AccessAction, AccessRule, Client, Error, QueueSettings, Quota, TopicSettings};
 use phalanx_proto::channel::Channel;
@@ -175,5 +176,40 @@ async fn a_shared_fetch_copies_nothing_in_the_process_and_also_works_over_a_sock
         (first.as_ptr() == second.as_ptr()).then_some(())
     })
     .await;
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_shared_fetch_of_old_records_is_deferred_while_writers_wait() {
+    const BODY_BYTES: usize = 100 * 1024;
+    const PAGE_BYTES: u32 = 3 * 1024 * 1024;
+    let mut cluster = TestCluster::new(1);
+    cluster.config_mut(1).limits.payload_memory_bytes = 1024 * 1024;
+    cluster.start_all().await;
+    let api = cluster.node(1).local_api();
+    let builder = Client::builder().addresses([cluster.client_address(1)]).go_to_leader(false);
+    let builder = builder.connector(move |_| Channel::over(api.clone()));
+    let local = builder.token(|| "name:user:administrator".to_owned()).connect().await.unwrap();
+    for (topic, retain_bytes) in [("old", 1 << 30), ("busy", 1 << 20)] {
+        let settings = TopicSettings { retain_bytes: Some(retain_bytes), ..TopicSettings::default() };
+        local.admin().create_topic(topic, settings).await.unwrap();
+    }
+    for _ in 0..64 {
+        local.send("old", [vec![1; BODY_BYTES]]).await.unwrap();
+    }
+    let write = async |_| loop {
+        local.send("busy", [vec![2; BODY_BYTES]]).await.unwrap();
+    };
+    let log = local.log("old");
+    let read = eventually("a shared fetch is deferred", async || {
+        let pages = try_join_all((0..8).map(|_| log.fetch_shared(0, PAGE_BYTES))).await.unwrap();
+        assert_eq!(log.fetch(0, PAGE_BYTES).await.unwrap().messages.len(), 30);
+        pages.into_iter().find(|page| page.messages.is_empty())
+    });
+    let deferred = tokio::select! {
+        _ = join_all((0..16).map(write)) => unreachable!("the writers do not end"),
+        deferred = read => deferred,
+    };
+    assert_eq!((deferred.next_offset, deferred.bounds.end_offset), (0, 64));
     cluster.stop_all().await;
 }

@@ -14,6 +14,7 @@ use phalanx_gateway::metrics::GaugeGuard;
 use phalanx_kafka_records::{MessageFormat, MessageSetWriter, append_page_shared, mark_empty_value};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
+use super::deferred_reads::{DEFERRED_WAIT_MAX, Deferral, DeferredReads};
 use super::fetch_memory::FetchMemory;
 use super::positions::READ_COMMITTED;
 use crate::codec::messages::*;
@@ -47,6 +48,7 @@ struct Reader {
     /// `None`: record batches.
     format: Option<MessageFormat>,
     is_committed: bool,
+    deferral: Option<Deferral>,
 }
 
 /// What was read of a partition, in the consumer's format.
@@ -55,6 +57,8 @@ struct Page {
     aborted: Vec<AbortedTransaction>,
     bounds: LogBounds,
     has_more: bool,
+    /// There are records, but the node wants to be asked again later.
+    is_deferred: bool,
 }
 
 /// What reading the partitions once has brought.
@@ -108,7 +112,8 @@ async fn fetch_partitions(
     request: FetchRequest,
     ranks: Option<&[Vec<u64>]>,
 ) -> (FetchResponse, Option<Reservation>) {
-    let deadline = Instant::now() + Duration::from_millis(request.wait_ms.max(0) as u64).min(FETCH_WAIT_MAX);
+    let mut deadline =
+        Instant::now() + Duration::from_millis(request.wait_ms.max(0) as u64).min(FETCH_WAIT_MAX);
     let bytes_max = (request.bytes_max.max(1) as usize).min(FETCH_BYTES_MAX);
     let (mut response, mut readers, mut has_errors) =
         resolve(session, version, request.isolation_level == READ_COMMITTED, request.topics).await;
@@ -140,6 +145,7 @@ async fn fetch_partitions(
         if is_enough || round.is_final || has_errors || Instant::now() >= deadline {
             session.gateway.metrics.fetched_bytes.inc_by(round.bytes as u64);
             session.refused_bytes = round.refused_bytes;
+            session.deferred_reads = deferred_reads(&readers);
             // A followed end lags a moment, which only a client that is willing to wait cannot notice.
             if round.bytes > 0 && request.wait_ms > 0 && request.bytes_min > 0 {
                 follow_idle(session, &readers);
@@ -156,6 +162,9 @@ async fn fetch_partitions(
             sleep_until(deadline.min(Instant::now() + REREAD_PAUSE)).await;
         }
         let may_read = |reader: &Reader| session.allows(AccessAction::Browse, &reader.log, None);
+        if readers.iter().any(|reader| reader.deferral.is_some()) {
+            deadline = deadline.min(Instant::now() + DEFERRED_WAIT_MAX);
+        }
         tokio::select! {
             biased;
             () = session.gateway.callers.wait_for_denial(|| readers.iter().all(may_read)) => {}
@@ -175,6 +184,13 @@ fn follow_idle(session: &Session, readers: &[Reader]) {
             session.gateway.log_ends.follow(&reader.log, seen);
         }
     }
+}
+
+fn deferred_reads(readers: &[Reader]) -> DeferredReads {
+    readers
+        .iter()
+        .filter_map(|reader| reader.deferral.map(|deferral| (reader.log.clone(), deferral)))
+        .collect()
 }
 
 /// The partitions that begin behind the offset that was asked for.
@@ -215,6 +231,7 @@ async fn resolve(
                 Ok(Reader {
                     position,
                     topic,
+                    deferral: session.deferred_reads.get(&log).copied(),
                     log,
                     offset,
                     bytes_max: bytes_max.max(1) as usize,
@@ -241,6 +258,11 @@ async fn read_all(
 ) -> Round {
     let mut behind = Vec::new();
     for reader in readers {
+        reader.deferral.take_if(|deferral| deferral.is_over());
+        if let Some(deferral) = reader.deferral {
+            reader.report(deferral.bounds, response);
+            continue;
+        }
         match session.gateway.log_ends.known(&reader.log) {
             Some(bounds) if reader.is_at_end(bounds) => reader.report(bounds, response),
             _ => behind.push(reader),
@@ -287,7 +309,7 @@ async fn read_all(
 
 /// Returns when a partition has more than it had when it was read, or cannot be read.
 async fn wait_for_records(session: &Session, readers: &[Reader]) {
-    let waits = readers.iter().filter_map(|reader| {
+    let waits = readers.iter().filter(|reader| reader.deferral.is_none()).filter_map(|reader| {
         let seen = reader.bounds?;
         let mut bounds = session.gateway.log_ends.follow(&reader.log, seen);
         Some(Box::pin(
@@ -356,6 +378,10 @@ impl Reader {
         let aborted = if self.is_committed { find_aborted(&mut page) } else { Vec::new() };
         let bounds = page.bounds;
         let has_more = page.next_offset < self.end_of(bounds);
+        if has_more && page.messages.is_empty() && page.next_offset <= self.offset {
+            let records = ByteParts::default();
+            return Ok(Page { records, aborted, bounds, has_more: false, is_deferred: true });
+        }
         let mut own = Vec::new();
         let shared =
             append_page_shared(page, self.offset, self.topic.is_compacted, SHARED_BYTES_MIN, &mut own);
@@ -373,22 +399,29 @@ impl Reader {
             }
         }
         if !memory.claim(records.len()) {
-            return Ok(Page { records: ByteParts::default(), aborted: Vec::new(), bounds, has_more: true });
+            let records = ByteParts::default();
+            return Ok(Page { records, aborted: Vec::new(), bounds, has_more: true, is_deferred: false });
         }
-        Ok(Page { records, aborted, bounds, has_more })
+        Ok(Page { records, aborted, bounds, has_more, is_deferred: false })
     }
 
     async fn read_messages(&self, session: &Session, share: usize) -> Result<FetchPage, ErrorCode> {
         let log = self.open(session);
+        let bytes_max = self.bytes_max.min(share) as u32;
         let read = async {
             let mut offset = self.offset;
             loop {
-                let mut page = log.fetch_shared(offset, self.bytes_max.min(share) as u32).await?;
-                if self.format.is_some() {
+                let page = if self.format.is_none() {
+                    log.fetch_shared(offset, bytes_max).await?
+                } else {
+                    // A conversion may use only a part of the page, so the node could not follow this
+                    // reader's progress, and must not defer it.
+                    let mut page = log.fetch(offset, bytes_max).await?;
                     // These formats have no markers.
                     page.messages
                         .retain(|one| one.transaction.is_none_or(|transaction| transaction.marker.is_none()));
-                }
+                    page
+                };
                 let is_in_hole = page.messages.is_empty()
                     && (offset + 1..self.end_of(page.bounds)).contains(&page.next_offset);
                 if !is_in_hole {
@@ -416,13 +449,14 @@ impl Reader {
             let is_in_range = (page.bounds.first_offset..=page.bounds.end_offset).contains(&self.offset);
             if is_in_range { Ok(page) } else { Err(ErrorCode::OffsetOutOfRange) }
         });
-        let Page { records, aborted, has_more, .. } = match page {
+        let Page { records, aborted, bounds, has_more, is_deferred } = match page {
             Ok(page) => page,
             Err(error) => {
                 (self.slot(response).error, round.is_final) = (error, true);
                 return;
             }
         };
+        self.deferral = is_deferred.then(|| Deferral::new(bounds));
         round.is_final |= has_more;
         // The first batch comes however large it is, or the consumer would stand still for ever (KIP-74).
         if round.bytes == 0 || round.bytes + records.len() <= bytes_max {

@@ -7,6 +7,7 @@ pub(crate) mod config_resources;
 pub(crate) mod configs;
 pub(crate) mod consumers;
 pub(crate) mod declined;
+pub(crate) mod deferred_reads;
 pub(crate) mod enlist;
 pub(crate) mod features;
 pub(crate) mod fetch;

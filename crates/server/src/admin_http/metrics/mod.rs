@@ -65,6 +65,7 @@ impl Metrics {
             scrub(&mut page, &state);
             standby_lags(&mut page, &standbys::list(&state));
             queue_moves(&mut page, &state);
+            read_throttle(&mut page, &state);
             clients(&mut page, &state);
             if let Some(budget) = &self.descriptors {
                 descriptors::add(&mut page, budget);
@@ -145,6 +146,11 @@ fn condition_counts(page: &mut MetricsPage, conditions: &[NodeCondition]) {
         let count = conditions.iter().filter(|condition| condition.kind == *kind).count();
         counts.add(&[("kind", kind.name()), ("severity", severity)], count);
     }
+}
+
+fn read_throttle(page: &mut MetricsPage, state: &NodeState) {
+    page.counter("phalanx_fetches_deferred_total", "Reads of old records that have yielded to writers.")
+        .add(&[], state.read_throttle.deferred_total());
 }
 
 fn queue_moves(page: &mut MetricsPage, state: &NodeState) {

@@ -8,12 +8,13 @@ use phalanx_state_machine::machine::{LogProducer, LogView, OffsetMessage};
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::{isolated, seen_bounds, with_log};
+use super::{deferral, isolated, seen_bounds, with_log};
 use crate::api::messages::at_most;
 use crate::api::messages::limits::{FETCH_BYTES_DEFAULT, FETCH_BYTES_MAX, GROUP_BYTES_MAX, LATEST_KEYS_MAX};
 use crate::api::retry::time_left;
 use crate::replica::payloads::{ReadPurpose, is_stand_in, read_payloads};
 use crate::routing::catalog_reader::linearize;
+use crate::routing::node_state::NodeState;
 use crate::routing::router::LocalQueue;
 use crate::status;
 
@@ -34,9 +35,11 @@ pub(super) async fn bounds_for(
     }
 }
 
+/// With `deferring_node`, the page is cut to what that node's read throttle allows, which may be nothing.
 pub(super) async fn fetch(
     local: LocalQueue,
     request: &v1::FetchRequest,
+    deferring_node: Option<&NodeState>,
     deadline: Instant,
 ) -> Result<v1::FetchResponse, Status> {
     let isolation = request.isolation();
@@ -46,8 +49,12 @@ pub(super) async fn fetch(
         0 => FETCH_BYTES_DEFAULT,
         bytes => u64::from(bytes).min(FETCH_BYTES_MAX),
     };
-    let ((page, next_offset), mut bounds) =
+    let ((mut page, page_end), mut bounds) =
         with_log(&local, |log| (isolated(log, isolation).fetch(request.offset, bytes_max), bounds_of(log)))?;
+    let next_offset = match deferring_node {
+        Some(state) => deferral::throttle(state, &local, request.offset, &mut page, page_end)?,
+        None => page_end,
+    };
     let sequences: Vec<Sequence> = page.iter().map(|message| message.sequence).collect();
     let found = with_payloads(&local, page, ReadPurpose::Fetch).await?;
     let missing = sequences.into_iter().zip(&found).filter(|(_, message)| message.is_none());

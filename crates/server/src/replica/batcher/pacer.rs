@@ -47,6 +47,8 @@ pub struct Pacer {
 struct State {
     /// Mean time by which entries took longer than the base time of their groups.
     queueing_delay: Duration,
+    /// When the last entry of any group was applied.
+    last_applied: Option<Instant>,
     /// The group that last joined a round, and when.
     last_joined: Option<(RaftGroupId, Instant)>,
     /// Until when several groups count as busy.
@@ -117,6 +119,13 @@ impl Pacer {
         None
     }
 
+    /// Whether the entries of the groups that this node leads are queueing. `None`: there were none lately.
+    pub(crate) fn is_queueing(&self, now: Instant) -> Option<bool> {
+        let state = self.state.lock();
+        let is_committing = state.last_applied.is_some_and(|at| now < at + IDLE_AFTER);
+        is_committing.then_some(state.queueing_delay >= INTERVAL_MIN)
+    }
+
     fn end_round(&self, round: &mut PaceRound) {
         if round.deadline.is_some() {
             self.round_ends.send_replace(());
@@ -133,6 +142,7 @@ impl Pacer {
         let mut state = self.state.lock();
         state.queueing_delay = (state.queueing_delay * (DELAY_SMOOTHING - 1) + delay) / DELAY_SMOOTHING;
         state.round.answered += operations;
+        state.last_applied = Some(Instant::now());
     }
 }
 
@@ -239,6 +249,15 @@ mod tests {
         assert_eq!(waits(after(40 * MS, 40 * MS, 100), &[1, 2, 3, 1]), [Duration::ZERO; 4]);
         let has_become_slower = after(MS, 4 * MS, 10_000);
         assert_eq!(waits(has_become_slower, &[1, 2, 3, 1]), [Duration::ZERO; 4]);
+    }
+
+    #[test]
+    fn queueing_is_judged_by_recent_entries_and_a_slow_disk_is_none() {
+        let (slow_disk, now) = after(40 * MS, 40 * MS, 100);
+        assert_eq!(slow_disk.is_queueing(now), Some(false));
+        let (queueing, now) = after(MS, 3 * MS, 100);
+        assert_eq!(queueing.is_queueing(now), Some(true));
+        assert_eq!(queueing.is_queueing(Instant::now() + IDLE_AFTER), None);
     }
 
     #[test]

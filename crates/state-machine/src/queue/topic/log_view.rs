@@ -153,6 +153,14 @@ impl LogView<'_> {
         length >= self.topic.settings().length_max || bytes >= self.topic.settings().bytes_max
     }
 
+    /// Whether a reader at this message must hurry, because half of the retention by time, count or size is
+    /// used up, or would be before the reader reaches the end. In a compacted topic it always must, or it may
+    /// miss tombstones.
+    #[must_use]
+    pub fn is_near_removal(self, sequence: Sequence, now_ms: TimestampMs) -> bool {
+        self.is_compact() || !self.topic.is_early_in_retention(sequence, now_ms)
+    }
+
     /// Whether the topic is compacted.
     #[must_use]
     pub fn is_compact(self) -> bool {

@@ -14,6 +14,9 @@ use crate::queue::Queue;
 use crate::queue::store::messages::Slot;
 use crate::reply::Rejection;
 
+/// The speed that a reader of one topic is assumed to have at least: about 1 MB a second.
+const SLOW_READER_BYTES_PER_MS: u64 = 1_000;
+
 /// The end of the log that is kept.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RetainedTail {
@@ -81,6 +84,24 @@ impl Queue {
         self.settings().length_max == LENGTH_MAX
             && (self.settings().retain_bytes == BYTES_MAX
                 || (is_partition && count >= RETAINED_FULL_MESSAGES))
+    }
+
+    /// Whether a message is retained and in the first half of each limit, and a slow reader would get from it
+    /// to the end within half of its time. Messages count with the mean size, so this takes constant time.
+    pub(super) fn is_early_in_retention(&self, sequence: Sequence, now_ms: TimestampMs) -> bool {
+        let Some(retained) = self.topic().map(|topic| topic.retained) else { return false };
+        let Some(slot) = self.messages.get(sequence).filter(|_| sequence >= retained.from) else {
+            return false;
+        };
+        let settings = self.settings();
+        let age_ms = now_ms.saturating_sub(self.retained_since(sequence, &slot));
+        let newer_count = self.messages.next_sequence() - sequence;
+        let newer_bytes = newer_count.saturating_mul(retained.bytes / retained.count.max(1));
+        // A bulk load expires as fast as it was written, so its reader needs a head start.
+        let reading_ms = newer_bytes / SLOW_READER_BYTES_PER_MS;
+        (settings.retain_ms == 0 || age_ms.saturating_add(reading_ms) < settings.retain_ms / 2)
+            && newer_count < settings.length_max / 2
+            && newer_bytes < settings.retain_bytes / 2
     }
 
     /// The time from which the retention of a message counts.

@@ -226,3 +226,39 @@ fn a_batch_ignores_the_limits_of_its_topic_only_from_its_level_on() {
         invariants::check(&driver.machine).unwrap();
     }
 }
+
+/// Which of ten equal messages are near their removal at this age.
+fn near_removal(settings: QueueSettings, age_ms: u64) -> Vec<u64> {
+    let mut driver = with_topic(settings);
+    append(&mut driver, batch(&[1; 10])).unwrap();
+    let log = driver.machine.log_view(TOPIC).unwrap();
+    (1..=10).filter(|sequence| log.is_near_removal(*sequence, driver.now_ms + age_ms)).collect()
+}
+
+#[test]
+fn a_message_is_near_its_removal_once_it_has_used_half_of_any_limit() {
+    let all: Vec<u64> = (1..=10).collect();
+    let by_time = || QueueSettings { retain_ms: 60_000, ..retained() };
+    assert!(near_removal(by_time(), 29_999).is_empty());
+    assert_eq!(near_removal(by_time(), 30_000), all);
+    assert!(near_removal(retained(), u64::from(u32::MAX)).is_empty());
+    assert_eq!(near_removal(QueueSettings { length_max: 16, ..retained() }, 0), [1, 2, 3]);
+    let retain_bytes = 16 * message("", 1).payload.len() as u64;
+    assert_eq!(near_removal(QueueSettings { retain_bytes, ..retained() }, 0), [1, 2, 3]);
+}
+
+#[test]
+fn a_reader_of_a_compacted_topic_must_always_hurry() {
+    assert_eq!(near_removal(QueueSettings { compact: true, ..retained() }, 0).len(), 10);
+}
+
+#[test]
+fn a_reader_must_hurry_through_a_bulk_load_that_would_take_half_of_the_retention_time() {
+    let mut driver = with_topic(QueueSettings { retain_ms: 1_500, ..retained() });
+    let mut bulk = batch(&[1; 10]);
+    bulk.send.messages = vec![message("", 100_000); 10];
+    append(&mut driver, bulk).unwrap();
+    let log = driver.machine.log_view(TOPIC).unwrap();
+    let near: Vec<u64> = (1..=10).filter(|sequence| log.is_near_removal(*sequence, driver.now_ms)).collect();
+    assert_eq!(near, [1, 2, 3]);
+}

@@ -1,0 +1,309 @@
+//! Throttles readers that are far behind while they would delay the node's writers (docs/adr/0093).
+//!
+//! Invariant: the throttle never keeps a reader from catching up. A fetch is deferred only if its reader has
+//! advanced [`CATCH_UP_FACTOR`] times as fast as its topic has grown, and retention is far away.
+
+use std::num::NonZeroUsize;
+use std::time::Duration;
+
+use lru::LruCache;
+use parking_lot::Mutex;
+use phalanx_state_machine::ids::{Offset, QueueUid};
+use tokio::time::Instant;
+
+use super::log_load::{BUSY_BYTES_PER_SECOND, LogLoad};
+
+/// A reader is far behind if its next message is at least this old, ms.
+const FAR_BEHIND_MS: u64 = 5_000;
+/// What the throttled readers of a node share. It is a small part of a cloud volume's 125 MB/s.
+const SHARED_BYTES_PER_SECOND: u32 = 8 * 1024 * 1024;
+/// The shared rate can be saved up for this long, because deferred readers ask again only now and then.
+const BURST: Duration = Duration::from_millis(250);
+/// A reader that was deferred for this long gets one message. Many programs take a silence of one second for
+/// the end of the topic.
+const DEFERRAL_MAX: Duration = Duration::from_millis(350);
+/// Those messages can exceed the shared rate. Later readers pay for no more of that excess than this.
+const DEBT_MAX: Duration = Duration::from_secs(1);
+/// A node that only follows cannot see whether writers wait. It assumes so if its log takes more than this.
+const FOLLOWER_BUSY_BYTES_PER_SECOND: u128 = 8 * 1024 * 1024;
+/// How long the throttle stays on after writers were last seen to wait. The throttle itself ends their
+/// waiting, so without this it would switch off at once.
+const HOLD: Duration = Duration::from_secs(5);
+/// A reader may always read this many records for each one that is appended to its topic.
+const CATCH_UP_FACTOR: u64 = 2;
+/// Most positions of readers that are remembered.
+const READERS_MAX: NonZeroUsize = NonZeroUsize::new(16 * 1024).expect("it is not zero");
+/// A reader that returns after this time has no credit for what was appended meanwhile.
+const READER_IDLE_MAX: Duration = Duration::from_secs(60);
+
+/// A fetch of messages that only the disk has.
+#[derive(Clone, Copy)]
+pub(crate) struct DiskFetch {
+    pub(crate) topic: QueueUid,
+    /// The offset that the reader asked for.
+    pub(crate) offset: Offset,
+    /// The offset behind the first message.
+    pub(crate) second_offset: Offset,
+    /// The offset behind the page.
+    pub(crate) next_offset: Offset,
+    /// The end of the topic.
+    pub(crate) end_offset: Offset,
+    /// The size of the first message's payload.
+    pub(crate) first_bytes: u64,
+    /// The size of the page's payloads.
+    pub(crate) bytes: u64,
+    /// The age of the first message, ms.
+    pub(crate) age_ms: u64,
+    /// Retention could overtake the reader if it were held back.
+    pub(crate) is_near_removal: bool,
+}
+
+/// What a node's writers are doing.
+#[derive(Clone, Copy)]
+pub(crate) struct WriterLoad {
+    /// The size of all entries that the node has logged, bytes.
+    pub(crate) logged_bytes: u64,
+    /// Whether the entries of the shards that the node leads are queueing. `None`: there were none lately.
+    pub(crate) is_queueing: Option<bool>,
+}
+
+/// How much of its page a fetch gets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ReadGrant {
+    WholePage,
+    FirstMessage,
+    Deferred,
+}
+
+/// See the module. The readers of a node share one.
+pub(crate) struct ReadThrottle(Mutex<State>);
+
+struct State {
+    log: LogLoad,
+    /// When the throttle switches off.
+    active_until: Instant,
+    /// When the shared rate has paid for the pages so far.
+    paid_at: Instant,
+    deferred_total: u64,
+    /// Readers have no identity, so each is known by the offset at which it will continue.
+    readers: LruCache<(QueueUid, Offset), ReaderProgress>,
+}
+
+#[derive(Clone, Copy)]
+struct ReaderProgress {
+    /// The end of the topic at the reader's last fetch.
+    end_offset: Offset,
+    /// Records that the reader may read because its topic has grown.
+    credit: u64,
+    /// When the reader came to this offset.
+    arrived_at: Instant,
+}
+
+impl ReadThrottle {
+    pub(crate) fn new(logged_bytes: u64) -> Self {
+        let now = Instant::now();
+        Self(Mutex::new(State {
+            log: LogLoad::new(logged_bytes),
+            active_until: now,
+            paid_at: now,
+            deferred_total: 0,
+            readers: LruCache::sparse(READERS_MAX),
+        }))
+    }
+
+    /// Decides how much of its page a fetch gets, and remembers where its reader will continue.
+    pub(crate) fn admit(&self, fetch: DiskFetch, writers: WriterLoad) -> ReadGrant {
+        if fetch.age_ms < FAR_BEHIND_MS || fetch.is_near_removal {
+            return ReadGrant::WholePage;
+        }
+        let now = Instant::now();
+        let mut state = self.0.lock();
+        if !state.is_active(writers, now) {
+            return ReadGrant::WholePage;
+        }
+        let reader = state.reader_at(fetch, now);
+        let has_credit = reader.credit >= fetch.next_offset.saturating_sub(fetch.offset);
+        let (grant, next_offset) = if has_credit {
+            (ReadGrant::WholePage, fetch.next_offset)
+        } else if state.paid_at <= now + BURST {
+            state.charge(fetch.bytes, now);
+            (ReadGrant::WholePage, fetch.next_offset)
+        } else if now >= reader.arrived_at + DEFERRAL_MAX {
+            state.charge(fetch.first_bytes, now);
+            (ReadGrant::FirstMessage, fetch.second_offset)
+        } else {
+            state.deferred_total += 1;
+            return ReadGrant::Deferred;
+        };
+        let credit = reader.credit.saturating_sub(next_offset.saturating_sub(fetch.offset));
+        state.readers.put((fetch.topic, next_offset), ReaderProgress { credit, arrived_at: now, ..reader });
+        grant
+    }
+
+    /// The number of fetches that were deferred so far.
+    pub(crate) fn deferred_total(&self) -> u64 {
+        self.0.lock().deferred_total
+    }
+}
+
+impl State {
+    fn is_active(&mut self, writers: WriterLoad, now: Instant) -> bool {
+        let bytes_per_second = self.log.bytes_per_second(writers.logged_bytes);
+        let is_log_busy = bytes_per_second > BUSY_BYTES_PER_SECOND;
+        let do_writers_wait =
+            writers.is_queueing.unwrap_or(bytes_per_second > FOLLOWER_BUSY_BYTES_PER_SECOND);
+        if is_log_busy && do_writers_wait {
+            self.active_until = now + HOLD;
+        }
+        is_log_busy && now < self.active_until
+    }
+
+    /// The reader of a fetch, with its credit for what was appended since it last asked. Its entry outlasts
+    /// the fetch, because a gateway drops a page that does not fit into its response, and asks again.
+    fn reader_at(&mut self, fetch: DiskFetch, now: Instant) -> ReaderProgress {
+        let new = ReaderProgress { end_offset: fetch.end_offset, credit: 0, arrived_at: now };
+        let reader = self.readers.get_or_insert_mut((fetch.topic, fetch.offset), || new);
+        if now >= reader.arrived_at + READER_IDLE_MAX {
+            *reader = new;
+        }
+        let appended = fetch.end_offset.saturating_sub(reader.end_offset);
+        reader.credit = reader.credit.saturating_add(appended.saturating_mul(CATCH_UP_FACTOR));
+        reader.end_offset = fetch.end_offset;
+        *reader
+    }
+
+    /// Takes `bytes` of the shared rate.
+    fn charge(&mut self, bytes: u64, now: Instant) {
+        let paid_at = self.paid_at.max(now) + Duration::from_secs(bytes) / SHARED_BYTES_PER_SECOND;
+        self.paid_at = paid_at.min(now + DEBT_MAX);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1024 * 1024;
+    /// Records in each page, which has 1 MiB.
+    const PAGE: u64 = 1_000;
+    /// Records in each message.
+    const MESSAGE: u64 = 10;
+    const RUN: Duration = Duration::from_secs(100);
+    /// A reader that is never deferred takes this time for each page, and so reads 100 pages a second.
+    const FETCH_TIME: Duration = Duration::from_millis(10);
+    const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+    /// Readers of one topic, beside writers with constant rates.
+    struct Scenario {
+        readers: u64,
+        /// The readers begin this many records apart.
+        distance: u64,
+        logged_mib_per_second: u64,
+        is_queueing: Option<bool>,
+        appended_pages_per_second: u64,
+        age_ms: u64,
+        is_near_removal: bool,
+    }
+
+    const BUSY: Scenario = Scenario {
+        readers: 1,
+        distance: 1 << 32,
+        logged_mib_per_second: 50,
+        is_queueing: Some(true),
+        appended_pages_per_second: 0,
+        age_ms: 86_400_000,
+        is_near_removal: false,
+    };
+
+    impl Scenario {
+        /// What each reader gets, pages a second.
+        async fn rates(&self) -> Vec<f64> {
+            let throttle = ReadThrottle::new(0);
+            // The throttle knows the log's rate only after a while.
+            tokio::time::advance(Duration::from_secs(1)).await;
+            let readers = (0..self.readers).map(|reader| self.read(&throttle, reader * self.distance));
+            futures::future::join_all(readers).await
+        }
+
+        async fn read(&self, throttle: &ReadThrottle, first_offset: Offset) -> f64 {
+            let began = Instant::now();
+            let mut served_at = began;
+            let mut offset = first_offset;
+            while began.elapsed() < RUN {
+                let elapsed_ms = 1_000 + began.elapsed().as_millis() as u64;
+                let fetch = DiskFetch {
+                    topic: 1,
+                    offset,
+                    second_offset: offset + MESSAGE,
+                    next_offset: offset + PAGE,
+                    end_offset: (1 << 48) + self.appended_pages_per_second * PAGE * elapsed_ms / 1_000,
+                    first_bytes: MIB * MESSAGE / PAGE,
+                    bytes: MIB,
+                    age_ms: self.age_ms,
+                    is_near_removal: self.is_near_removal,
+                };
+                let logged_bytes = self.logged_mib_per_second * MIB * elapsed_ms / 1_000;
+                let writers = WriterLoad { logged_bytes, is_queueing: self.is_queueing };
+                offset = match throttle.admit(fetch, writers) {
+                    ReadGrant::WholePage => fetch.next_offset,
+                    ReadGrant::FirstMessage => fetch.second_offset,
+                    ReadGrant::Deferred => {
+                        assert!(served_at.elapsed() < DEFERRAL_MAX, "the reader starves");
+                        tokio::time::sleep(RETRY_PAUSE).await;
+                        continue;
+                    }
+                };
+                served_at = Instant::now();
+                tokio::time::sleep(FETCH_TIME).await;
+            }
+            (offset - first_offset) as f64 / (PAGE * RUN.as_secs()) as f64
+        }
+
+        async fn total_rate(&self) -> f64 {
+            self.rates().await.iter().sum::<f64>().round()
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn readers_far_behind_share_one_rate_while_writers_wait() {
+        assert_eq!(BUSY.total_rate().await, 8.0);
+        assert_eq!(Scenario { readers: 3, ..BUSY }.total_rate().await, 8.0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn each_of_very_many_readers_gets_a_message_after_two_pauses() {
+        let rates = Scenario { readers: 500, ..BUSY }.rates().await;
+        let messages_per_second = |pages: &f64| pages * (PAGE / MESSAGE) as f64;
+        assert!(rates.iter().map(messages_per_second).all(|rate| rate > 2.3), "{rates:?}");
+        assert!(rates.iter().sum::<f64>() < 13.0, "{rates:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_that_only_follows_throttles_only_under_a_heavy_load() {
+        let follower = |logged_mib_per_second| Scenario { logged_mib_per_second, is_queueing: None, ..BUSY };
+        assert_eq!(follower(2).total_rate().await, 100.0);
+        assert_eq!(follower(50).total_rate().await, 8.0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_reader_is_not_throttled_while_no_writer_waits() {
+        assert_eq!(Scenario { logged_mib_per_second: 0, ..BUSY }.total_rate().await, 100.0);
+        assert_eq!(Scenario { is_queueing: Some(false), ..BUSY }.total_rate().await, 100.0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_reader_near_either_end_of_its_topic_is_not_throttled() {
+        assert_eq!(Scenario { age_ms: FAR_BEHIND_MS - 1, ..BUSY }.total_rate().await, 100.0);
+        assert_eq!(Scenario { is_near_removal: true, ..BUSY }.total_rate().await, 100.0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn each_reader_advances_twice_as_fast_as_its_topic_grows_or_as_fast_as_it_can() {
+        for (readers, distance) in [(1, 0), (20, BUSY.distance), (5, 0)] {
+            let rates = Scenario { readers, distance, appended_pages_per_second: 20, ..BUSY }.rates().await;
+            assert!(rates.iter().all(|rate| (39.5..50.0).contains(rate)), "{rates:?}");
+            let rates = Scenario { readers, distance, appended_pages_per_second: 90, ..BUSY }.rates().await;
+            assert!(rates.iter().all(|rate| *rate > 99.0), "{rates:?}");
+        }
+    }
+}

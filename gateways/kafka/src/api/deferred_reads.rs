@@ -1,0 +1,34 @@
+//! The partitions of a connection that the node has deferred, because their consumer is far behind and
+//! writers go first. They are left out of fetches for a moment, while the other partitions are served.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use phalanx_client::LogBounds;
+use tokio::time::Instant;
+
+/// The time after which the node is asked again. Each question takes a call for each partition.
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// Longest wait of a fetch with a deferred partition. Java's consumer leaves the partitions whose records it
+/// is processing out of a fetch, and cannot ask for them before it has the response.
+pub(super) const DEFERRED_WAIT_MAX: Duration = Duration::from_millis(20);
+
+/// The deferrals of a connection's last fetch, by the names of their logs.
+pub(crate) type DeferredReads = HashMap<String, Deferral>;
+
+#[derive(Clone, Copy)]
+pub(crate) struct Deferral {
+    retry_at: Instant,
+    /// The bounds that came with it. Clients compute their lag from them.
+    pub(super) bounds: LogBounds,
+}
+
+impl Deferral {
+    pub(super) fn new(bounds: LogBounds) -> Self {
+        Self { retry_at: Instant::now() + RETRY_PAUSE, bounds }
+    }
+
+    pub(super) fn is_over(&self) -> bool {
+        self.retry_at <= Instant::now()
+    }
+}
