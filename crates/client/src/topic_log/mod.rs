@@ -154,7 +154,7 @@ impl TopicLog {
     /// As [`Self::fetch`], for gateways. A node in the same process shares its buffers instead of copying the
     /// messages. These buffers may be much larger than the page, so do not keep it for long.
     ///
-    /// Such a node also defers a reader that is far behind while writers wait. The page is then empty, and
+    /// Such a node also throttles a reader that is far behind while writers wait. The page is then empty, and
     /// its `next_offset` is `offset`, although the log has more. Ask again after a pause.
     ///
     /// # Errors

@@ -1,7 +1,12 @@
 //! Throttles readers that are far behind while they would delay the node's writers (docs/adr/0093).
 //!
-//! Invariant: the throttle never keeps a reader from catching up. A fetch is deferred only if its reader has
-//! advanced [`CATCH_UP_FACTOR`] times as fast as its topic has grown, and retention is far away.
+//! A throttle can cause what it must not: retention may overtake the reader. These rules guard against that:
+//!
+//! - A reader is held back only while it has *slack* (`LogView::retention_slack_ms`). That depends on its
+//!   position alone, so it also protects readers that are slow, pause, restart or follow a new leader.
+//! - A reader may always advance [`CATCH_UP_FACTOR`] times as fast as its topic grows.
+//! - A program may have other topics to read afterwards, which the node cannot know. So the node holds readers
+//!   back for only one part in [`DELAY_SHARE`] of the time, apart from a first burst of that part of the slack.
 
 use std::num::NonZeroUsize;
 use std::time::Duration;
@@ -17,23 +22,27 @@ use super::log_load::{BUSY_BYTES_PER_SECOND, LogLoad};
 const FAR_BEHIND_MS: u64 = 5_000;
 /// What the throttled readers of a node share. It is a small part of a cloud volume's 125 MB/s.
 const SHARED_BYTES_PER_SECOND: u32 = 8 * 1024 * 1024;
-/// The shared rate can be saved up for this long, because deferred readers ask again only now and then.
+/// The shared rate can be saved up for this long, because throttled readers ask again only now and then.
 const BURST: Duration = Duration::from_millis(250);
-/// A reader that was deferred for this long gets one message. Many programs take a silence of one second for
+/// A reader that was held back for this long gets one message. Many programs take a silence of one second for
 /// the end of the topic.
-const DEFERRAL_MAX: Duration = Duration::from_millis(350);
+const SILENCE_MAX: Duration = Duration::from_millis(350);
 /// Those messages can exceed the shared rate. Later readers pay for no more of that excess than this.
 const DEBT_MAX: Duration = Duration::from_secs(1);
 /// A node that only follows cannot see whether writers wait. It assumes so if its log takes more than this.
 const FOLLOWER_BUSY_BYTES_PER_SECOND: u128 = 8 * 1024 * 1024;
 /// How long the throttle stays on after writers were last seen to wait. The throttle itself ends their
 /// waiting, so without this it would switch off at once.
-const HOLD: Duration = Duration::from_secs(5);
+const LINGER: Duration = Duration::from_secs(5);
 /// A reader may always read this many records for each one that is appended to its topic.
 const CATCH_UP_FACTOR: u64 = 2;
+/// In the long run, readers are held back for at most one part in this many of the time.
+const DELAY_SHARE: u32 = 20;
+/// Longest slack, also for topics that keep their messages for ever: half of Kafka's default retention.
+const SLACK_MAX: Duration = Duration::from_secs(84 * 60 * 60);
 /// Most positions of readers that are remembered.
 const READERS_MAX: NonZeroUsize = NonZeroUsize::new(16 * 1024).expect("it is not zero");
-/// A reader that returns after this time has no credit for what was appended meanwhile.
+/// A reader that returns after this time gets one page, and no further credit: it may be another one.
 const READER_IDLE_MAX: Duration = Duration::from_secs(60);
 
 /// A fetch of messages that only the disk has.
@@ -54,8 +63,8 @@ pub(crate) struct DiskFetch {
     pub(crate) bytes: u64,
     /// The age of the first message, ms.
     pub(crate) age_ms: u64,
-    /// Retention could overtake the reader if it were held back.
-    pub(crate) is_near_removal: bool,
+    /// The time for which the reader may be kept waiting at the first message, ms.
+    pub(crate) slack_ms: u64,
 }
 
 /// What a node's writers are doing.
@@ -72,10 +81,10 @@ pub(crate) struct WriterLoad {
 pub(crate) enum ReadGrant {
     WholePage,
     FirstMessage,
-    Deferred,
+    Nothing,
 }
 
-/// See the module. The readers of a node share one.
+/// The throttle that all readers of a node share.
 pub(crate) struct ReadThrottle(Mutex<State>);
 
 struct State {
@@ -84,7 +93,11 @@ struct State {
     active_until: Instant,
     /// When the shared rate has paid for the pages so far.
     paid_at: Instant,
-    deferred_total: u64,
+    /// The end of the last span of time in which a reader was held back.
+    delayed_until: Instant,
+    /// When all such spans will have shrunk to their share of the time.
+    delays_paid_at: Instant,
+    throttled_total: u64,
     /// Readers have no identity, so each is known by the offset at which it will continue.
     readers: LruCache<(QueueUid, Offset), ReaderProgress>,
 }
@@ -106,19 +119,22 @@ impl ReadThrottle {
             log: LogLoad::new(logged_bytes),
             active_until: now,
             paid_at: now,
-            deferred_total: 0,
+            delayed_until: now,
+            delays_paid_at: now,
+            throttled_total: 0,
             readers: LruCache::sparse(READERS_MAX),
         }))
     }
 
     /// Decides how much of its page a fetch gets, and remembers where its reader will continue.
     pub(crate) fn admit(&self, fetch: DiskFetch, writers: WriterLoad) -> ReadGrant {
-        if fetch.age_ms < FAR_BEHIND_MS || fetch.is_near_removal {
+        if fetch.age_ms < FAR_BEHIND_MS || fetch.slack_ms == 0 {
             return ReadGrant::WholePage;
         }
         let now = Instant::now();
         let mut state = self.0.lock();
-        if !state.is_active(writers, now) {
+        let slack = Duration::from_millis(fetch.slack_ms).min(SLACK_MAX);
+        if !state.is_active(writers, now) || state.delays_paid_at >= now + slack {
             return ReadGrant::WholePage;
         }
         let reader = state.reader_at(fetch, now);
@@ -128,21 +144,23 @@ impl ReadThrottle {
         } else if state.paid_at <= now + BURST {
             state.charge(fetch.bytes, now);
             (ReadGrant::WholePage, fetch.next_offset)
-        } else if now >= reader.arrived_at + DEFERRAL_MAX {
+        } else if now >= reader.arrived_at + SILENCE_MAX {
             state.charge(fetch.first_bytes, now);
+            state.note_delay(now);
             (ReadGrant::FirstMessage, fetch.second_offset)
         } else {
-            state.deferred_total += 1;
-            return ReadGrant::Deferred;
+            state.throttled_total += 1;
+            state.note_delay(now);
+            return ReadGrant::Nothing;
         };
         let credit = reader.credit.saturating_sub(next_offset.saturating_sub(fetch.offset));
         state.readers.put((fetch.topic, next_offset), ReaderProgress { credit, arrived_at: now, ..reader });
         grant
     }
 
-    /// The number of fetches that were deferred so far.
-    pub(crate) fn deferred_total(&self) -> u64 {
-        self.0.lock().deferred_total
+    /// The number of fetches that have got nothing so far.
+    pub(crate) fn throttled_total(&self) -> u64 {
+        self.0.lock().throttled_total
     }
 }
 
@@ -153,7 +171,7 @@ impl State {
         let do_writers_wait =
             writers.is_queueing.unwrap_or(bytes_per_second > FOLLOWER_BUSY_BYTES_PER_SECOND);
         if is_log_busy && do_writers_wait {
-            self.active_until = now + HOLD;
+            self.active_until = now + LINGER;
         }
         is_log_busy && now < self.active_until
     }
@@ -164,12 +182,21 @@ impl State {
         let new = ReaderProgress { end_offset: fetch.end_offset, credit: 0, arrived_at: now };
         let reader = self.readers.get_or_insert_mut((fetch.topic, fetch.offset), || new);
         if now >= reader.arrived_at + READER_IDLE_MAX {
-            *reader = new;
+            *reader = ReaderProgress { credit: fetch.next_offset.saturating_sub(fetch.offset), ..new };
         }
         let appended = fetch.end_offset.saturating_sub(reader.end_offset);
         reader.credit = reader.credit.saturating_add(appended.saturating_mul(CATCH_UP_FACTOR));
         reader.end_offset = fetch.end_offset;
         *reader
+    }
+
+    /// Counts the time until a reader that is held back now gets its next message. Spans that overlap count
+    /// once, because a program that waits for several partitions loses that time only once.
+    fn note_delay(&mut self, now: Instant) {
+        let until = now + SILENCE_MAX;
+        let delay = until - self.delayed_until.max(now);
+        self.delayed_until = self.delayed_until.max(until);
+        self.delays_paid_at = self.delays_paid_at.max(now) + delay * DELAY_SHARE;
     }
 
     /// Takes `bytes` of the shared rate.
@@ -189,7 +216,7 @@ mod tests {
     /// Records in each message.
     const MESSAGE: u64 = 10;
     const RUN: Duration = Duration::from_secs(100);
-    /// A reader that is never deferred takes this time for each page, and so reads 100 pages a second.
+    /// A reader that is never throttled takes this time for each page, and so reads 100 pages a second.
     const FETCH_TIME: Duration = Duration::from_millis(10);
     const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
@@ -202,7 +229,10 @@ mod tests {
         is_queueing: Option<bool>,
         appended_pages_per_second: u64,
         age_ms: u64,
-        is_near_removal: bool,
+        /// The slack of all messages at the start.
+        slack_ms: u64,
+        /// The time that a reader takes for each page.
+        page_time: Duration,
     }
 
     const BUSY: Scenario = Scenario {
@@ -212,7 +242,8 @@ mod tests {
         is_queueing: Some(true),
         appended_pages_per_second: 0,
         age_ms: 86_400_000,
-        is_near_removal: false,
+        slack_ms: u64::MAX,
+        page_time: FETCH_TIME,
     };
 
     impl Scenario {
@@ -231,30 +262,31 @@ mod tests {
             let mut offset = first_offset;
             while began.elapsed() < RUN {
                 let elapsed_ms = 1_000 + began.elapsed().as_millis() as u64;
+                let appended = self.appended_pages_per_second * PAGE * elapsed_ms / 1_000;
                 let fetch = DiskFetch {
                     topic: 1,
                     offset,
                     second_offset: offset + MESSAGE,
                     next_offset: offset + PAGE,
-                    end_offset: (1 << 48) + self.appended_pages_per_second * PAGE * elapsed_ms / 1_000,
+                    end_offset: (1 << 48) + appended,
                     first_bytes: MIB * MESSAGE / PAGE,
                     bytes: MIB,
                     age_ms: self.age_ms,
-                    is_near_removal: self.is_near_removal,
+                    slack_ms: self.slack_ms.saturating_sub(elapsed_ms),
                 };
                 let logged_bytes = self.logged_mib_per_second * MIB * elapsed_ms / 1_000;
                 let writers = WriterLoad { logged_bytes, is_queueing: self.is_queueing };
                 offset = match throttle.admit(fetch, writers) {
                     ReadGrant::WholePage => fetch.next_offset,
                     ReadGrant::FirstMessage => fetch.second_offset,
-                    ReadGrant::Deferred => {
-                        assert!(served_at.elapsed() < DEFERRAL_MAX, "the reader starves");
+                    ReadGrant::Nothing => {
+                        assert!(served_at.elapsed() < SILENCE_MAX, "the reader starves");
                         tokio::time::sleep(RETRY_PAUSE).await;
                         continue;
                     }
                 };
                 served_at = Instant::now();
-                tokio::time::sleep(FETCH_TIME).await;
+                tokio::time::sleep(self.page_time).await;
             }
             (offset - first_offset) as f64 / (PAGE * RUN.as_secs()) as f64
         }
@@ -294,7 +326,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_reader_near_either_end_of_its_topic_is_not_throttled() {
         assert_eq!(Scenario { age_ms: FAR_BEHIND_MS - 1, ..BUSY }.total_rate().await, 100.0);
-        assert_eq!(Scenario { is_near_removal: true, ..BUSY }.total_rate().await, 100.0);
+        assert_eq!(Scenario { slack_ms: 0, ..BUSY }.total_rate().await, 100.0);
     }
 
     #[tokio::test(start_paused = true)]
@@ -305,5 +337,18 @@ mod tests {
             let rates = Scenario { readers, distance, appended_pages_per_second: 90, ..BUSY }.rates().await;
             assert!(rates.iter().all(|rate| *rate > 99.0), "{rates:?}");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_reader_that_asks_less_than_once_a_minute_gets_whole_pages() {
+        let rare = Scenario { readers: 500, page_time: READER_IDLE_MAX, ..BUSY };
+        let rates = rare.rates().await;
+        assert!(rates.iter().all(|rate| rate * RUN.as_secs_f64() > 1.0), "{rates:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn readers_lose_at_most_a_twentieth_of_their_slack_and_of_the_time_since() {
+        let rate = Scenario { slack_ms: 300_000, ..BUSY }.total_rate().await;
+        assert!((80.0..90.0).contains(&rate), "{rate}");
     }
 }

@@ -180,7 +180,7 @@ async fn a_shared_fetch_copies_nothing_in_the_process_and_also_works_over_a_sock
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_a_shared_fetch_of_old_records_is_deferred_while_writers_wait() {
+async fn only_a_shared_fetch_of_old_records_is_throttled_while_writers_wait() {
     const BODY_BYTES: usize = 100 * 1024;
     const PAGE_BYTES: u32 = 3 * 1024 * 1024;
     let mut cluster = TestCluster::new(1);
@@ -201,15 +201,15 @@ async fn only_a_shared_fetch_of_old_records_is_deferred_while_writers_wait() {
         local.send("busy", [vec![2; BODY_BYTES]]).await.unwrap();
     };
     let log = local.log("old");
-    let read = eventually("a shared fetch is deferred", async || {
+    let read = eventually("a shared fetch is throttled", async || {
         let pages = try_join_all((0..8).map(|_| log.fetch_shared(0, PAGE_BYTES))).await.unwrap();
         assert_eq!(log.fetch(0, PAGE_BYTES).await.unwrap().messages.len(), 30);
         pages.into_iter().find(|page| page.messages.is_empty())
     });
-    let deferred = tokio::select! {
+    let throttled = tokio::select! {
         _ = join_all((0..16).map(write)) => unreachable!("the writers do not end"),
-        deferred = read => deferred,
+        throttled = read => throttled,
     };
-    assert_eq!((deferred.next_offset, deferred.bounds.end_offset), (0, 64));
+    assert_eq!((throttled.next_offset, throttled.bounds.end_offset), (0, 64));
     cluster.stop_all().await;
 }

@@ -14,9 +14,9 @@ use phalanx_gateway::metrics::GaugeGuard;
 use phalanx_kafka_records::{MessageFormat, MessageSetWriter, append_page_shared, mark_empty_value};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
-use super::deferred_reads::{DEFERRED_WAIT_MAX, Deferral, DeferredReads};
 use super::fetch_memory::FetchMemory;
 use super::positions::READ_COMMITTED;
+use super::throttled_reads::{ReadPause, THROTTLED_WAIT_MAX, ThrottledReads};
 use crate::codec::messages::*;
 use crate::codec::{ByteParts, ErrorCode, Uuid};
 use crate::connection::Session;
@@ -48,7 +48,7 @@ struct Reader {
     /// `None`: record batches.
     format: Option<MessageFormat>,
     is_committed: bool,
-    deferral: Option<Deferral>,
+    pause: Option<ReadPause>,
 }
 
 /// What was read of a partition, in the consumer's format.
@@ -58,7 +58,7 @@ struct Page {
     bounds: LogBounds,
     has_more: bool,
     /// There are records, but the node wants to be asked again later.
-    is_deferred: bool,
+    is_throttled: bool,
 }
 
 /// What reading the partitions once has brought.
@@ -145,7 +145,7 @@ async fn fetch_partitions(
         if is_enough || round.is_final || has_errors || Instant::now() >= deadline {
             session.gateway.metrics.fetched_bytes.inc_by(round.bytes as u64);
             session.refused_bytes = round.refused_bytes;
-            session.deferred_reads = deferred_reads(&readers);
+            session.throttled_reads = throttled_reads(&readers);
             // A followed end lags a moment, which only a client that is willing to wait cannot notice.
             if round.bytes > 0 && request.wait_ms > 0 && request.bytes_min > 0 {
                 follow_idle(session, &readers);
@@ -162,8 +162,8 @@ async fn fetch_partitions(
             sleep_until(deadline.min(Instant::now() + REREAD_PAUSE)).await;
         }
         let may_read = |reader: &Reader| session.allows(AccessAction::Browse, &reader.log, None);
-        if readers.iter().any(|reader| reader.deferral.is_some()) {
-            deadline = deadline.min(Instant::now() + DEFERRED_WAIT_MAX);
+        if readers.iter().any(|reader| reader.pause.is_some()) {
+            deadline = deadline.min(Instant::now() + THROTTLED_WAIT_MAX);
         }
         tokio::select! {
             biased;
@@ -186,11 +186,8 @@ fn follow_idle(session: &Session, readers: &[Reader]) {
     }
 }
 
-fn deferred_reads(readers: &[Reader]) -> DeferredReads {
-    readers
-        .iter()
-        .filter_map(|reader| reader.deferral.map(|deferral| (reader.log.clone(), deferral)))
-        .collect()
+fn throttled_reads(readers: &[Reader]) -> ThrottledReads {
+    readers.iter().filter_map(|reader| reader.pause.map(|pause| (reader.log.clone(), pause))).collect()
 }
 
 /// The partitions that begin behind the offset that was asked for.
@@ -231,7 +228,7 @@ async fn resolve(
                 Ok(Reader {
                     position,
                     topic,
-                    deferral: session.deferred_reads.get(&log).copied(),
+                    pause: session.throttled_reads.get(&log).copied(),
                     log,
                     offset,
                     bytes_max: bytes_max.max(1) as usize,
@@ -258,9 +255,9 @@ async fn read_all(
 ) -> Round {
     let mut behind = Vec::new();
     for reader in readers {
-        reader.deferral.take_if(|deferral| deferral.is_over());
-        if let Some(deferral) = reader.deferral {
-            reader.report(deferral.bounds, response);
+        reader.pause.take_if(|pause| pause.is_over());
+        if let Some(pause) = reader.pause {
+            reader.report(pause.bounds, response);
             continue;
         }
         match session.gateway.log_ends.known(&reader.log) {
@@ -309,7 +306,7 @@ async fn read_all(
 
 /// Returns when a partition has more than it had when it was read, or cannot be read.
 async fn wait_for_records(session: &Session, readers: &[Reader]) {
-    let waits = readers.iter().filter(|reader| reader.deferral.is_none()).filter_map(|reader| {
+    let waits = readers.iter().filter(|reader| reader.pause.is_none()).filter_map(|reader| {
         let seen = reader.bounds?;
         let mut bounds = session.gateway.log_ends.follow(&reader.log, seen);
         Some(Box::pin(
@@ -380,7 +377,7 @@ impl Reader {
         let has_more = page.next_offset < self.end_of(bounds);
         if has_more && page.messages.is_empty() && page.next_offset <= self.offset {
             let records = ByteParts::default();
-            return Ok(Page { records, aborted, bounds, has_more: false, is_deferred: true });
+            return Ok(Page { records, aborted, bounds, has_more: false, is_throttled: true });
         }
         let mut own = Vec::new();
         let shared =
@@ -400,9 +397,9 @@ impl Reader {
         }
         if !memory.claim(records.len()) {
             let records = ByteParts::default();
-            return Ok(Page { records, aborted: Vec::new(), bounds, has_more: true, is_deferred: false });
+            return Ok(Page { records, aborted: Vec::new(), bounds, has_more: true, is_throttled: false });
         }
-        Ok(Page { records, aborted, bounds, has_more, is_deferred: false })
+        Ok(Page { records, aborted, bounds, has_more, is_throttled: false })
     }
 
     async fn read_messages(&self, session: &Session, share: usize) -> Result<FetchPage, ErrorCode> {
@@ -415,7 +412,7 @@ impl Reader {
                     log.fetch_shared(offset, bytes_max).await?
                 } else {
                     // A conversion may use only a part of the page, so the node could not follow this
-                    // reader's progress, and must not defer it.
+                    // reader's progress, and must not throttle it.
                     let mut page = log.fetch(offset, bytes_max).await?;
                     // These formats have no markers.
                     page.messages
@@ -449,14 +446,14 @@ impl Reader {
             let is_in_range = (page.bounds.first_offset..=page.bounds.end_offset).contains(&self.offset);
             if is_in_range { Ok(page) } else { Err(ErrorCode::OffsetOutOfRange) }
         });
-        let Page { records, aborted, bounds, has_more, is_deferred } = match page {
+        let Page { records, aborted, bounds, has_more, is_throttled } = match page {
             Ok(page) => page,
             Err(error) => {
                 (self.slot(response).error, round.is_final) = (error, true);
                 return;
             }
         };
-        self.deferral = is_deferred.then(|| Deferral::new(bounds));
+        self.pause = is_throttled.then(|| ReadPause::new(bounds));
         round.is_final |= has_more;
         // The first batch comes however large it is, or the consumer would stand still for ever (KIP-74).
         if round.bytes == 0 || round.bytes + records.len() <= bytes_max {

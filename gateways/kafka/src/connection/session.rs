@@ -11,8 +11,8 @@ use phalanx_gateway::{Caller, LoginOrigin, Peer, Resource};
 
 use super::listing::Listing;
 use crate::acl::{GROUP_PREFIX, TRANSACTION_PREFIX};
-use crate::api::deferred_reads::DeferredReads;
 use crate::api::enlist::EnlistmentCache;
+use crate::api::throttled_reads::ThrottledReads;
 use crate::brokers::Network;
 use crate::codec::{ErrorCode, Uuid};
 use crate::error::Refusal;
@@ -38,7 +38,7 @@ pub(crate) struct Session {
     /// The memory that the last fetch lacked for a page, or 0. The next one waits for that much, so that
     /// partitions with small batches cannot starve it.
     pub(crate) refused_bytes: usize,
-    pub(crate) deferred_reads: DeferredReads,
+    pub(crate) throttled_reads: ThrottledReads,
     /// The client reports -1 for all records of a batch whose offset is -1.
     pub(crate) knows_unknown_offset: bool,
     /// How many brokers had left when the client last had reason to ask. `None`: it finds out by itself.
@@ -62,7 +62,7 @@ impl Session {
             enlistment: EnlistmentCache::default(),
             fetch_count: 0,
             refused_bytes: 0,
-            deferred_reads: DeferredReads::new(),
+            throttled_reads: ThrottledReads::new(),
             knows_unknown_offset: false,
             known_departures: None,
             listing: None,

@@ -1,8 +1,11 @@
 """A consumer that is far behind yields to producers, and still gets each record once and in order."""
 
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 
+import kafka
+import pytest
 from brokers import Brokers
 from confluent_kafka import Consumer, Producer, TopicPartition
 from phalanx_harness import TIMEOUT_S, wait_until
@@ -10,6 +13,8 @@ from phalanx_harness import TIMEOUT_S, wait_until
 BODY_BYTES = 15_000
 PARTITIONS = 3
 RECORDS_PER_PARTITION = 400
+#: The gateway leaves a throttled partition out for this time.
+RETRY_PAUSE_S = 0.2
 #: Nearly all records are only on the disk.
 WAL = """[wal]
 segment_bytes = 4194304
@@ -32,7 +37,14 @@ def flood(nodes, done):
         assert producer.flush(TIMEOUT_S) == 0
 
 
-def read_all_and_count_deferrals(nodes):
+def throttled_reads(nodes):
+    return nodes.metric_sum("phalanx_fetches_throttled_total")
+
+
+def read_all(nodes):
+    """Returns the number of reads that were throttled meanwhile, and the seconds that it took."""
+    began = time.monotonic()
+    throttled_before = throttled_reads(nodes)
     consumer = Consumer(nodes.config | {"group.id": "g", "check.crcs": True})
     consumer.assign([TopicPartition("old", partition, 0) for partition in range(PARTITIONS)])
     next_offsets = [0] * PARTITIONS
@@ -42,10 +54,19 @@ def read_all_and_count_deferrals(nodes):
         assert record.value() == body(record.partition(), next_offsets[record.partition()]), next_offsets
         next_offsets[record.partition()] += 1
     consumer.close()
-    return nodes.metric_sum("phalanx_fetches_deferred_total")
+    return throttled_reads(nodes) - throttled_before, time.monotonic() - began
 
 
-def test_a_consumer_far_behind_is_deferred_beside_a_busy_producer_and_misses_nothing(phalanx):
+def read_until_throttled(nodes):
+    def attempt():
+        throttled, seconds = read_all(nodes)
+        return throttled and (throttled, seconds)
+
+    return wait_until("the consumer is throttled", attempt)
+
+
+@pytest.fixture
+def busy_nodes(phalanx):
     with Brokers(phalanx, wal=WAL) as nodes, ThreadPoolExecutor(1) as threads:
         nodes.create("old", partitions=PARTITIONS)
         nodes.create("busy", **{"retention.bytes": str(4 << 20), "segment.bytes": str(1 << 20)})
@@ -58,7 +79,25 @@ def test_a_consumer_far_behind_is_deferred_beside_a_busy_producer_and_misses_not
         done = threading.Event()
         writer = threads.submit(flood, nodes, done)
         try:
-            wait_until("the consumer is deferred", lambda: read_all_and_count_deferrals(nodes) > 0)
+            yield nodes
         finally:
             done.set()
         writer.result()
+
+
+def test_a_throttled_consumer_misses_nothing_and_its_partitions_are_read_only_after_a_pause(busy_nodes):
+    throttled, seconds = read_until_throttled(busy_nodes)
+    assert throttled <= PARTITIONS * (seconds / RETRY_PAUSE_S + 1)
+
+
+def test_a_consumer_of_an_old_format_is_not_throttled(busy_nodes):
+    read_until_throttled(busy_nodes)
+    throttled_before = throttled_reads(busy_nodes)
+    options = {"bootstrap_servers": busy_nodes.servers.split(","), "api_version": (0, 10, 0)}
+    with kafka.KafkaConsumer(**options, consumer_timeout_ms=1000 * TIMEOUT_S) as consumer:
+        consumer.assign([kafka.TopicPartition("old", partition) for partition in range(PARTITIONS)])
+        consumer.seek_to_beginning()
+        for _ in range(PARTITIONS * RECORDS_PER_PARTITION):
+            record = next(consumer)
+            assert record.value == body(record.partition, record.offset)
+    assert throttled_reads(busy_nodes) == throttled_before

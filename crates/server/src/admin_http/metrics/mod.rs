@@ -149,8 +149,8 @@ fn condition_counts(page: &mut MetricsPage, conditions: &[NodeCondition]) {
 }
 
 fn read_throttle(page: &mut MetricsPage, state: &NodeState) {
-    page.counter("phalanx_fetches_deferred_total", "Reads of old records that have yielded to writers.")
-        .add(&[], state.read_throttle.deferred_total());
+    page.counter("phalanx_fetches_throttled_total", "Reads of old records that have yielded to writers.")
+        .add(&[], state.read_throttle.throttled_total());
 }
 
 fn queue_moves(page: &mut MetricsPage, state: &NodeState) {

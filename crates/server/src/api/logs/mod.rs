@@ -3,8 +3,8 @@
 //! Programs call it for every batch, so it finds the topic in this node's copy of the catalog, like a send.
 
 mod append;
-mod deferral;
 mod read;
+mod throttle;
 mod wait;
 
 use phalanx_proto::handover::FetchHandover;
@@ -67,9 +67,9 @@ impl Logs for AdminApi {
     ) -> Result<Response<v1::FetchResponse>, Status> {
         let handover = request.extensions_mut().remove::<FetchHandover>();
         let call = self.admit(request, &authorize::FETCH, |asked| topic(&asked.namespace, &asked.topic))?;
-        // Only `TopicLog::fetch_shared` sends a handover, and only its callers expect to be deferred.
-        let deferring_node = handover.is_some().then_some(&**call.state);
-        let serve = |local| read::fetch(local, &call.request, deferring_node, call.deadline);
+        // Only `TopicLog::fetch_shared` sends a handover, and only its callers expect to be throttled.
+        let throttling_node = handover.is_some().then_some(&**call.state);
+        let serve = |local| read::fetch(local, &call.request, throttling_node, call.deadline);
         let mut response: Response<v1::FetchResponse> =
             call.at_known_queue(&call.request.topic, CallKind::Read, serve).await?;
         if let Some(handover) = handover {

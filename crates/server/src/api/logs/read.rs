@@ -8,7 +8,7 @@ use phalanx_state_machine::machine::{LogProducer, LogView, OffsetMessage};
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::{deferral, isolated, seen_bounds, with_log};
+use super::{isolated, seen_bounds, throttle, with_log};
 use crate::api::messages::at_most;
 use crate::api::messages::limits::{FETCH_BYTES_DEFAULT, FETCH_BYTES_MAX, GROUP_BYTES_MAX, LATEST_KEYS_MAX};
 use crate::api::retry::time_left;
@@ -35,11 +35,11 @@ pub(super) async fn bounds_for(
     }
 }
 
-/// With `deferring_node`, the page is cut to what that node's read throttle allows, which may be nothing.
+/// With `throttling_node`, the page is cut to what that node's read throttle allows, which may be nothing.
 pub(super) async fn fetch(
     local: LocalQueue,
     request: &v1::FetchRequest,
-    deferring_node: Option<&NodeState>,
+    throttling_node: Option<&NodeState>,
     deadline: Instant,
 ) -> Result<v1::FetchResponse, Status> {
     let isolation = request.isolation();
@@ -51,8 +51,8 @@ pub(super) async fn fetch(
     };
     let ((mut page, page_end), mut bounds) =
         with_log(&local, |log| (isolated(log, isolation).fetch(request.offset, bytes_max), bounds_of(log)))?;
-    let next_offset = match deferring_node {
-        Some(state) => deferral::throttle(state, &local, request.offset, &mut page, page_end)?,
+    let next_offset = match throttling_node {
+        Some(state) => throttle::cut_page(state, &local, request.offset, &mut page, page_end)?,
         None => page_end,
     };
     let sequences: Vec<Sequence> = page.iter().map(|message| message.sequence).collect();

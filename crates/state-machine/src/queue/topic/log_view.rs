@@ -153,12 +153,16 @@ impl LogView<'_> {
         length >= self.topic.settings().length_max || bytes >= self.topic.settings().bytes_max
     }
 
-    /// Whether a reader at this message must hurry, because half of the retention by time, count or size is
-    /// used up, or would be before the reader reaches the end. In a compacted topic it always must, or it may
-    /// miss tombstones.
+    /// The time for which a reader may be kept waiting at this message, ms.
+    ///
+    /// A reader that has passed a share of the retained messages may wait until its message has used that
+    /// share of half the retention time. If it can read all retained messages within the retention time, it
+    /// then still reaches each later one before that expires, even if all were written at once. The slack also
+    /// ends when the message will have used half of the limit on size or count. A compacted topic has none,
+    /// because a late reader may miss tombstones.
     #[must_use]
-    pub fn is_near_removal(self, sequence: Sequence, now_ms: TimestampMs) -> bool {
-        self.is_compact() || !self.topic.is_early_in_retention(sequence, now_ms)
+    pub fn retention_slack_ms(self, sequence: Sequence, now_ms: TimestampMs) -> u64 {
+        if self.is_compact() { 0 } else { self.topic.retention_slack_ms(sequence, now_ms) }
     }
 
     /// Whether the topic is compacted.

@@ -14,9 +14,6 @@ use crate::queue::Queue;
 use crate::queue::store::messages::Slot;
 use crate::reply::Rejection;
 
-/// The speed that a reader of one topic is assumed to have at least: about 1 MB a second.
-const SLOW_READER_BYTES_PER_MS: u64 = 1_000;
-
 /// The end of the log that is kept.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RetainedTail {
@@ -32,6 +29,12 @@ impl RetainedTail {
     pub(super) fn starting_at(from: Sequence) -> Self {
         Self { from, count: 0, bytes: 0 }
     }
+}
+
+/// `value * numerator / denominator`, or `u64::MAX` if that is too large.
+fn scale(value: u64, numerator: u64, denominator: u64) -> u64 {
+    let scaled = u128::from(value) * u128::from(numerator) / u128::from(denominator.max(1));
+    u64::try_from(scaled).unwrap_or(u64::MAX)
 }
 
 impl Queue {
@@ -86,22 +89,25 @@ impl Queue {
                 || (is_partition && count >= RETAINED_FULL_MESSAGES))
     }
 
-    /// Whether a message is retained and in the first half of each limit, and a slow reader would get from it
-    /// to the end within half of its time. Messages count with the mean size, so this takes constant time.
-    pub(super) fn is_early_in_retention(&self, sequence: Sequence, now_ms: TimestampMs) -> bool {
-        let Some(retained) = self.topic().map(|topic| topic.retained) else { return false };
-        let Some(slot) = self.messages.get(sequence).filter(|_| sequence >= retained.from) else {
-            return false;
-        };
+    /// See `LogView::retention_slack_ms`. Messages count with the mean size, so this takes constant
+    /// time.
+    pub(super) fn retention_slack_ms(&self, sequence: Sequence, now_ms: TimestampMs) -> u64 {
+        let Some(retained) = self.topic().map(|topic| topic.retained) else { return 0 };
+        let Some(slot) = self.messages.get(sequence).filter(|_| sequence >= retained.from) else { return 0 };
         let settings = self.settings();
         let age_ms = now_ms.saturating_sub(self.retained_since(sequence, &slot));
+        let older_count = sequence - retained.from;
         let newer_count = self.messages.next_sequence() - sequence;
         let newer_bytes = newer_count.saturating_mul(retained.bytes / retained.count.max(1));
-        // A bulk load expires as fast as it was written, so its reader needs a head start.
-        let reading_ms = newer_bytes / SLOW_READER_BYTES_PER_MS;
-        (settings.retain_ms == 0 || age_ms.saturating_add(reading_ms) < settings.retain_ms / 2)
-            && newer_count < settings.length_max / 2
-            && newer_bytes < settings.retain_bytes / 2
+        let by_time_ms = match settings.retain_ms {
+            0 => u64::MAX,
+            retain_ms => scale(retain_ms / 2, older_count, older_count + newer_count).saturating_sub(age_ms),
+        };
+        // The topic is assumed to keep growing as it has since this message.
+        let until_half_ms = |used: u64, limit: u64| scale(age_ms, (limit / 2).saturating_sub(used), used);
+        by_time_ms
+            .min(until_half_ms(newer_count, settings.length_max))
+            .min(until_half_ms(newer_bytes, settings.retain_bytes))
     }
 
     /// The time from which the retention of a message counts.

@@ -227,38 +227,40 @@ fn a_batch_ignores_the_limits_of_its_topic_only_from_its_level_on() {
     }
 }
 
-/// Which of ten equal messages are near their removal at this age.
-fn near_removal(settings: QueueSettings, age_ms: u64) -> Vec<u64> {
+/// The slack of each of ten equal messages at this age.
+fn slacks_ms(settings: QueueSettings, age_ms: u64) -> Vec<u64> {
     let mut driver = with_topic(settings);
     append(&mut driver, batch(&[1; 10])).unwrap();
     let log = driver.machine.log_view(TOPIC).unwrap();
-    (1..=10).filter(|sequence| log.is_near_removal(*sequence, driver.now_ms + age_ms)).collect()
+    (1..=10).map(|sequence| log.retention_slack_ms(sequence, driver.now_ms + age_ms)).collect()
 }
 
 #[test]
-fn a_message_is_near_its_removal_once_it_has_used_half_of_any_limit() {
-    let all: Vec<u64> = (1..=10).collect();
+fn the_slack_of_a_message_is_its_positions_share_of_half_the_retention_time() {
     let by_time = || QueueSettings { retain_ms: 60_000, ..retained() };
-    assert!(near_removal(by_time(), 29_999).is_empty());
-    assert_eq!(near_removal(by_time(), 30_000), all);
-    assert!(near_removal(retained(), u64::from(u32::MAX)).is_empty());
-    assert_eq!(near_removal(QueueSettings { length_max: 16, ..retained() }, 0), [1, 2, 3]);
+    let expected = [0, 0, 0, 0, 2_000, 5_000, 8_000, 11_000, 14_000, 17_000];
+    assert_eq!(slacks_ms(by_time(), 10_000), expected);
+    assert_eq!(slacks_ms(by_time(), 30_000), [0; 10]);
+}
+
+#[test]
+fn a_reader_that_needs_the_whole_retention_time_for_a_bulk_load_can_use_any_slack() {
+    const MESSAGE_TIME_MS: u64 = 6_000;
+    let slacks_ms = slacks_ms(QueueSettings { retain_ms: 10 * MESSAGE_TIME_MS, ..retained() }, 1_000);
+    for (read, slack_ms) in (0..).zip(slacks_ms).filter(|(_, slack_ms)| *slack_ms > 0) {
+        assert!(1_000 + slack_ms + (10 - read) * MESSAGE_TIME_MS <= 10 * MESSAGE_TIME_MS, "{read}");
+    }
+}
+
+#[test]
+fn the_slack_of_a_message_ends_when_it_will_have_used_half_of_the_limit_on_count_or_size() {
+    let expected = [0, 0, 0, 60, 140, 252, 420, 700, 1_260, 2_940];
+    assert_eq!(slacks_ms(QueueSettings { length_max: 16, ..retained() }, 420), expected);
     let retain_bytes = 16 * message("", 1).payload.len() as u64;
-    assert_eq!(near_removal(QueueSettings { retain_bytes, ..retained() }, 0), [1, 2, 3]);
+    assert_eq!(slacks_ms(QueueSettings { retain_bytes, ..retained() }, 420), expected);
 }
 
 #[test]
-fn a_reader_of_a_compacted_topic_must_always_hurry() {
-    assert_eq!(near_removal(QueueSettings { compact: true, ..retained() }, 0).len(), 10);
-}
-
-#[test]
-fn a_reader_must_hurry_through_a_bulk_load_that_would_take_half_of_the_retention_time() {
-    let mut driver = with_topic(QueueSettings { retain_ms: 1_500, ..retained() });
-    let mut bulk = batch(&[1; 10]);
-    bulk.send.messages = vec![message("", 100_000); 10];
-    append(&mut driver, bulk).unwrap();
-    let log = driver.machine.log_view(TOPIC).unwrap();
-    let near: Vec<u64> = (1..=10).filter(|sequence| log.is_near_removal(*sequence, driver.now_ms)).collect();
-    assert_eq!(near, [1, 2, 3]);
+fn a_message_of_a_compacted_topic_has_no_slack() {
+    assert_eq!(slacks_ms(QueueSettings { compact: true, ..retained() }, 1_000), [0; 10]);
 }

@@ -1,7 +1,7 @@
 //! Applies the read throttle to the fetches of a gateway's consumers.
 //!
-//! A consumer that must yield is deferred: it gets an empty page at once. Sleeping here would hold up the
-//! consumer's other partitions, and the gateway's memory.
+//! A consumer that must yield gets an empty page at once. Sleeping here would hold up the consumer's other
+//! partitions, and the gateway's memory.
 
 use phalanx_state_machine::ids::Offset;
 use phalanx_state_machine::machine::OffsetMessage;
@@ -15,7 +15,7 @@ use crate::routing::router::LocalQueue;
 
 /// Cuts the page that was asked for at `offset` down to what the throttle allows, and returns the offset at
 /// which the reader continues. A page that begins in memory costs the writers almost nothing.
-pub(super) fn throttle(
+pub(super) fn cut_page(
     state: &NodeState,
     local: &LocalQueue,
     offset: Offset,
@@ -35,7 +35,7 @@ pub(super) fn throttle(
         first_bytes: first.payload.len(),
         bytes: page.iter().map(|message| message.payload.len()).sum(),
         age_ms: wall.wall_ms(now_ms).saturating_sub(first.published_ms),
-        is_near_removal: log.is_near_removal(first.sequence, now_ms),
+        slack_ms: log.retention_slack_ms(first.sequence, now_ms),
     })?;
     let writers = WriterLoad {
         logged_bytes: state.groups.logged_bytes(),
@@ -44,7 +44,7 @@ pub(super) fn throttle(
     let (count, next_offset) = match state.read_throttle.admit(fetch, writers) {
         ReadGrant::WholePage => (page.len(), next_offset),
         ReadGrant::FirstMessage => (1, fetch.second_offset),
-        ReadGrant::Deferred => (0, offset),
+        ReadGrant::Nothing => (0, offset),
     };
     page.truncate(count);
     Ok(next_offset)

@@ -1,4 +1,4 @@
-//! The partitions of a connection that the node has deferred, because their consumer is far behind and
+//! The partitions of a connection that the node has throttled, because their consumer is far behind and
 //! writers go first. They are left out of fetches for a moment, while the other partitions are served.
 
 use std::collections::HashMap;
@@ -9,21 +9,22 @@ use tokio::time::Instant;
 
 /// The time after which the node is asked again. Each question takes a call for each partition.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
-/// Longest wait of a fetch with a deferred partition. Java's consumer leaves the partitions whose records it
+/// Longest wait of a fetch with a throttled partition. Java's consumer leaves the partitions whose records it
 /// is processing out of a fetch, and cannot ask for them before it has the response.
-pub(super) const DEFERRED_WAIT_MAX: Duration = Duration::from_millis(20);
+pub(super) const THROTTLED_WAIT_MAX: Duration = Duration::from_millis(20);
 
-/// The deferrals of a connection's last fetch, by the names of their logs.
-pub(crate) type DeferredReads = HashMap<String, Deferral>;
+/// The throttled partitions of a connection's last fetch, by the names of their logs.
+pub(crate) type ThrottledReads = HashMap<String, ReadPause>;
 
+/// The time for which a throttled partition is not read.
 #[derive(Clone, Copy)]
-pub(crate) struct Deferral {
+pub(crate) struct ReadPause {
     retry_at: Instant,
-    /// The bounds that came with it. Clients compute their lag from them.
+    /// The bounds that came with the empty page. Clients compute their lag from them.
     pub(super) bounds: LogBounds,
 }
 
-impl Deferral {
+impl ReadPause {
     pub(super) fn new(bounds: LogBounds) -> Self {
         Self { retry_at: Instant::now() + RETRY_PAUSE, bounds }
     }
