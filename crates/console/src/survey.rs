@@ -8,7 +8,7 @@ use phalanx_client::{Error, QueueStatsPage};
 use phalanx_gateway::Protocol;
 use phalanx_gateway::objects::{Kind, PAGE_OBJECTS_MAX, Query, Section};
 use phalanx_operator::books::{DiscardSurvey, discards_and_namespaces, discards_of_last_day};
-use phalanx_operator::harm::{Survey, queues_in_trouble};
+use phalanx_operator::health_report::{HealthReport, queues_in_trouble};
 
 use crate::html::object_table::gap_texts;
 use crate::html::text::{counted, thousands};
@@ -20,7 +20,7 @@ use crate::web::request::{PageRequest, part};
 const PARALLEL: usize = 8;
 
 pub struct ClusterSurvey {
-    pub survey: Survey,
+    pub survey: HealthReport,
     pub discards: DiscardSurvey,
     /// The queues in trouble, and the totals. `None`: they could not be read in time.
     pub namespaces: BTreeMap<String, Option<QueueStatsPage>>,
@@ -62,7 +62,7 @@ impl ClusterSurvey {
         );
         discards.is_partial |=
             !matches!(discards_read, Ok(()) | Err(PageError::Cluster(Error::Denied { .. })));
-        let mut survey = Survey::default();
+        let mut survey = HealthReport::default();
         survey.gaps = gap_texts(&listings);
         let unread = namespaces.values().filter(|page| page.is_none()).count() as u64;
         if unread > 0 {

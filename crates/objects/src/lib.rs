@@ -27,7 +27,7 @@ pub use detail::{Detail, Edge, TABLE_ROWS_MAX, Table};
 pub use error::ObjectError;
 pub use footprint::{Footprint, PlannedRow};
 pub use kind::{Kind, Owner, Role, Section};
-pub use object::{Harm, Object, ObjectId, Stored, Trouble};
+pub use object::{Object, ObjectId, Problem, Severity, Stored};
 pub use prerequisite::Prerequisite;
 pub use query::{PAGE_OBJECTS_DEFAULT, PAGE_OBJECTS_MAX, Page, Query};
 pub use value::{Field, Value};

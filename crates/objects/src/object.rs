@@ -53,7 +53,7 @@ impl Stored {
 
 /// What is wrong with an object, the least harmful first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Harm {
+pub enum Severity {
     /// Messages wait, and nobody consumes.
     Idle,
     /// It has consumers, which make no progress.
@@ -62,7 +62,7 @@ pub enum Harm {
     GrowingLag,
 }
 
-impl Harm {
+impl Severity {
     /// In JSON and in labels of metrics.
     #[must_use]
     pub fn name(self) -> &'static str {
@@ -77,27 +77,27 @@ impl Harm {
 /// Why an object needs attention.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct Trouble {
+pub struct Problem {
     /// Ranks it.
-    pub harm: Harm,
+    pub harm: Severity,
     /// For people, without the name of the object.
     pub text: String,
-    /// A setting lacks its effect, and `harm` only ranks that. Older programs could not read a new [`Harm`].
+    /// A setting lacks its effect, and `harm` only ranks that. Older programs could not read a new [`Severity`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_of_setting: bool,
 }
 
-impl Trouble {
+impl Problem {
     /// Describes a trouble.
     #[must_use]
-    pub fn new(harm: Harm, text: impl Into<String>) -> Self {
+    pub fn new(harm: Severity, text: impl Into<String>) -> Self {
         Self { harm, text: text.into(), is_of_setting: false }
     }
 
     /// Describes a setting that lacks its effect.
     #[must_use]
     pub fn of_setting(text: impl Into<String>) -> Self {
-        Self { is_of_setting: true, ..Self::new(Harm::Idle, text) }
+        Self { is_of_setting: true, ..Self::new(Severity::Idle, text) }
     }
 }
 
@@ -116,7 +116,7 @@ pub struct Object {
     /// Its row in a list.
     pub fields: Vec<Field>,
     /// `None`: nothing is known to be wrong.
-    pub trouble: Option<Trouble>,
+    pub trouble: Option<Problem>,
 }
 
 impl Object {
@@ -156,7 +156,7 @@ impl Object {
 
     /// Sets [`Self::trouble`].
     #[must_use]
-    pub fn with_trouble(mut self, trouble: Trouble) -> Self {
+    pub fn with_trouble(mut self, trouble: Problem) -> Self {
         self.trouble = Some(trouble);
         self
     }

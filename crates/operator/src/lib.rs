@@ -5,6 +5,6 @@
 
 pub mod books;
 pub mod cluster;
-pub mod harm;
+pub mod health_report;
 #[deny(missing_docs)]
 pub mod messages;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use phalanx_client::{Client, Error};
-use phalanx_gateway::{Election, Standings};
+use phalanx_gateway::{Election, ElectionState};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -179,7 +179,7 @@ impl Brokers {
         let publish = |view: BrokerView| drop(self.view.send_replace(view.into()));
         let stand = async {
             self.election.campaign(&name, &resigning, |standings| publish(self.view_of(standings))).await;
-            let report = |standings: &Standings| publish(self.view_of(standings).without(&self.this));
+            let report = |standings: &ElectionState| publish(self.view_of(standings).without(&self.this));
             shutdown.run_until_cancelled(self.election.watch_after_resigning(report)).await;
         };
         let resign = async {
@@ -189,7 +189,7 @@ impl Brokers {
         tokio::join!(stand, resign);
     }
 
-    fn view_of(&self, standings: &Standings) -> BrokerView {
+    fn view_of(&self, standings: &ElectionState) -> BrokerView {
         let mut view = BrokerView {
             brokers: vec![self.this.clone()],
             coordinator: standings.winner.as_deref().and_then(parse_name),

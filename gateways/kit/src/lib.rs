@@ -80,7 +80,7 @@ pub mod upgrade;
 pub use access::{Caller, Credentials, LoginError, LoginOrigin, Resource};
 pub use caller::{AccessKey, Callers, Directory, NodeCertificates, OpenDirectory, RESERVED_PREFIX};
 pub use connections::{ConnectionGuard, Connections, ConsumerGuard};
-pub use election::{Election, Standings};
+pub use election::{Election, ElectionState};
 pub use feature_level::{BOOKS_LEVEL, FeatureLevel};
 pub use first_bytes::{FirstBytes, PortState};
 pub use gateway::{

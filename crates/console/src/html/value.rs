@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use maud::{Markup, html};
-use phalanx_gateway::objects::{Field, Harm, Object, ObjectId, Value};
+use phalanx_gateway::objects::{Field, Object, ObjectId, Severity, Value};
 
 use super::chart::sparkline_with_gaps;
 use super::text::{NO_VALUE, UNKNOWN, Visible, escape, excerpt, rate, size, span, thousands, time};
@@ -71,8 +71,8 @@ pub fn amount(value: &Value) -> Option<f64> {
     }
 }
 
-pub fn tone(harm: Harm) -> Tone {
-    if harm == Harm::Idle { Tone::Warning } else { Tone::Bad }
+pub fn tone(harm: Severity) -> Tone {
+    if harm == Severity::Idle { Tone::Warning } else { Tone::Bad }
 }
 
 /// Of an idle consumer group, whether its backlog is gone: it was removed before the group had read it.
@@ -80,13 +80,13 @@ pub fn has_no_lag(object: &Object) -> bool {
     object.field("lag") == Some(&Value::Count(0))
 }
 
-pub fn harm_state(object: &Object, harm: Harm) -> Markup {
+pub fn harm_state(object: &Object, harm: Severity) -> Markup {
     let word = match harm {
         _ if object.trouble.as_ref().is_some_and(|trouble| trouble.is_of_setting) => "unmet setting",
-        Harm::Idle if has_no_lag(object) => "missed records",
-        Harm::Idle => "backlog",
-        Harm::Stalled => "stalled",
-        Harm::GrowingLag => "falling behind",
+        Severity::Idle if has_no_lag(object) => "missed records",
+        Severity::Idle => "backlog",
+        Severity::Stalled => "stalled",
+        Severity::GrowingLag => "falling behind",
     };
     state(tone(harm), word)
 }
@@ -106,9 +106,9 @@ mod tests {
 
     #[test]
     fn an_unmet_setting_is_no_backlog() {
-        let trouble = phalanx_gateway::objects::Trouble::of_setting("asks for federation");
+        let trouble = phalanx_gateway::objects::Problem::of_setting("asks for federation");
         let policy = Object::new(ObjectId::new("amqp", "policy", "default", "p")).with_trouble(trouble);
-        assert!(harm_state(&policy, Harm::Idle).into_string().contains("unmet setting"));
+        assert!(harm_state(&policy, Severity::Idle).into_string().contains("unmet setting"));
     }
 
     #[test]
@@ -116,7 +116,7 @@ mod tests {
         for (lag, word) in [(0, "missed records"), (490, "backlog")] {
             let id = ObjectId::new("kafka", "consumer-group", "default", "stats");
             let group = Object::new(id).with_field("lag", Value::Count(lag));
-            assert!(harm_state(&group, Harm::Idle).into_string().contains(word));
+            assert!(harm_state(&group, Severity::Idle).into_string().contains(word));
         }
     }
 }

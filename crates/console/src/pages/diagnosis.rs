@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 use phalanx_client::{ConditionKind, QueueCondition, QueueStats};
-use phalanx_gateway::objects::{Harm, Object};
+use phalanx_gateway::objects::{Object, Severity};
 use phalanx_operator::cluster::{ClusterTrouble, ClusterView, group_names};
-use phalanx_operator::harm::{Problem, Rank, Subject};
+use phalanx_operator::health_report::{Rank, RankedProblem, Subject};
 
 use crate::html::queue_table::tone;
 use crate::html::text::{Visible, counted, messages, messages_wait, minute, percent, rate, span};
@@ -102,7 +102,7 @@ pub fn margin(cluster: &ClusterView) -> Markup {
 }
 
 /// What the reports of the nodes show about the replicas. They know nothing of discarded messages.
-pub fn reassurance(cluster: &ClusterView) -> &'static str {
+pub fn data_safety_summary(cluster: &ClusterView) -> &'static str {
     let conditions = || cluster.reports.values().flat_map(|report| &report.conditions);
     let has = |kind| conditions().any(|condition| condition.kind == kind);
     if has(ConditionKind::MessagesLost) {
@@ -119,7 +119,7 @@ pub fn reassurance(cluster: &ClusterView) -> &'static str {
 }
 
 /// Names the namespace of the problem if it is not that of the page.
-pub fn of_problem(request: &PageRequest, problem: &Problem) -> Option<Finding> {
+pub fn of_problem(request: &PageRequest, problem: &RankedProblem) -> Option<Finding> {
     let mut finding = match &problem.subject {
         Subject::Queue(queue) => of_queue(&request.in_namespace(&problem.namespace), queue)?,
         Subject::Object(object) => of_object(request, object)?,
@@ -135,10 +135,10 @@ pub fn of_object(request: &PageRequest, object: &Object) -> Option<Finding> {
     let trouble = object.trouble.as_ref()?;
     let state = match trouble.harm {
         _ if trouble.is_of_setting => "has a setting that is not met",
-        Harm::Idle if value::has_no_lag(object) => "has missed records",
-        Harm::Idle => "has a backlog",
-        Harm::Stalled => "stands still",
-        Harm::GrowingLag => "is falling behind",
+        Severity::Idle if value::has_no_lag(object) => "has missed records",
+        Severity::Idle => "has a backlog",
+        Severity::Stalled => "stands still",
+        Severity::GrowingLag => "is falling behind",
     };
     Some(Finding {
         tone: value::tone(trouble.harm),

@@ -40,7 +40,7 @@ fn advice(cluster: &ClusterView, id: u64, trouble: &ClusterTrouble) -> Markup {
         ClusterTrouble::NodeSilent { node } if node == id => {
             let text = html! {
                 (diagnosis::silence(cluster, id)) " " (diagnosis::margin(cluster)) " "
-                (diagnosis::reassurance(cluster))
+                (diagnosis::data_safety_summary(cluster))
             };
             return banner(Tone::Bad, text, html! {});
         }

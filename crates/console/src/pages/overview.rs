@@ -7,7 +7,7 @@ use phalanx_client::{QueueOrder, QueueStats, QueueStatsPage, QueueTotals};
 use phalanx_gateway::Protocol;
 use phalanx_gateway::objects::{Kind, PAGE_OBJECTS_MAX, Section, Value};
 use phalanx_operator::cluster::ClusterView;
-use phalanx_operator::harm::Rank;
+use phalanx_operator::health_report::Rank;
 
 use super::diagnosis::{self, Finding};
 use crate::html::object_table::{self, RowExtras};
@@ -115,7 +115,7 @@ fn health(findings: &[Finding], cluster: Option<&ClusterView>, survey: &ClusterS
             (None, all) => { "All is well in " (counted(all.len() as u64, "namespace")) "." }
         }
         " " (survey.discards.headline())
-        @if let Some(cluster) = cluster { " " (diagnosis::reassurance(cluster)) }
+        @if let Some(cluster) = cluster { " " (diagnosis::data_safety_summary(cluster)) }
     }
 }
 

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::future::BoxFuture;
 use phalanx_gateway::objects::{
-    Action, Detail, Edge, Field, Harm, Input, Inputs, Kind, Object, ObjectError, ObjectId, Outcome, Page,
-    Query, Section, Stored, Table, Trouble, Value,
+    Action, Detail, Edge, Field, Input, Inputs, Kind, Object, ObjectError, ObjectId, Outcome, Page, Problem,
+    Query, Section, Severity, Stored, Table, Value,
 };
 use phalanx_gateway::{Answer, Caller, Gateway, GatewayContext, ListenerSpec, ObjectSource, Transport};
 
@@ -58,7 +58,7 @@ fn objects() -> Vec<Object> {
         Object::new(id("group", "unmeasured")).with_field("lag", Value::Unknown),
         Object::new(ObjectId::new("ferry", "group", "harbour", "slow"))
             .with_field("lag", 4_990)
-            .with_trouble(Trouble::new(Harm::GrowingLag, CLIENT_TEXT)),
+            .with_trouble(Problem::new(Severity::GrowingLag, CLIENT_TEXT)),
         Object::new(id("connection", "worker-1")).with_stored(Stored::Queue("cargo".to_owned())),
     ]
 }

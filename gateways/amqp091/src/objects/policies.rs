@@ -1,7 +1,7 @@
 //! Policies and operator policies.
 
 use phalanx_gateway::objects::{
-    Change, Definition, Detail, Field, Footprint, Object, ObjectError, ObjectId, Table, Trouble, Value,
+    Change, Definition, Detail, Field, Footprint, Object, ObjectError, ObjectId, Problem, Table, Value,
 };
 use serde_json::json;
 
@@ -94,7 +94,7 @@ fn object(session: &Session, policy: &Policy) -> Object {
         .with_field("priority", policy.priority.to_string())
         .with_field("definition", arguments_text(&policy.definition));
     if policy.definition.keys().any(|key| is_of_federation(key)) {
-        object.trouble = Some(Trouble::of_setting(NO_FEDERATION));
+        object.trouble = Some(Problem::of_setting(NO_FEDERATION));
     }
     object
 }

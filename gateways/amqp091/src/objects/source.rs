@@ -1,8 +1,8 @@
 //! Leads each question to the virtual host and the kind that it is about.
 
 use phalanx_gateway::objects::{
-    Change, Definition, Detail, Export, Footprint, Harm, Inputs, Object, ObjectError, ObjectId, Outcome,
-    Page, Query, Trouble,
+    Change, Definition, Detail, Export, Footprint, Inputs, Object, ObjectError, ObjectId, Outcome, Page,
+    Problem, Query, Severity,
 };
 use phalanx_gateway::relay::FailureReasons;
 use phalanx_gateway::test_message::SEND;
@@ -209,7 +209,8 @@ async fn objects_in(session: &Session, query: &Query) -> Result<Vec<Object>> {
 fn add_failure(object: &mut Object, failures: &FailureReasons) {
     if let Some(reason) = failures.get(&format!("{}/{}", object.id.kind, object.id.name)) {
         let what = if object.id.kind == QUEUE { "dead letters" } else { "delayed messages" };
-        object.trouble = Some(Trouble::new(Harm::Stalled, format!("cannot pass on its {what}: {reason}")));
+        object.trouble =
+            Some(Problem::new(Severity::Stalled, format!("cannot pass on its {what}: {reason}")));
     }
 }
 

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use phalanx_client::AccessAction;
-use phalanx_gateway::objects::{Harm, Trouble};
+use phalanx_gateway::objects::{Problem, Severity};
 use tokio::time::Instant;
 
 use super::counted;
@@ -67,19 +67,19 @@ impl<'a> GroupLag<'a> {
         sums
     }
 
-    pub(super) fn trouble(&self, now: Instant) -> Option<Trouble> {
+    pub(super) fn trouble(&self, now: Instant) -> Option<Problem> {
         // A group that has read all stands before the last marker. Only the books tell that from a record.
         let gaps = self.partitions.iter().map(PartitionLag::missed_count).filter(|count| *count > 1);
         let missed: u64 = gaps.sum();
         let gap = format!("has missed {}, which retention or a deletion removed", counted(missed, "offset"));
         match (self.lag_trouble(now), missed) {
-            (found, 0) => found.map(|(harm, text)| Trouble::new(harm, text)),
-            (Some((harm, text)), _) => Some(Trouble::new(harm, format!("{gap}, {text}"))),
-            (None, _) => Some(Trouble::new(Harm::Idle, gap)),
+            (found, 0) => found.map(|(harm, text)| Problem::new(harm, text)),
+            (Some((harm, text)), _) => Some(Problem::new(harm, format!("{gap}, {text}"))),
+            (None, _) => Some(Problem::new(Severity::Idle, gap)),
         }
     }
 
-    fn lag_trouble(&self, now: Instant) -> Option<(Harm, String)> {
+    fn lag_trouble(&self, now: Instant) -> Option<(Severity, String)> {
         let worst = self.partitions.iter().find(|one| one.lag() > Some(0))?;
         let is_advancing =
             |one: &PartitionLag<'_>| self.progress(one).is_some_and(|past| past.is_advancing(one, now));
@@ -93,19 +93,19 @@ impl<'a> GroupLag<'a> {
         let is_growing = is_behind && earlier_lag.is_some_and(|earlier| earlier < self.known_lag());
         let delay_s = DELAY_MAX.as_secs();
         let (harm, cause) = if !has_consumers {
-            (Harm::Idle, "has no members".to_owned())
+            (Severity::Idle, "has no members".to_owned())
         } else if let Some(stuck) = behind.find(|one| !is_advancing(one)) {
-            (Harm::Stalled, format!("has not advanced in {} for over {delay_s} s", place(stuck)))
+            (Severity::Stalled, format!("has not advanced in {} for over {delay_s} s", place(stuck)))
         } else if is_behind {
-            (Harm::Idle, format!("is over {delay_s} s behind, most in {}", place(worst)))
+            (Severity::Idle, format!("is over {delay_s} s behind, most in {}", place(worst)))
         } else if earlier_lag > Some(0) && self.partitions.iter().all(|one| one.commit.is_none()) {
-            (Harm::Idle, "has committed no offset".to_owned())
+            (Severity::Idle, "has committed no offset".to_owned())
         } else {
             return None;
         };
         let bound = if self.total().is_some() { "" } else { "at least " };
         let lag = counted(self.known_lag(), "record");
-        let (harm, noun) = if is_growing { (Harm::GrowingLag, "growing lag") } else { (harm, "lag") };
+        let (harm, noun) = if is_growing { (Severity::GrowingLag, "growing lag") } else { (harm, "lag") };
         Some((harm, format!("has a {noun} of {bound}{lag}, and {cause}")))
     }
 

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use phalanx_client::AccessAction;
 use phalanx_formats::format::listed;
 use phalanx_gateway::objects::{
-    Action, Detail, Field, Harm, Object, ObjectError, ObjectId, Outcome, Page, Query, Stored, Table, Trouble,
-    Value,
+    Action, Detail, Field, Object, ObjectError, ObjectId, Outcome, Page, Problem, Query, Severity, Stored,
+    Table, Value,
 };
 use phalanx_gateway::relay::FailureReasons;
 use tokio::time::Instant;
@@ -189,7 +189,9 @@ fn object(session: &Session, lag: &GroupLag<'_>, failures: &FailureReasons) -> O
     object.stored =
         lag.partitions.iter().map(|one| Stored::Topic(one.topic.log_name(one.partition))).collect();
     object.trouble = match failures.get(&*lag.group.id) {
-        Some(reason) => Some(Trouble::new(Harm::Stalled, format!("cannot write dead letters to {reason}"))),
+        Some(reason) => {
+            Some(Problem::new(Severity::Stalled, format!("cannot write dead letters to {reason}")))
+        }
         None => lag.trouble(Instant::now()),
     };
     object

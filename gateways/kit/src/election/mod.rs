@@ -42,7 +42,7 @@ pub struct Election {
 /// An election as one candidate sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Standings {
+pub struct ElectionState {
     /// The names of all candidates. The first is this one's, even if the cluster does not know it.
     pub candidates: Vec<String>,
     /// Those that have lost their connection within the last seconds, and may come back.
@@ -51,9 +51,9 @@ pub struct Standings {
     pub winner: Option<String>,
 }
 
-/// Standings that ignore short absences.
-struct SteadyStandings {
-    known: Standings,
+/// ElectionState that ignore short absences.
+struct SteadyElectionState {
+    known: ElectionState,
     /// Polls in a row that have missed a candidate or the winner.
     miss_count: u32,
 }
@@ -78,7 +78,7 @@ impl Election {
     /// If the queue cannot be read.
     pub async fn is_winner(&self, name: &str) -> Result<bool, Error> {
         let info = self.client.admin().queue_info(&self.queue).await?;
-        Ok(Standings::read(name, &info).winner.as_deref() == Some(name))
+        Ok(ElectionState::read(name, &info).winner.as_deref() == Some(name))
     }
 
     /// Creates the queue with these settings and a single active consumer, unless it exists.
@@ -98,7 +98,12 @@ impl Election {
     /// another candidate takes over at once. It creates the queue whenever there is none.
     ///
     /// For some seconds, two candidates may take themselves for the winner: the job must fence its writes.
-    pub async fn campaign(&self, name: &str, shutdown: &CancellationToken, report: impl FnMut(&Standings)) {
+    pub async fn campaign(
+        &self,
+        name: &str,
+        shutdown: &CancellationToken,
+        report: impl FnMut(&ElectionState),
+    ) {
         let mut registration = None;
         let stand = async {
             let mut has_warned = false;
@@ -119,7 +124,7 @@ impl Election {
 
     /// Reports the standings to a candidate that has resigned, from when the others have noticed that. Its
     /// own name is empty in them. Never returns.
-    pub async fn watch_after_resigning(&self, report: impl FnMut(&Standings)) {
+    pub async fn watch_after_resigning(&self, report: impl FnMut(&ElectionState)) {
         sleep(POLL_PAUSE * POLLS_UNTIL_GONE).await;
         self.poll("", report).await;
     }
@@ -138,13 +143,13 @@ impl Election {
         }
     }
 
-    async fn poll(&self, name: &str, mut report: impl FnMut(&Standings)) {
+    async fn poll(&self, name: &str, mut report: impl FnMut(&ElectionState)) {
         let admin = self.client.admin();
-        let mut standings = SteadyStandings { known: Standings::alone(name), miss_count: 0 };
+        let mut standings = SteadyElectionState { known: ElectionState::alone(name), miss_count: 0 };
         let mut backoff = Backoff::new(FIRST_POLL_PAUSE, POLL_PAUSE);
         loop {
             let has_changed = match timeout(SILENCE_MAX, admin.queue_info(&self.queue)).await {
-                Ok(Ok(info)) => standings.observe(Standings::read(name, &info)),
+                Ok(Ok(info)) => standings.observe(ElectionState::read(name, &info)),
                 Ok(Err(_)) => false,
                 // This node may be cut off, and the others may have another winner by now.
                 Err(_) => standings.known.winner.take().is_some(),
@@ -158,7 +163,7 @@ impl Election {
     }
 }
 
-impl Standings {
+impl ElectionState {
     fn alone(own_name: &str) -> Self {
         Self { candidates: vec![own_name.to_owned()], absent: Vec::new(), winner: None }
     }
@@ -179,9 +184,9 @@ impl Standings {
     }
 }
 
-impl SteadyStandings {
+impl SteadyElectionState {
     /// Takes the outcome of a poll. Returns whether the known standings have changed.
-    fn observe(&mut self, seen: Standings) -> bool {
+    fn observe(&mut self, seen: ElectionState) -> bool {
         let misses_candidate = self.known.candidates.iter().any(|name| !seen.candidates.contains(name));
         let misses_winner = self.known.winner.is_some() && self.known.winner != seen.winner;
         if misses_candidate || misses_winner {

@@ -9,14 +9,14 @@ const QUEUE: &str = "job";
 const PATIENCE: Duration = Duration::from_secs(30);
 
 struct Candidate {
-    standings: watch::Receiver<Standings>,
+    standings: watch::Receiver<ElectionState>,
     shutdown: CancellationToken,
 }
 
 impl Candidate {
     fn start(client: &Client, name: &'static str) -> Self {
         let election = Election::new(client.clone(), QUEUE);
-        let (reports, standings) = watch::channel(Standings::alone(name));
+        let (reports, standings) = watch::channel(ElectionState::alone(name));
         let shutdown = CancellationToken::new();
         let stop = shutdown.clone();
         tokio::spawn(async move {
@@ -27,15 +27,15 @@ impl Candidate {
 
     async fn sees(&mut self, candidates: &[&str], winner: Option<&str>) {
         let expected = standings(candidates, winner);
-        let fits = |seen: &Standings| seen.candidates == candidates && seen.winner == expected.winner;
+        let fits = |seen: &ElectionState| seen.candidates == candidates && seen.winner == expected.winner;
         let is_seen = timeout(PATIENCE, self.standings.wait_for(fits)).await.is_ok();
         assert!(is_seen, "{:?} instead of {expected:?}", *self.standings.borrow());
     }
 }
 
-fn standings(candidates: &[&str], winner: Option<&str>) -> Standings {
+fn standings(candidates: &[&str], winner: Option<&str>) -> ElectionState {
     let candidates = candidates.iter().map(|name| (*name).to_owned()).collect();
-    Standings { candidates, absent: Vec::new(), winner: winner.map(str::to_owned) }
+    ElectionState { candidates, absent: Vec::new(), winner: winner.map(str::to_owned) }
 }
 
 #[tokio::test(start_paused = true)]
@@ -105,7 +105,7 @@ async fn a_winner_that_is_cut_off_steps_down_until_the_cluster_is_back() {
 fn a_newcomer_counts_at_once_and_an_absence_only_if_it_lasts() {
     let both = standings(&["ann", "bob"], Some("bob"));
     let alone = standings(&["ann"], Some("ann"));
-    let mut steady = SteadyStandings { known: Standings::alone("ann"), miss_count: 0 };
+    let mut steady = SteadyElectionState { known: ElectionState::alone("ann"), miss_count: 0 };
     let polls = [&both, &alone, &alone, &both, &alone, &alone, &alone];
     let changes = polls.map(|seen| steady.observe(seen.clone()));
     assert_eq!(changes, [true, false, false, false, false, false, true]);

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
-use phalanx_objects::{Harm, Kind, Object, ObjectId, PAGE_OBJECTS_MAX, Page, Query, Section, Value};
+use phalanx_objects::{Kind, Object, ObjectId, PAGE_OBJECTS_MAX, Page, Query, Section, Severity, Value};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{ObjectServer, ObjectSource};
@@ -129,7 +129,7 @@ impl<'a> Collection<'a> {
             .with_label_values(&labels)
             .set((troubled.gaps.is_empty() && named.gaps.is_empty()).into());
         self.truncated.with_label_values(&labels).set(named.next.is_some().into());
-        for harm in [Harm::Idle, Harm::Stalled, Harm::GrowingLag] {
+        for harm in [Severity::Idle, Severity::Stalled, Severity::GrowingLag] {
             let troubles = troubled.objects.iter().filter_map(|object| object.trouble.as_ref());
             let count = troubles.filter(|trouble| trouble.harm == harm).count();
             self.troubled.with_label_values(&[protocol, kind.name, harm.name()]).set(count as i64);

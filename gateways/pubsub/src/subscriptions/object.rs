@@ -2,7 +2,7 @@
 
 use phalanx_client::{AccessAction, ResourceKind, StandaloneSubscription};
 use phalanx_gateway::catalog_objects::{Entry, FileForm, Plan, Selection, SettingValues, changed_keys};
-use phalanx_gateway::objects::{Definition, Edge, Field, Harm, Spec, Stored, Trouble};
+use phalanx_gateway::objects::{Definition, Edge, Field, Problem, Severity, Spec, Stored};
 use phalanx_gateway::push::without_password;
 use phalanx_gateway::relay::REVOKED_AUTHOR_FIELD;
 
@@ -30,7 +30,7 @@ pub(crate) async fn entries(view: &ProjectView<'_>, selection: Selection<'_>) ->
                 Ok(subscription) => {
                     let obstacle = push::obstacle(&view.call.state, &subscription).await;
                     entry.object.trouble = obstacle.map(|why| {
-                        Trouble::new(Harm::Stalled, format!("cannot push: {}", why.trim_end_matches('.')))
+                        Problem::new(Severity::Stalled, format!("cannot push: {}", why.trim_end_matches('.')))
                     });
                     let author = push::author(&view.call.state, &subscription);
                     entry.facts.extend(author.map(|name| Field::new("push_config_set_by", name)));

@@ -2,7 +2,7 @@
 
 use phalanx_client::{AccessAction, subject};
 use phalanx_gateway::Resource;
-use phalanx_gateway::objects::{Harm, Trouble};
+use phalanx_gateway::objects::{Problem, Severity};
 use serde_json::{Value, json};
 
 use crate::admin::authorization_rules;
@@ -50,7 +50,7 @@ pub(super) async fn from_spec(
 }
 
 /// A key is a credential that its author knows, so it ends with that caller.
-pub(super) async fn trouble(scope: &Scope, entity: &Entity) -> Result<Option<Trouble>, Error> {
+pub(super) async fn trouble(scope: &Scope, entity: &Entity) -> Result<Option<Problem>, Error> {
     let directory = scope.state.callers.directory();
     if !directory.is_proof_required() || !directory.is_current() {
         return Ok(None);
@@ -65,6 +65,6 @@ pub(super) async fn trouble(scope: &Scope, entity: &Entity) -> Result<Option<Tro
             Some(name) => format!("{} has set them, and has no right here any more", subject::name(name)),
             None => "they were set without access rules".to_owned(),
         };
-        Some(Trouble::new(Harm::Stalled, format!("refuses the keys of {}: {why}", rule.key_name)))
+        Some(Problem::new(Severity::Stalled, format!("refuses the keys of {}: {why}", rule.key_name)))
     }))
 }

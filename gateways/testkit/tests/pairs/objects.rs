@@ -9,8 +9,8 @@ use futures::future::BoxFuture;
 use phalanx_client::{AccessAction, AuditQuery, Client, gateways};
 use phalanx_gateway::objects::wire::Question;
 use phalanx_gateway::objects::{
-    Definition, Detail, Export, Harm, Inputs, Kind, Object, ObjectError, ObjectId, Objects, Page, Query,
-    Section, Spec, Stored, Trouble, Value,
+    Definition, Detail, Export, Inputs, Kind, Object, ObjectError, ObjectId, Objects, Page, Problem, Query,
+    Section, Severity, Spec, Stored, Value,
 };
 use phalanx_gateway::{
     AccessKey, Answer, Caller, Callers, Connections, Directory, Gateway, GatewayContext, ListenerSpec,
@@ -40,7 +40,7 @@ impl ObjectSource for Queues {
     fn list<'a>(&'a self, _: &'a Caller, query: &'a Query) -> Answer<'a, Page> {
         let row =
             |name, waiting| Object::new(queue(name)).with_field("waiting", Value::count_or_unknown(waiting));
-        let idle = row("d", Some(4)).with_trouble(Trouble::new(Harm::Idle, "has no consumer"));
+        let idle = row("d", Some(4)).with_trouble(Problem::new(Severity::Idle, "has no consumer"));
         Box::pin(ready(Ok(query.page([row("a\"\n", Some(1)), row("b", None), row("c", Some(3)), idle]))))
     }
 

@@ -177,17 +177,17 @@ impl NamespacePlan {
             (objects.apply(&id.protocol, &id.namespace, &definition, true).await, id, definition)
         });
         let mut answers = stream::iter(dry_runs).buffered(CONCURRENT_QUESTIONS_MAX);
-        let mut respelt_kinds = BTreeSet::new();
+        let mut aliased_kinds = BTreeSet::new();
         while let Some((answer, id, definition)) = answers.next().await {
             if matches!(answer, Ok(Change::Unchanged | Change::Updated(_))) && !specs.contains_key(&id) {
-                respelt_kinds.insert(id.kind.clone());
+                aliased_kinds.insert(id.kind.clone());
             }
             self.add_answer(id, definition, answer)?;
         }
         current.retain(|one| !declared.contains(&self.id(protocol, one)));
         // The gateway knows a declared object under another name, such as in another case. That may be any of
         // these, so none is safe to prune.
-        for other in current.extract_if(.., |other| respelt_kinds.contains(&other.kind)) {
+        for other in current.extract_if(.., |other| aliased_kinds.contains(&other.kind)) {
             let other = title(&self.id(protocol, &other));
             if prune {
                 note(&format!("not pruned: {other}: name all of its kind as `export` does"));

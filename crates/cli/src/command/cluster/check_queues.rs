@@ -5,10 +5,10 @@ use std::time::Duration;
 use phalanx_client::{Client, Error, QueueStatsReader};
 use phalanx_formats::escape::escape_line;
 use phalanx_gateway::PART_MARK;
-use phalanx_gateway::objects::{Harm, Object, Query, Section, Value};
+use phalanx_gateway::objects::{self, Object, Query, Section, Value};
 use phalanx_host::PROTOCOLS;
 use phalanx_operator::books::{DiscardSurvey, discards_of_last_day};
-use phalanx_operator::harm::{Rank, Subject, Survey, queues_in_trouble};
+use phalanx_operator::health_report::{HealthReport, Rank, Subject, queues_in_trouble};
 use phalanx_operator::messages::{dead_letter_queues, keep_troubled};
 use phalanx_proto::queue_stats::QueueSelector;
 use phalanx_proto::v1::ListQueueStatsRequest;
@@ -58,7 +58,7 @@ pub(super) async fn check_queues(client: &Client, args: &CheckQueuesArgs) -> Res
     let request = ListQueueStatsRequest { name: query.name, pattern: query.pattern, ..Default::default() };
     let selector = QueueSelector::new(&request).map_err(|(_, message)| Error::Invalid { message })?;
     objects.retain(|object| selector.selects_name(&object.id.name));
-    let mut survey = Survey::default();
+    let mut survey = HealthReport::default();
     survey.add_queues(client.namespace(), &page);
     survey.add_objects(objects);
     survey.gaps = [groups.gaps, others.gaps].concat();
@@ -96,7 +96,7 @@ pub(super) async fn check_queues(client: &Client, args: &CheckQueuesArgs) -> Res
     Ok(finding)
 }
 
-fn add_warnings(finding: &mut Finding, survey: &Survey, background: BackgroundSurvey, in_trouble: u64) {
+fn add_warnings(finding: &mut Finding, survey: &HealthReport, background: BackgroundSurvey, in_trouble: u64) {
     // Failing background work ranks as stalled.
     let worse_count = survey.problems.partition_point(|one| one.rank >= Rank::Stalled);
     let mut texts = survey.problems.iter().map(|one| text(&one.subject));
@@ -131,7 +131,9 @@ pub(super) async fn note_stalled_objects(client: &Client, finding: &mut Finding)
     else {
         return;
     };
-    listing.objects.retain(|object| object.trouble.as_ref().is_some_and(|one| one.harm == Harm::Stalled));
+    listing
+        .objects
+        .retain(|object| object.trouble.as_ref().is_some_and(|one| one.harm == objects::Severity::Stalled));
     if let Some(Object { id, trouble: Some(trouble), .. }) = listing.objects.first() {
         let count = listing.objects.len();
         let note = format!("stalled objects: {count}; in {}, {} {}", id.namespace, title(id), trouble.text);

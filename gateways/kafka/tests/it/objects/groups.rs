@@ -5,7 +5,7 @@ use tokio::time::sleep;
 use super::*;
 use crate::groups::TestMember;
 
-async fn trouble(operator: &Operator) -> Option<Trouble> {
+async fn trouble(operator: &Operator) -> Option<Problem> {
     let query = Query::new(GROUP).with_only_trouble(true);
     operator.source.list(&operator.caller, &query).await.unwrap().objects.pop()?.trouble
 }
@@ -44,9 +44,9 @@ async fn a_group_with_members_is_in_trouble_only_while_records_wait_long() {
     let mut offset = 4;
     let phases = [
         (2, 2, None),
-        (0, 0, Some(Harm::Stalled)),
-        (50, 1, Some(Harm::GrowingLag)),
-        (0, 1, Some(Harm::Idle)),
+        (0, 0, Some(Severity::Stalled)),
+        (50, 1, Some(Severity::GrowingLag)),
+        (0, 1, Some(Severity::Idle)),
     ];
     for (produced_count, consumed_count, harm) in phases {
         for _ in 0..15 {

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use phalanx_client::{AccessAction, Annotations, FEEDS_ANNOTATION};
 use phalanx_gateway::Resource;
 use phalanx_gateway::catalog_objects::{Entry, FileForm, Selection, Viewer, unless_missing};
-use phalanx_gateway::objects::{Edge, Field, Harm, Object, ObjectError, Owner, Role, Stored, Trouble, Value};
+use phalanx_gateway::objects::{
+    Edge, Field, Object, ObjectError, Owner, Problem, Role, Severity, Stored, Value,
+};
 use phalanx_gateway::push::{has_mask, mask_url, without_password};
 use phalanx_gateway::relay::REVOKED_AUTHOR_FIELD;
 
@@ -64,7 +66,7 @@ pub(crate) async fn entries(
                 let why = Box::pin(obstacle(call, &one)).await?;
                 let mut found = entry(call, viewer, &topic.arn, &one, shown);
                 found.object.trouble =
-                    why.map(|why| Trouble::new(Harm::Stalled, format!("cannot deliver: {why}")));
+                    why.map(|why| Problem::new(Severity::Stalled, format!("cannot deliver: {why}")));
                 let author = revoked_author(call, &topic, &one);
                 found.object.fields.extend(author.map(|name| Field::new(REVOKED_AUTHOR_FIELD, name)));
                 entries.push(found);

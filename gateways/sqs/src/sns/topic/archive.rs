@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use phalanx_client::{Annotations, Topic, TopicSettings};
-use phalanx_gateway::objects::Trouble;
+use phalanx_gateway::objects::Problem;
 
 use crate::sns::read_attributes;
 use crate::wire::json;
@@ -48,7 +48,7 @@ pub(super) fn follow(before: &Annotations, after: &Annotations, settings: &mut T
 }
 
 /// Version 0.1 has stored the policy without any retention, and an operator can shorten the retention.
-pub(super) fn trouble(annotations: &Annotations, settings: &TopicSettings) -> Option<Trouble> {
+pub(super) fn trouble(annotations: &Annotations, settings: &TopicSettings) -> Option<Problem> {
     let text = if !retains_for(settings, period(annotations)?) {
         "keeps its messages for less time than its ArchivePolicy says: set the policy again"
     } else if settings.retain_bytes < Some(ARCHIVE_BYTES_MAX)
@@ -58,7 +58,7 @@ pub(super) fn trouble(annotations: &Annotations, settings: &TopicSettings) -> Op
     } else {
         return None;
     };
-    Some(Trouble::of_setting(text))
+    Some(Problem::of_setting(text))
 }
 
 pub(super) fn has_policy(annotations: &Annotations) -> bool {

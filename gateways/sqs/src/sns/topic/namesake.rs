@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use phalanx_client::{AccessAction, Annotations, Error, Topic};
-use phalanx_gateway::objects::{Harm, Trouble};
+use phalanx_gateway::objects::{Problem, Severity};
 use phalanx_gateway::{LookupCache, Retention};
 
 use super::cache::KnownTopic;
@@ -120,7 +120,7 @@ pub(in crate::sns) async fn check_publish(
 }
 
 /// Also covers a subscriber in the wrong account, for which no call can be refused. `name` is that in SNS.
-pub(super) async fn trouble(call: &Call, topic: &Topic, name: &str) -> Result<Option<Trouble>, Error> {
+pub(super) async fn trouble(call: &Call, topic: &Topic, name: &str) -> Result<Option<Problem>, Error> {
     let state = &call.state;
     if !is_default_of_several(call, &topic.namespace) {
         return Ok(None);
@@ -142,7 +142,10 @@ pub(super) async fn trouble(call: &Call, topic: &Topic, name: &str) -> Result<Op
     let namesakes = visible(call, name, creator(&topic.annotations)).await?;
     Ok(namesakes.iter().max_by_key(|one| one.keeps_messages).map(|other| {
         let account = state.settings.account(&other.namespace).unwrap_or_default();
-        Trouble::new(Harm::Stalled, format!("{what} may mean its namesake in account {account}. {ADVICE}"))
+        Problem::new(
+            Severity::Stalled,
+            format!("{what} may mean its namesake in account {account}. {ADVICE}"),
+        )
     }))
 }
 

@@ -7,7 +7,7 @@ use phalanx_client::{
     Admin, Error, QueueCondition, QueueFilter, QueueOrder, QueueStats, QueueStatsPage, QueueStatsQuery,
     QueueStatsReader,
 };
-use phalanx_objects::{Harm, Object, Value};
+use phalanx_objects::{Object, Severity, Value};
 
 use crate::cluster::ClusterTrouble;
 
@@ -70,11 +70,11 @@ impl Rank {
 
     /// The rank of a gateway's object.
     #[must_use]
-    pub fn of_object(harm: Harm) -> Self {
+    pub fn of_object(harm: Severity) -> Self {
         match harm {
-            Harm::Idle => Self::Idle,
-            Harm::Stalled => Self::Stalled,
-            Harm::GrowingLag => Self::GrowingLag,
+            Severity::Idle => Self::Idle,
+            Severity::Stalled => Self::Stalled,
+            Severity::GrowingLag => Self::GrowingLag,
         }
     }
 }
@@ -100,10 +100,10 @@ impl Subject {
     }
 }
 
-/// One line of a [`Survey`].
+/// One line of a [`HealthReport`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct Problem {
+pub struct RankedProblem {
     /// How bad it is.
     pub rank: Rank,
     /// Where it is.
@@ -115,20 +115,20 @@ pub struct Problem {
 /// The queues and objects that are in trouble, in any number of namespaces.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
-pub struct Survey {
+pub struct HealthReport {
     /// After [`Self::ranked`], the worst first.
-    pub problems: Vec<Problem>,
+    pub problems: Vec<RankedProblem>,
     /// Further queues in trouble, which were only counted.
     pub omitted: u64,
     /// What could not be read, as clauses. With any, nobody can say that all is well.
     pub gaps: Vec<String>,
 }
 
-impl Survey {
+impl HealthReport {
     /// Adds a page of [`queues_in_trouble`]. Its missing shards are left to the caller.
     pub fn add_queues(&mut self, namespace: &str, page: &QueueStatsPage) {
         self.omitted += page.matching.saturating_sub(page.queues.len() as u64);
-        self.problems.extend(page.queues.iter().map(|queue| Problem {
+        self.problems.extend(page.queues.iter().map(|queue| RankedProblem {
             rank: Rank::of_queue(queue.condition),
             namespace: namespace.to_owned(),
             subject: Subject::Queue(queue.clone()),
@@ -138,7 +138,7 @@ impl Survey {
     /// Adds those of `objects` that have a trouble.
     pub fn add_objects(&mut self, objects: Vec<Object>) {
         self.problems.extend(objects.into_iter().filter_map(|object| {
-            Some(Problem {
+            Some(RankedProblem {
                 rank: Rank::of_object(object.trouble.as_ref()?.harm),
                 namespace: object.id.namespace.clone(),
                 subject: Subject::Object(object),
@@ -182,7 +182,7 @@ pub async fn queues_in_trouble(
 
 #[cfg(test)]
 mod tests {
-    use phalanx_objects::{ObjectId, Trouble};
+    use phalanx_objects::{ObjectId, Problem};
 
     use super::*;
 
@@ -195,7 +195,7 @@ mod tests {
 
     #[test]
     fn growing_lag_and_stalled_queues_come_before_idle_ones_of_any_size() {
-        let mut survey = Survey::default();
+        let mut survey = HealthReport::default();
         for (namespace, condition, waiting) in [
             ("idle", QueueCondition::NoConsumer, 5),
             ("idle and long", QueueCondition::NoConsumer, 9_000),
@@ -208,7 +208,8 @@ mod tests {
             survey.add_queues(namespace, &page);
         }
         let group = Object::new(ObjectId::new("log", "group", "lagging", "g"));
-        survey.add_objects(vec![group.clone(), group.with_trouble(Trouble::new(Harm::GrowingLag, "lags"))]);
+        survey
+            .add_objects(vec![group.clone(), group.with_trouble(Problem::new(Severity::GrowingLag, "lags"))]);
         let order: Vec<_> = survey.ranked().problems.into_iter().map(|problem| problem.namespace).collect();
         assert_eq!(order, ["lagging", "stalled", "idle and long", "idle"]);
     }
