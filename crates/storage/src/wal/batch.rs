@@ -1,10 +1,14 @@
-//! The unit of writing: a 48-byte header, records, zeros up to a whole block; one write and one sync.
+//! Encodes and decodes batches. A batch is the WAL's unit of one write and one sync: a 48-byte header, then
+//! records, then zero padding up to a block boundary.
 //!
-//! Layout, little-endian: magic u32, version u16, kind u8, zero u8, incarnation u64, number u64, content
-//! bytes u32, record count u32, crc over the records' header crcs u32, slot u32, zero u32, header crc u32.
-//! The header lies in one 512 B sector, which a disk writes as a whole: it is the old one or the new one,
-//! anything else is damage. Invariant: batch k + 1 of an incarnation is written only after the sync of k
-//! returned.
+//! Header layout, little-endian: magic u32, version u16, kind u8, zero u8, incarnation u64, number u64,
+//! content bytes u32, record count u32, CRC over the records' header CRCs u32, slot u32, zero u32, header CRC
+//! u32. The slot identifies the segment's file, and the incarnation identifies one use of that file.
+//!
+//! The header lies within one 512-byte sector, which a disk writes atomically. So a crash leaves either the
+//! old header or the new one, and anything else is corruption.
+//!
+//! Invariant: batch k + 1 of an incarnation is written only after the sync of batch k has returned.
 
 use super::record::{self, CrcSeed, Decoded, RecordHeader};
 use crate::disk::{HUGE_BYTES_MIN, alignment_gap};
@@ -15,43 +19,47 @@ use bytes::Bytes;
 pub(crate) const HEADER_BYTES: usize = 48;
 const COVERED_BYTES: usize = HEADER_BYTES - 4;
 const MAGIC: u32 = u32::from_le_bytes(*b"PXWB");
-/// Version of the format, of batches and of all that they hold.
+/// The format version of batches and of everything in them.
 pub(crate) const VERSION: u16 = 1;
-/// A smaller body is cheaper to copy than to keep track of, bytes.
+/// Bodies below this size are copied into the batch, which is cheaper than tracking a reference. In bytes.
 const SHARED_BYTES_MIN: usize = 4 * 1024;
 
-/// What a batch is for. The numbers are on disk: never reuse one.
+/// The purpose of a batch. The numbers are stored on disk: never reuse one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum BatchKind {
-    /// First in every segment: the manifest and the state of every group.
+    /// The first batch of every segment. Holds the manifest of live segments and the state of every group.
     Head = 1,
+    /// Entries and control records.
     Data = 2,
-    /// Empty; proves that the batch before it was synced.
+    /// An empty batch, which proves to recovery that the previous batch was synced.
     Mark = 3,
-    /// First in a segment that was pre-written and never used.
+    /// The first block of a file that was preallocated and never used.
     Blank = 4,
 }
 
-/// A sound header.
+/// A batch header that has passed its CRC check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct BatchHeader {
     pub(crate) kind: BatchKind,
     pub(crate) slot: u32,
     pub(crate) incarnation: u64,
+    /// The batch's sequence number. Consecutive batches of a segment have consecutive numbers.
     pub(crate) number: u64,
+    /// The size of the records, without the batch header and the padding.
     pub(crate) content_bytes: u32,
     pub(crate) record_count: u32,
     records_crc: u32,
 }
 
 impl BatchHeader {
-    /// Bytes from this batch's start to the next one's.
+    /// The batch's size on disk, including header and padding.
     pub(crate) fn extent(&self) -> u64 {
         block_ceil(HEADER_BYTES as u64 + u64::from(self.content_bytes))
     }
 
-    /// Reads the header at the start of `bytes`, which stand at `offset` of their segment.
+    /// Decodes the header at the start of `bytes`, which were read from `offset` in their segment. Returns
+    /// `None` if there is no valid header.
     pub(crate) fn decode(bytes: &[u8], offset: u64) -> Option<Self> {
         let covered = bytes.get(..COVERED_BYTES)?;
         let mut fields = Fields::new(bytes);
@@ -68,20 +76,15 @@ impl BatchHeader {
             _ => return None,
         };
         let _zero = fields.u8()?;
-        let (incarnation, number) = (fields.u64()?, fields.u64()?);
-        let (content_bytes, records) = (fields.u32()?, fields.u32()?);
-        let (records_crc, slot) = (fields.u32()?, fields.u32()?);
+        let incarnation = fields.u64()?;
+        let number = fields.u64()?;
+        let content_bytes = fields.u32()?;
+        let record_count = fields.u32()?;
+        let records_crc = fields.u32()?;
+        let slot = fields.u32()?;
         let _zero = fields.u32()?;
-        let is_sound = fields.u32()? == CrcSeed::new(incarnation).crc_at(offset, covered);
-        is_sound.then_some(Self {
-            kind,
-            slot,
-            incarnation,
-            number,
-            content_bytes,
-            record_count: records,
-            records_crc,
-        })
+        let is_valid = fields.u32()? == CrcSeed::new(incarnation).crc_at(offset, covered);
+        is_valid.then_some(Self { kind, slot, incarnation, number, content_bytes, record_count, records_crc })
     }
 }
 
@@ -89,11 +92,14 @@ impl BatchHeader {
 #[derive(Default)]
 pub(crate) struct BatchBuilder {
     bytes: Vec<u8>,
-    /// Where the batch begins in `bytes`: at an address that suits a direct write, unless `bytes` has grown.
+    /// Where the batch begins in `bytes`. The address is aligned for direct I/O, unless `bytes` has since
+    /// been reallocated.
     start: usize,
-    /// Bodies that are left out of `bytes`, each with the position in it where it belongs.
+    /// Large bodies that are referenced instead of copied, each with the position in `bytes` where it
+    /// belongs.
     shared: Vec<(usize, Bytes)>,
     shared_bytes: usize,
+    /// Where the batch will be written in its segment.
     offset: u64,
     seed: Option<CrcSeed>,
     record_count: u32,
@@ -101,7 +107,7 @@ pub(crate) struct BatchBuilder {
 }
 
 impl BatchBuilder {
-    /// Starts a batch that will stand at `offset` of a segment of this incarnation.
+    /// Starts a batch that will be written at `offset` in the segment with this incarnation.
     pub(crate) fn begin(&mut self, incarnation: u64, offset: u64) {
         debug_assert!(offset.is_multiple_of(BLOCK_BYTES as u64), "batches start at blocks");
         self.release_bodies();
@@ -122,8 +128,8 @@ impl BatchBuilder {
         offset
     }
 
-    /// As [`Self::push`], but only refers to a large body of a large batch, which the write copies anyway.
-    /// A small batch stays in one piece, because it is written straight from this buffer.
+    /// Like [`Self::push`], but in a large batch it only references a large body, because the write copies
+    /// the body anyway. A small batch stays contiguous, because it is written straight from this buffer.
     pub(crate) fn push_shared(&mut self, header: &RecordHeader, body: &Bytes) -> u64 {
         if body.len() < SHARED_BYTES_MIN || self.len() as usize + body.len() < HUGE_BYTES_MIN {
             return self.push(header, body);
@@ -143,7 +149,7 @@ impl BatchBuilder {
         offset
     }
 
-    /// Bytes so far, header included.
+    /// The batch's size so far, in bytes, including its header.
     pub(crate) fn len(&self) -> u64 {
         (self.bytes.len() - self.start + self.shared_bytes) as u64
     }
@@ -171,13 +177,14 @@ impl BatchBuilder {
         self.bytes.resize(self.start + block_ceil(self.len()) as usize - self.shared_bytes, 0);
     }
 
-    /// The batch as [`BatchBuilder::finish`] left it, if only [`Self::push`] has added to it.
+    /// The batch after [`BatchBuilder::finish`], as one slice. Panics if [`Self::push_shared`] has referenced
+    /// a body.
     pub(crate) fn finished(&self) -> &[u8] {
         assert!(self.shared.is_empty(), "a batch with shared bodies is in parts");
         &self.bytes[self.start..]
     }
 
-    /// Passes the finished batch to `write`, as parts that follow each other.
+    /// Passes the finished batch to `write` as consecutive slices, for a gather write.
     pub(crate) fn with_parts<R>(&self, write: impl FnOnce(&[&[u8]]) -> R) -> R {
         if self.shared.is_empty() {
             return write(&[self.finished()]);
@@ -193,7 +200,7 @@ impl BatchBuilder {
         write(&parts)
     }
 
-    /// Drops the shared bodies. The batch must not be written after that.
+    /// Drops the references to shared bodies. The batch must not be written afterwards.
     pub(crate) fn release_bodies(&mut self) {
         self.shared.clear();
         self.shared_bytes = 0;
@@ -203,7 +210,7 @@ impl BatchBuilder {
 /// A record as it was read from a batch.
 #[derive(Debug)]
 pub(crate) enum BatchRecord<'a> {
-    Sound {
+    Valid {
         offset: u64,
         header: RecordHeader,
         body: &'a [u8],
@@ -212,19 +219,19 @@ pub(crate) enum BatchRecord<'a> {
         offset: u64,
         header: RecordHeader,
     },
-    /// The rest of the batch cannot be read.
+    /// The record's header is corrupt, or the records do not match the batch header. The rest of the batch
+    /// cannot be read.
     Unreadable {
         offset: u64,
     },
 }
 
-/// The records of the batch whose header was read at `offset` of `segment`. At most one `Unreadable`, as the
-/// last one.
+/// Iterates over the records of the batch at `offset` in `segment`. An `Unreadable` item is always the last.
 pub(crate) fn records<'a>(segment: &'a [u8], offset: u64, header: &BatchHeader) -> Records<'a> {
     records_in_part(segment, 0, offset, header)
 }
 
-/// As [`records`], in the part of a segment that begins at `base`.
+/// Like [`records`], but `segment` holds only the part of the file from offset `base` on.
 fn records_in_part<'a>(segment: &'a [u8], base: u64, offset: u64, header: &BatchHeader) -> Records<'a> {
     let end = offset + HEADER_BYTES as u64 + u64::from(header.content_bytes);
     Records {
@@ -265,15 +272,15 @@ impl<'a> Iterator for Records<'a> {
         let unreadable = BatchRecord::Unreadable { offset };
         if self.is_cut_off || self.records_left == 0 {
             self.is_done = true;
-            // All records were read, with nothing between or after them: this is the batch that its header
-            // describes.
+            // The batch is intact only if its records end exactly where its header says, and their combined
+            // CRC matches.
             let whole = !self.is_cut_off && self.offset == self.end && self.crc == self.expected_crc;
             return if whole { None } else { Some(unreadable) };
         }
         let bytes = &self.segment[(offset - self.base) as usize..(self.end - self.base) as usize];
         let (item, crc, body_bytes) = match record::decode(bytes, self.seed, offset) {
-            Decoded::Sound { header, body, crc } => {
-                (BatchRecord::Sound { offset, header, body }, crc, body.len())
+            Decoded::Valid { header, body, crc } => {
+                (BatchRecord::Valid { offset, header, body }, crc, body.len())
             }
             Decoded::BadBody { header, body_bytes, crc } => {
                 (BatchRecord::BadBody { offset, header }, crc, body_bytes)
@@ -294,18 +301,18 @@ impl<'a> Iterator for Records<'a> {
     }
 }
 
-/// True if every record of the batch is sound.
-pub(crate) fn is_whole(segment: &[u8], offset: u64, header: &BatchHeader) -> bool {
-    is_whole_in_part(segment, 0, offset, header)
+/// True if every record of the batch passes its CRC checks.
+pub(crate) fn is_intact(segment: &[u8], offset: u64, header: &BatchHeader) -> bool {
+    is_intact_in_part(segment, 0, offset, header)
 }
 
-/// As [`is_whole`], in the part of a segment that begins at `base`.
-pub(crate) fn is_whole_in_part(part: &[u8], base: u64, offset: u64, header: &BatchHeader) -> bool {
-    records_in_part(part, base, offset, header).all(|item| matches!(item, BatchRecord::Sound { .. }))
+/// Like [`is_intact`], but `part` holds only the part of the file from offset `base` on.
+pub(crate) fn is_intact_in_part(part: &[u8], base: u64, offset: u64, header: &BatchHeader) -> bool {
+    records_in_part(part, base, offset, header).all(|item| matches!(item, BatchRecord::Valid { .. }))
 }
 
-/// Incarnation, number, offset and content bytes of every sound batch header in a segment, ascending. For
-/// tests that look for something to damage.
+/// Returns the incarnation, number, offset and content size of every valid batch header in a segment, sorted.
+/// Tests use it to choose bytes to corrupt.
 #[must_use]
 pub fn find_batches(segment: &[u8]) -> Vec<(u64, u64, u64, u32)> {
     let mut found = Vec::new();

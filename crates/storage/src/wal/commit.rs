@@ -1,8 +1,16 @@
-//! The committer's steps: take what waits, write it as one batch, sync, then call the callbacks.
+//! The WAL's group commit: takes the pending operations, writes them as one batch, syncs, and then calls
+//! their callbacks. Also rotates to a new segment when the current one is full, and tracks the free space.
 //!
-//! Invariants: batch k + 1 is not written before the sync of k returned; a segment is overwritten only after
-//! a head that no longer names it was synced; callbacks come after the sync, in the order of the calls. A
-//! write that found no space stays in flight and is repeated with the same bytes before anything else.
+//! A segment lives in a reusable file, its *slot*. Its first batch, the *head*, lists the older segments that
+//! are still needed. A *mark* is an empty batch that proves to recovery that the previous batch was synced.
+//! *Control records* are all records other than Raft entries: votes, purges and so on.
+//!
+//! Invariants:
+//! - Batch k + 1 is not written before the sync of batch k has returned.
+//! - A segment is overwritten only after a head that omits it has been synced.
+//! - Callbacks run after the sync, in the order of the calls.
+//! - A write that failed for lack of space stays in flight, and is retried with the same bytes before
+//!   anything else is written.
 
 use super::Wal;
 use super::batch::BatchKind;
@@ -17,18 +25,22 @@ use crate::format::BLOCK_BYTES;
 use phalanx_canary::Canary;
 use std::collections::VecDeque;
 
-/// A batch of up to this share of the cache of bodies bypasses the page cache. The entries of larger ones may
-/// leave that cache before they are applied and replicated, and would then be read from the disk.
+/// A batch of up to `cache_bytes` divided by this is written with direct I/O. A larger batch goes through the
+/// page cache: its entries may be evicted from the WAL's own cache before they are applied and replicated,
+/// and would otherwise be read back from the disk.
 const DIRECT_CACHE_DIVISOR: usize = 2;
-/// A sparse segment is left once this share of it is written.
+/// A sparse log rotates once it has written `segment_bytes` divided by this.
 const SPARSE_FILL_DIVISOR: u64 = 64;
 
 impl Wal {
+    /// Makes one batch durable. Returns false if there was nothing to write.
     pub(super) fn commit_step(&self, committer: &mut Committer) -> Result<bool, Error> {
         self.take_pending(committer)?;
         if committer.backlog.is_empty() && committer.in_flight.is_none() {
             return Ok(false);
         }
+        // The previous write ran out of space. Its records are already applied to the log state, so the same
+        // batch must be retried before another is built.
         if committer.in_flight.is_some() {
             self.sync_in_flight(committer)?;
             return Ok(true);
@@ -37,12 +49,14 @@ impl Wal {
         let result = self.write_batch(committer, &mut queue);
         committer.backlog = queue;
         if matches!(result, Err(Error::DiskFull { .. })) && committer.in_flight.is_none() {
+            // No batch could even be built. Space only comes back through purges, so let them overtake the
+            // blocked entries.
             self.write_urgent(committer)?;
         }
         result.map(|()| true)
     }
 
-    /// Takes the operations that callers have queued.
+    /// Moves the operations that callers have queued into the committer's backlog.
     fn take_pending(&self, committer: &mut Committer) -> Result<(), Error> {
         let mut shared = self.shared.lock();
         shared.check_alive()?;
@@ -52,6 +66,7 @@ impl Wal {
         } else {
             committer.backlog.append(&mut shared.pending);
         }
+        // Commit positions are piggybacked on other work, so that they never cost a sync of their own.
         if was_empty && !committer.backlog.is_empty() {
             for (group, position) in std::mem::take(&mut shared.unwritten_committed) {
                 committer.backlog.push_back(LogOperation {
@@ -64,26 +79,30 @@ impl Wal {
         Ok(())
     }
 
-    /// There is no space for entries: writes purges, checkpoint numbers and other groups' votes ahead of
-    /// them.
+    /// Writes purges, checkpoint numbers and eligible votes ahead of entries for which there is no space.
     fn write_urgent(&self, committer: &mut Committer) -> Result<(), Error> {
         let mut urgent = committer.take_urgent();
+        // The cursor refers to the backlog's first operation, so set it aside while another queue is written.
         let cursor = std::mem::take(&mut committer.cursor);
         let mut result = Ok(());
         while !urgent.is_empty() && result.is_ok() {
             result = self.write_batch(committer, &mut urgent);
         }
         committer.cursor = cursor;
-        committer.put_back(urgent);
+        committer.requeue_urgent(urgent);
         result
     }
 
+    /// Builds one batch from the front of `queue` and makes it durable. Rotates first if the first record
+    /// does not fit into the current segment.
     fn write_batch(
         &self,
         committer: &mut Committer,
         queue: &mut VecDeque<LogOperation>,
     ) -> Result<(), Error> {
-        let entries = matches!(queue.front().map(|op| &op.action), Some(LogAction::Append { .. }));
+        let is_append = matches!(queue.front().map(|op| &op.action), Some(LogAction::Append { .. }));
+        // If there is no next segment, entries must leave the end of this one to control records. Otherwise
+        // the purge that would free a segment could not be written.
         let free_bytes = |committer: &Committer, for_entries: bool| {
             let near_end =
                 committer.free_bytes() < committer.control_reserve_bytes() + committer.batch_bytes_max;
@@ -94,21 +113,22 @@ impl Wal {
             };
             committer.free_bytes().saturating_sub(reserved_bytes)
         };
-        if entries && self.options.is_sparse && self.should_rotate_early(committer) {
+        if is_append && self.options.is_sparse && self.should_rotate_early(committer) {
             self.rotate(committer, RESERVE_ENTRIES)?;
         }
-        // A recovered head may fill half a segment: then the one after it is needed at once.
+        // Up to two rotations: a head written by recovery may fill half a segment, and then the following
+        // segment is needed immediately.
         for _ in 0..2 {
-            if committer.first_record_bytes(queue) > free_bytes(committer, entries) {
-                self.rotate(committer, if entries { RESERVE_ENTRIES } else { RESERVE_CONTROL })?;
+            if committer.first_record_bytes(queue) > free_bytes(committer, is_append) {
+                self.rotate(committer, if is_append { RESERVE_ENTRIES } else { RESERVE_CONTROL })?;
             }
         }
-        committer.build(queue, free_bytes(committer, true));
+        committer.build_data_batch(queue, free_bytes(committer, true));
         self.sync_in_flight(committer)
     }
 
-    /// Whether a sparse log goes on in the next segment, so that it writes the same few blocks again. Under
-    /// pressure it stays, and has whole segments for a burst.
+    /// Whether a sparse log should move on to the next segment, so that it keeps rewriting the same few
+    /// blocks of each file. Under space pressure it does not, which leaves whole segments for a burst.
     fn should_rotate_early(&self, committer: &Committer) -> bool {
         let written_bytes = committer.segment_bytes - committer.free_bytes();
         written_bytes > committer.segment_bytes / SPARSE_FILL_DIVISOR
@@ -116,7 +136,8 @@ impl Wal {
             && self.pressure_of(&committer.log_state, &self.slots.lock(), false).is_none()
     }
 
-    /// True if entries may use the next segment, or one can be created.
+    /// True if entries can continue in another segment: a slot is free beyond the reserve, or a file can be
+    /// created.
     pub(super) fn can_rotate(&self, committer: &Committer) -> bool {
         let slots = self.slots.lock();
         let left = (slots.free.len() + committer.log_state.dead_count()).checked_sub(1);
@@ -124,7 +145,7 @@ impl Wal {
         has_free || (slots.may_grow() && !slots.is_disk_full)
     }
 
-    /// Puts the next segment into use.
+    /// Starts a new segment by writing and syncing its head. Leaves `reserve` other slots free.
     pub(super) fn rotate(&self, committer: &mut Committer, reserve: usize) -> Result<(), Error> {
         let slot = self.take_slot(committer, reserve)?;
         let incarnation = committer.begin_head();
@@ -132,9 +153,10 @@ impl Wal {
         self.sync_in_flight(committer)
     }
 
-    /// Takes the slot for the next segment, so that `reserve` others are left.
+    /// Takes a free slot for the next segment, creating files as needed to leave `reserve` other slots free.
     pub(super) fn take_slot(&self, committer: &Committer, reserve: usize) -> Result<u32, Error> {
         let mut slots = self.slots.lock();
+        // The new head will free the dead segments, so they count towards the reserve.
         let freed = committer.log_state.dead_count();
         while slots.free.is_empty() || slots.free.len() - 1 + freed < reserve {
             if !slots.may_grow() {
@@ -147,7 +169,7 @@ impl Wal {
         Ok(slot)
     }
 
-    /// Writes and syncs the batch in flight, then publishes it.
+    /// Writes and syncs the in-flight batch, then publishes it. On an error the batch stays in flight.
     pub(super) fn sync_in_flight(&self, committer: &mut Committer) -> Result<(), Error> {
         let Some(in_flight) = committer.in_flight else {
             return Ok(());
@@ -163,11 +185,12 @@ impl Wal {
                     .builder
                     .with_parts(|parts| committer.file.write_parts_at(offset, parts, is_direct))?;
                 reached(WriteStep::Written)?;
+                // A canary is a bug that a test build can switch on, to prove that the tests detect it.
                 if !Canary::AckBeforeFsync.is_planted() {
                     committer.file.sync_data()?;
                 }
                 reached(WriteStep::Durable)?;
-                let number = committer.next_number - 1;
+                let number = committer.next_batch_number - 1;
                 let current = committer.log_state.current();
                 current.end += extent;
                 current.last_number = number;
@@ -185,14 +208,16 @@ impl Wal {
             }
         }
         committer.in_flight = None;
-        // From here on only the cache accounts for them.
+        // The builder must not keep large bodies alive, because from here on only the cache accounts for
+        // their memory.
         committer.builder.release_bodies();
         committer.ends_with_mark = in_flight == InFlight::Mark;
         self.publish(committer, extent, matches!(in_flight, InFlight::Head { .. }));
         Ok(())
     }
 
-    /// Hits a fail point for everything that the batch contains.
+    /// Hits the fail point of each kind of write in the batch, so that tests can crash the process at this
+    /// step.
     fn hit_fail_points(
         &self,
         committer: &Committer,
@@ -209,9 +234,10 @@ impl Wal {
         }
     }
 
-    /// The head of the new segment is durable, so segments that it does not name are free.
+    /// Makes the new segment the current one. Its head is durable, so the segments that the head omits are
+    /// freed.
     fn activate_segment(&self, committer: &mut Committer, slot: u32, incarnation: u64, extent: u64) {
-        let number = committer.next_number - 1;
+        let number = committer.next_batch_number - 1;
         let dead = committer.log_state.dead_count();
         let mut slots = self.slots.lock();
         for segment in committer.log_state.segments.drain(..dead) {
@@ -225,17 +251,21 @@ impl Wal {
         shared.incarnations[slot as usize] = incarnation;
     }
 
+    /// Announces a durable batch: records where its entries are, updates the statistics, and calls the
+    /// callbacks.
     fn publish(&self, committer: &mut Committer, extent: u64, is_head: bool) {
         let used = committer.log_state.live_count();
+        // Preallocation holds `slots` during disk writes, and callbacks should not wait for it.
+        // `prepare_step` refreshes the free space itself.
         let space_left = self.slots.try_lock().map(|slots| self.space_left(committer, &slots));
         {
             let mut shared = self.shared.lock();
             shared.mark_stored(&committer.written_entries, self.options.cache_bytes);
-            let body_bytes = std::mem::take(&mut committer.finished_bytes);
+            let body_bytes = std::mem::take(&mut committer.batch_body_bytes);
             shared.pending_bytes -= body_bytes;
             shared.stats.body_bytes += body_bytes as u64;
-            if let Some(room) = space_left {
-                shared.set_space(room);
+            if let Some(space) = space_left {
+                shared.set_space(space);
             }
             shared.stats.used_bytes = used as u64 * self.options.segment_bytes;
             shared.stats.batches += 1;
@@ -245,7 +275,7 @@ impl Wal {
             shared.stats.written_bytes += extent;
         }
         committer.written_entries.clear();
-        for done in committer.finished_callbacks.drain(..) {
+        for done in committer.batch_callbacks.drain(..) {
             done(Ok(()));
         }
     }
@@ -253,7 +283,7 @@ impl Wal {
     /// How much space is left, and which groups could free some.
     pub(super) fn space_left(&self, committer: &Committer, slots: &Slots) -> LogSpace {
         let entries_bytes = self.free_entry_bytes(committer, slots);
-        // Then groups that only have entries in the newest segment must help, too.
+        // If the log is stuck, even groups whose entries are all in the newest segment must purge.
         let is_stuck = slots.is_disk_full && entries_bytes < self.options.batch_bytes_max as u64;
         LogSpace {
             free_bytes: entries_bytes,
@@ -261,8 +291,8 @@ impl Wal {
         }
     }
 
-    /// Space for entries, bytes: in the segments that exist and in those that may still be created. Only half
-    /// of each segment counts, because the rest is lost when a large entry needs the next one.
+    /// The space for entries, in bytes, in existing segments and in those that may still be created. Only
+    /// half of each further segment counts, because the rest is wasted if a large entry forces a rotation.
     fn free_entry_bytes(&self, committer: &Committer, slots: &Slots) -> u64 {
         let obtainable_segments =
             slots.free.len() + if slots.is_disk_full { 0 } else { slots.creatable_segments() };
@@ -271,6 +301,7 @@ impl Wal {
         current_segment_bytes + usable.min(obtainable_segments) as u64 * (committer.segment_bytes / 2)
     }
 
+    /// Returns the groups that should purge, once five eighths of the usable segments are live.
     fn pressure_of(&self, log_state: &LogState, slots: &Slots, is_stuck: bool) -> Option<LogPressure> {
         let used = log_state.live_count();
         if used * 8 < slots.usable_segments() * 5 {
@@ -281,8 +312,8 @@ impl Wal {
         Some(LogPressure { used_bytes, budget_bytes: self.options.budget_bytes, pinned_by })
     }
 
-    /// Ends the log, because the state of the disk is unknown: all waiting callbacks and all later calls get
-    /// the error.
+    /// Stops the log permanently, because the state of the disk is unknown. All waiting callbacks and all
+    /// later calls get the error.
     pub(super) fn poison(&self, committer: &mut Committer, error: &Error) -> Error {
         let fatal = match error {
             Error::SyncFailed { .. } => error.clone(),
@@ -296,12 +327,14 @@ impl Wal {
         };
         let backlog = std::mem::take(&mut committer.backlog);
         let waiting = backlog.into_iter().chain(pending).filter_map(|op| op.done);
-        for done in committer.finished_callbacks.drain(..).chain(waiting) {
+        for done in committer.batch_callbacks.drain(..).chain(waiting) {
             done(Err(fatal.clone()));
         }
         fatal
     }
 
+    /// Writes a mark, unless the log already ends with one or the segment is full. Pending work also makes a
+    /// mark unnecessary, since any later batch gives recovery the same proof.
     pub(super) fn mark_step(&self, committer: &mut Committer) -> Result<(), Error> {
         {
             let shared = self.shared.lock();
@@ -314,7 +347,9 @@ impl Wal {
             return Ok(());
         }
         let segment = committer.log_state.current();
-        let (slot, incarnation, end) = (segment.slot, segment.incarnation, segment.end);
+        let slot = segment.slot;
+        let incarnation = segment.incarnation;
+        let end = segment.end;
         if end + BLOCK_BYTES as u64 > committer.segment_bytes {
             return Ok(());
         }

@@ -1,4 +1,4 @@
-//! See [`crate::fuzzing`].
+//! Fuzz checks for the WAL's decoders. [`crate::fuzzing`] describes their contract.
 
 use bytes::Bytes;
 
@@ -8,8 +8,8 @@ use super::inventory::Inventory;
 use super::record::{self, RecordHeader};
 use crate::fuzzing::assert_round_trip;
 
-/// Decodes a batch of the log: as it is, and with correct checksums in its header and its first record, so
-/// that their fields are used.
+/// Decodes a WAL batch twice: unchanged, and with the checksums of its header and first record corrected, so
+/// that the fuzzer reaches the code behind the checksums.
 pub fn wal_batch(data: &[u8]) -> bool {
     let accepted = read_batch(data);
     let mut sealed = data.to_vec();
@@ -19,7 +19,7 @@ pub fn wal_batch(data: &[u8]) -> bool {
     accepted
 }
 
-/// Whether `bytes` begin with a sound batch.
+/// Whether `bytes` begin with a valid batch.
 fn read_batch(bytes: &[u8]) -> bool {
     let Some(header) = BatchHeader::decode(bytes, 0) else { return false };
     let mut found: Vec<(RecordHeader, &[u8])> = Vec::new();
@@ -27,11 +27,11 @@ fn read_batch(bytes: &[u8]) -> bool {
     for item in batch::records(bytes, 0, &header) {
         steps += 1;
         assert!(steps <= bytes.len(), "more records than bytes");
-        if let BatchRecord::Sound { header, body, .. } = item {
+        if let BatchRecord::Valid { header, body, .. } = item {
             found.push((header, body));
         }
     }
-    if !batch::is_whole(bytes, 0, &header) {
+    if !batch::is_intact(bytes, 0, &header) {
         return false;
     }
     let mut builder = BatchBuilder::default();
@@ -53,7 +53,8 @@ fn seal(bytes: &mut [u8]) -> bool {
     builder.begin(0, 0);
     builder.finish(BatchKind::Data, 0, 0, 0);
     let pattern = builder.finished();
-    let (magic, version) = (pattern[..4].to_vec(), pattern[4..6].to_vec());
+    let magic = pattern[..4].to_vec();
+    let version = pattern[4..6].to_vec();
     let Some(header) = bytes.get_mut(..batch::HEADER_BYTES) else { return false };
     header[..4].copy_from_slice(&magic);
     header[4..6].copy_from_slice(&version);
@@ -96,7 +97,7 @@ pub fn wal_head(data: &[u8]) -> bool {
     manifest.is_some() || written.is_some()
 }
 
-/// Decodes the inventory of the log's files: as it is, and with a correct checksum.
+/// Decodes the inventory of segment files twice: unchanged, and with a correct checksum appended.
 pub fn wal_inventory(data: &[u8]) -> bool {
     let whole = Inventory::decode(data);
     let mut sealed = data.to_vec();

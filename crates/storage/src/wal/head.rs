@@ -1,45 +1,48 @@
-//! The head of a segment: everything that recovery needs to know about older segments.
+//! Encodes the head of a WAL segment: its first batch, which tells recovery all it needs to know about older
+//! segments.
 //!
-//! A manifest record names the live segments and where each one ends; a group record repeats a group's vote,
-//! purged, last, committed and checkpoint state. Entries that were copied from older segments may follow.
-//! Invariant: a segment that the newest synced head does not name may be overwritten, any other may not.
+//! A manifest record lists the live segments and where each one ends. One group record for each Raft group
+//! repeats its vote, its purged, last and committed positions, and its checkpoint number. Entries copied from
+//! older segments may follow.
+//!
+//! Invariant: a segment may be overwritten only if the newest synced head does not list it.
 
 use super::record::{RecordHeader, RecordKind};
 use super::types::LogPosition;
 use crate::format::Fields;
 use bytes::Bytes;
 
-/// Longest vote, bytes.
+/// The maximum size of an encoded vote, in bytes.
 pub(crate) const VOTE_BYTES_MAX: usize = 128;
-/// Longest stored reason of a quarantine, bytes; longer ones are shortened.
+/// The maximum stored length of a quarantine's reason, in bytes. Longer reasons are truncated.
 const WHY_BYTES_MAX: usize = 256;
-/// Largest group record, with its header, bytes.
+/// The maximum size of a group record, including its header, in bytes.
 pub(crate) const GROUP_RECORD_BYTES_MAX: usize = 512;
 const _: () =
     assert!(super::record::HEADER_BYTES + 1 + 2 * 8 + 3 * 16 + 2 * 2 + VOTE_BYTES_MAX + WHY_BYTES_MAX <= 512);
-/// One segment in a manifest, bytes.
+/// The encoded size of one segment in a manifest, in bytes.
 pub(crate) const MANIFEST_SEGMENT_BYTES: usize = 28;
 
-/// A live segment before the one whose head this is.
+/// An older segment that is still needed, as the manifest lists it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct SealedSegment {
     pub(crate) slot: u32,
     pub(crate) incarnation: u64,
-    /// End of the valid bytes of the file. Whatever follows is void.
+    /// The offset at which the valid data ends. Recovery ignores whatever follows.
     pub(crate) end: u64,
     /// Number of the last batch before `end`.
     pub(crate) last_number: u64,
 }
 
-/// A quarantine of the whole node.
+/// A quarantine of all groups, after corruption that cannot be attributed to one group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct NodeQuarantine {
     pub(crate) why: String,
-    /// Segments of earlier incarnations are evidence: set aside, never overwritten.
+    /// Segments with a lower incarnation are kept for diagnosis, and never overwritten.
     pub(crate) before_incarnation: u64,
 }
 
-/// The first record of a head.
+/// The first record of a head: the older segments that recovery must replay, oldest first.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Manifest {
     pub(crate) segments: Vec<SealedSegment>,
@@ -47,24 +50,26 @@ pub(crate) struct Manifest {
     pub(crate) group_count: u32,
 }
 
-/// The written state of a group, except for its entries.
+/// The stored state of a Raft group, except for its entries.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct GroupLogState {
-    /// Number of the batch that first mentioned the group. It tells the group from an earlier one with the
-    /// same id that was forgotten.
+    /// The number of the batch that first mentioned the group. It distinguishes the group from a deleted
+    /// (forgotten) one with the same id.
     pub(crate) first_batch: u64,
     pub(crate) vote: Option<Bytes>,
     pub(crate) purged: Option<LogPosition>,
     /// The last entry, or the purged position if there is none.
     pub(crate) last: Option<LogPosition>,
     pub(crate) committed: Option<LogPosition>,
+    /// The number of the group's last durable checkpoint batch.
     pub(crate) checkpoint_batch: u64,
+    /// Why the group is quarantined, if it is.
     pub(crate) quarantined: Option<String>,
-    /// The group was forgotten after the node was quarantined, so it is back in service.
+    /// Whether the group is exempt from the node-wide quarantine, because it has been forgotten since.
     pub(crate) is_readmitted: bool,
 }
 
-fn put_text(to: &mut Vec<u8>, text: &str) {
+fn put_reason(to: &mut Vec<u8>, text: &str) {
     let mut end = text.len().min(WHY_BYTES_MAX);
     while !text.is_char_boundary(end) {
         end -= 1;
@@ -82,7 +87,7 @@ fn take_bytes<'a>(fields: &mut Fields<'a>) -> Option<&'a [u8]> {
     fields.bytes(count.into())
 }
 
-fn take_text(fields: &mut Fields<'_>) -> Option<String> {
+fn take_reason(fields: &mut Fields<'_>) -> Option<String> {
     Some(String::from_utf8_lossy(take_bytes(fields)?).into_owned())
 }
 
@@ -92,7 +97,7 @@ impl Manifest {
         to.push(u8::from(self.node_quarantine.is_some()));
         if let Some(node) = &self.node_quarantine {
             to.extend_from_slice(&node.before_incarnation.to_le_bytes());
-            put_text(to, &node.why);
+            put_reason(to, &node.why);
         }
         to.extend_from_slice(&self.group_count.to_le_bytes());
         to.extend_from_slice(&(self.segments.len() as u32).to_le_bytes());
@@ -109,7 +114,7 @@ impl Manifest {
         let mut fields = Fields::new(body);
         let node = match fields.u8()? {
             0 => None,
-            _ => Some(NodeQuarantine { before_incarnation: fields.u64()?, why: take_text(&mut fields)? }),
+            _ => Some(NodeQuarantine { before_incarnation: fields.u64()?, why: take_reason(&mut fields)? }),
         };
         let group_count = fields.u32()?;
         let count = fields.u32()?;
@@ -126,6 +131,7 @@ impl Manifest {
     }
 }
 
+// The flags in the first byte of a group record. `HAS_*` says that an optional field is present.
 const HAS_VOTE: u8 = 1;
 const HAS_PURGED: u8 = 2;
 const HAS_LAST: u8 = 4;
@@ -155,7 +161,7 @@ impl GroupLogState {
             put_bytes(to, vote);
         }
         if let Some(why) = &self.quarantined {
-            put_text(to, why);
+            put_reason(to, why);
         }
         RecordHeader::new(RecordKind::Group, group)
     }
@@ -163,25 +169,27 @@ impl GroupLogState {
     pub(crate) fn decode(body: &[u8]) -> Option<Self> {
         let mut fields = Fields::new(body);
         let flags = fields.u8()?;
-        let (born, checkpoint_batch) = (fields.u64()?, fields.u64()?);
+        let first_batch = fields.u64()?;
+        let checkpoint_batch = fields.u64()?;
         let mut position = |flag| -> Option<Option<LogPosition>> {
             if flags & flag == 0 { Some(None) } else { Some(Some((fields.u64()?, fields.u64()?))) }
         };
-        let (purged, last) = (position(HAS_PURGED)?, position(HAS_LAST)?);
+        let purged = position(HAS_PURGED)?;
+        let last = position(HAS_LAST)?;
         let committed = position(HAS_COMMITTED)?;
         let vote =
             if flags & HAS_VOTE == 0 { None } else { Some(Bytes::copy_from_slice(take_bytes(&mut fields)?)) };
-        let quarantined = if flags & HAS_QUARANTINE == 0 { None } else { Some(take_text(&mut fields)?) };
-        let readmitted = flags & IS_READMITTED != 0;
+        let quarantined = if flags & HAS_QUARANTINE == 0 { None } else { Some(take_reason(&mut fields)?) };
+        let is_readmitted = flags & IS_READMITTED != 0;
         fields.is_empty().then_some(Self {
-            first_batch: born,
+            first_batch,
             vote,
             purged,
             last,
             committed,
             checkpoint_batch,
             quarantined,
-            is_readmitted: readmitted,
+            is_readmitted,
         })
     }
 }

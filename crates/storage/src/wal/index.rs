@@ -1,9 +1,10 @@
-//! One group's log as callers see it: its state, and where each entry is, including entries that wait to be
-//! written.
+//! The in-memory index of one Raft group's log, as callers see it: the group's state and the location of each
+//! entry, including entries that are not written yet.
 //!
-//! The bodies of the newest entries stay in memory: all that wait for a sync, and stored ones up to the log's
-//! limit. Invariant: `cache` holds the bodies of the last of the `entries`; an entry without a cached body is
-//! stored.
+//! The bodies of the newest entries are cached: all that are waiting for a sync, and durable ones up to the
+//! WAL's cache limit.
+//!
+//! Invariant: `cache` holds the bodies of a suffix of `entries`. An entry without a cached body is on disk.
 
 use super::head::GroupLogState;
 use super::types::{GroupState, LogEntry, LogPosition};
@@ -13,13 +14,12 @@ use std::collections::VecDeque;
 /// Where an entry's record is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum EntryLocation {
-    /// Not written yet. The number tells this append of the index from a later one.
+    /// Not durable yet. Holds the id of the append, because the index may be truncated and appended again
+    /// before the first write completes.
     Waiting(u64),
-    Stored {
-        slot: u32,
-        offset: u32,
-    },
-    /// Its body did not pass its crc.
+    /// Durable, at `offset` in the segment file numbered `slot`.
+    Stored { slot: u32, offset: u32 },
+    /// Recovery found the record, but its body failed the CRC check.
     Damaged,
 }
 
@@ -30,15 +30,17 @@ pub(crate) struct IndexedEntry {
     pub(crate) location: EntryLocation,
 }
 
+/// One group's state, entry index and body cache.
 #[derive(Debug, Default)]
 pub(crate) struct GroupLog {
     pub(crate) vote: Option<Bytes>,
     pub(crate) committed: Option<LogPosition>,
     pub(crate) checkpoint_batch: u64,
     pub(crate) quarantined: Option<String>,
+    /// Whether the group is exempt from a node-wide quarantine.
     pub(crate) is_readmitted: bool,
     purged: Option<LogPosition>,
-    /// Index of the first entry; meaningless while there is none.
+    /// The log index of `entries[0]`. Meaningless while `entries` is empty.
     first_index: u64,
     entries: VecDeque<IndexedEntry>,
     cache: VecDeque<Bytes>,
@@ -74,7 +76,7 @@ impl GroupLog {
         }
     }
 
-    /// The index that must come next; `None` if any may.
+    /// The index that the next entry must have, or `None` if the log is new and accepts any index.
     pub(crate) fn next_index(&self) -> Option<u64> {
         self.last().map(|(_, index)| index + 1)
     }
@@ -102,7 +104,8 @@ impl GroupLog {
         }
     }
 
-    /// The caller has checked that the entry follows the last one.
+    /// Adds an entry that is not durable yet, and caches its body. The caller has checked that it follows the
+    /// last entry.
     pub(crate) fn append_waiting(&mut self, entry: &LogEntry, append_id: u64) {
         let indexed = IndexedEntry {
             term: entry.term,
@@ -113,8 +116,8 @@ impl GroupLog {
         self.cache.push_back(entry.body.clone());
     }
 
-    /// An entry that recovery found; its body stays on disk.
-    pub(crate) fn append_found(&mut self, index: u64, entry: IndexedEntry) {
+    /// Adds an entry that recovery found. Its body stays on disk.
+    pub(crate) fn append_recovered(&mut self, index: u64, entry: IndexedEntry) {
         debug_assert!(self.cache.is_empty(), "recovery caches nothing");
         self.push(index, entry);
     }
@@ -127,26 +130,26 @@ impl GroupLog {
         self.entries.push_back(entry);
     }
 
-    /// The entry has been written and synced. Returns the bytes that may now be evicted: 0 if the entry is
-    /// gone.
-    pub(crate) fn mark_stored(&mut self, index: u64, append_id: u64, place: EntryLocation) -> usize {
+    /// Records that the entry is durable at `location`. Returns the bytes that can now be evicted, which is 0
+    /// if the entry has meanwhile been removed or replaced.
+    pub(crate) fn mark_stored(&mut self, index: u64, append_id: u64, location: EntryLocation) -> usize {
         match self.get_mut(index) {
             Some(entry) if entry.location == EntryLocation::Waiting(append_id) => {
-                entry.location = place;
+                entry.location = location;
                 entry.body_bytes as usize
             }
             _ => 0,
         }
     }
 
-    /// The entry was copied to another location.
-    pub(crate) fn set_location(&mut self, index: u64, place: EntryLocation) {
+    /// Records that the entry was copied to another location.
+    pub(crate) fn set_location(&mut self, index: u64, location: EntryLocation) {
         if let Some(entry) = self.get_mut(index) {
-            entry.location = place;
+            entry.location = location;
         }
     }
 
-    /// Drops stored bodies from memory up to `index`. Returns the bytes freed.
+    /// Evicts the bodies of durable entries up to and including `index`. Returns the bytes freed.
     pub(crate) fn evict(&mut self, index: u64) -> usize {
         let mut freed = 0;
         while !self.cache.is_empty() {
@@ -162,7 +165,8 @@ impl GroupLog {
         freed
     }
 
-    /// Returns the stored bytes that left the cache.
+    /// Drops the entries after index `kept`, or all if that is `None`. Returns the bytes of durable bodies
+    /// that left the cache.
     pub(crate) fn truncate(&mut self, kept: Option<u64>) -> usize {
         let mut freed = 0;
         while let Some(entry) = self.entries.back() {
@@ -178,7 +182,7 @@ impl GroupLog {
         freed
     }
 
-    /// Returns the stored bytes that left the cache.
+    /// Drops the entries up to and including `upto`. Returns the bytes of durable bodies that left the cache.
     pub(crate) fn purge(&mut self, upto: LogPosition) -> usize {
         if self.purged.is_some_and(|(_, purged)| upto.1 <= purged) {
             return 0;
@@ -189,6 +193,7 @@ impl GroupLog {
             if self.first_index > upto.1 {
                 break;
             }
+            // The cache is a suffix, so it holds the first entry only if it holds them all.
             if self.cache.len() == self.entries.len() {
                 self.cache.pop_front();
                 freed += if matches!(entry.location, EntryLocation::Waiting(_)) {
@@ -203,7 +208,7 @@ impl GroupLog {
         freed
     }
 
-    /// Returns the stored bytes that left the cache.
+    /// Drops all entries. Returns the bytes of durable bodies that left the cache.
     pub(crate) fn clear(&mut self) -> usize {
         self.truncate(None)
     }
@@ -229,21 +234,21 @@ mod tests {
     #[test]
     fn waiting_bodies_are_never_evicted() {
         let mut log = filled(1..=4);
-        let place = EntryLocation::Stored { slot: 0, offset: 0 };
-        assert_eq!(log.mark_stored(1, 7, place), 10);
-        assert_eq!(log.mark_stored(3, 7, place), 10);
+        let location = EntryLocation::Stored { slot: 0, offset: 0 };
+        assert_eq!(log.mark_stored(1, 7, location), 10);
+        assert_eq!(log.mark_stored(3, 7, location), 10);
         assert_eq!(log.evict(4), 10);
         assert!(log.cached(1).is_none());
         assert!(log.cached(2).is_some());
-        assert_eq!(log.mark_stored(2, 6, place), 0, "another append of the same index");
+        assert_eq!(log.mark_stored(2, 6, location), 0, "another append of the same index");
     }
 
     #[test]
     fn truncate_and_purge_count_what_leaves_the_cache() {
         let mut log = filled(1..=6);
-        let place = EntryLocation::Stored { slot: 0, offset: 0 };
+        let location = EntryLocation::Stored { slot: 0, offset: 0 };
         for index in 1..=5 {
-            log.mark_stored(index, 7, place);
+            log.mark_stored(index, 7, location);
         }
         assert_eq!(log.evict(2), 20);
         assert_eq!(log.truncate(Some(4)), 10, "5 was stored, 6 was not");

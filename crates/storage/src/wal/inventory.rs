@@ -1,7 +1,10 @@
-//! The inventory: a small file that says which segment files must exist. It is replaced as a whole.
+//! The WAL's inventory: a small file that lists which segment files (*slots*) must exist. It is replaced
+//! atomically.
 //!
 //! Without it, a lost newest segment would look like one that never existed, and the log would be silently
-//! shorter. Invariant: a slot is used only after the inventory that names it is durable.
+//! shorter.
+//!
+//! Invariant: a slot is used only after an inventory that lists it is durable.
 
 use crate::disk::Disk;
 use crate::error::Error;
@@ -12,16 +15,18 @@ const MAGIC: u64 = u64::from_le_bytes(*b"PXWINV\0\x01");
 /// File name of the inventory.
 pub(crate) const INVENTORY_FILE: &str = "inventory";
 const INVENTORY_FILE_NEW: &str = "inventory.new";
-/// Far more slots than any budget has: a larger count is damage.
+/// Bounds how much of the file is read, at one byte for each slot. No budget comes close, so a larger file is
+/// corrupt.
 const SLOTS_MAX: u32 = 1 << 20;
-/// Stored in the size of segments. Releases that would write over a lent segment refuse an odd size before
-/// they change anything, whereas they would take an unknown field for damage and go on.
+/// The flag for [`Inventory::has_lent`], stored in the lowest bit of the segment size. Older releases would
+/// overwrite a lent segment. They reject an odd size before they change anything, whereas they would treat an
+/// unknown field as corruption and continue.
 const HAS_LENT: u64 = 1;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SlotUse {
     InService,
-    /// Evidence of damage: renamed, kept for the operator, never written again.
+    /// The file was involved in corruption. It is renamed, kept for the operator, and never written again.
     Quarantined,
 }
 
@@ -29,7 +34,7 @@ pub(crate) enum SlotUse {
 pub(crate) struct Inventory {
     pub(crate) segment_bytes: u64,
     pub(crate) slots: Vec<SlotUse>,
-    /// The log has lent a segment to the value log at some time.
+    /// Whether the value log has ever hard-linked a segment file (see `lending.rs`).
     pub(crate) has_lent: bool,
 }
 
@@ -66,8 +71,8 @@ impl Inventory {
         fields.is_empty().then_some(Self { segment_bytes, slots, has_lent })
     }
 
-    /// Loads the inventory. `None` if it is missing or damaged: then the files found are taken to be all
-    /// there are.
+    /// Loads the inventory. `names` are the files in `dir`. Returns `None` if the inventory is missing or
+    /// corrupt; recovery then assumes that no segment file is missing.
     pub(crate) fn load(disk: &dyn Disk, dir: &Path, names: &[String]) -> Result<Option<Self>, Error> {
         if !names.iter().any(|name| name == INVENTORY_FILE) {
             return Ok(None);
@@ -82,6 +87,8 @@ impl Inventory {
         Ok(inventory)
     }
 
+    /// Replaces the inventory atomically: writes and syncs a temporary file, renames it, and syncs the
+    /// directory.
     pub(crate) fn save(&self, disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
         let new: PathBuf = dir.join(INVENTORY_FILE_NEW);
         let file = disk.create(&new)?;

@@ -1,7 +1,11 @@
-//! Lends segments to the value log, so that large bodies need not be written again (docs/adr/0091).
+//! Lends WAL segments to the checkpoint store's value log, so that large bodies are written only once
+//! (docs/adr/0091).
 //!
-//! The log goes on reading a lent segment, and appending to it. Batches never share a block, so nothing that
-//! is durable in it changes.
+//! To *lend* a segment is to let the value log create a hard link to its file. The WAL never overwrites such
+//! a file: when it needs the slot again, it swaps in a preallocated *spare* file (see `spares.rs`).
+//!
+//! The WAL keeps reading a lent segment, and appending to it. Batches never share a block, so an append
+//! changes no durable bytes.
 
 use std::path::Path;
 
@@ -12,7 +16,7 @@ use super::slots::{Slots, slot_name};
 use super::types::LogPosition;
 use crate::error::Error;
 
-/// Names the body of an entry. Raft never has two bodies for one term and index.
+/// Identifies the body of an entry. Raft never has two bodies for one term and index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LoggedEntry {
     pub(crate) group: u64,
@@ -20,7 +24,7 @@ pub(crate) struct LoggedEntry {
     pub(crate) body_bytes: usize,
 }
 
-/// Where the body of a durable entry begins.
+/// Where the body of a durable entry begins: its segment, and the offset in that segment's file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BodyLocation {
     slot: u32,
@@ -29,7 +33,8 @@ pub(crate) struct BodyLocation {
 }
 
 impl Wal {
-    /// `None`: the entry is not durable yet, is gone, or is in a segment that is not lent.
+    /// Finds an entry's body on disk. Returns `None` if the entry is not durable yet, has been removed, or is
+    /// in a segment that may not be lent.
     pub(crate) fn locate_body(&self, entry: LoggedEntry) -> Option<BodyLocation> {
         let shared = self.shared.lock();
         shared.check_group(entry.group).ok()?;
@@ -53,7 +58,8 @@ impl Wal {
         self.shared.lock().incarnations.iter().copied().max().unwrap_or(0)
     }
 
-    /// Whether the log may take the space of another spare. A sparse one takes no space ahead of need.
+    /// Whether the disk has space for another spare file. A sparse log never lends, because it allocates no
+    /// space in advance.
     pub(crate) fn has_space_to_lend(&self) -> bool {
         let needed = self.options.segment_bytes.saturating_add(self.options.free_bytes_min);
         !self.options.is_sparse
@@ -63,15 +69,15 @@ impl Wal {
                 .is_ok_and(|space| space.is_none_or(|space| space.free_bytes >= needed))
     }
 
-    /// Has `link` give the segment a second name, if the entry is still at that location. `true`: its bytes
-    /// stay as they are while that name exists.
+    /// Calls `link` to hard-link the segment file, provided that the entry is still at `location`. If this
+    /// returns true, the entry's bytes will not change while the link exists.
     pub(crate) fn lend(
         &self,
         entry: LoggedEntry,
         location: BodyLocation,
         link: impl FnOnce(&Path) -> Result<(), Error>,
     ) -> Result<bool, Error> {
-        // A slot with an entry is not free, and nobody can take it while this is held.
+        // A slot that holds an entry is not free, and cannot be recycled while this lock is held.
         let mut slots = self.slots.lock();
         if self.locate_body(entry) != Some(location) {
             return Ok(false);
@@ -91,17 +97,19 @@ impl Wal {
         link: impl FnOnce(&Path) -> Result<(), Error>,
     ) -> Result<bool, Error> {
         let path = self.dir.join(slot_name(slot));
+        // The spare is allocated before the link, so that a full disk cannot cost the log a segment.
         if self.disk.link_count(&path)? != 1 || !slots.spares.reserve(slot)? {
             return Ok(false);
         }
-        slots.note_lending()?;
+        slots.set_lent_flag()?;
         link(&path)?;
         slots.spares.batches_at_loan = self.stats().batches;
-        // Some file systems make links without counting them.
+        // Some file systems create links without counting them, and the link count is the only record of a
+        // loan.
         Ok(self.disk.link_count(&path)? > 1)
     }
 
-    /// Frees the space that was kept for segments whose second name is gone.
+    /// Deletes the spare files of segments whose hard link in the value log is gone.
     pub(crate) fn end_loans(&self) -> Result<(), Error> {
         self.slots.lock().spares.remove_unneeded()
     }

@@ -1,24 +1,29 @@
-//! The state that all written records add up to: that of each group, and which segments hold entries that
-//! still count.
+//! The state that results from all records written to the WAL: each group's state, and which segments still
+//! hold live entries.
 //!
-//! The committer applies every record when it writes it, recovery when it reads it, so both get the same
-//! state. It lags behind what callers see, which includes operations that still wait. Invariant: a segment
-//! without ranges holds nothing that is needed once a newer head is synced.
+//! The committer applies each record when it writes it, and recovery when it reads it, so both arrive at the
+//! same state. This state lags behind what callers see, which also includes pending operations.
+//!
+//! Invariant: a segment without `ranges` is not needed once a newer segment's head (its first batch, which
+//! repeats the state of all groups) is synced.
 
 use super::head::{GroupLogState, Manifest, NodeQuarantine, SealedSegment};
 use super::types::LogPosition;
 use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
 
-/// A segment: one use of a slot.
+/// One use of a segment file. `slot` is the file's number, and `incarnation` increases with every new
+/// segment.
 #[derive(Debug, Clone)]
 pub(crate) struct Segment {
     pub(crate) slot: u32,
     pub(crate) incarnation: u64,
-    /// Offset of the next batch; in a sealed segment, the offset of its end.
+    /// The offset of the next batch. In a sealed segment, this is where its data ends.
     pub(crate) end: u64,
+    /// The number of the segment's last batch.
     pub(crate) last_number: u64,
-    /// Per group, the first and last index of entries here that were neither purged nor truncated.
+    /// For each group, the first and last index of its entries in this segment that are neither purged nor
+    /// truncated.
     ranges: BTreeMap<u64, (u64, u64)>,
 }
 
@@ -27,6 +32,7 @@ impl Segment {
         Self { slot, incarnation, end, last_number, ranges: BTreeMap::new() }
     }
 
+    /// Whether the segment holds no live entries.
     fn is_dead(&self) -> bool {
         self.ranges.is_empty()
     }
@@ -35,14 +41,14 @@ impl Segment {
 #[derive(Debug, Default)]
 pub(crate) struct LogState {
     pub(crate) groups: BTreeMap<u64, GroupLogState>,
-    /// Oldest first; the last one is written to.
+    /// The segments, oldest first. New batches go to the last one.
     pub(crate) segments: VecDeque<Segment>,
     pub(crate) node_quarantine: Option<NodeQuarantine>,
     /// Number of the batch that is being written or read.
     pub(crate) batch_number: u64,
 }
 
-/// An entry does not follow the group's last one: something between is missing.
+/// The error for an entry that does not directly follow the group's last entry.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Gap {
     pub(crate) expected: u64,
@@ -54,13 +60,12 @@ impl LogState {
     }
 
     pub(crate) fn group_mut(&mut self, group: u64) -> &mut GroupLogState {
-        let born = self.batch_number;
-        self.groups
-            .entry(group)
-            .or_insert_with(|| GroupLogState { first_batch: born, ..GroupLogState::default() })
+        let first_batch = self.batch_number;
+        self.groups.entry(group).or_insert_with(|| GroupLogState { first_batch, ..GroupLogState::default() })
     }
 
-    /// Adds an entry. False if it was purged before it was written, and so does not count.
+    /// Adds an entry to the current segment. Returns false, and ignores the entry, if its index is already
+    /// purged.
     pub(crate) fn apply_entry(&mut self, group: u64, (term, index): LogPosition) -> Result<bool, Gap> {
         let written = self.group_mut(group);
         if written.purged.is_some_and(|(_, purged)| index <= purged) {
@@ -90,6 +95,8 @@ impl LogState {
         written.checkpoint_batch = written.checkpoint_batch.max(batch);
     }
 
+    /// Drops the entries after `kept`, or all if that is `None`. The log never ends before its purged
+    /// position.
     pub(crate) fn apply_truncate(&mut self, group: u64, kept: Option<LogPosition>) {
         let written = self.group_mut(group);
         let kept = kept.max_by_index(written.purged);
@@ -127,6 +134,7 @@ impl LogState {
         }
     }
 
+    /// Deletes a group's state. During a node-wide quarantine, this also puts the group back into service.
     pub(crate) fn apply_forget(&mut self, group: u64) {
         self.groups.remove(&group);
         if self.node_quarantine.is_some() {
@@ -137,22 +145,25 @@ impl LogState {
         }
     }
 
+    /// Lifts the node-wide quarantine.
     pub(crate) fn apply_release(&mut self) {
         self.node_quarantine = None;
         for written in self.groups.values_mut() {
             written.is_readmitted = false;
         }
+        // Drop the groups that had a state only to record that they were readmitted.
         self.groups.retain(|_, written| {
             *written != GroupLogState { first_batch: written.first_batch, ..GroupLogState::default() }
         });
     }
 
-    /// Number of the oldest segments that hold nothing needed. The next head frees them.
+    /// The number of leading segments without live entries. Segments are freed oldest first, by the next
+    /// head.
     pub(crate) fn dead_count(&self) -> usize {
         self.segments.iter().take_while(|s| s.is_dead()).count()
     }
 
-    /// Segments that hold something needed; the newest always counts.
+    /// The number of segments that cannot be freed yet. The newest always counts.
     pub(crate) fn live_count(&self) -> usize {
         self.segments.len() - self.dead_count().min(self.segments.len() - 1)
     }
@@ -173,14 +184,15 @@ impl LogState {
         }
     }
 
-    /// Each group with entries in the segments up to that incarnation, and the last of these entries.
+    /// For each group with live entries in the segments up to and including `incarnation`, the index of the
+    /// last such entry.
     pub(crate) fn last_entries_through(&self, incarnation: u64) -> BTreeMap<u64, u64> {
         let segments = self.segments.iter().take_while(|segment| segment.incarnation <= incarnation);
         segments.flat_map(|segment| &segment.ranges).map(|(group, (_, last))| (*group, *last)).collect()
     }
 
-    /// Each group in the oldest segment that is needed, and the index up to which it must be purged. The
-    /// segment that is being written counts only `with_newest`.
+    /// The groups that pin the oldest live segment, each with the index up to which it must purge to release
+    /// it. The current segment is considered only if `with_newest` is set.
     pub(crate) fn pinned_by(&self, with_newest: bool) -> Vec<(u64, u64)> {
         let count = self.segments.len().saturating_sub(usize::from(!with_newest));
         let mut sealed = self.segments.iter().take(count);
@@ -189,7 +201,7 @@ impl LogState {
     }
 }
 
-/// Positions compare by index; `None` is before every index.
+/// Compares log positions by index alone. `None` sorts before every index.
 pub(crate) trait ByIndex {
     fn index_or_none(&self) -> Option<u64>;
     fn max_by_index(self, other: Self) -> Self;

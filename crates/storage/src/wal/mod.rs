@@ -1,16 +1,26 @@
-//! The write-ahead log: one per node, shared by all Raft groups. One write and one sync store everything that
-//! waits.
+//! The write-ahead log (WAL): one per node, shared by all Raft groups. It uses group commit: one write and
+//! one sync make all pending operations durable.
 //!
-//! What it promises:
-//! - `done(Ok)` means durable: the record survives a power cut, in order, and is never undone by recovery;
-//! - recovery never yields less than what was acknowledged: damage is reported through [`Wal::quarantined`],
-//!   and nothing is deleted because it does not parse;
-//! - a record of an earlier use of a segment never comes back: the segment's incarnation is part of every
-//!   crc;
-//! - after a failed sync every call fails for ever ([`Error::is_fatal`]).
+//! Guarantees:
+//! - `done(Ok)` means durable: the record survives a power cut, in order, and recovery never undoes it.
+//! - Recovery never silently returns less than was acknowledged. It reports corruption through
+//!   [`Wal::quarantined`], and never deletes data that it cannot parse.
+//! - Stale records in a recycled file are never replayed, because every CRC is seeded with the segment's
+//!   incarnation.
+//! - After a failed sync, every call fails permanently ([`Error::is_fatal`]).
 //!
-//! It starts no thread and reads no clock: [`Wal::commit_pending`], [`Wal::mark_idle`] and
-//! [`Wal::prepare_step`] are steps that production drives from a thread and the simulation from a task.
+//! Terms used in this module:
+//! - A *slot* is a numbered, preallocated file. A *segment* is one use of a slot, identified by an
+//!   *incarnation* number that increases with every new segment.
+//! - A *batch* is the unit of one write and one sync. It holds *records*: Raft entries, and *control records*
+//!   such as votes, truncations and purges.
+//! - The *head* is the first batch of a segment. It lists the older segments that are still needed, and the
+//!   state of every group.
+//! - A *mark* is an empty batch. It proves to recovery that the previous batch was synced.
+//! - To *forget* a group is to delete all of its state.
+//!
+//! The WAL starts no thread and reads no clock. [`Wal::commit_pending`], [`Wal::mark_idle`] and
+//! [`Wal::prepare_step`] are steps that production drives from a thread, and the simulation from a task.
 
 mod batch;
 mod commit;
@@ -54,9 +64,10 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The log of a node. All methods take `&self`; share it with `Arc`.
+/// A node's write-ahead log. All methods take `&self`, so share it with `Arc`.
 ///
-/// Locks are taken in this order: committer, slots, shared. Appends and reads take the last one only.
+/// Lock order: `committer`, `slots`, `shared`. Appends and reads take only `shared`, so they never wait for a
+/// sync.
 pub struct Wal {
     options: WalOptions,
     dir: PathBuf,
@@ -68,20 +79,21 @@ pub struct Wal {
 }
 
 impl Wal {
-    /// Opens the log in `dir`, created if missing, and recovers it. Everything reported by [`Wal::state`] and
-    /// [`Wal::read`] afterwards is durable.
+    /// Opens the log in `dir`, creating the directory if necessary, and runs recovery. Everything that
+    /// [`Wal::state`] and [`Wal::read`] then report is durable.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path, options: WalOptions) -> Result<Wal, Error> {
         recovery::open(disk, dir, options)
     }
 
-    /// Returns a watch that tells when the directory can be opened again, which is shortly after the log was
-    /// dropped.
+    /// Returns a watch that tells when the directory lock is released, which is shortly after the log is
+    /// dropped. The directory can then be opened again.
     #[must_use]
     pub fn lock_watch(&self) -> LockWatch {
         self.lock.watch()
     }
 
-    /// What is damaged. Calls for a quarantined group fail with [`Error::Quarantined`] until it is forgotten.
+    /// Reports which groups are quarantined because of corruption. Calls for such a group fail with
+    /// [`Error::Quarantined`] until [`Wal::forget`] is called for it.
     pub fn quarantined(&self) -> QuarantineReport {
         let shared = self.shared.lock();
         let groups = shared.groups.iter();
@@ -89,31 +101,31 @@ impl Wal {
         QuarantineReport { node: shared.node_quarantine.clone(), groups: groups.collect() }
     }
 
-    /// Why the group is quarantined, if it is. After damage to a header, that is every group, known or not,
-    /// that was not forgotten since.
+    /// Why the group is quarantined, or `None` if it is not. A corrupt header quarantines every group, known
+    /// or not, until that group is forgotten.
     pub fn quarantine_of(&self, group: u64) -> Option<String> {
         self.shared.lock().quarantine_of(group)
     }
 
-    /// The groups that the log holds data of, ascending, including quarantined ones.
+    /// The ids of all groups with data in the log, including quarantined ones, in ascending order.
     pub fn groups(&self) -> Vec<u64> {
         self.shared.lock().groups.keys().copied().collect()
     }
 
-    /// What the log holds of the group; all empty for an unknown one. Of a quarantined group: what could be
-    /// read, for diagnosis only.
+    /// The group's vote and log positions, or the default state for an unknown group. For a quarantined
+    /// group, this is whatever could be read, and is only fit for diagnosis.
     pub fn state(&self, group: u64) -> GroupState {
         self.shared.lock().groups.get(&group).map_or_else(GroupState::default, index::GroupLog::state)
     }
 
-    /// Appends entries that follow the group's last one. They are readable at once; `done` is called after
-    /// the sync.
+    /// Appends entries that directly follow the group's last entry. They can be read immediately; `done` is
+    /// called after the sync.
     ///
-    /// Entries that find no space wait in memory, and purges pass them. The caller bounds them: it must admit
-    /// no more while the log [is full](Self::is_full).
+    /// If the log has no space, the entries wait in memory, and purges are written ahead of them. The caller
+    /// must apply back-pressure by admitting no more entries while the log [is full](Self::is_full).
     ///
-    /// Refused without any effect: [`Error::OutOfOrder`], [`Error::TooLarge`], [`Error::Overloaded`],
-    /// [`Error::Quarantined`]. On an error `done` is dropped uncalled.
+    /// These errors reject the append without any effect: [`Error::OutOfOrder`], [`Error::TooLarge`],
+    /// [`Error::Overloaded`], [`Error::Quarantined`]. On any error, `done` is dropped without being called.
     pub fn append(&self, group: u64, entries: Vec<LogEntry>, done: DurableCallback) -> Result<(), Error> {
         let wake = {
             let mut shared = self.shared.lock();
@@ -127,16 +139,17 @@ impl Wal {
         Ok(())
     }
 
-    /// Saves the group's vote. `done` is called after the sync, or at once with the error.
+    /// Saves the group's vote. `done` is called after the sync, or immediately if the vote is rejected.
     pub fn save_vote(&self, group: u64, vote: Bytes, done: DurableCallback) {
         if vote.len() > head::VOTE_BYTES_MAX {
-            let (bytes, bytes_max) = (vote.len() as u64, head::VOTE_BYTES_MAX as u64);
+            let bytes = vote.len() as u64;
+            let bytes_max = head::VOTE_BYTES_MAX as u64;
             return done(Err(Error::TooLarge { bytes, bytes_max }));
         }
         self.submit_control(group, LogAction::Vote(vote), done);
     }
 
-    /// Saves the committed position with the next batch. It causes no sync of its own.
+    /// Saves the group's commit position. It is piggybacked on the next batch, and causes no sync of its own.
     pub fn save_committed(&self, group: u64, committed: LogPosition) -> Result<(), Error> {
         let mut shared = self.shared.lock();
         shared.check_group(group)?;
@@ -146,43 +159,45 @@ impl Wal {
         Ok(())
     }
 
-    /// Drops the entries after `last_kept` (`None`: all that are not purged).
+    /// Drops the entries after `last_kept`, or all entries if that is `None`.
     pub fn truncate_after(&self, group: u64, last_kept: Option<LogPosition>, done: DurableCallback) {
         self.submit_control(group, LogAction::Truncate(last_kept), done);
     }
 
-    /// Drops the entries up to `upto`. Beyond the last entry (a snapshot was installed) the next one is
-    /// `upto` + 1.
+    /// Drops the entries up to and including `upto`. After a snapshot is installed, `upto` may lie beyond the
+    /// last entry. The next entry must then have the index after `upto`.
     pub fn purge(&self, group: u64, upto: LogPosition, done: DurableCallback) {
         self.submit_control(group, LogAction::Purge(upto), done);
     }
 
-    /// Saves the number of the last durable checkpoint batch, which every segment's head repeats. It never
-    /// goes back.
+    /// Saves the number of the group's last durable checkpoint batch, so that a restart can detect a
+    /// checkpoint store that has rolled back. The number never decreases, and is copied into every segment's
+    /// head.
     pub fn save_checkpoint_batch(&self, group: u64, batch: u64, done: DurableCallback) {
         self.submit_control(group, LogAction::Checkpoint(batch), done);
     }
 
-    /// Drops everything of the group, and ends its quarantine.
+    /// Deletes all state of the group, and lifts its quarantine.
     pub fn forget(&self, group: u64, done: DurableCallback) {
         self.submit_control(group, LogAction::Forget, done);
     }
 
-    /// Ends a quarantine of the whole node: the caller has refilled or forgotten every group that this log
-    /// ever held.
+    /// Lifts a node-wide quarantine. The caller must first have refilled or forgotten every group that this
+    /// log ever held.
     pub fn release_node_quarantine(&self, done: DurableCallback) {
         self.submit_control(0, LogAction::Release, done);
     }
 
-    /// Entries of the range, in order, those that exist: it may end early at `bytes_max` of bodies (never
-    /// before the first entry) and at the end of the log. [`Error::NotFound`] if the first one was purged or
-    /// never written.
+    /// Reads the entries in `range`, in order. The result ends early at the end of the log, or before the
+    /// bodies would exceed `bytes_max`, but always includes the first entry. Fails with [`Error::NotFound`]
+    /// if the first entry was purged or never written.
     pub fn read(&self, group: u64, range: Range<u64>, bytes_max: usize) -> Result<Vec<LogEntry>, Error> {
         read::read(&self.shared, group, range, bytes_max, read::LogReader::Group)
     }
 
-    /// As [`Wal::read`], for another replica, which can do with a copy instead. So a committed entry that is
-    /// damaged does not quarantine its group: the error is [`Error::Corrupt`], and its segment is retired.
+    /// Like [`Wal::read`], but for replication to a peer, which can be sent a snapshot instead. A corrupt
+    /// committed entry therefore does not quarantine its group: the read fails with [`Error::Corrupt`], and
+    /// the segment is retired.
     pub fn read_for_peer(
         &self,
         group: u64,
@@ -192,53 +207,55 @@ impl Wal {
         read::read(&self.shared, group, range, bytes_max, read::LogReader::Peer)
     }
 
-    /// As [`Wal::read`], but never waits for the disk. `None`: an entry is not in memory, or the read
-    /// would fail.
+    /// Like [`Wal::read`], but never blocks on the disk. Returns `None` if an entry is not cached, or if the
+    /// read would fail.
     pub fn read_cached(&self, group: u64, range: Range<u64>, bytes_max: usize) -> Option<Vec<LogEntry>> {
         read::read_cached(&self.shared, group, range, bytes_max)
     }
 
-    /// Term of one entry (or of the purged position), from memory.
+    /// The term of the entry at `index`, which may also be the last purged entry. Does not touch the disk.
     pub fn term_of(&self, group: u64, index: u64) -> Option<u64> {
         self.shared.lock().groups.get(&group)?.term_of(index)
     }
 
-    /// Writes what waits with one write and one sync, then calls the callbacks in order. Returns true if
-    /// there was work: call it again until it returns false, then wait for the wake-up of
+    /// Writes pending operations with one write and one sync, then calls their callbacks in order. Returns
+    /// true if there was work. Call it until it returns false, then wait for the wake-up set by
     /// [`Wal::on_pending`].
     ///
-    /// After [`Error::DiskFull`], entries stay queued, while purges, and votes of groups without queued
-    /// entries, are still written: call again after a pause. Any other error has been passed to every waiting
-    /// callback, and the log accepts nothing more.
+    /// After [`Error::DiskFull`], retry after a pause. Entries stay queued, but purges are still written, and
+    /// so are the votes of groups without queued entries. Any other error is fatal: it has been passed to
+    /// every waiting callback, and the log rejects all further calls.
     pub fn commit_pending(&self) -> Result<bool, Error> {
         let mut committer = self.committer.lock();
         let result = self.commit_step(&mut committer);
         self.poison_on_error(&mut committer, result)
     }
 
-    /// Writes an empty batch after the newest one, unless that is empty already or work waits. Call it after
-    /// 10 ms without work: it lets recovery tell a damaged newest batch from a torn one.
+    /// Writes a mark (an empty batch), unless the newest batch is already one or work is pending. Call it
+    /// after 10 ms of idleness. The mark lets recovery tell corruption in the newest batch from a torn write.
     pub fn mark_idle(&self) -> Result<(), Error> {
         let mut committer = self.committer.lock();
         let result = self.mark_step(&mut committer);
         self.poison_on_error(&mut committer, result)
     }
 
-    /// Pre-writes a bounded part of the next segment. Returns whether there is more to do.
+    /// Preallocates a bounded part of the next segment file by writing zeros. Returns whether there is more
+    /// to do.
     pub fn prepare_step(&self) -> Result<bool, Error> {
         let result = {
             let mut slots = self.slots.lock();
             self.shared.lock().check_alive()?;
-            if slots.wants_more() {
+            if slots.needs_preallocation() {
                 let result = slots.create_step();
                 self.shared.lock().files.clone_from(&slots.files);
-                result.map(|_| slots.wants_more())
+                result.map(|_| slots.needs_preallocation())
             } else if let Some(slot) = slots.spares.next_to_fill(self.stats().batches) {
                 slots.spares.fill_step(slot).map(|()| true)
             } else {
                 return Ok(false);
             }
         };
+        // The `slots` lock was released above, because the lock order puts `committer` first.
         let mut committer = self.committer.lock();
         let space_left = self.space_left(&committer, &self.slots.lock());
         self.shared.lock().set_space(space_left);
@@ -249,7 +266,7 @@ impl Wal {
         }
     }
 
-    /// Passes a fail point of a write that the log is part of to the disk, see [`crate::fail_point`].
+    /// Reports a fail point to the disk, for writes that happen outside the log. See [`crate::fail_point`].
     ///
     /// # Errors
     /// When the simulated process has ended.
@@ -257,34 +274,37 @@ impl Wal {
         self.disk.hit_fail_point(point)
     }
 
-    /// Sets the function called when work arrives. It must not block and must not call into the log.
+    /// Sets the function that wakes the commit loop when work arrives. It must not block or call into the
+    /// log.
     pub fn on_pending(&self, wake: Arc<dyn Fn() + Send + Sync>) {
         self.shared.lock().wake = Some(wake);
     }
 
-    /// Set when the log is near its budget, or, on a full disk, near the end of the space that it has.
+    /// Returns `Some` when groups should checkpoint and purge: the log is near its budget, or the disk is
+    /// full and the log has nearly used up its existing files.
     pub fn pressure(&self) -> Option<LogPressure> {
         self.shared.lock().pressure.clone()
     }
 
-    /// The largest body of an entry that [`Wal::append`] takes, bytes.
+    /// The largest entry body that [`Wal::append`] accepts, in bytes.
     pub fn entry_bytes_max(&self) -> usize {
         self.options.record_bytes_max() as usize
     }
 
-    /// True while further entries may find no space. Sends must be refused before they are proposed.
+    /// True while there may be no space for further entries. Sends must then be rejected before they are
+    /// proposed.
     pub fn is_full(&self) -> bool {
         let shared = self.shared.lock();
         shared.free_bytes < (shared.pending_bytes + self.options.batch_bytes_max) as u64
     }
 
-    /// True when nothing waits to be written. A write that is under way counts as waiting.
+    /// True when no operation is pending and no write is in progress.
     pub fn is_idle(&self) -> bool {
         let Some(committer) = self.committer.try_lock() else { return false };
         committer.backlog.is_empty() && committer.in_flight.is_none() && self.shared.lock().pending.is_empty()
     }
 
-    /// The error that ended the log, if one did.
+    /// The fatal error that stopped the log, if any.
     pub fn failure(&self) -> Option<Error> {
         self.shared.lock().failure.clone()
     }
@@ -314,11 +334,13 @@ impl Wal {
         }
     }
 
+    /// Validates a control operation, queues it, and wakes the committer. On an error, calls `done`
+    /// immediately.
     fn submit_control(&self, group: u64, action: LogAction, done: DurableCallback) {
         let wake = {
             let mut shared = self.shared.lock();
             let checked = match action {
-                // These two end a quarantine.
+                // These operations lift a quarantine, so they must be allowed during one.
                 LogAction::Forget | LogAction::Release => shared.check_alive(),
                 _ => shared.check_group(group).and_then(|()| shared.check_group_limit(group, &self.options)),
             };
@@ -334,8 +356,8 @@ impl Wal {
         }
     }
 
-    /// Ends the log after an error, because the state of the disk is unknown. Only a step that found no space
-    /// is repeated later.
+    /// Poisons the log after an error, because the state of the disk is unknown. [`Error::DiskFull`] is the
+    /// exception: that step is retried later.
     fn poison_on_error<T>(&self, committer: &mut Committer, result: Result<T, Error>) -> Result<T, Error> {
         result.map_err(|error| match error {
             Error::DiskFull { .. } => {

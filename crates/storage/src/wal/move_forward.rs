@@ -1,9 +1,11 @@
-//! Moves the entries of one group into a new segment, so that the old ones can be reused.
+//! Copies a group's entries into a new WAL segment, so that the old segments can be recycled.
 //!
-//! Segments are freed oldest first. A replica that waits for a copy cannot purge its last entries, because it
-//! does not know whether they are committed, and must not drop them, because it has acknowledged them. They
-//! would keep the whole log alive. So they are written again in the head of a new segment, as recovery does
-//! with the end of the log. Invariant: a head counts whole or not at all, so the entries are never missing.
+//! Segments are freed oldest first. A replica that is waiting for a snapshot cannot purge its last entries,
+//! because it does not know whether they are committed. It must not drop them either, because it has
+//! acknowledged them. Those entries would pin the whole log. So they are rewritten in the head (the first
+//! batch) of a new segment, as recovery does with the tail of the log.
+//!
+//! Invariant: a head takes effect completely or not at all, so a crash cannot lose the entries.
 
 use super::Wal;
 use super::committer::Committer;
@@ -17,7 +19,7 @@ use std::ops::Range;
 
 type EntriesByGroup = Vec<(u64, Vec<LogEntry>)>;
 
-/// An entry in the head that is being written.
+/// An entry that was copied into the in-flight head, with its new location.
 pub(super) struct MovedEntry {
     group: u64,
     position: LogPosition,
@@ -25,15 +27,15 @@ pub(super) struct MovedEntry {
 }
 
 impl Wal {
-    /// Writes all stored entries of a group again, so that they no longer keep older segments alive. Blocks
-    /// until that is durable. Returns `false`, and does nothing, if they take more than half a segment, are
-    /// in the newest segment already, or are being removed.
+    /// Rewrites all durable entries of a group, so that they stop pinning older segments. Blocks until the
+    /// copy is durable. Returns false, and does nothing, if the entries take more than half a segment, are
+    /// already in the newest segment, or are about to be removed.
     ///
-    /// A full log has only its reserve for that, and must get a segment back. So there, all groups move
-    /// together that keep the oldest segment.
+    /// A full log must spend a reserve segment on the copy, and so must get a segment back. In that case, all
+    /// groups that pin the oldest segment move together.
     ///
     /// # Errors
-    /// As [`Wal::read`] and [`Wal::commit_pending`].
+    /// The errors of [`Wal::read`] and [`Wal::commit_pending`].
     pub fn move_forward(&self, group: u64) -> Result<bool, Error> {
         let mut committer = self.committer.lock();
         let is_full = !self.can_rotate(&committer);
@@ -48,8 +50,9 @@ impl Wal {
         let Some(movable) = self.movable(&mut committer, &groups) else { return Ok(false) };
         let read = |(group, indexes)| Ok((group, self.read(group, indexes, usize::MAX)?));
         let entries: Result<EntriesByGroup, Error> = movable.into_iter().map(read).collect();
-        // Checked after the read: what is asked for from now on is written after the move. Entries and votes
-        // that wait only add to the log, and may be waiting for the space that the move frees.
+        // This is checked after the read, because any operation queued from here on is written after the
+        // move. Pending entries and votes do not prevent the move: they only add to the log, and may be
+        // waiting for the space that it frees.
         let removes_entries = |operation: &LogOperation| {
             let only_adds = matches!(
                 operation.action,
@@ -68,7 +71,7 @@ impl Wal {
         self.poison_on_error(&mut committer, written).map(|()| true)
     }
 
-    /// The stored entries of each group, if all of them can move.
+    /// The index range of each group's durable entries, or `None` if any of the groups cannot move.
     fn movable(&self, committer: &mut Committer, groups: &[u64]) -> Option<Vec<(u64, Range<u64>)>> {
         let newest_slot = committer.log_state.current().slot;
         let shared = self.shared.lock();
@@ -92,6 +95,7 @@ impl Wal {
         (bytes <= self.options.record_bytes_max()).then_some(movable)
     }
 
+    /// Starts a new segment whose head contains `entries`, and leaves `reserve` other slots free.
     fn write_moved(
         &self,
         committer: &mut Committer,
@@ -99,7 +103,7 @@ impl Wal {
         reserve: usize,
     ) -> Result<(), Error> {
         let slot = self.take_slot(committer, reserve)?;
-        // The head says that a group has no entries, and then has them all.
+        // The head first records each group as empty, and then appends all of the group's entries again.
         for (group, _) in entries {
             committer.log_state.apply_truncate(*group, None);
         }
@@ -113,17 +117,18 @@ impl Wal {
         }
         committer.finish_head(slot, incarnation);
         self.sync_in_flight(committer)?;
-        // Proves the head to the next recovery.
+        // An empty batch after the head proves to the next recovery that the head was synced.
         self.mark_step(committer)
     }
 
-    /// The head is durable: its entries are read from there.
+    /// Points readers to the new locations of the moved entries, once the head is durable.
     pub(super) fn publish_moved(&self, committer: &mut Committer) {
         let mut shared = self.shared.lock();
         for MovedEntry { group, position, location } in std::mem::take(&mut committer.moved_entries) {
-            let entered = committer.log_state.apply_entry(group, position);
-            debug_assert_eq!(entered, Ok(true), "moved entries follow the purged ones");
-            // An entry that waits to be written has taken the place of the moved one.
+            let applied = committer.log_state.apply_entry(group, position);
+            debug_assert_eq!(applied, Ok(true), "moved entries follow the purged ones");
+            // Skip an index that was meanwhile truncated and appended again: that entry is still waiting to
+            // be written.
             if let Some(log) = shared.groups.get_mut(&group)
                 && log.get(position.1).is_some_and(|now| matches!(now.location, EntryLocation::Stored { .. }))
             {

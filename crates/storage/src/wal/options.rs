@@ -1,4 +1,4 @@
-//! The log's limits, each with its unit, and the rules between them.
+//! The WAL's size limits, and the validation of how they relate to each other.
 
 use crate::error::Error;
 use crate::format::BLOCK_BYTES;
@@ -8,27 +8,33 @@ use crate::format::BLOCK_BYTES;
 pub struct WalOptions {
     /// Size of one segment, bytes; fixed when the log is created. A multiple of 4 KiB, at least 64 KiB.
     pub segment_bytes: u64,
-    /// Segments are pre-written up to this size, and above five eighths of it [`super::Wal::pressure`] asks
-    /// for checkpoints. The log never takes more than twice this, bytes.
+    /// The target size of the log, in bytes. Segments are preallocated up to this size, and above five
+    /// eighths of it [`super::Wal::pressure`] asks for checkpoints. The log never grows beyond twice this
+    /// size.
     pub budget_bytes: u64,
-    /// A batch is closed once it has this many bytes; a single record may be larger.
+    /// The size at which a batch takes no further entries, in bytes. A single record may be larger.
     pub batch_bytes_max: usize,
-    /// Bodies of recent entries kept in memory, bytes. Bodies that wait for their sync come on top.
+    /// The size of the cache of recent entry bodies, in bytes. Bodies that are waiting for their sync do not
+    /// count.
     pub cache_bytes: usize,
-    /// Bodies that may wait for their sync, bytes. Beyond it, `append` fails with [`Error::Overloaded`].
+    /// The limit on bodies that are waiting for their sync, in bytes. Beyond it, `append` fails with
+    /// [`Error::Overloaded`].
     pub pending_bytes_max: usize,
-    /// One [`super::Wal::prepare_step`] writes at most this much, bytes. A commit may have to wait for it.
+    /// The most that one [`super::Wal::prepare_step`] writes, in bytes. A commit may have to wait for one
+    /// such step.
     pub prepare_bytes: usize,
-    /// Segments that are not needed yet are pre-written only while the disk keeps this much free, bytes.
+    /// The free disk space that must remain for a segment to be preallocated before it is needed, in bytes.
     pub free_bytes_min: u64,
-    /// Segments are sparse files, and only their beginnings are used while checkpoints keep up. That is as
-    /// durable and takes little disk, but a full disk also stops the records that would free space.
+    /// Whether segments are sparse files, of which only the beginnings are used while checkpoints keep up.
+    /// This is just as durable and takes little disk space, but a full disk then also blocks the records that
+    /// would free space.
     pub is_sparse: bool,
 }
 
-/// Smallest segment, bytes: room for a head, a batch and a mark.
+/// The minimum segment size, in bytes: enough for a head, a data batch and a mark.
 pub const SEGMENT_BYTES_MIN: u64 = 64 * 1024;
-/// Fewest segments in the budget: one in use, three free (see `slots`), one pinned.
+/// The minimum number of segments in the budget: one in use, three free (see `slots`), and one pinned by old
+/// entries.
 pub const SEGMENTS_MIN: u64 = 5;
 
 impl Default for WalOptions {
@@ -72,7 +78,8 @@ impl WalOptions {
         if self.budget_bytes < SEGMENTS_MIN * self.segment_bytes {
             return fail("budget_bytes", format!("at least {SEGMENTS_MIN} segments"));
         }
-        // A head names up to twice the budget's segments in at most a sixteenth of one.
+        // A segment's head lists up to twice the budget's segments, and that list may take a sixteenth of the
+        // segment.
         let manifest_bytes = 2 * self.budget_segments() * super::head::MANIFEST_SEGMENT_BYTES;
         if manifest_bytes as u64 > self.segment_bytes / 16 {
             return fail("budget_bytes", "too many segments for a head: raise segment_bytes".into());
@@ -86,18 +93,19 @@ impl WalOptions {
         Ok(())
     }
 
-    /// Segments within the budget.
+    /// The number of segments that fit into the budget.
     pub(crate) fn budget_segments(&self) -> usize {
         (self.budget_bytes / self.segment_bytes) as usize
     }
 
-    /// Largest body of one record, bytes: half a segment, so that a recovered batch and a head fit one
-    /// segment.
+    /// The maximum body size of one record, in bytes. It is just under half a segment, so that a head and a
+    /// batch copied by recovery fit into one segment.
     pub fn record_bytes_max(&self) -> u64 {
         self.segment_bytes / 2 - 2 * BLOCK_BYTES as u64
     }
 
-    /// Groups that a head has room for: a head may take an eighth of a segment.
+    /// The maximum number of groups. Every head repeats the state of all groups, in at most an eighth of a
+    /// segment.
     pub(crate) fn groups_max(&self) -> u64 {
         self.segment_bytes / 8 / super::head::GROUP_RECORD_BYTES_MAX as u64
     }

@@ -1,8 +1,9 @@
-//! Reads entries: from memory if the body is still there, else from the segments, several neighbours at a
-//! time.
+//! Reads entries from the WAL: from the cache if possible, otherwise from the segment files, where nearby
+//! records are fetched with one read.
 //!
-//! A record read back is checked like one that recovery reads. A segment may be recycled while it is being
-//! read, so a failed check counts as damage only if the entry still has the same location.
+//! Each record read from disk is verified as in recovery. Files are read without a lock, so a segment may be
+//! recycled during the read. A failed check therefore counts as corruption only if the entry still has the
+//! same location.
 
 use super::batch;
 use super::index::{EntryLocation, IndexedEntry};
@@ -16,27 +17,27 @@ use parking_lot::Mutex;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Most that one read of a file fetches, unless a single record is larger, bytes.
+/// The maximum size of one file read, in bytes, unless a single record is larger.
 const SPAN_BYTES_MAX: u64 = 1024 * 1024;
-/// Largest gap between two wanted records that is read with them instead of skipped, bytes.
+/// The largest gap between two requested records that is read through instead of skipped, in bytes.
 const GAP_BYTES_MAX: u64 = 16 * 1024;
 
-/// Who needs the entries.
+/// Who needs the entries, which decides how a corrupt entry is handled.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum LogReader {
-    /// The group on this node, which cannot go on without them.
+    /// The local replica, which cannot continue without the entries.
     Group,
-    /// Another replica.
+    /// Another replica, which can be sent a snapshot instead.
     Peer,
 }
 
-/// One entry of the result: with its body, or with its location.
+/// A requested entry: with its body if that is cached, otherwise with its location.
 enum LocatedEntry {
     Cached(LogEntry),
     OnDisk { index: u64, entry: IndexedEntry },
 }
 
-/// Neighbouring records of one file, which are read at once.
+/// A byte range of one file that covers nearby records, and is fetched with one read.
 struct Span {
     file: Arc<dyn DiskFile>,
     seed: CrcSeed,
@@ -44,6 +45,7 @@ struct Span {
     end: u64,
 }
 
+/// Locates the entries under the lock, then reads those that are not cached without holding it.
 pub(super) fn read(
     shared: &Mutex<Shared>,
     group: u64,
@@ -60,6 +62,7 @@ pub(super) fn read(
     };
     let mut entries = Vec::with_capacity(found.len());
     let mut spans = spans.into_iter();
+    // The span being consumed: its bytes, its range, and how many of its entries remain.
     let mut current: Option<(Bytes, Span, usize)> = None;
     for item in found {
         match item {
@@ -81,7 +84,7 @@ pub(super) fn read(
     Ok(entries)
 }
 
-/// The entries, if all of them are in memory.
+/// Returns the entries only if all of them are cached.
 pub(super) fn read_cached(
     shared: &Mutex<Shared>,
     group: u64,
@@ -96,6 +99,7 @@ pub(super) fn read_cached(
     found.into_iter().map(cached).collect()
 }
 
+/// Looks up the entries of `range`, up to `bytes_max` of bodies but at least one entry.
 fn locate(
     shared: &Shared,
     group: u64,
@@ -121,7 +125,7 @@ fn locate(
     if found.is_empty() { Err(missing) } else { Ok(found) }
 }
 
-/// The reads to make, and how many entries each one covers.
+/// Plans the file reads. Returns each span with the number of entries that it covers.
 fn spans(shared: &Shared, group: u64, found: &[LocatedEntry]) -> Result<Vec<(Span, usize)>, Error> {
     let mut spans: Vec<(Span, usize)> = Vec::new();
     let mut last_slot = None;
@@ -129,14 +133,14 @@ fn spans(shared: &Shared, group: u64, found: &[LocatedEntry]) -> Result<Vec<(Spa
         let LocatedEntry::OnDisk { index, entry } = item else {
             continue;
         };
-        let EntryLocation::Stored { slot: number, offset } = entry.location else {
+        let EntryLocation::Stored { slot, offset } = entry.location else {
             let why = format!("entry {index} is damaged on disk");
             return Err(Error::Quarantined { group, why });
         };
         let start = u64::from(offset);
         let end = start + record::HEADER_BYTES as u64 + u64::from(entry.body_bytes);
         if let Some((span, count)) = spans.last_mut()
-            && last_slot == Some(number)
+            && last_slot == Some(slot)
             && start >= span.end
             && start - span.end <= GAP_BYTES_MAX
             && end - span.start <= SPAN_BYTES_MAX
@@ -145,10 +149,10 @@ fn spans(shared: &Shared, group: u64, found: &[LocatedEntry]) -> Result<Vec<(Spa
             *count += 1;
             continue;
         }
-        let file = shared.files[number as usize].clone().expect("a live entry is in a file in service");
-        let seed = CrcSeed::new(shared.incarnations[number as usize]);
+        let file = shared.files[slot as usize].clone().expect("a live entry is in a file in service");
+        let seed = CrcSeed::new(shared.incarnations[slot as usize]);
         spans.push((Span { file, seed, start, end }, 1));
-        last_slot = Some(number);
+        last_slot = Some(slot);
     }
     Ok(spans)
 }
@@ -156,7 +160,7 @@ fn spans(shared: &Shared, group: u64, found: &[LocatedEntry]) -> Result<Vec<(Spa
 fn fetch(span: &Span) -> Result<Bytes, Error> {
     let mut bytes = vec![0; (span.end - span.start) as usize];
     let count = match span.file.read_at(span.start, &mut bytes) {
-        // The records then fail their checks, as any other damage does.
+        // Treat unreadable sectors like any other corruption: the missing records then fail their checks.
         Err(Error::Io { source, .. }) if phalanx_os::system().is_unreadable(&source) => 0,
         read => read?,
     };
@@ -164,13 +168,15 @@ fn fetch(span: &Span) -> Result<Bytes, Error> {
     Ok(bytes.into())
 }
 
+/// Decodes an entry from its span's bytes. Returns `None` if the record is corrupt or is not the expected
+/// entry.
 fn extract(bytes: &Bytes, span: &Span, group: u64, index: u64, entry: &IndexedEntry) -> Option<LogEntry> {
     let EntryLocation::Stored { offset, .. } = entry.location else {
         return None;
     };
     let at = (u64::from(offset) - span.start) as usize;
     match record::decode(bytes.get(at..)?, span.seed, offset.into()) {
-        Decoded::Sound { header, body, .. }
+        Decoded::Valid { header, body, .. }
             if header.kind == RecordKind::Entry
                 && (header.group, header.index, header.term) == (group, index, entry.term) =>
         {
@@ -180,8 +186,9 @@ fn extract(bytes: &Bytes, span: &Span, group: u64, index: u64, entry: &IndexedEn
     }
 }
 
-/// The record failed its check. If the entry is still at that location, this quarantines the group, or has
-/// the segment retired.
+/// Handles a record that failed its check. If the entry is still at that location, it is corrupt: this
+/// quarantines the group, or, for a committed entry read for a peer, schedules the segment's retirement.
+/// Otherwise the entry was removed or moved during the read.
 fn report_if_damaged(
     shared: &Mutex<Shared>,
     group: u64,
@@ -201,7 +208,7 @@ fn report_if_damaged(
                 && is_committed
             {
                 let incarnation = shared.incarnations[slot as usize];
-                return shared.note_damaged(
+                return shared.record_damage(
                     slot,
                     incarnation,
                     format!("entry {index} of group {group} fails its check"),

@@ -1,30 +1,43 @@
-//! One record of a batch: a 40-byte header and a body, each with a crc32c.
+//! Encodes and decodes one record of a WAL batch: a 40-byte header and a body, each with a CRC-32C.
 //!
-//! Layout, little-endian: kind u8, flags u8, zero u16, body bytes u32, group u64, index u64, term u64, body
-//! crc u32, header crc u32. Both crcs start from the segment's incarnation, the header's also from its own
-//! offset in the segment: bytes of an earlier use of the segment, or of another offset in it, never pass.
+//! Header layout, little-endian: kind u8, flags u8, zero u16, body bytes u32, group u64, index u64, term u64,
+//! body CRC u32, header CRC u32.
+//!
+//! Segment files are recycled without being erased. So both CRCs are seeded with the segment's *incarnation*,
+//! which differs for each use of a file, and the header's CRC also covers its own offset. Stale or misplaced
+//! bytes then fail the check.
 
 use crate::format::Fields;
 use bytes::Bytes;
 
 /// Size of a record's header, bytes.
 pub(crate) const HEADER_BYTES: usize = 40;
-/// The header's bytes that its crc covers.
+/// The number of leading header bytes that the header's CRC covers.
 const COVERED_BYTES: usize = HEADER_BYTES - 4;
 
 /// The type of a record. The numbers are on disk: never reuse one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum RecordKind {
+    /// A Raft log entry.
     Entry = 1,
+    /// The group's vote, which is in the body.
     Vote = 2,
+    /// The group's commit position.
     Committed = 3,
+    /// Drops the entries after the position, or all entries if the header has no position.
     Truncate = 4,
+    /// Drops the entries up to and including the position.
     Purge = 5,
+    /// The number of the group's last durable checkpoint batch, which is in `index`.
     Checkpoint = 6,
+    /// Deletes all state of the group.
     Forget = 7,
+    /// Lifts a node-wide quarantine.
     Release = 8,
+    /// The list of live segments. Occurs only in a segment's first batch.
     Manifest = 9,
+    /// The full state of one group. Occurs only in a segment's first batch.
     Group = 10,
 }
 
@@ -46,10 +59,10 @@ impl RecordKind {
     }
 }
 
-/// Flag: `index` and `term` hold a position.
+/// The header flag which says that `index` and `term` hold a log position.
 pub(crate) const FLAG_POSITION: u8 = 1;
 
-/// A record's header without its crcs.
+/// A record's header, without the body's length and the CRCs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RecordHeader {
     pub(crate) kind: RecordKind,
@@ -73,7 +86,7 @@ impl RecordHeader {
     }
 }
 
-/// The initial value of every crc of one use of a segment.
+/// The initial value of every CRC in a segment, derived from the segment's incarnation.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CrcSeed(u32);
 
@@ -88,13 +101,13 @@ impl CrcSeed {
         crc32c::crc32c_append(self.0, bytes)
     }
 
-    /// Crc of something that must stand at `offset` of the segment.
+    /// The CRC of bytes that are valid only at `offset` in the segment.
     pub(crate) fn crc_at(self, offset: u64, bytes: &[u8]) -> u32 {
         crc32c::crc32c_append(self.crc(&offset.to_le_bytes()), bytes)
     }
 }
 
-/// Appends the header of the record that will stand at `offset`. Returns the crc of that header.
+/// Appends to `to` the header of a record that will be written at `offset`. Returns the header's CRC.
 pub(crate) fn encode_header(
     to: &mut Vec<u8>,
     seed: CrcSeed,
@@ -114,25 +127,25 @@ pub(crate) fn encode_header(
     crc
 }
 
-/// The record at some offset of a segment.
+/// The result of decoding a record.
 #[derive(Debug)]
 pub(crate) enum Decoded<'a> {
-    Sound {
+    Valid {
         header: RecordHeader,
         body: &'a [u8],
         crc: u32,
     },
-    /// Only the body is damaged, so the group is known.
+    /// The header is valid and the body is corrupt, so the affected group is known.
     BadBody {
         header: RecordHeader,
         body_bytes: usize,
         crc: u32,
     },
-    /// Neither this record nor the start of the next one is known.
+    /// The header is corrupt, so neither the group nor the start of the next record is known.
     BadHeader,
 }
 
-/// Reads the record at the start of `bytes`, which stand at `offset` of the segment.
+/// Decodes the record at the start of `bytes`, which were read from `offset` in the segment.
 pub(crate) fn decode(bytes: &[u8], seed: CrcSeed, offset: u64) -> Decoded<'_> {
     decode_fields(bytes, seed, offset).unwrap_or(Decoded::BadHeader)
 }
@@ -144,7 +157,9 @@ fn decode_fields(bytes: &[u8], seed: CrcSeed, offset: u64) -> Option<Decoded<'_>
     let flags = fields.u8()?;
     let _zero = fields.u16()?;
     let body_bytes = fields.u32()? as usize;
-    let (group, index, term) = (fields.u64()?, fields.u64()?, fields.u64()?);
+    let group = fields.u64()?;
+    let index = fields.u64()?;
+    let term = fields.u64()?;
     let body_crc = fields.u32()?;
     let crc = fields.u32()?;
     if crc != seed.crc_at(offset, covered) {
@@ -152,12 +167,12 @@ fn decode_fields(bytes: &[u8], seed: CrcSeed, offset: u64) -> Option<Decoded<'_>
     }
     let header = RecordHeader { kind: RecordKind::from_byte(kind)?, flags, group, index, term };
     Some(match fields.bytes(body_bytes) {
-        Some(body) if seed.crc(body) == body_crc => Decoded::Sound { header, body, crc },
+        Some(body) if seed.crc(body) == body_crc => Decoded::Valid { header, body, crc },
         _ => Decoded::BadBody { header, body_bytes, crc },
     })
 }
 
-/// Size of a record with this body, bytes.
+/// The encoded size of a record with this body, in bytes.
 pub(crate) fn record_bytes(body: &Bytes) -> u64 {
     (HEADER_BYTES + body.len()) as u64
 }

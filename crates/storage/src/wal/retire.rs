@@ -1,9 +1,10 @@
-//! Takes a damaged segment out of the log while it runs.
+//! Retires a corrupt segment: takes it out of the WAL while the node keeps running.
 //!
-//! Nothing has to be fetched for that. Each head repeats all votes and positions from memory, and a replica
-//! can put its entries into a checkpoint and purge them. So the log moves on to a new segment, waits until
-//! the groups have purged what the damaged one holds, and writes a head that no longer names it. Invariant: a
-//! file is set aside only after such a head is durable.
+//! This needs no data from peers. Each new segment's *head* (first batch) repeats all votes and positions
+//! from memory, and a replica can checkpoint its entries and purge them. So the log rotates to a new segment,
+//! waits until the groups have purged their entries in the corrupt one, and then writes a head that omits it.
+//!
+//! Invariant: a file is quarantined only after such a head is durable.
 
 use super::Wal;
 use super::committer::Committer;
@@ -24,37 +25,38 @@ impl DamagedSegment {
 }
 
 impl Shared {
-    /// Has the segment retired. Returns the error that names the damage.
-    pub(super) fn note_damaged(&mut self, slot: u32, incarnation: u64, why: String) -> Error {
+    /// Schedules the segment's retirement. Returns an error that describes the corruption.
+    pub(super) fn record_damage(&mut self, slot: u32, incarnation: u64, why: String) -> Error {
         self.damaged.entry(incarnation).or_insert(DamagedSegment { slot, why }).error()
     }
 }
 
 impl Wal {
-    /// The damaged segments that are still part of the log, for people. Does not touch the disk.
+    /// Human-readable descriptions of the corrupt segments that are still part of the log. Does not touch the
+    /// disk.
     #[must_use]
     pub fn damaged_segments(&self) -> Vec<String> {
         self.shared.lock().damaged.values().map(|damaged| damaged.error().to_string()).collect()
     }
 
-    /// The entry up to which a group must be purged, so that damaged segments can be retired.
+    /// The index up to which the group must purge, so that the corrupt segments can be retired.
     #[must_use]
     pub fn retire_through(&self, group: u64) -> Option<u64> {
         self.shared.lock().retire_through.get(&group).copied()
     }
 
-    /// Does what can be done now to retire damaged segments. Call it again while there are
-    /// [`Wal::damaged_segments`]. Returns those that have left the log, for people.
+    /// Advances the retirement of corrupt segments. Call it repeatedly while there are
+    /// [`Wal::damaged_segments`]. Returns human-readable descriptions of the segments that have left the log.
     ///
     /// # Errors
-    /// As [`Wal::commit_pending`].
+    /// The errors of [`Wal::commit_pending`].
     pub fn retire_step(&self) -> Result<Vec<String>, Error> {
         let mut committer = self.committer.lock();
         self.shared.lock().check_alive()?;
         let Some(newest) = self.shared.lock().damaged.keys().next_back().copied() else {
             return Ok(Vec::new());
         };
-        let moved = self.move_past(&mut committer, newest);
+        let moved = self.rotate_past(&mut committer, newest);
         self.poison_on_error(&mut committer, moved)?;
         let oldest = committer.log_state.segments.front().map_or(0, |segment| segment.incarnation);
         let mut slots = self.slots.lock();
@@ -64,7 +66,7 @@ impl Wal {
             let staying = shared.damaged.split_off(&oldest);
             std::mem::replace(&mut shared.damaged, staying)
         };
-        // A file that is in use again has been written over.
+        // A file that is in use again has been overwritten, so only free files are quarantined.
         let unused = retired.values().map(|damaged| damaged.slot).filter(|slot| slots.free.contains(slot));
         let unused: Vec<u32> = unused.collect();
         if !unused.is_empty() {
@@ -75,8 +77,8 @@ impl Wal {
         Ok(retired.values().map(|damaged| damaged.error().to_string()).collect())
     }
 
-    /// Begins a new segment if the damaged one is being written, or can be left out of the next head.
-    fn move_past(&self, committer: &mut Committer, incarnation: u64) -> Result<(), Error> {
+    /// Rotates if the corrupt segment is the current one, or if the next head can omit it.
+    fn rotate_past(&self, committer: &mut Committer, incarnation: u64) -> Result<(), Error> {
         let log = &committer.log_state;
         let through = log.segments.iter().take_while(|segment| segment.incarnation <= incarnation).count();
         let is_current = through == log.segments.len();
@@ -85,7 +87,7 @@ impl Wal {
             return Ok(());
         }
         self.rotate(committer, RESERVE_ENTRIES)?;
-        // Proves the head to the next recovery.
+        // An empty batch after the head proves to the next recovery that the head was synced.
         self.mark_step(committer)
     }
 }

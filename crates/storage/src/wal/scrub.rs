@@ -1,7 +1,8 @@
-//! Checks the log's files as a start would, while the log runs.
+//! Scrubs the WAL: verifies its files in the background as recovery would, so that corruption is found before
+//! a restart depends on them.
 //!
-//! Batches are read without any lock, so their segment may be reused meanwhile. A failed check counts only if
-//! the segment is still part of the log afterwards.
+//! Batches are read without a lock, so their segment may be recycled during the read. A failed check counts
+//! only if the segment is still part of the log afterwards.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use crate::disk::DiskFile;
 use crate::error::Error;
 use crate::format::BLOCK_BYTES;
 
-/// A pass over the batches that were durable when it began.
+/// One scrub pass, over the batches that were durable when it began.
 pub struct LogScrub {
     segments: VecDeque<ScrubbedSegment>,
 }
@@ -23,13 +24,13 @@ struct ScrubbedSegment {
     slot: u32,
     incarnation: u64,
     file: Arc<dyn DiskFile>,
-    /// Of the next batch to check.
+    /// The offset of the next batch to verify.
     offset: u64,
     end: u64,
 }
 
 impl LogScrub {
-    /// What is still to be read, bytes; 0 at the end.
+    /// The bytes that remain to be read. The pass is complete at 0.
     #[must_use]
     pub fn bytes_left(&self) -> u64 {
         self.segments.iter().map(|segment| segment.end - segment.offset).sum()
@@ -37,8 +38,8 @@ impl LogScrub {
 }
 
 impl ScrubbedSegment {
-    /// Checks the batches that lie wholly in the next `bytes_max`, and at least one. The inner error says
-    /// what is wrong.
+    /// Verifies the batches that lie entirely within the next `bytes_max` bytes, and at least one batch. The
+    /// inner error describes corruption.
     fn check_next(&mut self, bytes_max: usize) -> Result<Result<(), String>, Error> {
         let base = self.offset;
         let mut part = read(&*self.file, base, (self.end - base).min(bytes_max.max(BLOCK_BYTES) as u64))?;
@@ -53,9 +54,10 @@ impl ScrubbedSegment {
                 if offset > base {
                     return Ok(Ok(()));
                 }
+                // The first batch alone is larger than `bytes_max`.
                 part = read(&*self.file, base, header.extent())?;
             }
-            if !batch::is_whole_in_part(&part, base, offset, &header) {
+            if !batch::is_intact_in_part(&part, base, offset, &header) {
                 return Ok(Err(format!("the batch at byte {offset} fails its check")));
             }
             self.offset = self.end.min(offset + header.extent());
@@ -66,7 +68,7 @@ impl ScrubbedSegment {
     }
 }
 
-/// Bytes that the disk cannot read are missing from the result.
+/// Reads a range of the file. Unreadable sectors give an empty result, which then fails verification.
 fn read(file: &dyn DiskFile, offset: u64, bytes: u64) -> Result<Vec<u8>, Error> {
     let mut contents = vec![0; bytes as usize];
     let count = match file.read_at(offset, &mut contents) {
@@ -78,7 +80,7 @@ fn read(file: &dyn DiskFile, offset: u64, bytes: u64) -> Result<Vec<u8>, Error> 
 }
 
 impl Wal {
-    /// Begins a pass over the segments that a start would read. May wait for a sync.
+    /// Begins a pass over the segments that recovery would read. May wait for a sync.
     #[must_use]
     pub fn begin_scrub(&self) -> LogScrub {
         let segments: VecDeque<ScrubbedSegment> = {
@@ -95,15 +97,16 @@ impl Wal {
             });
             segments.collect()
         };
+        // Verify what is on the disk, not what is in the page cache.
         segments.iter().for_each(|segment| segment.file.drop_cache());
         LogScrub { segments }
     }
 
-    /// Reads about `bytes_max`, and returns how many bytes that were. A damaged segment is noted for
+    /// Verifies about `bytes_max` bytes, and returns the actual number. A corrupt segment is scheduled for
     /// [`Wal::retire_step`], and the rest of it is skipped.
     ///
     /// # Errors
-    /// When a read fails for another reason than damage.
+    /// When a read fails for a reason other than corruption.
     pub fn scrub_step(&self, scrub: &mut LogScrub, bytes_max: usize) -> Result<u64, Error> {
         let Some(segment) = scrub.segments.front_mut() else { return Ok(0) };
         let before = segment.offset;
@@ -112,7 +115,7 @@ impl Wal {
         if let Err(why) = &checked {
             let committer = self.committer.lock();
             if committer.log_state.segments.iter().any(|now| now.incarnation == segment.incarnation) {
-                self.shared.lock().note_damaged(segment.slot, segment.incarnation, why.clone());
+                self.shared.lock().record_damage(segment.slot, segment.incarnation, why.clone());
             }
         }
         if checked.is_err() || segment.offset == segment.end {
@@ -121,9 +124,9 @@ impl Wal {
         Ok(read_bytes)
     }
 
-    /// Checks what a start needs besides batches: the inventory, and that each segment file is there, whole,
-    /// and begins with a sound header. Returns what it has repaired, for people. A damaged segment that is
-    /// part of the log is noted for [`Wal::retire_step`].
+    /// Verifies what recovery needs in addition to the batches: the inventory, and that each segment file
+    /// exists, has its full size, and begins with a valid header. Returns human-readable descriptions of its
+    /// repairs. A corrupt segment that is part of the log is scheduled for [`Wal::retire_step`].
     ///
     /// # Errors
     /// When the directory cannot be listed, or a repair fails.
@@ -144,13 +147,13 @@ impl Wal {
                 "it is missing"
             } else if file.len()? < self.options.segment_bytes {
                 "it is cut off"
-            } else if is_free && !has_sound_start(&*file, slot)? {
+            } else if is_free && !has_valid_first_header(&*file, slot)? {
                 "its first header fails its check"
             } else {
                 continue;
             };
             if let Some(segment) = segment {
-                self.shared.lock().note_damaged(slot, segment.incarnation, why.to_owned());
+                self.shared.lock().record_damage(slot, segment.incarnation, why.to_owned());
             } else if is_free {
                 slots.quarantine(&[slot])?;
                 self.shared.lock().files.clone_from(&slots.files);
@@ -161,7 +164,7 @@ impl Wal {
     }
 }
 
-fn has_sound_start(file: &dyn DiskFile, slot: u32) -> Result<bool, Error> {
+fn has_valid_first_header(file: &dyn DiskFile, slot: u32) -> Result<bool, Error> {
     let header = BatchHeader::decode(&read(file, 0, batch::HEADER_BYTES as u64)?, 0);
     Ok(header.is_some_and(|header| {
         header.slot == slot && matches!(header.kind, BatchKind::Head | BatchKind::Blank)

@@ -1,7 +1,9 @@
-//! State that appends, reads and the committer share. Its lock is never held during disk operations.
+//! The WAL's in-memory state that appends, reads and the committer (the single writer) share. Its lock is
+//! never held during disk I/O.
 //!
-//! A call changes the groups at once, so that reads see it, and queues an operation for the committer.
-//! Operations are written in the order of the calls.
+//! A call updates its group's state immediately, so that reads see the change, and queues an operation for
+//! the committer. Operations are written in the order of the calls, unless the log is full (see
+//! `Committer::take_urgent`).
 
 use super::head::NodeQuarantine;
 use super::index::{EntryLocation, GroupLog};
@@ -14,11 +16,11 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-/// Batches whose cached bodies are tracked. Bodies of older batches are evicted even if the cache is not
-/// full.
+/// The maximum number of batches whose bodies are cached. Bodies of older batches are evicted even if the
+/// cache is not full.
 const CACHED_BATCHES_MAX: usize = 16 * 1024;
 
-/// Work for the committer.
+/// A queued write, with the callback to call once it is durable.
 pub(super) struct LogOperation {
     pub(super) group: u64,
     pub(super) action: LogAction,
@@ -26,13 +28,22 @@ pub(super) struct LogOperation {
 }
 
 pub(super) enum LogAction {
-    Append { entries: Vec<LogEntry>, append_id: u64 },
+    /// Appends entries. `append_id` distinguishes them from a later append of the same indexes.
+    Append {
+        entries: Vec<LogEntry>,
+        append_id: u64,
+    },
     Vote(Bytes),
     Committed(LogPosition),
+    /// Drops the entries after the position, or all entries.
     Truncate(Option<LogPosition>),
+    /// Drops the entries up to and including the position.
     Purge(LogPosition),
+    /// Saves the number of the group's last durable checkpoint batch.
     Checkpoint(u64),
+    /// Deletes all state of the group.
     Forget,
+    /// Lifts a node-wide quarantine.
     Release,
 }
 
@@ -54,31 +65,37 @@ pub(super) struct LogSpace {
 
 pub(super) struct Shared {
     pub(super) groups: BTreeMap<u64, GroupLog>,
+    /// Why all groups are quarantined, if they are.
     pub(super) node_quarantine: Option<String>,
+    /// Operations that the committer has not taken yet.
     pub(super) pending: VecDeque<LogOperation>,
-    /// Bodies in `pending` and in the committer's backlog, bytes.
+    /// The size of the entry bodies that are not durable yet, in bytes.
     pub(super) pending_bytes: usize,
     /// Committed positions that the next batch will store.
     pub(super) unwritten_committed: BTreeMap<u64, LogPosition>,
     pub(super) files: Files,
-    /// The incarnation that each slot is used under.
+    /// The incarnation of the segment in each file, indexed by slot (file number). It seeds the segment's
+    /// CRCs.
     pub(super) incarnations: Vec<u64>,
     /// The incarnation of the first segment that this process has written.
     pub(super) first_incarnation: u64,
-    /// Space for further entries, as far as is known, bytes.
+    /// The latest estimate of the space for further entries, in bytes.
     pub(super) free_bytes: u64,
+    /// The fatal error that stopped the log, if any.
     pub(super) failure: Option<Error>,
     pub(super) pressure: Option<LogPressure>,
     /// Damaged segments that have not been retired yet, by incarnation.
     pub(super) damaged: BTreeMap<u64, DamagedSegment>,
-    /// For each group with entries in or before these, the index up to which it must be purged.
+    /// For each group with entries in or before the `damaged` segments, the index up to which it must purge.
     pub(super) retire_through: BTreeMap<u64, u64>,
     pub(super) stats: WalStats,
+    /// Wakes the commit loop.
     pub(super) wake: Option<Arc<dyn Fn() + Send + Sync>>,
     last_append_id: u64,
-    /// Stored bodies in memory, bytes.
+    /// The size of the cached bodies that are durable, and can therefore be evicted, in bytes.
     cache_bytes: usize,
-    /// For each batch, oldest first: its groups, each with the index of its last entry in the batch.
+    /// The eviction queue. For each batch, oldest first: its groups, each with the index of its last entry in
+    /// the batch.
     cached_batches: VecDeque<Vec<(u64, u64)>>,
 }
 
@@ -106,8 +123,9 @@ impl Shared {
         }
     }
 
-    pub(super) fn set_space(&mut self, room: LogSpace) {
-        (self.free_bytes, self.pressure) = (room.free_bytes, room.pressure);
+    pub(super) fn set_space(&mut self, space: LogSpace) {
+        self.free_bytes = space.free_bytes;
+        self.pressure = space.pressure;
     }
 
     pub(super) fn check_alive(&self) -> Result<(), Error> {
@@ -137,7 +155,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Checks everything for which an append can be refused. After that, it cannot fail.
+    /// Makes all checks that can reject an append. If they pass, [`Self::append`] cannot fail.
     pub(super) fn check_append(
         &self,
         group: u64,
@@ -160,13 +178,16 @@ impl Shared {
             }
             bytes += entry.body.len();
         }
-        // The caller would wait after a refusal, and so could not purge.
+        // A full log accepts the append regardless of the limit below. After a rejection the caller would
+        // wait and retry, and so could never issue the purge that frees space.
         if (self.pending_bytes + bytes) as u64 > self.free_bytes {
             return Ok(());
         }
-        // A single append is always accepted: otherwise one larger than the limit would be refused for ever.
+        // With nothing pending, any append is accepted. Otherwise one above the limit would be rejected
+        // forever.
         if self.pending_bytes > 0 && self.pending_bytes + bytes > options.pending_bytes_max {
-            let (pending_bytes, bytes_max) = (self.pending_bytes as u64, options.pending_bytes_max as u64);
+            let pending_bytes = self.pending_bytes as u64;
+            let bytes_max = options.pending_bytes_max as u64;
             return Err(Error::Overloaded { pending_bytes, bytes_max });
         }
         Ok(())
@@ -187,8 +208,8 @@ impl Shared {
         });
     }
 
-    /// The function to call, after the lock is released, if this is the first work since the committer
-    /// looked.
+    /// Returns the waker if this is the first operation since the committer emptied `pending`. Call it after
+    /// releasing the lock.
     pub(super) fn waker_if_first(&self) -> Option<Arc<dyn Fn() + Send + Sync>> {
         if self.pending.len() == 1 { self.wake.clone() } else { None }
     }
@@ -199,6 +220,7 @@ impl Shared {
         self.pending.push_back(LogOperation { group, action, done: Some(done) });
     }
 
+    /// Applies a control operation to the state that callers see. Returns the cached bytes that this freed.
     fn apply_control(&mut self, group: u64, action: &LogAction) -> usize {
         if matches!(action, LogAction::Release) {
             self.node_quarantine = None;
@@ -227,20 +249,21 @@ impl Shared {
         0
     }
 
-    /// A batch is durable: records where its entries are, and lets their bodies leave the memory.
-    pub(super) fn mark_stored(&mut self, placed: &[WrittenEntry], cache_bytes_max: usize) {
-        let mut ends: Vec<(u64, u64)> = Vec::new();
-        for run in placed.chunk_by(|a, b| a.group == b.group) {
+    /// Records the locations of a durable batch's entries, and evicts the oldest bodies if the cache is over
+    /// its limit.
+    pub(super) fn mark_stored(&mut self, written: &[WrittenEntry], cache_bytes_max: usize) {
+        let mut last_indexes: Vec<(u64, u64)> = Vec::new();
+        for run in written.chunk_by(|a, b| a.group == b.group) {
             let Some(log) = self.groups.get_mut(&run[0].group) else {
                 continue; // forgotten in the meantime
             };
             for entry in run {
                 self.cache_bytes += log.mark_stored(entry.index, entry.append_id, entry.location);
             }
-            ends.push((run[0].group, run[run.len() - 1].index));
+            last_indexes.push((run[0].group, run[run.len() - 1].index));
         }
-        if !ends.is_empty() {
-            self.cached_batches.push_back(ends);
+        if !last_indexes.is_empty() {
+            self.cached_batches.push_back(last_indexes);
         }
         while self.cache_bytes > cache_bytes_max || self.cached_batches.len() > CACHED_BATCHES_MAX {
             let Some(oldest) = self.cached_batches.pop_front() else { break };

@@ -1,9 +1,12 @@
-//! The segment files. They are created in bounded steps and reused when they are free. The number of a file,
-//! its *slot*, never changes.
+//! Manages the WAL's segment files: preallocates them in bounded steps, and recycles them when they are free.
+//! A file's number, its *slot*, never changes.
 //!
-//! A file is filled under the name `.new`, synced, renamed, and only used once the inventory names it: a file
-//! that is incomplete under its final name is damaged. Two slots are kept free: one for control records while
-//! entries find no space, and one for the next start.
+//! A file is filled with zeros under the extension `.new`, synced, renamed, and used only once the inventory
+//! lists it. So a short file under its final name is always corruption. Overwriting such a file in place
+//! needs no metadata sync, which makes commits faster.
+//!
+//! Two slots are kept free: one for control records when there is no space for entries, and one for the
+//! segment that recovery starts after a restart.
 
 use super::batch::{BatchBuilder, BatchKind};
 use super::inventory::{Inventory, SlotUse};
@@ -17,16 +20,17 @@ use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Slots that stay free when entries take a new one.
+/// The number of slots that must stay free when the log rotates for entries.
 pub(crate) const RESERVE_ENTRIES: usize = 2;
-/// Slots that stay free when only control records (votes, purges, ...) take a new one.
+/// The number of slots that must stay free when the log rotates only for control records (votes, purges,
+/// ...).
 pub(crate) const RESERVE_CONTROL: usize = 1;
 
 pub(crate) fn slot_name(slot: u32) -> String {
     format!("{slot:08}.seg")
 }
 
-/// The slot of a file in service.
+/// Parses the slot from the name of a segment file that is in service.
 pub(crate) fn slot_of(name: &str) -> Option<u32> {
     let digits = name.strip_suffix(".seg")?;
     if digits.len() == 8 { digits.parse().ok() } else { None }
@@ -36,9 +40,10 @@ pub(crate) fn quarantined_name(slot: u32) -> String {
     format!("{slot:08}.rotten")
 }
 
-/// Files by slot; `None` for quarantined ones.
+/// The open segment files, indexed by slot. A quarantined slot has `None`.
 pub(crate) type Files = Vec<Option<Arc<dyn DiskFile>>>;
 
+/// A file that is being preallocated, and how many of its bytes are written.
 struct UnfinishedSegment {
     slot: u32,
     file: Arc<dyn DiskFile>,
@@ -51,15 +56,17 @@ pub(crate) struct Slots {
     inventory: Inventory,
     pub(crate) files: Files,
     pub(crate) free: VecDeque<u32>,
+    /// Replacements for files that the value log has hard-linked, and that must therefore not be overwritten.
     pub(super) spares: Spares,
     unfinished: Option<UnfinishedSegment>,
     step_bytes: u64,
     is_sparse: bool,
-    /// Number of slots that are pre-written ahead of need ...
+    /// The number of files that are preallocated before they are needed.
     budget_segments: usize,
-    /// ... as long as the disk keeps this much free, bytes. The log works with [`SEGMENTS_MIN`].
+    /// The free disk space that preallocation must leave, in bytes. It does not apply to the first
+    /// [`SEGMENTS_MIN`] files, which the log needs to work.
     free_bytes_min: u64,
-    /// The last attempt to make one failed.
+    /// Whether the last attempt to create a file failed for lack of space.
     pub(crate) is_disk_full: bool,
 }
 
@@ -101,8 +108,9 @@ impl Slots {
         self.creatable_segments() > 0
     }
 
-    /// True while segments of the budget are missing, or the free ones do not cover the reserve.
-    pub(crate) fn wants_more(&self) -> bool {
+    /// Whether a file should be preallocated: the budget is not reached yet, or the free slots do not exceed
+    /// the reserve.
+    pub(crate) fn needs_preallocation(&self) -> bool {
         let needs_reserve = self.free.len() <= RESERVE_ENTRIES && self.may_grow();
         let is_below_budget = self.in_service() < self.budget_segments;
         let is_needed = (self.in_service() as u64) < SEGMENTS_MIN;
@@ -111,15 +119,15 @@ impl Slots {
             || (is_below_budget && (is_needed || self.has_space_ahead()))
     }
 
-    /// True if there is space to pre-write a segment ahead of need.
+    /// True if the disk has space to preallocate a segment before it is needed.
     fn has_space_ahead(&self) -> bool {
         let needed = self.inventory.segment_bytes.saturating_add(self.free_bytes_min);
         // Where the free space is unknown, a write will find out.
         !matches!(self.disk.space(&self.dir), Ok(Some(space)) if space.free_bytes < needed)
     }
 
-    /// Number of segments that entries may use. If the disk is full, the reserve is excluded: it is for
-    /// control records and the next start.
+    /// The number of segments that entries may use. On a full disk, this excludes the reserve for control
+    /// records and recovery.
     pub(crate) fn usable_segments(&self) -> usize {
         if self.is_disk_full {
             self.in_service().saturating_sub(RESERVE_ENTRIES).max(1)
@@ -128,7 +136,7 @@ impl Slots {
         }
     }
 
-    /// Writes a bounded part of the next segment file. True once that file is in service.
+    /// Writes a bounded part of the next segment file. Returns true once that file is in service.
     pub(crate) fn create_step(&mut self) -> Result<bool, Error> {
         let result = self.try_create_step();
         self.is_disk_full = matches!(result, Err(Error::DiskFull { .. }));
@@ -144,32 +152,33 @@ impl Slots {
 
     fn try_create_step(&mut self) -> Result<bool, Error> {
         let segment_bytes = self.inventory.segment_bytes;
-        let making = match &mut self.unfinished {
-            Some(making) => making,
+        let unfinished = match &mut self.unfinished {
+            Some(unfinished) => unfinished,
             None => {
                 let slot = self.inventory.slots.len() as u32;
                 let file = self.disk.create(&self.new_path(slot))?;
                 self.unfinished.insert(UnfinishedSegment { slot, file, filled: 0 })
             }
         };
-        let slot = making.slot;
-        let count = self.step_bytes.min(segment_bytes - making.filled);
+        let slot = unfinished.slot;
+        let count = self.step_bytes.min(segment_bytes - unfinished.filled);
         let mut zeros = vec![0; count as usize];
-        if making.filled == 0 {
+        if unfinished.filled == 0 {
+            // Recovery treats a file without a valid first header as corrupt.
             let blank = blank_block(slot);
             zeros[..blank.len()].copy_from_slice(&blank);
         }
-        making.file.write_direct_at(making.filled, &zeros)?;
-        making.filled += count;
+        unfinished.file.write_direct_at(unfinished.filled, &zeros)?;
+        unfinished.filled += count;
         if self.is_sparse {
-            making.file.set_len(segment_bytes)?;
-            making.filled = segment_bytes;
+            unfinished.file.set_len(segment_bytes)?;
+            unfinished.filled = segment_bytes;
         }
-        making.file.sync_data()?;
-        if making.filled < segment_bytes {
+        unfinished.file.sync_data()?;
+        if unfinished.filled < segment_bytes {
             return Ok(false);
         }
-        let file = making.file.clone();
+        let file = unfinished.file.clone();
         self.unfinished = None;
         self.disk.hit_fail_point(FailPoint::new(WriteKind::Make, WriteStep::Written))?;
         self.disk.rename(&self.new_path(slot), &self.dir.join(slot_name(slot)))?;
@@ -185,31 +194,33 @@ impl Slots {
         Ok(true)
     }
 
-    /// Makes one whole segment file now.
+    /// Creates a whole segment file, and blocks until it is in service.
     pub(crate) fn create_now(&mut self) -> Result<(), Error> {
         while !self.create_step()? {}
         Ok(())
     }
 
-    /// Takes the next free slot, with a file that may be written over.
+    /// Takes the next free slot, and makes sure that its file may be overwritten.
     pub(crate) fn take_free(&mut self) -> Result<u32, Error> {
-        for place in 0..self.free.len() {
-            let slot = self.free[place];
+        for position in 0..self.free.len() {
+            let slot = self.free[position];
             match self.spares.replace_if_lent(slot) {
                 Ok(None) => {}
                 Ok(file) => self.files[slot as usize] = file,
-                // Its spare is gone, as after a power cut that brought back a name which was being removed.
+                // The file is hard-linked, and there is no space to recreate its missing spare. This can
+                // happen when a power cut restores a link that was being removed.
                 Err(Error::DiskFull { .. }) => continue,
                 Err(error) => return Err(error),
             }
-            self.free.remove(place);
+            self.free.remove(position);
             return Ok(slot);
         }
         Err(Error::DiskFull { path: self.dir.clone() })
     }
 
-    /// Keeps releases out of this log that know nothing of lent segments.
-    pub(super) fn note_lending(&mut self) -> Result<(), Error> {
+    /// Sets the inventory flag that makes older releases refuse to open this log. They would overwrite a
+    /// segment that is lent to the value log.
+    pub(super) fn set_lent_flag(&mut self) -> Result<(), Error> {
         if !self.inventory.has_lent {
             Inventory { has_lent: true, ..self.inventory.clone() }.save(&*self.disk, &self.dir)?;
             self.inventory.has_lent = true;
@@ -217,12 +228,12 @@ impl Slots {
         Ok(())
     }
 
-    /// Saves the inventory. Recovery calls it after it has adopted files.
+    /// Saves the inventory. Recovery calls this after it has found files that the inventory did not list.
     pub(crate) fn save_inventory(&self) -> Result<(), Error> {
         self.inventory.save(&*self.disk, &self.dir)
     }
 
-    /// Saves the inventory unless its file is as it should be. Returns whether it was not.
+    /// Rewrites the inventory file if it is missing, corrupt or out of date. Returns whether it did.
     pub(crate) fn repair_inventory(&self, names: &[String]) -> Result<bool, Error> {
         let stored = Inventory::load(&*self.disk, &self.dir, names);
         if stored.is_ok_and(|stored| stored.as_ref() == Some(&self.inventory)) {
@@ -231,7 +242,7 @@ impl Slots {
         self.save_inventory().map(|()| true)
     }
 
-    /// Takes damaged files out of service: renamed, never written again.
+    /// Takes corrupt files out of service. They are renamed, and never written again.
     pub(crate) fn quarantine(&mut self, slots: &[u32]) -> Result<(), Error> {
         for slot in slots {
             self.inventory.slots[*slot as usize] = SlotUse::Quarantined;

@@ -1,8 +1,12 @@
-//! The files that take the place of lent segments.
+//! Spare files, which replace WAL segment files that are lent to the value log.
 //!
-//! A segment is lent while its file has a second name, so there is no record that could disagree with the
-//! disk, also in a copy of the data directory. Invariants: such a file is never written over; its spare has
-//! its space before the loan, so that a full disk costs the log no segment.
+//! The value log keeps large bodies by hard-linking a segment file instead of copying them (docs/adr/0091).
+//! When the WAL wants to recycle that file's *slot* (its number), it renames the slot's spare over it. A
+//! segment is *lent* exactly while its file has a second link. So there is no separate record that could
+//! disagree with the disk, even in a copy of the data directory.
+//!
+//! Invariants: a lent file is never overwritten. Its spare is allocated before the link is made, so that a
+//! full disk cannot cost the log a segment.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -17,7 +21,8 @@ use crate::error::Error;
 use crate::format::BLOCK_BYTES;
 
 const EXTENSION: &str = ".spare";
-/// The batches of a segment that is worth lending have at least this size on average, bytes.
+/// The minimum average batch size of a segment that is worth lending, in bytes. If more batches than fit into
+/// a segment at this size pass without a loan, the workload has returned to small batches.
 const LENT_BATCH_BYTES_MIN: u64 = 2 * BLOCK_BYTES as u64;
 
 pub(super) fn slot_of_spare(name: &str) -> Option<u32> {
@@ -29,7 +34,7 @@ pub(super) struct Spares {
     dir: PathBuf,
     segment_bytes: u64,
     step_bytes: u64,
-    /// The slots that have a spare, and how much of it has been pre-written.
+    /// The slots that have a spare, and how many of its bytes have been written with zeros.
     filled_bytes: BTreeMap<u32, u64>,
     /// The number of batches that the log had written at the last loan.
     pub(super) batches_at_loan: u64,
@@ -55,21 +60,22 @@ impl Spares {
         self.disk.link_count(&self.dir.join(slot_name(slot)))
     }
 
-    /// Takes over the spares of an earlier process.
+    /// Finds the spares that an earlier process left, and deletes those that are not needed.
     pub(super) fn find(&mut self) -> Result<(), Error> {
         let names = self.disk.list(&self.dir)?;
         self.filled_bytes = names.iter().filter_map(|name| Some((slot_of_spare(name)?, 0))).collect();
         self.remove_unneeded()
     }
 
-    /// Makes the spare of a slot. `false`: this file system cannot give it space without writing it.
+    /// Creates and allocates the spare of a slot. Returns false if the file system cannot allocate space
+    /// without writing it.
     pub(super) fn reserve(&mut self, slot: u32) -> Result<bool, Error> {
         self.remove(slot)?;
         let file = self.disk.create(&self.path(slot))?;
         self.filled_bytes.insert(slot, 0);
         let allocated = file.allocate(self.segment_bytes);
         if allocated.is_err() {
-            // It may have taken all the space that was left.
+            // The failed allocation may have taken all the remaining space.
             self.remove(slot)?;
             return allocated;
         }
@@ -97,7 +103,8 @@ impl Spares {
         Ok(())
     }
 
-    /// `None`: the spare is missing, is cut off, or is shared with a copy of the data directory.
+    /// Opens a slot's spare. Returns `None` if it is missing, truncated, or hard-linked by a copy of the data
+    /// directory.
     fn open(&self, slot: u32) -> Result<Option<Arc<dyn DiskFile>>, Error> {
         if self.disk.link_count(&self.path(slot))? != 1 {
             return Ok(None);
@@ -106,9 +113,11 @@ impl Spares {
         Ok((file.len()? == self.segment_bytes).then_some(file))
     }
 
-    /// Gives a free slot a blank file if its own must be kept, and returns that.
+    /// If a free slot's file is lent, replaces it with the spare and returns the new file. Returns `None` if
+    /// the slot's own file may be overwritten.
     pub(super) fn replace_if_lent(&mut self, slot: u32) -> Result<Option<Arc<dyn DiskFile>>, Error> {
-        // A file that has lost its name here is still open, and may have one in the value log.
+        // A link count of 0 also counts as lent: a file whose name is missing here is still open, and may
+        // have a link in the value log.
         if self.segment_links(slot)? == 1 || Canary::LentSegmentReused.is_planted() {
             return self.remove(slot).map(|()| None);
         }
@@ -121,7 +130,7 @@ impl Spares {
                 spare
             }
         };
-        // A start takes a segment without a first header for damage.
+        // Recovery treats a file without a valid first header as corrupt.
         spare.write_direct_at(0, &blank_block(slot))?;
         if !Canary::SpareNotSynced.is_planted() {
             spare.sync_data()?;
@@ -130,7 +139,8 @@ impl Spares {
         let path = self.dir.join(slot_name(slot));
         self.disk.rename(&self.path(slot), &path)?;
         self.filled_bytes.remove(&slot);
-        // From here on no error may be retried: the slot would seem to be unlent, with the lent file open.
+        // From here on, errors are fatal. After a retry the slot would seem not to be lent, while the lent
+        // file is still the one that is open.
         let fatal = |error: Error| Error::SyncFailed { why: error.to_string() };
         if !Canary::ReplacementNotSynced.is_planted() {
             self.disk.sync_dir(&self.dir).map_err(fatal)?;
@@ -138,15 +148,16 @@ impl Spares {
         self.disk.open(&path).map(Some).map_err(fatal)
     }
 
-    /// A spare to pre-write, once the log has gone back to small batches. Their syncs are slower in blocks
-    /// that were never written, since the file system must record each first write.
+    /// The slot of a spare to fill with zeros, once the log has returned to small batches. Syncs are slower
+    /// in blocks that were never written, since the file system must record each first write.
     pub(super) fn next_to_fill(&self, batches: u64) -> Option<u32> {
         let (slot, _) = self.filled_bytes.iter().find(|(_, filled)| **filled < self.segment_bytes)?;
         (batches - self.batches_at_loan > self.segment_bytes / LENT_BATCH_BYTES_MIN).then_some(*slot)
     }
 
-    /// Pre-writes a bounded part of a spare. After an error the rest stays unwritten.
+    /// Fills a bounded part of a spare with zeros. After an error, the rest stays unwritten.
     pub(super) fn fill_step(&mut self, slot: u32) -> Result<(), Error> {
+        // Count the spare as full until the step succeeds, so that a failing step is not retried.
         let filled = self.filled_bytes.insert(slot, self.segment_bytes).unwrap_or(0);
         let Some(spare) = self.open(slot)? else { return Ok(()) };
         let count = self.step_bytes.min(self.segment_bytes - filled);

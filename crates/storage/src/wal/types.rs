@@ -3,48 +3,52 @@
 use crate::error::Error;
 use bytes::Bytes;
 
-/// (term, index) of an entry. Terms and indexes are the caller's; the log orders by index only.
+/// The (term, index) of an entry. The caller assigns both; the log orders entries by index only.
 pub type LogPosition = (u64, u64);
 
-/// Called once, during a commit step: with `Ok` when the operation is durable, with an error when it never
-/// will be.
+/// Reports the outcome of a write. It is called once, during a commit step: with `Ok` when the operation is
+/// durable, or with an error when it has failed.
 ///
-/// It must not block, and must not call `commit_pending`, `mark_idle` or `prepare_step` (their lock is held).
+/// It must not block. It must not call `commit_pending`, `mark_idle` or `prepare_step`, because their lock is
+/// held.
 pub type DurableCallback = Box<dyn FnOnce(Result<(), Error>) + Send>;
 
 /// One entry of one group's log. The body is opaque.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogEntry {
-    /// Position in the group's log; follows the one before without a gap.
+    /// The entry's position in the group's log. Indexes have no gaps.
     pub index: u64,
     /// The term the entry was proposed in.
     pub term: u64,
-    /// The bytes.
+    /// The encoded entry, which the WAL does not interpret.
     pub body: Bytes,
 }
 
-/// What the log knows of a group, including what still waits for its sync.
+/// A group's vote and log positions, including changes that are not durable yet.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct GroupState {
     /// The last vote saved.
     pub vote: Option<Bytes>,
-    /// Entries up to here were purged.
+    /// The position of the last purged entry.
     pub purged: Option<LogPosition>,
     /// The last entry; the purged position if the log is empty.
     pub last: Option<LogPosition>,
-    /// The last committed position saved. May be behind: it is not synced on its own.
+    /// The last commit position that was saved. After a restart it may be stale, because it causes no sync of
+    /// its own.
     pub committed: Option<LogPosition>,
     /// Number of the last durable checkpoint batch saved; 0 if none.
     pub checkpoint_batch: u64,
 }
 
-/// What recovery or a read found damaged. Nothing is deleted; the caller refills from peers.
+/// The corruption that recovery or a read has found. Nothing is deleted; the caller refills the replicas from
+/// peers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct QuarantineReport {
-    /// Set when a header was damaged: it is unknown which groups it concerned, so all groups that were not
-    /// forgotten since are out of service.
+    /// The reason for a node-wide quarantine, such as a corrupt header. The affected groups are unknown, so
+    /// every group is out of service until it is forgotten.
     pub node: Option<String>,
-    /// Groups out of service, and why. With `node` set this lists the groups known to have been here.
+    /// The quarantined groups, each with the reason. If `node` is set, these are the groups known to have
+    /// been in the log.
     pub groups: Vec<(u64, String)>,
 }
 
@@ -55,10 +59,10 @@ impl QuarantineReport {
     }
 }
 
-/// The log is near or over its budget: these groups keep the oldest segment alive.
+/// A request to free space: the log is near or over its budget, and these groups pin its oldest segment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogPressure {
-    /// Bytes of the segments that hold something needed.
+    /// The total size of the live segments, in bytes.
     pub used_bytes: u64,
     /// The budget, bytes.
     pub budget_bytes: u64,
@@ -67,10 +71,10 @@ pub struct LogPressure {
     pub pinned_by: Vec<(u64, u64)>,
 }
 
-/// Counters since the log was opened, and what it holds.
+/// Counters since the log was opened, and its current size.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct WalStats {
-    /// Batches written and synced, with heads and marks.
+    /// Batches written and synced, including segment heads and idle marks.
     pub batches: u64,
     /// Syncs of segment files by the committer.
     pub syncs: u64,
@@ -78,12 +82,12 @@ pub struct WalStats {
     pub records: u64,
     /// Bytes of entry bodies written.
     pub body_bytes: u64,
-    /// Bytes written to segments, with headers, padding, heads and marks (not the pre-writing).
+    /// Bytes written to segments, including headers, padding, heads and marks, but not preallocation.
     pub written_bytes: u64,
     /// Entries read back from segments.
     pub reads_from_disk: u64,
-    /// Segments taken into use.
+    /// Rotations to a new segment.
     pub rotations: u64,
-    /// Bytes of the segments that hold something needed, as of the newest batch.
+    /// The total size of the live segments as of the newest batch, in bytes.
     pub used_bytes: u64,
 }

@@ -1,12 +1,15 @@
-//! Opens the log: finds the newest segment, replays the segments that its head names, and starts a new one.
+//! Crash recovery of the WAL: finds the newest segment, replays the segments that its *head* (first batch)
+//! lists, and starts a new segment. A segment lives in a reusable file, its *slot*, and a higher
+//! *incarnation* means a newer segment.
 //!
-//! Recovery never appends to a segment that it found. It starts a new one, whose head says where the previous
-//! one ends, and copies the last batch into it. Only that batch may be torn, or written but never synced; its
-//! existence proves that all earlier ones are durable. So whatever recovery reports is durable when it
-//! returns, and the end of the log is decided only once: the next recovery finds the same end, and whatever
-//! follows it is void.
+//! Only the last batch can be torn, or written but never synced, and its existence proves that all earlier
+//! batches are durable. So recovery never appends to an existing segment. It starts a new one, whose head
+//! records where the previous one ends, and copies the last batch into that head. As a result, everything
+//! that recovery reports is durable when it returns. The end of the log is also decided only once: the next
+//! recovery finds the same end, and ignores whatever follows it.
 //!
-//! Damage is told from a torn end by what follows: a later batch of the same incarnation, or a later segment.
+//! An invalid batch is corruption if something follows it: a later batch of the same incarnation, or a later
+//! segment. Otherwise it is a torn write.
 
 mod replay;
 mod scan;
@@ -36,29 +39,33 @@ const LOCK_NAME: &str = "lock";
 
 /// The files in the log's directory.
 struct LogFiles {
+    /// What each segment file was found to contain, by slot.
     probes: BTreeMap<u32, SegmentProbe>,
     files: BTreeMap<u32, Arc<dyn DiskFile>>,
     /// Slots whose files should exist but do not.
     missing: Vec<u32>,
     inventory: Inventory,
-    /// The stored inventory equals `inventory`.
+    /// Whether the inventory on disk equals `inventory`.
     inventory_is_current: bool,
 }
 
+/// Locks `dir`, recovers the log in it, and starts a new segment.
 pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path, mut options: WalOptions) -> Result<Wal, Error> {
     options.check()?;
     disk.create_dir_all(dir)?;
     let lock = disk.lock(&dir.join(LOCK_NAME))?;
-    // A killed process may have renamed a spare. A power cut must not undo that once the file has entries.
+    // A killed process may have renamed a spare file into place without syncing the directory. A power cut
+    // must not undo that rename once the file holds entries.
     if !Canary::StartTrustsNames.is_planted() {
         disk.sync_dir(dir)?;
     }
     let found = scan_directory(&*disk, dir, &options)?;
     if found.inventory.segment_bytes != options.segment_bytes {
-        let (asked, kept) = (options.segment_bytes, found.inventory.segment_bytes);
+        let asked = options.segment_bytes;
+        let kept = found.inventory.segment_bytes;
         tracing::warn!(asked, kept, "the log keeps the segment size it was created with");
         options.segment_bytes = kept;
-        // These were chosen for segments of another size.
+        // The configured limits were chosen for another segment size.
         options.batch_bytes_max = options.batch_bytes_max.min(kept as usize / 4);
         options.budget_bytes = options.budget_bytes.max(super::options::SEGMENTS_MIN * kept);
         options.check()?;
@@ -69,7 +76,7 @@ pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path, mut options: WalOptions) -> 
             (replayed, found.missing_file_error())
         }
         Ok(None) => (Replayed::default(), found.missing_file_error()),
-        Err(why) => (found.replay_newest_sound(options.segment_bytes)?, Some(why)),
+        Err(why) => (found.replay_newest_valid(options.segment_bytes)?, Some(why)),
     };
     let (incarnation, number) = found.highest_numbers();
     replayed.last_number = replayed.last_number.max(number);
@@ -85,6 +92,8 @@ pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path, mut options: WalOptions) -> 
     start(disk, dir, options, lock, &found, replayed, incarnation + 1)
 }
 
+/// Opens and probes all segment files, and compares them with the inventory, which lists the files that must
+/// exist.
 fn scan_directory(disk: &dyn Disk, dir: &Path, options: &WalOptions) -> Result<LogFiles, Error> {
     let names = disk.list(dir)?;
     let is_there = |name: String| names.contains(&name);
@@ -105,7 +114,7 @@ fn scan_directory(disk: &dyn Disk, dir: &Path, options: &WalOptions) -> Result<L
             Inventory { segment_bytes, slots: Vec::new(), has_lent }
         }
     };
-    // A file that the inventory does not name was created but never used. Without an inventory, every file is
+    // A file that the inventory does not list was created but never used. Without an inventory, every file is
     // added here.
     let named = inventory.slots.len() as u32;
     let count = files.keys().next_back().map_or(0, |last| last + 1).max(named);
@@ -136,24 +145,25 @@ impl LogFiles {
         self.heads().max_by_key(|(_, head)| head.incarnation)
     }
 
-    /// Slots that must not be overwritten until the new head is durable. A head that nothing follows may be
-    /// visible although its sync failed: a power cut could remove it, and then the one before it is the
-    /// newest again.
-    fn protected(&self) -> BTreeSet<u32> {
+    /// The slots that must not be overwritten until the new head is durable. A head with no batch after it
+    /// may be readable although its sync failed. A power cut could then remove it, which would make the
+    /// previous head the newest again.
+    fn protected_slots(&self) -> BTreeSet<u32> {
         let mut heads: Vec<_> = self.heads().collect();
         heads.sort_unstable_by_key(|(_, head)| Reverse(head.incarnation));
-        let mut protected = BTreeSet::new();
+        let mut protected_slots = BTreeSet::new();
         for (slot, head) in heads {
-            protected.insert(slot);
-            protected.extend(head.manifest.segments.iter().map(|sealed| sealed.slot));
+            protected_slots.insert(slot);
+            protected_slots.extend(head.manifest.segments.iter().map(|sealed| sealed.slot));
             if head.is_proven {
                 break;
             }
         }
-        protected
+        protected_slots
     }
 
-    /// The newest head. The error says why it cannot be determined.
+    /// The newest head and its slot, or `None` for a new log. Fails with the reason if a corrupt file may
+    /// hide a newer head or needed data.
     fn newest(&self) -> Result<Option<(u32, &Head)>, String> {
         let newest = self.newest_head();
         let incarnation = newest.map_or(0, |(_, head)| head.incarnation);
@@ -169,8 +179,8 @@ impl LogFiles {
         Ok(newest)
     }
 
-    /// Replays the segments that the newest sound head names, for diagnosis only.
-    fn replay_newest_sound(&self, segment_bytes: u64) -> Result<Replayed, Error> {
+    /// Replays the segments that the newest valid head lists, for diagnosis only.
+    fn replay_newest_valid(&self, segment_bytes: u64) -> Result<Replayed, Error> {
         match self.newest_head() {
             Some((slot, head)) => replay::replay(&self.files, slot, head, segment_bytes),
             None => Ok(Replayed::default()),
@@ -188,8 +198,8 @@ impl LogFiles {
         (seen().map(|(i, _)| i).max().unwrap_or(0), seen().map(|(_, n)| n).max().unwrap_or(0))
     }
 
-    /// Slots that must be taken out of service: those from before a quarantine of the node, damaged ones and
-    /// missing ones.
+    /// The slots to take out of service during a node-wide quarantine: files from before the quarantine,
+    /// corrupt files and missing files.
     fn unusable_slots(&self, log_state: &LogState) -> Vec<u32> {
         let Some(node) = &log_state.node_quarantine else {
             return Vec::new();
@@ -205,7 +215,7 @@ impl LogFiles {
     }
 }
 
-/// Starts the new segment, and with it the log.
+/// Writes the head of a new segment, including the copied tail of the log, and returns the running log.
 fn start(
     disk: Arc<dyn Disk>,
     dir: &Path,
@@ -224,9 +234,9 @@ fn start(
     if !found.inventory_is_current {
         slots.save_inventory()?;
     }
-    let evidence = found.unusable_slots(&log_state);
-    let protected = found.protected();
-    let unused = |slot: &u32| !protected.contains(slot) && !evidence.contains(slot);
+    let unusable = found.unusable_slots(&log_state);
+    let protected_slots = found.protected_slots();
+    let unused = |slot: &u32| !protected_slots.contains(slot) && !unusable.contains(slot);
     slots.free = found.files.keys().copied().filter(unused).collect();
     slots.spares.find()?;
     if slots.free.is_empty() {
@@ -250,13 +260,14 @@ fn start(
         let mut committer = wal.committer.lock();
         wal.sync_in_flight(&mut committer)?;
         tail_copy::add_copied(&mut committer.log_state, &moved);
-        // Proves the head to the next recovery.
+        // An empty batch after the head proves to the next recovery that the head was synced.
         wal.mark_step(&mut committer)?;
-        wal.free_unneeded(&committer, &evidence);
-        // Not earlier: until the new head is durable, only these files show that there was damage.
+        wal.free_unneeded(&committer, &unusable);
+        // The corrupt files are renamed last. Until the new head is durable, they are the only sign of the
+        // corruption.
         let mut slots = wal.slots.lock();
-        if !evidence.is_empty() {
-            slots.quarantine(&evidence)?;
+        if !unusable.is_empty() {
+            slots.quarantine(&unusable)?;
         }
         wal.shared.lock().files.clone_from(&slots.files);
     }
@@ -264,12 +275,12 @@ fn start(
 }
 
 impl Wal {
-    /// Frees every slot that the new head, which is durable now, does not name.
-    fn free_unneeded(&self, committer: &Committer, evidence: &[u32]) {
+    /// Frees every slot that the new, durable head does not list, except for the `unusable` ones.
+    fn free_unneeded(&self, committer: &Committer, unusable: &[u32]) {
         let live = |slot: u32| committer.log_state.segments.iter().any(|segment| segment.slot == slot);
         let mut slots = self.slots.lock();
         let free: Vec<u32> = (0..slots.files.len() as u32)
-            .filter(|slot| slots.files[*slot as usize].is_some() && !live(*slot) && !evidence.contains(slot))
+            .filter(|slot| slots.files[*slot as usize].is_some() && !live(*slot) && !unusable.contains(slot))
             .collect();
         slots.free = free.into();
     }

@@ -1,7 +1,9 @@
-//! Replays the records of the live segments in order.
+//! Replays the records of the WAL's live segments in order, to rebuild each group's state and entry index.
 //!
-//! A group with inconsistent records is quarantined. A header that cannot be read, or a missing segment,
-//! quarantines the node. Only the newest segment may have a torn end.
+//! Each segment begins with a *head* batch, which repeats the state of all groups, and is checked against
+//! what has been replayed so far. A group with inconsistent records is quarantined. An unreadable header or a
+//! missing segment quarantines the whole node, because the affected groups are unknown. Only the newest
+//! segment may end in a torn write.
 
 use super::scan::{self, Head};
 use crate::disk::DiskFile;
@@ -17,39 +19,42 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The end of the newest segment.
+/// The newest segment's contents and the position of its last batch, which recovery copies to a new segment.
 pub(super) struct Tail {
     pub(super) slot: u32,
     pub(super) contents: Vec<u8>,
-    /// Where the last batch starts: all before it is durable.
+    /// The offset of the last batch. Everything before it is durable.
     pub(super) last_batch: u64,
     pub(super) last_number: u64,
     /// Where the last batch ends.
     pub(super) end: u64,
 }
 
+/// The result of a replay.
 #[derive(Default)]
 pub(super) struct Replayed {
     pub(super) log_state: LogState,
     pub(super) groups: BTreeMap<u64, GroupLog>,
     pub(super) tail: Option<Tail>,
-    /// Number of the newest batch read.
+    /// The number of the newest batch that was read.
     pub(super) last_number: u64,
-    /// Damage of which it is unknown which groups it concerns.
+    /// Describes corruption that cannot be attributed to particular groups.
     pub(super) damage: Option<String>,
 }
 
-/// One group while its records are read.
+/// The state of one group during the replay.
 #[derive(Default)]
 struct ReplayedGroup {
     log: GroupLog,
-    /// Entries that a head mentions but no live segment holds: later records must purge or truncate them.
+    /// The first and last index of entries that a head mentions but no live segment holds. Later records must
+    /// purge or truncate them, or the group is quarantined.
     missing: Option<(u64, u64)>,
+    /// Whether the latest vote record is corrupt. A later vote or head clears this.
     is_vote_damaged: bool,
-    /// Why it is quarantined according to a head. Its entries are still tracked, so that segments needed as
-    /// evidence are not reused.
+    /// The reason for a quarantine that a head has recorded. The group's entries are still tracked, so that
+    /// their segments are kept for diagnosis.
     quarantined: Option<String>,
-    /// Why its records are inconsistent. Its further entries are ignored.
+    /// Why the group's records are inconsistent. Once this is set, its further entries are ignored.
     inconsistency: Option<String>,
 }
 
@@ -60,14 +65,16 @@ struct Replay {
     last_number: u64,
 }
 
-/// A segment while it is read.
+/// The segment that is being replayed.
 struct ReplayedSegment<'a> {
     slot: u32,
     incarnation: u64,
     contents: &'a [u8],
+    /// Whether this is the oldest live segment, whose head may mention entries of recycled segments.
     is_first: bool,
 }
 
+/// Replays the sealed segments that the `newest` head lists, and then that head's own segment.
 pub(super) fn replay(
     files: &BTreeMap<u32, Arc<dyn DiskFile>>,
     newest_slot: u32,
@@ -77,6 +84,7 @@ pub(super) fn replay(
     let mut replay = Replay::default();
     let mut tail = None;
     let mut damage = None;
+    // No manifest records where the newest segment ends, so `end: 0` marks it.
     let newest_end =
         SealedSegment { slot: newest_slot, incarnation: newest.incarnation, end: 0, last_number: 0 };
     for (at, sealed) in newest.manifest.segments.iter().chain([&newest_end]).enumerate() {
@@ -114,7 +122,8 @@ pub(super) fn replay(
 }
 
 impl Replayed {
-    /// Quarantines all groups, because nothing that was read can be trusted. Every file becomes evidence.
+    /// Quarantines all groups, because nothing that was read can be trusted. Every used file is kept for
+    /// diagnosis.
     pub(super) fn quarantine_node(&mut self, node: NodeQuarantine) {
         for (group, written) in &mut self.log_state.groups {
             written.quarantined.get_or_insert_with(|| node.why.clone());
@@ -129,8 +138,8 @@ impl Replayed {
 }
 
 impl Replay {
-    /// Replays a segment. Returns where its last batch starts and ends. An error is damage that concerns the
-    /// whole node.
+    /// Replays a segment, and returns the offsets at which its last batch starts and ends. An error describes
+    /// corruption that affects the whole node.
     fn replay_segment(
         &mut self,
         segment: &ReplayedSegment<'_>,
@@ -148,10 +157,12 @@ impl Replay {
                 return if ends_as_sealed {
                     Ok((last_batch, offset))
                 } else {
-                    Err("its end does not fit".into())
+                    Err("it does not end where the manifest says".into())
                 };
             }
             let Some(header) = header_at(segment, offset, number) else {
+                // No valid header here. That is the end of the log, unless the manifest or a later batch
+                // proves that a batch was synced at this offset.
                 let from = offset + BLOCK_BYTES as u64;
                 let after = number.unwrap_or(0);
                 if sealed.is_some() || scan::has_later_batch(contents, from, segment.incarnation, after) {
@@ -160,7 +171,7 @@ impl Replay {
                 return Ok((last_batch, offset));
             };
             let end = offset + header.extent();
-            let is_torn = !batch::is_whole(contents, offset, &header)
+            let is_torn = !batch::is_intact(contents, offset, &header)
                 && sealed.is_none()
                 && !scan::has_later_batch(contents, end, segment.incarnation, header.number);
             self.replay_batch(segment, offset, &header, is_torn)?;
@@ -171,6 +182,8 @@ impl Replay {
         }
     }
 
+    /// Replays one batch. A torn batch was never acknowledged, so its replay just stops at the first bad
+    /// record.
     fn replay_batch(
         &mut self,
         segment: &ReplayedSegment<'_>,
@@ -184,7 +197,7 @@ impl Replay {
         }
         for item in batch::records(segment.contents, offset, header) {
             match item {
-                BatchRecord::Sound { offset, header, body } => {
+                BatchRecord::Valid { offset, header, body } => {
                     self.replay_record(segment, offset, &header, body);
                 }
                 BatchRecord::BadBody { .. } | BatchRecord::Unreadable { .. } if is_torn => return Ok(()),
@@ -202,11 +215,11 @@ impl Replay {
         let mut named = BTreeSet::new();
         for item in batch::records(segment.contents, 0, header) {
             match item {
-                BatchRecord::Sound { header, body, .. } if header.kind == RecordKind::Manifest => {
+                BatchRecord::Valid { header, body, .. } if header.kind == RecordKind::Manifest => {
                     let manifest = Manifest::decode(body).ok_or("its manifest cannot be read")?;
                     self.log_state.node_quarantine = manifest.node_quarantine;
                 }
-                BatchRecord::Sound { header, body, .. } if header.kind == RecordKind::Group => {
+                BatchRecord::Valid { header, body, .. } if header.kind == RecordKind::Group => {
                     named.insert(header.group);
                     match GroupLogState::decode(body) {
                         Some(written) => self.restore_group(segment, header.group, written),
@@ -218,9 +231,10 @@ impl Replay {
                 BatchRecord::BadBody { header, .. } if header.kind == RecordKind::Group => {
                     named.insert(header.group);
                 }
-                BatchRecord::Sound { .. } | BatchRecord::BadBody { .. } | BatchRecord::Unreadable { .. } => {}
+                BatchRecord::Valid { .. } | BatchRecord::BadBody { .. } | BatchRecord::Unreadable { .. } => {}
             }
         }
+        // A head lists every group, so a group that it omits has been deleted.
         let forgotten: Vec<u64> =
             self.log_state.groups.keys().filter(|g| !named.contains(*g)).copied().collect();
         for group in forgotten {
@@ -230,11 +244,13 @@ impl Replay {
         Ok(())
     }
 
+    /// Adopts a group's state from a head, and records any mismatch with the entries replayed so far.
     fn restore_group(&mut self, segment: &ReplayedSegment<'_>, group: u64, written: GroupLogState) {
         let is_known =
             self.log_state.groups.get(&group).is_some_and(|known| known.first_batch == written.first_batch);
         if !is_known {
-            // The group was forgotten and created again, in a batch of which only this head is left.
+            // The group is new to the replay, or was deleted and created again in a batch of which only this
+            // head is left.
             self.forget(group);
             self.log_state.groups.remove(&group);
             self.groups.remove(&group);
@@ -311,7 +327,7 @@ impl Replay {
             RecordKind::Forget => self.forget(group),
             RecordKind::Release => {
                 self.log_state.apply_release();
-                self.groups.values_mut().for_each(|track| track.log.is_readmitted = false);
+                self.groups.values_mut().for_each(|replayed| replayed.log.is_readmitted = false);
             }
             RecordKind::Manifest | RecordKind::Group => {} // read with the head
         }
@@ -323,11 +339,11 @@ impl Replay {
             return;
         }
         match self.log_state.apply_entry(header.group, (header.term, header.index)) {
-            Ok(true) => replayed.log.append_found(header.index, entry),
+            Ok(true) => replayed.log.append_recovered(header.index, entry),
             Ok(false) => {}
             Err(gap) => {
                 replayed.inconsistency =
-                    Some(format!("entry {} follows where {} must", header.index, gap.expected));
+                    Some(format!("found entry {} where entry {} was expected", header.index, gap.expected));
             }
         }
     }
@@ -366,6 +382,8 @@ impl Replay {
         self.groups.entry(group).or_default().inconsistency.get_or_insert(why);
     }
 
+    /// Handles a record with a valid header and a corrupt body. A corrupt entry or vote only quarantines its
+    /// group if no later record supersedes it.
     fn replay_bad_body(&mut self, offset: u64, header: &RecordHeader) -> Result<(), String> {
         match header.kind {
             RecordKind::Entry => {
@@ -384,13 +402,14 @@ impl Replay {
         Ok(())
     }
 
+    /// Quarantines each group that still has a problem at the end of the log.
     fn finish(mut self, tail: Option<Tail>, damage: Option<String>) -> Replayed {
         let mut groups = BTreeMap::new();
         for (group, mut replayed) in self.groups {
             let damaged_index = replayed
                 .log
                 .iter()
-                .find(|(_, slot)| slot.location == EntryLocation::Damaged)
+                .find(|(_, entry)| entry.location == EntryLocation::Damaged)
                 .map(|(index, _)| index);
             let why = replayed.quarantined.take().or(replayed.inconsistency.take());
             let why = why.or_else(|| damaged_index.map(|index| format!("entry {index} is damaged")));
@@ -408,6 +427,8 @@ impl Replay {
     }
 }
 
+/// The batch header at `offset`, if it is valid, belongs to this segment, and follows batch number
+/// `previous`.
 fn header_at(segment: &ReplayedSegment<'_>, offset: u64, previous: Option<u64>) -> Option<BatchHeader> {
     let bytes = segment.contents.get(offset as usize..)?;
     BatchHeader::decode(bytes, offset).filter(|header| {

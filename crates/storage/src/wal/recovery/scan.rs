@@ -1,4 +1,7 @@
-//! Finds out what a segment file is: from its first block, or from all of it if that block is damaged.
+//! Classifies a WAL segment file for recovery: unused, valid, torn or corrupt.
+//!
+//! A file in use begins with a *head* batch, whose *incarnation* says how new the segment is. Normally the
+//! head is enough to classify the file. If it is invalid, the whole file is scanned for batch headers.
 
 use crate::disk::DiskFile;
 use crate::error::Error;
@@ -8,35 +11,37 @@ use crate::wal::head::Manifest;
 use crate::wal::record::RecordKind;
 use phalanx_canary::Canary;
 
-/// Read at once while scanning, bytes.
+/// The size of each read during a scan, in bytes.
 const READ_BYTES: usize = 1024 * 1024;
 
-/// A sound head, or one whose damage concerns single groups.
+/// A usable head: valid, or with corruption that affects only individual groups.
 #[derive(Debug)]
 pub(super) struct Head {
     pub(super) incarnation: u64,
     pub(super) number: u64,
     pub(super) manifest: Manifest,
-    /// Another batch follows: it was written after the head's sync had returned.
+    /// Whether another batch follows the head, which proves that the head's sync had returned.
     pub(super) is_proven: bool,
 }
 
+/// What a segment file contains.
 #[derive(Debug)]
 pub(super) enum SegmentProbe {
-    /// Pre-written, never used.
+    /// The file was preallocated and never used.
     Blank,
     Head(Head),
-    /// The head was not completely written, and nothing follows it: never used.
+    /// The head was not completely written, and nothing follows it, so the segment was never used.
     Torn {
         incarnation: u64,
         number: u64,
     },
-    /// The file is not whole, or its first header is neither a blank's nor a head's.
+    /// The file is truncated, or does not begin with a usable head or a blank block.
     Damaged {
-        /// The newest batch found inside.
+        /// The incarnation and number of the newest batch found in the file.
         newest_batch: Option<(u64, u64)>,
         why: String,
-        /// Nothing is lost, provided that `newest_batch` is not newer than the newest sound head.
+        /// True if the file cannot hide a newer segment, provided that `newest_batch` is not newer than the
+        /// newest valid head.
         harmless: bool,
     },
 }
@@ -61,6 +66,7 @@ pub(super) fn load(file: &dyn DiskFile, bytes: u64) -> Result<Vec<u8>, Error> {
     Ok(contents)
 }
 
+/// Classifies the file numbered `slot`.
 pub(super) fn probe(file: &dyn DiskFile, slot: u32, segment_bytes: u64) -> Result<SegmentProbe, Error> {
     let bytes = file.len()?;
     if bytes < segment_bytes {
@@ -83,16 +89,18 @@ pub(super) fn probe(file: &dyn DiskFile, slot: u32, segment_bytes: u64) -> Resul
     }
 }
 
+/// Classifies a file whose first batch header is that of a head.
 fn probe_head(file: &dyn DiskFile, header: &BatchHeader, bytes: u64) -> Result<SegmentProbe, Error> {
     let contents = load(file, header.extent())?;
-    let (incarnation, number) = (header.incarnation, header.number);
+    let incarnation = header.incarnation;
+    let number = header.number;
     let manifest = batch::records(&contents, 0, header).next().and_then(|item| match item {
-        BatchRecord::Sound { header, body, .. } if header.kind == RecordKind::Manifest => {
+        BatchRecord::Valid { header, body, .. } if header.kind == RecordKind::Manifest => {
             Manifest::decode(body)
         }
         _ => None,
     });
-    let whole = batch::is_whole(&contents, 0, header);
+    let whole = batch::is_intact(&contents, 0, header);
     if whole && let Some(manifest) = manifest {
         let mut next = vec![0; batch::HEADER_BYTES];
         let count = file.read_at(header.extent(), &mut next)?;
@@ -100,6 +108,7 @@ fn probe_head(file: &dyn DiskFile, header: &BatchHeader, bytes: u64) -> Result<S
             .is_some_and(|next| next.incarnation == incarnation && next.number == number + 1);
         return Ok(SegmentProbe::Head(Head { incarnation, number, manifest, is_proven }));
     }
+    // The head is invalid. It is a torn write if no later batch exists, and corruption otherwise.
     let newest_batch = newest_batch(file, bytes)?.max(Some((incarnation, number)));
     if newest_batch == Some((incarnation, number)) {
         return Ok(SegmentProbe::Torn { incarnation, number });
@@ -114,7 +123,7 @@ fn probe_head(file: &dyn DiskFile, header: &BatchHeader, bytes: u64) -> Result<S
     })
 }
 
-/// Incarnation and number of the newest batch whose header is sound, wherever it is.
+/// Scans the whole file, and returns the incarnation and number of the newest batch with a valid header.
 fn newest_batch(file: &dyn DiskFile, bytes: u64) -> Result<Option<(u64, u64)>, Error> {
     let mut newest = None;
     let mut chunk = vec![0; READ_BYTES];
@@ -146,8 +155,8 @@ pub(super) fn has_later_batch(contents: &[u8], from: u64, incarnation: u64, numb
     })
 }
 
-/// True if flipping one bit back gives a header that belongs here: then it is known what the file was.
-/// Anything else may hide a newer segment.
+/// True if flipping one bit gives a valid first header for this slot, in which case it is known what the file
+/// was. Any other corruption may hide a newer segment.
 fn is_one_bit_off(first: &[u8], slot: u32) -> bool {
     let mut block = first.get(..batch::HEADER_BYTES).unwrap_or(&[]).to_vec();
     (0..block.len() * 8).any(|bit| {

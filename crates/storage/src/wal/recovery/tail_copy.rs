@@ -1,7 +1,8 @@
-//! Copies the end of the newest segment into the head of the one that recovery starts.
+//! Copies the tail of the newest WAL segment into the head (first batch) of the segment that recovery starts.
 //!
-//! The last batch is always copied (see the parent module). A segment of which at most half is still needed
-//! is copied completely and so freed: otherwise each of several restarts in a row would use up a segment.
+//! The last batch is always copied, because it may never have been synced. If at most half of the segment is
+//! still live, the whole segment is copied and freed. Otherwise each restart of a crash loop would use up a
+//! segment.
 
 use super::replay::Tail;
 use crate::wal::batch::{self, BatchHeader, BatchRecord};
@@ -12,15 +13,15 @@ use crate::wal::record::{HEADER_BYTES, RecordHeader, RecordKind};
 use crate::wal::types::LogPosition;
 use std::collections::BTreeMap;
 
-/// An entry that is copied.
+/// An entry to copy, with its offset in the old segment.
 pub(super) struct CopiedEntry {
     group: u64,
     position: LogPosition,
     offset: u32,
 }
 
-/// Takes the entries that must be copied out of the log's state, and ends their segment before them, or drops
-/// it if it holds nothing else. Returns the entries in the order in which they were written.
+/// Removes the entries to copy from the log state, and seals their segment just before them, or drops the
+/// segment if it holds nothing else. Returns the entries in the order in which they were written.
 pub(super) fn take_tail(
     log_state: &mut LogState,
     groups: &BTreeMap<u64, GroupLog>,
@@ -30,9 +31,9 @@ pub(super) fn take_tail(
     let Some(tail) = tail else {
         return Vec::new();
     };
-    let sound = groups.values().all(|log| log.quarantined.is_none());
+    let is_healthy = groups.values().all(|log| log.quarantined.is_none());
     let copies_segment =
-        tail.last_batch == 0 || (sound && live_bytes(groups, tail.slot) <= segment_bytes / 2);
+        tail.last_batch == 0 || (is_healthy && live_bytes(groups, tail.slot) <= segment_bytes / 2);
     let from = if copies_segment { 0 } else { tail.last_batch };
     let mut copied = Vec::new();
     for (group, log) in groups {
@@ -59,17 +60,18 @@ pub(super) fn take_tail(
     copied
 }
 
-/// The group's last entries, as far as they are in this slot, newest first.
-fn last_entries_in(log: &GroupLog, number: u32) -> impl Iterator<Item = (u64, &IndexedEntry, u32)> {
+/// The group's trailing entries that are in the file numbered `slot`, with their offsets, newest first.
+fn last_entries_in(log: &GroupLog, slot: u32) -> impl Iterator<Item = (u64, &IndexedEntry, u32)> {
     log.iter().rev().map_while(move |(index, entry)| match entry.location {
-        EntryLocation::Stored { slot: at, offset } if at == number => Some((index, entry, offset)),
+        EntryLocation::Stored { slot: at, offset } if at == slot => Some((index, entry, offset)),
         EntryLocation::Stored { .. } | EntryLocation::Waiting(_) | EntryLocation::Damaged => None,
     })
 }
 
-fn live_bytes(groups: &BTreeMap<u64, GroupLog>, number: u32) -> u64 {
-    let live = groups.values().flat_map(|log| last_entries_in(log, number));
-    live.map(|(_, slot, _)| HEADER_BYTES as u64 + u64::from(slot.body_bytes)).sum()
+/// The total size of the live entry records in the file numbered `slot`.
+fn live_bytes(groups: &BTreeMap<u64, GroupLog>, slot: u32) -> u64 {
+    let live = groups.values().flat_map(|log| last_entries_in(log, slot));
+    live.map(|(_, entry, _)| HEADER_BYTES as u64 + u64::from(entry.body_bytes)).sum()
 }
 
 /// Builds the head, with the copied entries after the groups' states.
@@ -106,7 +108,7 @@ fn bodies<'a>(tail: &'a Tail, moved: &[CopiedEntry]) -> BTreeMap<u32, &'a [u8]> 
             break;
         };
         for item in batch::records(&tail.contents, at, &header) {
-            if let BatchRecord::Sound { offset, header, body } = item
+            if let BatchRecord::Valid { offset, header, body } = item
                 && header.kind == RecordKind::Entry
             {
                 bodies.insert(offset as u32, body);
@@ -117,10 +119,10 @@ fn bodies<'a>(tail: &'a Tail, moved: &[CopiedEntry]) -> BTreeMap<u32, &'a [u8]> 
     bodies
 }
 
-/// Adds the copied entries to the log's state, once the head is durable.
+/// Adds the copied entries to the log state, once the head is durable.
 pub(super) fn add_copied(log_state: &mut LogState, moved: &[CopiedEntry]) {
     for entry in moved {
-        let entered = log_state.apply_entry(entry.group, entry.position);
-        debug_assert_eq!(entered, Ok(true), "moves follow what was kept");
+        let applied = log_state.apply_entry(entry.group, entry.position);
+        debug_assert_eq!(applied, Ok(true), "moves follow what was kept");
     }
 }
