@@ -1,8 +1,7 @@
-//! What can go wrong below Raft, and what the caller may do about it.
+//! The errors of the storage layer, and what the caller may do about each.
 //!
-//! Invariant: an error for which [`Error::is_fatal`] is true means that this process no longer knows what is
-//! on disk. Nothing may be acknowledged after it; the process stops and recovers from what the disk really
-//! holds.
+//! After an error for which [`Error::is_fatal`] is true, the process does not know what is on disk. It must
+//! acknowledge nothing more, stop, and recover from what the disk really holds.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,7 +9,7 @@ use std::sync::Arc;
 
 use phalanx_os::descriptors::is_no_descriptor;
 
-/// Every error of this crate. Cheap to clone, because one failed sync answers many callers.
+/// Every error of this crate. Cheap to clone, because one failed sync is reported to many callers.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -57,7 +56,7 @@ pub enum Error {
     /// Stored bytes of this group are damaged. Nothing was deleted; refill the replica from its peers.
     #[error("group {group} is quarantined: {why}")]
     Quarantined {
-        /// The group whose call was refused.
+        /// The group whose call was rejected.
         group: u64,
         /// What is damaged, and where.
         why: String,
@@ -70,7 +69,7 @@ pub enum Error {
         /// The check that failed.
         why: String,
     },
-    /// The checkpoint engine refused or failed.
+    /// The checkpoint store's key-value engine returned an error.
     #[error("checkpoint engine: {operation}: {why}")]
     Engine {
         /// What was tried.
@@ -93,26 +92,26 @@ pub enum Error {
         group: u64,
         /// The index that comes next.
         expected: u64,
-        /// The index that was offered.
+        /// The index that the caller passed.
         got: u64,
     },
     /// One entry or vote is larger than the log can store. Nothing was written.
     #[error("{bytes} bytes are more than the log takes in one record ({bytes_max})")]
     TooLarge {
-        /// The size offered.
+        /// The size of the rejected entry or vote.
         bytes: u64,
-        /// The largest size.
+        /// The maximum size.
         bytes_max: u64,
     },
     /// Too many bytes wait for a sync. Nothing was written; retry after the committer has caught up.
     #[error("{pending_bytes} bytes wait to be synced, the limit is {bytes_max}")]
     Overloaded {
-        /// What waits now.
+        /// The bytes that are waiting for a sync.
         pending_bytes: u64,
         /// The limit.
         bytes_max: u64,
     },
-    /// The segment heads have no room for another group. Nothing was written.
+    /// A segment's head has no space for the state of another group. Nothing was written.
     #[error("the log hosts {groups_max} groups at most; raise the segment size")]
     TooManyGroups {
         /// The limit.

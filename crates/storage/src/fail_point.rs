@@ -18,9 +18,9 @@ pub enum WriteKind {
     Truncate,
     /// A batch of the log with a purge in it.
     Purge,
-    /// A batch of the log with the number of a checkpoint in it.
+    /// A WAL batch that saves the number of a checkpoint.
     Note,
-    /// The segment head that puts the next segment into use and frees those that are no longer needed.
+    /// The head of a new WAL segment, which also frees the segments that are not needed any more.
     Recycle,
     /// The creation of a segment file.
     Make,
@@ -28,9 +28,9 @@ pub enum WriteKind {
     Apply,
     /// A checkpoint: its rows and its manifest, one batch.
     Checkpoint,
-    /// Rows of a received checkpoint, in a generation of its own.
+    /// The rows of a received snapshot, which are written to a new generation.
     Install,
-    /// The manifest that puts that generation into use.
+    /// The manifest that switches the replica to a received snapshot's generation.
     Flip,
 }
 
@@ -55,7 +55,7 @@ pub struct FailPoint {
 }
 
 impl FailPoint {
-    /// The boundary of `persist` after `step`.
+    /// The fail point at `step` of a write of this kind.
     #[must_use]
     pub const fn new(write_kind: WriteKind, step: WriteStep) -> Self {
         Self { write_kind, step }

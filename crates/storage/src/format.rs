@@ -25,7 +25,7 @@ impl<'a> Fields<'a> {
     }
 
     fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
-        self.bytes(N).map(|b| b.try_into().expect("bytes() answers exactly N bytes"))
+        self.bytes(N).map(|b| b.try_into().expect("bytes() returns exactly N bytes"))
     }
 
     pub(crate) fn u8(&mut self) -> Option<u8> {

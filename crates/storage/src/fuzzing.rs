@@ -13,7 +13,7 @@ pub use checkpoint::{checkpoint_key, checkpoint_manifest, checkpoint_row, write_
 pub use wal::{wal_batch, wal_head, wal_inventory};
 
 /// Asserts that an accepted value survives encoding and decoding. The first round may normalise it, for
-/// example shorten a text that is too long.
+/// example truncate a string that is too long.
 pub(crate) fn assert_round_trip<T: PartialEq + std::fmt::Debug>(
     value: &T,
     encode: impl Fn(&T) -> Bytes,

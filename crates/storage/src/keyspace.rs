@@ -24,20 +24,21 @@ const PREFIX_BYTES: usize = 1 + 8 + 4;
 pub(crate) const ALL_KEYS: (&[u8], &[u8]) = (&[1], &[0xFF]);
 /// Start and end of all manifests.
 pub(crate) const MANIFESTS: (&[u8], &[u8]) = (&[MANIFEST], &[MANIFEST + 1]);
-/// Start and end of the marks of destroyed replicas.
+/// Start and end of the tombstones of destroyed replicas.
 pub(crate) const DESTROYED_MARKS: (&[u8], &[u8]) = (&[DESTROYED], &[DESTROYED + 1]);
 /// Start and end of all summaries.
 pub(crate) const SUMMARIES: (&[u8], &[u8]) = (&[SUMMARY], &[SUMMARY + 1]);
-/// Key of a number that is above those of all files of the value log. It comes with the first summary.
+/// The key of the next file number of the value log, which is above those of all its files. It is first
+/// written together with the first summary.
 pub(crate) const NEXT_VALUE_FILE: &[u8] = b"V";
 
 /// The key of a summary.
 pub(crate) struct SummaryKey<'a> {
     pub(crate) replica: u64,
     pub(crate) generation: u32,
-    /// A key of a row, of at most 255 bytes.
+    /// The first row key that the summary covers, of at most 255 bytes.
     pub(crate) start: &'a [u8],
-    /// Exclusive.
+    /// The exclusive end of the row keys that the summary covers.
     pub(crate) end: &'a [u8],
 }
 
@@ -54,7 +55,7 @@ impl<'a> SummaryKey<'a> {
             .concat()
     }
 
-    /// `None` for any other key.
+    /// Parses a stored key. Returns `None` if it is not the key of a summary.
     pub(crate) fn parse(stored: &'a [u8]) -> Option<Self> {
         let (replica, rest) = stored.strip_prefix(&[SUMMARY])?.split_first_chunk()?;
         let (generation, rest) = rest.split_first_chunk()?;
@@ -64,7 +65,7 @@ impl<'a> SummaryKey<'a> {
         (start < end).then_some(Self { replica, generation: u32::from_be_bytes(*generation), start, end })
     }
 
-    /// Start and end of the stored keys that it covers.
+    /// Start and end of the stored keys that the summary covers.
     pub(crate) fn covered(&self) -> (Vec<u8>, Vec<u8>) {
         let stored = |key| row_start(self.replica, self.generation, key);
         (stored(self.start), stored(self.end))
@@ -82,12 +83,12 @@ pub(crate) fn manifest(replica: u64) -> Vec<u8> {
     replica_key(MANIFEST, replica)
 }
 
-/// Key of the mark of a destroyed replica.
+/// Key of the tombstone of a destroyed replica.
 pub(crate) fn destroyed_mark(replica: u64) -> Vec<u8> {
     replica_key(DESTROYED, replica)
 }
 
-/// The replica of a manifest's or a mark's key.
+/// Parses the replica id from the key of a manifest or a tombstone.
 pub(crate) fn parse_replica(stored: &[u8]) -> Option<u64> {
     let (kind, replica) = stored.split_first()?;
     let known = *kind == MANIFEST || *kind == DESTROYED;

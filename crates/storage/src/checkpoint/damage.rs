@@ -1,7 +1,7 @@
-//! Damaged rows of a checkpoint that is in use: looking for them, remembering them, and reading what is left.
+//! Finds and records corrupt rows in an open checkpoint, and salvages what is left of them.
 //!
-//! Every read notes the row at which it fails, so that whoever finds damage need not report it. A noted row
-//! is only a suspect: it may have been deleted or replaced since.
+//! Every read that fails a check records the row's key, so callers need not report corruption themselves. A
+//! recorded row is only a suspect: it may have been deleted or replaced since.
 
 use std::sync::Arc;
 
@@ -15,31 +15,31 @@ use super::rows::{ReplicaRows, SCAN_PAIRS};
 use crate::Error;
 use crate::keyspace;
 
-/// Damaged rows that a replica remembers. The scrubber finds further ones again.
-const NOTED_ROWS_MAX: usize = 4 * SCAN_PAIRS;
+/// The maximum number of corrupt rows that a replica records. The scrubber will find any others again.
+const DAMAGED_ROWS_MAX: usize = 4 * SCAN_PAIRS;
 
-/// One step through the rows of a checkpoint.
+/// The result of one scrub step over a checkpoint's rows.
 #[derive(Debug, Default)]
 pub struct ScrubbedRows {
-    /// Those that passed their checks. The others were noted.
+    /// The rows that passed their checks. The others were recorded as damaged.
     pub sound: Vec<(Bytes, Bytes)>,
-    /// The last key that was looked at; `None` at the end.
+    /// The last key that was checked, or `None` at the end of the checkpoint.
     pub last_key: Option<Bytes>,
-    /// The size of all that were looked at, bytes.
+    /// The total size of the rows that were checked, in bytes.
     pub bytes: u64,
 }
 
-/// What the store still has of a row, unverified.
+/// The unverified bytes that the store still has of a row.
 #[derive(Clone, Debug, Default)]
 pub struct RowRemains {
-    /// Its pieces, one after the other.
+    /// The row's pieces, concatenated.
     pub bytes: Bytes,
-    /// The disk returned all of them. Otherwise a file is missing or cannot be read, and may come back.
+    /// Whether the disk returned all pieces. If not, a file is missing or unreadable, which may be temporary.
     pub is_complete: bool,
 }
 
 impl ReplicaRows {
-    /// As [`frame::decode`], and notes the row if that fails.
+    /// Like [`frame::decode`], but also records the row as damaged if it fails its check.
     pub(super) fn verify(&self, stored_key: &[u8], framed: &Bytes) -> Result<(u16, Bytes), Error> {
         frame::decode(stored_key, framed).inspect_err(|_| {
             let in_use = self.manifest.read().as_ref().map(|manifest| manifest.generation);
@@ -53,15 +53,16 @@ impl ReplicaRows {
 
     fn note_damaged(&self, key: Bytes) {
         let mut damaged = self.damaged.lock();
-        if damaged.len() < NOTED_ROWS_MAX {
+        if damaged.len() < DAMAGED_ROWS_MAX {
             damaged.insert(key);
         }
     }
 }
 
 impl ReplicaCheckpoint {
-    /// Opens a checkpoint without reading its rows, to replace those that are damaged. Only [`Self::open`]
-    /// tells whether the result can be used. `None`: the newest durable batch is not there.
+    /// Opens a checkpoint without verifying its rows, so that corrupt rows can be replaced. Only a later
+    /// [`Self::open`] tells whether the result is usable. Returns `None` if the store lacks batch
+    /// `batch_min`.
     ///
     /// # Errors
     /// The manifest is damaged; errors of the engine.
@@ -76,30 +77,30 @@ impl ReplicaCheckpoint {
         newest.map(|manifest| Self::unverified(engine, replica, Some(manifest), 0)).transpose()
     }
 
-    /// Notes a row that is wrong in a way that only its reader can tell.
+    /// Records a row as damaged, for corruption that only its reader can detect.
     pub fn note_damaged(&self, key: &[u8]) {
         self.inner.note_damaged(Bytes::copy_from_slice(key));
     }
 
-    /// Forgets that a row was noted.
+    /// Removes a row from the set of damaged rows.
     pub fn forget_damaged(&self, key: &[u8]) {
         self.inner.damaged.lock().remove(key);
     }
 
-    /// Whether rows were noted since [`Self::take_damaged`]. Does not touch the store.
+    /// Whether rows were recorded as damaged since the last [`Self::take_damaged`]. Does not touch the store.
     #[must_use]
     pub fn has_damaged(&self) -> bool {
         !self.inner.damaged.lock().is_empty()
     }
 
-    /// The keys that were noted since the last call. Does not touch the store.
+    /// Takes the keys that were recorded as damaged since the last call. Does not touch the store.
     #[must_use]
     pub fn take_damaged(&self) -> Vec<Bytes> {
         std::mem::take(&mut *self.inner.damaged.lock()).into_iter().collect()
     }
 
-    /// Reads about `bytes_max` of the rows with keys above `after`, and notes the damaged ones. Unless there
-    /// are any, it keeps neither commits nor other readers waiting.
+    /// Verifies about `bytes_max` of the rows with keys above `after`, and records the damaged ones. It
+    /// blocks neither commits nor other readers unless it finds damage.
     ///
     /// # Errors
     /// When the engine cannot even list the rows.
@@ -111,7 +112,8 @@ impl ReplicaCheckpoint {
                 bytes: step.totals.row_bytes,
                 sound: step.rows,
             }),
-            // That may also be half of a commit, which `get` waits for.
+            // This unlocked scan may have seen half of a commit. Recheck with `get`, which waits for the
+            // commit.
             Err(Error::Corrupt { .. }) => self.scrub_one_by_one(generation, after, bytes_max),
             Err(error) => Err(error),
         }
@@ -151,7 +153,7 @@ impl ReplicaCheckpoint {
         Ok(step)
     }
 
-    /// What is left of a row, whatever its checksums say.
+    /// Reads what is left of a row, ignoring its checksums.
     ///
     /// # Errors
     /// When the engine cannot find its pieces.

@@ -1,4 +1,4 @@
-//! What a checkpoint needs of a key-value store.
+//! The [`Engine`] trait: what the checkpoint store needs from a key-value store such as sled or redb.
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -12,10 +12,10 @@ use crate::Error;
 use crate::fail_point::FailPoint;
 use crate::wal::Wal;
 
-/// What an engine knows of a value without reading it from the value log.
+/// The start and length of a value, which an engine knows without reading the value log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ValueHead {
-    /// The whole value, or its first 8 bytes, which the engine has verified then.
+    /// The whole value, or only its first 8 bytes. In the latter case the engine has verified them.
     pub start: Bytes,
     /// The length of the value.
     pub bytes: usize,
@@ -27,18 +27,19 @@ impl From<Bytes> for ValueHead {
     }
 }
 
-/// What a store knows of its own damage.
+/// What a store knows about its own corruption.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoreCondition {
-    /// Why the engine cannot read its own files. No replica can rely on the store then.
+    /// Why the engine cannot read its own files. If this is set, no replica can rely on the store.
     pub damage: Option<String>,
-    /// What [`Engine::renew_tree`] asked for has not ended.
+    /// Whether a rewrite requested by [`Engine::renew_tree`] is still in progress.
     pub is_renewing: bool,
-    /// How often the value log has met a damaged value that it wanted to move. It cannot tell whose it is.
+    /// How often compaction has found a corrupt value in the value log. It cannot tell which replica owns the
+    /// value.
     pub damaged_values: u64,
 }
 
-/// An ordered key-value store. Safe to share; blocking.
+/// An ordered key-value store. It is thread-safe, and its calls block.
 pub trait Engine: Send + Sync + 'static {
     /// Applies the batch atomically: `None` deletes. Durable only after [`Engine::flush`].
     ///
@@ -46,7 +47,8 @@ pub trait Engine: Send + Sync + 'static {
     /// [`Error::DiskFull`] when nothing was applied for lack of space; [`Error::Engine`].
     fn write(&self, batch: Vec<(Vec<u8>, Option<Bytes>)>) -> Result<(), Error>;
 
-    /// As [`Engine::write`]. An engine with a value log saves a copy of each large value.
+    /// Like [`Engine::write`], but takes each value in parts, which saves an engine with a value log from
+    /// copying large values in memory.
     ///
     /// # Errors
     /// As [`Engine::write`].
@@ -66,8 +68,8 @@ pub trait Engine: Send + Sync + 'static {
     /// [`Error::Corrupt`] when the store cannot be read, [`Error::Engine`].
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error>;
 
-    /// Pairs with keys in `start..end`, in order: at most `rows_max` (at least 1), and no further one once
-    /// `bytes_max` of values are reached.
+    /// Returns the pairs with keys in `start..end`, in order. Stops after `rows_max` pairs (at least 1), or
+    /// once the values have reached `bytes_max`.
     ///
     /// # Errors
     /// As [`Engine::get`].
@@ -93,7 +95,8 @@ pub trait Engine: Send + Sync + 'static {
         let _ = (start, end, bytes);
     }
 
-    /// As [`Engine::get`], for a value that is about to be replaced or deleted.
+    /// Like [`Engine::get`], but does not read the value log. Used for a value that is about to be replaced
+    /// or deleted.
     ///
     /// # Errors
     /// As [`Engine::get`].
@@ -101,8 +104,8 @@ pub trait Engine: Send + Sync + 'static {
         Ok(self.get(key)?.map(ValueHead::from))
     }
 
-    /// As [`Engine::scan`], for values that are about to be deleted. Only what is read counts for
-    /// `bytes_max`.
+    /// Like [`Engine::scan`], but does not read the value log. Used for values that are about to be deleted.
+    /// Only the bytes actually read count towards `bytes_max`.
     ///
     /// # Errors
     /// As [`Engine::get`].
@@ -120,26 +123,27 @@ pub trait Engine: Send + Sync + 'static {
     /// Disk space in use, bytes.
     fn disk_bytes(&self) -> u64;
 
-    /// From now on, until the store is closed, large values go to files of about `file_bytes` beside the
-    /// engine's own. Programs that have no value log cannot read the store after that.
+    /// Enables the value log until the store is closed: large values go to separate files of about
+    /// `file_bytes`. Releases without a value log cannot read the store afterwards.
     fn enable_value_log(&self, file_bytes: u64) {
         let _ = file_bytes;
     }
 
-    /// From now on, the value log may keep segments of this log in place of copies of their large bodies.
-    /// Programs that cannot do so open neither the store nor the log after that. Only the first call counts.
+    /// Lets the value log hard-link (*adopt*) segments of `wal` instead of copying their large bodies.
+    /// Releases without this feature can open neither the store nor the WAL afterwards. Only the first call
+    /// has an effect.
     fn adopt_segments_of(&self, wal: &Arc<Wal>) {
         let _ = wal;
     }
 
-    /// What this process did not have to write because of [`Engine::adopt_segments_of`], bytes. Does not
-    /// touch the disk.
+    /// The bytes that [`Engine::adopt_segments_of`] has saved this process from writing. Does not touch the
+    /// disk.
     fn adopted_bytes(&self) -> u64 {
         0
     }
 
-    /// Tells by their keys which rows are seldom written again. From now on these go to the value log even if
-    /// they are small, and [`Engine::rewrite_step`] moves those there that the engine's own files have.
+    /// Sets the predicate that identifies, by key, the rows that are seldom rewritten. Such rows go to the
+    /// value log even if they are small, and [`Engine::rewrite_step`] moves existing ones there.
     fn set_cold_rows(&self, is_cold: fn(&[u8]) -> bool) {
         let _ = is_cold;
     }
@@ -155,14 +159,14 @@ pub trait Engine: Send + Sync + 'static {
         Ok(true)
     }
 
-    /// True when the disk was full and the store has begun to use the space that [`Engine::reserve_space`]
-    /// reserved. Anything that can wait must not be written then.
+    /// True once a full disk has made the store use the space from [`Engine::reserve_space`]. Writes that can
+    /// wait must then be postponed.
     fn is_short_of_space(&self) -> bool {
         false
     }
 
-    /// Does the next part, a few milliseconds, of rewriting a store that has grown far beyond its
-    /// `live_bytes`. Returns whether there is more to do.
+    /// Does a few milliseconds of compaction on a store that has grown far beyond its `live_bytes`. Returns
+    /// whether there is more to do.
     ///
     /// # Errors
     /// As [`Engine::write`].
@@ -176,21 +180,24 @@ pub trait Engine: Send + Sync + 'static {
         StoreCondition::default()
     }
 
-    /// Has the next reads of the value log come from the disk, not from the page cache.
+    /// Drops the value log from the page cache, so that the next reads come from the disk.
     fn drop_cache(&self) {}
 
-    /// Has [`Engine::rewrite_step`] copy the engine's own files into new ones, if there is space. Engines
-    /// cannot check their files while they run, and their caches hide damage. A copy takes each row from the
-    /// cache or from a verified read, so afterwards any damage is gone or known. Returns their size, bytes.
+    /// Makes [`Engine::rewrite_step`] copy the engine's own files into new ones, if there is space. Returns
+    /// their size in bytes.
+    ///
+    /// This is how these files are scrubbed: engines cannot verify them while running, and their caches hide
+    /// corruption. The copy takes each row from the cache or from a verified read, so afterwards any
+    /// corruption is either gone or known.
     fn renew_tree(&self) -> u64 {
         0
     }
 
-    /// Renames all files of the store, and goes on with an empty one. Returns where the engine's are now.
-    /// Nobody may write a checkpoint that builds on the old store afterwards.
+    /// Quarantines the store by renaming its files, and continues with an empty store. Returns the new path
+    /// of the engine's files. No later checkpoint may build on the old store.
     ///
     /// # Errors
-    /// When no new store can be made. The old one stays in use then.
+    /// When the new store cannot be created. The old one then stays in use.
     fn set_aside(&self) -> Result<PathBuf, Error> {
         Err(Error::Engine { operation: "set the store aside", why: "it has no files".to_owned() })
     }
@@ -205,8 +212,8 @@ pub trait Engine: Send + Sync + 'static {
     }
 }
 
-/// Translates an engine's error about its file. Invalid data and a file that ends early are damage; anything
-/// else is an error of the operating system.
+/// Translates an engine's I/O error. Invalid data and a truncated file are corruption; anything else is an
+/// error of the operating system.
 pub(super) fn file_error(operation: &'static str, path: &Path, error: io::Error) -> Error {
     match error.kind() {
         ErrorKind::InvalidData | ErrorKind::UnexpectedEof => {

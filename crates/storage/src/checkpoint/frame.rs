@@ -1,4 +1,5 @@
-//! How a stored value is framed: version, crc over key and value, number of pieces, payload.
+//! The framing of each value in the checkpoint store: a version, a CRC over key and value, the number of
+//! pieces, and the payload.
 //!
 //! ```text
 //! version:u8  crc32c:u32le (of key, then all that follows)  pieces:u16le  payload
@@ -13,13 +14,14 @@ use crate::format::Fields;
 
 use super::engine::ValueHead;
 
-/// Version that is written. Others are rejected.
+/// The format version. Frames with any other version are rejected.
 const VERSION: u8 = 1;
-/// Largest payload of one piece, bytes. A page of messages with its head fits into one. A leaf of sled holds
-/// up to 16 items, and takes in those of a neighbour with fewer than 4. A leaf of a quarter segment would
-/// become a blob file (see the sled engine).
+/// The maximum payload of one piece, in bytes. A page of messages with its header fits into one piece.
+///
+/// The limit comes from sled: a leaf holds up to 16 items, plus those of a merged neighbour with fewer than
+/// four. A leaf that reached a quarter of a segment would become a blob file, which sled never syncs.
 pub(super) const PIECE_BYTES_MAX: usize = 36 * 1024;
-/// Bytes before the payload.
+/// The size of the frame header, in bytes.
 pub(super) const HEAD_BYTES: usize = 1 + 4 + 2;
 
 pub(super) fn crc(key: &[u8], pieces: u16, payload: &[u8]) -> u32 {
@@ -33,7 +35,7 @@ pub(super) fn encode(key: &[u8], pieces: u16, payload: &[u8]) -> Bytes {
     [&head(key, pieces, &[payload]), payload].concat().into()
 }
 
-/// What goes before the payload that consists of `parts`.
+/// The frame header for a payload that consists of `parts`.
 pub(super) fn head(key: &[u8], pieces: u16, parts: &[&[u8]]) -> [u8; HEAD_BYTES] {
     let mut parts = parts.iter().copied().filter(|part| !part.is_empty());
     let first = crc(key, pieces, parts.next().unwrap_or_default());
@@ -45,7 +47,7 @@ pub(super) fn head(key: &[u8], pieces: u16, parts: &[&[u8]]) -> [u8; HEAD_BYTES]
     head
 }
 
-/// Number of pieces and payload of a framed value.
+/// Verifies a framed value, and returns its row's number of pieces and its payload.
 pub(super) fn decode(key: &[u8], framed: &Bytes) -> Result<(u16, Bytes), Error> {
     let corrupt =
         |why: &str| Error::Corrupt { what: format!("checkpoint row {}", hex(key)), why: why.to_owned() };
@@ -62,12 +64,13 @@ pub(super) fn decode(key: &[u8], framed: &Bytes) -> Result<(u16, Bytes), Error> 
     Ok((pieces, payload))
 }
 
-/// What follows the head of a framed value, unverified; `None` if it is shorter than a head.
+/// The payload of a framed value, without verification. Returns `None` if the value is shorter than a header.
 pub(super) fn unverified_payload(framed: &Bytes) -> Option<Bytes> {
     (framed.len() >= HEAD_BYTES).then(|| framed.slice(HEAD_BYTES..))
 }
 
-/// Number of pieces of a framed value, which is verified if all of it is there.
+/// Reads the number of pieces from a frame header. The checksum is verified only if `head` holds the whole
+/// value.
 pub(super) fn decode_head(key: &[u8], head: &ValueHead) -> Result<u16, Error> {
     match head.start.get(..HEAD_BYTES) {
         Some(&[VERSION, .., low, high]) if head.start.len() < head.bytes => {
@@ -77,8 +80,8 @@ pub(super) fn decode_head(key: &[u8], head: &ValueHead) -> Result<u16, Error> {
     }
 }
 
-/// The checksum that a value with a decoded head would have under an empty key; `None` if it is too long for
-/// a piece. A crc is linear, so the part of the key can be taken out without reading the payload.
+/// The checksum that this value would have under an empty key, or `None` if it is too long for a piece. A CRC
+/// is linear, so the key's contribution can be removed without reading the payload.
 pub(super) fn crc_without_key(key: &[u8], head: &ValueHead) -> Option<u32> {
     /// Bytes of the head that the checksum covers: the number of pieces.
     const COVERED_BYTES: usize = 2;
@@ -88,8 +91,8 @@ pub(super) fn crc_without_key(key: &[u8], head: &ValueHead) -> Option<u32> {
     Some(stored ^ !crc32c::crc32c_append(!crc32c::crc32c(key), zeros))
 }
 
-/// What a stored pair of `bytes` that begins with `framed` adds to the digest of its generation. It trusts
-/// the checksum, so the pair must have just been encoded or decoded.
+/// A stored pair's contribution to the manifest's row digest. `framed` is the start of the value, and `bytes`
+/// its length. The stored checksum is trusted, so the pair must have just been encoded or verified.
 pub(super) fn fingerprint(framed: &[u8], bytes: usize) -> u64 {
     let mut crc = [0; 4];
     crc.copy_from_slice(&framed[1..5]);
@@ -101,12 +104,12 @@ pub(super) fn fingerprint(framed: &[u8], bytes: usize) -> u64 {
     mixed ^ (mixed >> 31)
 }
 
-/// How many pieces a row of `bytes` has.
+/// The number of pieces for a row of `bytes`, or `None` if the row is too large.
 pub(super) fn piece_count(bytes: usize) -> Option<u16> {
     u16::try_from(bytes.div_ceil(PIECE_BYTES_MAX).max(1)).ok()
 }
 
-/// A key as text for messages, shortened.
+/// Formats the start of a key as hex, for error messages.
 pub(super) fn hex(key: &[u8]) -> String {
     /// Number of bytes shown.
     const SHOWN_BYTES_MAX: usize = 48;

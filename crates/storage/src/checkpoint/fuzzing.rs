@@ -1,4 +1,4 @@
-//! See [`crate::fuzzing`].
+//! Fuzz checks for the checkpoint store's decoders. [`crate::fuzzing`] describes their contract.
 
 use bytes::Bytes;
 

@@ -1,9 +1,13 @@
-//! Deletes stored rows that are no longer needed, in slices.
+//! Deletes obsolete checkpoint rows in the background, in bounded steps.
 //!
-//! After a restart, the rows of generations other than the manifest's are found by a scan, and those of
-//! destroyed replicas by a mark. Ranges that a state machine reports are kept in memory only; the machine
-//! reports them again when it is loaded. Invariant: a row that is written after its range was reported is not
-//! garbage.
+//! A *generation* is one complete set of a replica's rows, and only the manifest's generation is in use.
+//! There are three kinds of garbage, and each is found again after a restart:
+//! - Rows of other generations are found by a scan.
+//! - Rows of destroyed replicas are found by a tombstone.
+//! - Key ranges that the state machine has reported as obsolete are tracked only in memory. The state machine
+//!   reports them again when it is loaded.
+//!
+//! Invariant: a row that is written after its range was reported is not garbage.
 
 use std::collections::VecDeque;
 
@@ -35,27 +39,28 @@ impl KeyRange {
     }
 }
 
-/// Rows that wait to be deleted, and the next free generation.
+/// A replica's rows that are waiting to be deleted, and its next unused generation.
 #[derive(Default)]
 pub(super) struct Garbage {
     /// No stored row has this generation or a higher one.
     pub(super) next_generation: u32,
     /// Ranges of other generations, which no manifest counts.
     uncounted: VecDeque<KeyRange>,
-    /// The store holds a mark that the replica was destroyed.
+    /// Whether the store holds a tombstone for this replica.
     has_destroyed_mark: bool,
-    /// Ranges of a rejected checkpoint. They stay until another one is in use.
+    /// Ranges of a checkpoint that failed verification. They are kept until another checkpoint is in use.
     rejected: Vec<KeyRange>,
     /// Ranges of the generation in use. Its manifest still counts their rows.
     counted: VecDeque<KeyRange>,
-    /// The generation of a rejected checkpoint, while it stays.
+    /// The generation of the checkpoint that failed verification, while its rows are kept.
     pub(super) rejected_generation: Option<u32>,
-    /// Generations, rising, that earlier processes began to receive. Nothing of them was deleted since.
+    /// The generations of snapshots that earlier processes began to receive, in ascending order. None of
+    /// their rows has been deleted yet, so the transfer can resume.
     unfinished: Vec<u32>,
 }
 
 impl Garbage {
-    /// Finds what earlier processes have left of the replica beside the generation `current`.
+    /// Finds the replica's leftover generations, which are all except `current`.
     pub(super) fn find(engine: &dyn Engine, replica: u64, current: Option<u32>) -> Result<Self, Error> {
         let after_current = current.map_or(Ok(0), |current| generation_after(replica, current))?;
         let mark = engine.get(&keyspace::destroyed_mark(replica))?;
@@ -64,9 +69,10 @@ impl Garbage {
         let unused_from = after_current.max(after_mark);
         let mut garbage =
             Self { next_generation: unused_from, has_destroyed_mark: is_marked, ..Self::default() };
-        // Jumps from generation to generation. Any other than the current one is from an unfinished install,
-        // or was replaced by a finished one.
-        let (mut from, end) = (keyspace::generation_start(replica, 0), keyspace::replica_end(replica));
+        // Skip from one generation to the next. Any but the current one is from an unfinished snapshot
+        // install, or was replaced by a finished one.
+        let mut from = keyspace::generation_start(replica, 0);
+        let end = keyspace::replica_end(replica);
         while let Some((stored_key, _)) = engine.scan_heads(&from, &end, 1, 1)?.into_iter().next() {
             let (generation, key, _) = keyspace::parse_row(replica, &stored_key)
                 .ok_or_else(|| damaged_row(&stored_key, "it is not the key of a row"))?;
@@ -82,7 +88,7 @@ impl Garbage {
         Ok(garbage)
     }
 
-    /// Takes the next generation, which no stored row has.
+    /// Allocates a generation that no stored row has.
     pub(super) fn take_generation(&mut self, replica: u64) -> Result<u32, Error> {
         let generation = self.next_generation;
         self.next_generation = generation_after(replica, generation)?;
@@ -94,7 +100,8 @@ impl Garbage {
         self.uncounted.push_back(KeyRange::of_generation(replica, generation));
     }
 
-    /// Takes the newest generation that an earlier process began to receive out of the garbage.
+    /// Removes the newest partly received snapshot from the garbage and returns its generation, so that the
+    /// transfer can resume.
     pub(super) fn take_unfinished(&mut self, replica: u64) -> Option<u32> {
         let generation = std::mem::take(&mut self.unfinished).pop()?;
         let taken = KeyRange::of_generation(replica, generation);
@@ -103,7 +110,7 @@ impl Garbage {
         Some(generation)
     }
 
-    /// The replica is destroyed: all its rows are garbage.
+    /// Marks all rows as garbage, because the replica has been destroyed.
     pub(super) fn add_all_generations(&mut self, replica: u64) {
         self.uncounted.clear();
         self.rejected.clear();
@@ -117,7 +124,8 @@ impl Garbage {
         });
     }
 
-    /// Keeps the ranges found so far until [`Garbage::release_rejected`]. `manifest` is the stored one.
+    /// Protects the ranges found so far until [`Garbage::release_rejected`]. `manifest` is the stored
+    /// manifest of the rejected checkpoint.
     pub(super) fn keep_rejected(&mut self, manifest: Option<Result<Manifest, Error>>) {
         let rejected = match manifest {
             Some(Ok(manifest)) => Some(manifest.generation),
@@ -129,7 +137,7 @@ impl Garbage {
         self.rejected.extend(self.uncounted.drain(..));
     }
 
-    /// A new checkpoint is in use, so the rows of the rejected one may go.
+    /// Allows the rejected checkpoint's rows to be deleted, once a new checkpoint is in use.
     pub(super) fn release_rejected(&mut self) {
         self.rejected_generation = None;
         self.uncounted.extend(self.rejected.drain(..));
@@ -191,7 +199,7 @@ impl ReplicaRows {
         }
     }
 
-    /// Removes the mark of a destroyed replica whose rows are gone.
+    /// Removes a destroyed replica's tombstone once its rows are gone.
     fn remove_destroyed_mark(&self) -> Result<(), Error> {
         let is_finished = {
             let garbage = self.garbage.lock();
@@ -204,8 +212,8 @@ impl ReplicaRows {
         Ok(())
     }
 
-    /// Deletes about `pairs_max` stored pairs that the manifest counts, and subtracts them from it. Returns
-    /// how many. The caller holds the writer lock.
+    /// Deletes about `pairs_max` stored pairs of the generation in use, and subtracts them from the manifest.
+    /// Returns the number deleted. The caller holds the writer lock.
     pub(super) fn collect_counted(&self, pairs_max: usize) -> Result<usize, Error> {
         loop {
             let Some(range) = self.garbage.lock().counted.front().cloned() else { return Ok(0) };
@@ -214,18 +222,20 @@ impl ReplicaRows {
                 self.garbage.lock().counted.pop_front();
                 continue;
             };
-            // All pieces of a row are deleted in one batch: a row that lacks some would be damaged.
+            // Extend the batch to the end of its last row, because a row with missing pieces would be
+            // corrupt.
             let not_a_row = || damaged_row(last, "it is not the key of a row");
             let (generation, key, _) = keyspace::parse_row(self.replica, last).ok_or_else(not_a_row)?;
-            let behind = keyspace::row_end(self.replica, generation, &key);
+            let row_end = keyspace::row_end(self.replica, generation, &key);
             let from = [&last[..], &[0]].concat();
-            found.extend(self.engine.scan_heads(&from, &behind, usize::from(u16::MAX), usize::MAX)?);
+            found.extend(self.engine.scan_heads(&from, &row_end, usize::from(u16::MAX), usize::MAX)?);
             let mut manifest = self.next_manifest()?;
             let mut batch: Batch = Vec::with_capacity(found.len() + 1);
             for (stored_key, head) in found {
-                // Verified first: subtracting a damaged pair would falsify the manifest.
+                // Verify first: subtracting a corrupt pair would falsify the manifest.
                 frame::decode_head(&stored_key, &head)?;
                 manifest.subtract(&stored_key, &head);
+                // Count each row once, at its piece 0.
                 if stored_key.ends_with(&[0, 0]) {
                     manifest.row_count = manifest.row_count.wrapping_sub(1);
                     keyspace::row_key(&stored_key)
@@ -236,8 +246,8 @@ impl ReplicaRows {
             }
             let deleted = batch.len();
             batch.push((keyspace::manifest(self.replica), Some(manifest.encode(self.replica))));
-            // Not synced: the next commit does that. If a crash comes first, the machine reports the range
-            // again.
+            // The next commit syncs this write. After a crash before that, the state machine reports the
+            // range again.
             let no_reads = self.pinned.lock();
             self.write(batch)?;
             drop(no_reads);
@@ -263,7 +273,7 @@ fn delete_range(engine: &dyn Engine, range: &KeyRange, pairs_max: usize) -> Resu
     Ok(found.len())
 }
 
-/// The mark of a destroyed replica: rows of generations below `below` are garbage.
+/// The tombstone of a destroyed replica, which declares the rows of all generations below `below` garbage.
 pub(super) fn destroyed_mark(replica: u64, below: u32) -> (Vec<u8>, Option<Bytes>) {
     let key = keyspace::destroyed_mark(replica);
     let mark = frame::encode(&key, 1, &below.to_le_bytes());
@@ -282,7 +292,7 @@ fn parse_destroyed_mark(replica: u64, mark: &Bytes) -> Result<u32, Error> {
 /// destroyed. Returns how many; 0 means that none are left.
 ///
 /// # Errors
-/// Errors of the engine; [`Error::Corrupt`] when a mark cannot be read, and its rows stay.
+/// Errors of the engine; [`Error::Corrupt`] when a tombstone cannot be read, in which case its rows stay.
 pub fn collect_destroyed(engine: &dyn Engine, pairs_max: usize) -> Result<usize, Error> {
     let (start, end) = keyspace::DESTROYED_MARKS;
     while let Some((key, mark)) = engine.scan(start, end, 1, usize::MAX)?.into_iter().next() {

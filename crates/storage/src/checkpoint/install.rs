@@ -1,8 +1,10 @@
-//! Receives a checkpoint from another replica. Its rows get a generation of their own, and the manifest,
-//! written last, puts that generation into use.
+//! Installs a snapshot received from another replica. Its rows are written to a new *generation* (key
+//! prefix), and the manifest, written last, switches the replica to that generation atomically.
 //!
-//! A copy that broke off goes on in the same generation: its rows are compared with the sender's, in key
-//! order. Invariant: up to the last key that was compared, the manifest counts exactly the stored rows.
+//! An interrupted transfer resumes in the same generation: the stored rows are compared with the sender's
+//! checksums (*marks*) in key order, and only the missing rows are sent.
+//!
+//! Invariant: up to the last key that was compared, the manifest counts exactly the stored rows.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,9 +22,11 @@ use super::rows::{Batch, ReplicaRows};
 /// A checkpoint that is being received. If it is dropped unfinished, its rows become garbage.
 pub struct CheckpointInstall {
     inner: Arc<ReplicaRows>,
-    /// Counts rows as they come; becomes the replica's manifest at the end.
+    /// The totals of the rows received so far. Becomes the replica's manifest at the end.
     manifest: Manifest,
+    /// The last key that has been compared with the sender's marks.
     compared_through: Option<Bytes>,
+    /// Whether the install has finished, so that these rows are the replica's checkpoint.
     in_use: bool,
 }
 
@@ -38,18 +42,22 @@ impl CheckpointInstall {
         &self.manifest
     }
 
-    /// Begins again with the first key, for another state. The rows stay until they are compared.
+    /// Restarts the comparison at the first key, for a different snapshot. Stored rows are kept until they
+    /// are compared.
     pub fn rewind(&mut self) {
         self.manifest = Manifest { generation: self.manifest.generation, ..Manifest::default() };
         self.compared_through = None;
     }
 
-    /// Takes the sender's next marks, which must be in key order; none at the end. Keeps the stored rows that
-    /// match, and deletes the others up to there. Returns the positions of the marks whose rows are missing.
-    /// With `reuses_own`, it takes those from the replica's own checkpoint where that has them undamaged.
+    /// Compares the stored rows with the sender's next marks, which must be in key order. An empty slice
+    /// means the end of the snapshot. Keeps the rows that match, and deletes the others up to the last mark.
+    /// Returns the positions of the marks whose rows the sender must still send.
+    ///
+    /// With `reuses_own`, a missing row is copied from the replica's own checkpoint if that has an intact
+    /// copy.
     ///
     /// # Errors
-    /// As [`Self::put`]. Continue with [`Self::rewind`] then.
+    /// The errors of [`Self::put`]. Call [`Self::rewind`] before continuing.
     pub fn compare(&mut self, marks: &[RowMark], reuses_own: bool) -> Result<Vec<usize>, Error> {
         let mut is_stored = vec![false; marks.len()];
         let until = marks.last().map(|mark| &mark.key);
@@ -65,7 +73,8 @@ impl CheckpointInstall {
             }
         }
         self.compared_through = until.cloned().or(after);
-        let (mut own_rows, mut missing) = (Vec::new(), Vec::new());
+        let mut own_rows = Vec::new();
+        let mut missing = Vec::new();
         for (at, mark) in marks.iter().enumerate().filter(|(at, _)| !is_stored[*at]) {
             match reuses_own.then(|| self.own_value(mark)).flatten() {
                 Some(value) => own_rows.push((mark.key.clone(), value)),
@@ -78,6 +87,7 @@ impl CheckpointInstall {
         Ok(missing)
     }
 
+    /// Counts the rows that match a mark, flags them in `is_stored`, and deletes the others.
     fn keep_matching(
         &mut self,
         rows: Vec<RowHeads>,
@@ -98,7 +108,8 @@ impl CheckpointInstall {
         if obsolete.is_empty() { Ok(()) } else { self.inner.engine.write(obsolete) }
     }
 
-    /// Commits may change the row meanwhile: whatever is read counts only if it has the mark.
+    /// Reads a row from the replica's own checkpoint. A commit may change the row concurrently, so the value
+    /// is used only if it matches `mark`.
     fn own_value(&self, mark: &RowMark) -> Option<Bytes> {
         let in_use = self.inner.manifest.read().as_ref().map(|manifest| manifest.generation);
         let generation = in_use.or_else(|| self.inner.garbage.lock().rejected_generation)?;
@@ -106,7 +117,7 @@ impl CheckpointInstall {
         (RowMark::of(mark.key.clone(), &value) == *mark).then_some(value)
     }
 
-    /// Adds rows. Of two rows with one key, the later one counts. Durable only after
+    /// Adds rows. If a key occurs twice, the last value wins. Durable only after
     /// [`CheckpointInstall::finish`].
     ///
     /// # Errors
@@ -127,7 +138,7 @@ impl CheckpointInstall {
         Ok(())
     }
 
-    /// Rows received so far with keys above `after`, as [`super::ReplicaCheckpoint::rows`].
+    /// Reads the rows received so far with keys above `after`, like [`super::ReplicaCheckpoint::rows`].
     ///
     /// # Errors
     /// [`Error::Corrupt`] when a row fails its check.
@@ -135,8 +146,8 @@ impl CheckpointInstall {
         Ok(self.inner.rows(self.manifest.generation, after, bytes_max)?.rows)
     }
 
-    /// Puts the received rows into use if there are `row_count` of them. Durable on return. The previous rows
-    /// become garbage, and each [`super::RowStream`] that reads them ends.
+    /// Makes the received rows the replica's checkpoint, provided that there are `row_count` of them. Durable
+    /// on return. The previous rows become garbage, and any [`super::RowStream`] that is reading them fails.
     ///
     /// # Errors
     /// [`Error::Corrupt`] when rows are missing: nothing has changed.
@@ -144,17 +155,19 @@ impl CheckpointInstall {
         self.try_finish(fields, row_count)
     }
 
-    /// As [`Self::finish`]. It may be called again only after [`Error::DiskFull`], which changes no row.
+    /// Like [`Self::finish`], but does not consume the install. It may be retried only after
+    /// [`Error::DiskFull`], which changes no row.
     ///
     /// # Errors
     /// As [`Self::finish`].
     pub fn try_finish(&mut self, fields: ManifestFields, row_count: u64) -> Result<Manifest, Error> {
         assert!(!self.in_use, "the rows are in use already");
-        let (inner, mut manifest) = (Arc::clone(&self.inner), self.manifest.clone());
+        let inner = Arc::clone(&self.inner);
+        let mut manifest = self.manifest.clone();
         if manifest.row_count != row_count {
             return Err(Error::Corrupt {
                 what: format!("received checkpoint of replica {}", inner.replica),
-                why: format!("{} rows came, {row_count} were sent", manifest.row_count),
+                why: format!("{} rows were received, but {row_count} were sent", manifest.row_count),
             });
         }
         let _writer = inner.writer.lock();

@@ -1,4 +1,5 @@
-//! Tells the store which bytes of a row the log has already.
+//! Tells the checkpoint store that a row's body is already in the WAL, so that the value log can point to
+//! those bytes instead of writing them again (docs/adr/0091).
 
 use bytes::Bytes;
 
@@ -6,7 +7,8 @@ use super::split_row::SplitRow;
 use super::split_value::SplitValue;
 use crate::wal::{LogPosition, LoggedEntry};
 
-/// A part of an entry that is expected to be the body of a row. The store checks that it is the same memory.
+/// The slice of a log entry that is expected to be a row's body. The store checks that both are the same
+/// memory.
 #[derive(Clone, Debug)]
 pub struct LoggedBody {
     entry: LoggedEntry,
@@ -14,7 +16,7 @@ pub struct LoggedBody {
     bytes: Bytes,
 }
 
-/// Says that the body of a stored value equals that of an entry from `offset` on.
+/// Where the WAL has a stored value's body: at `offset` in the body of `entry`.
 #[derive(Clone, Debug)]
 pub(super) struct ValueOrigin {
     pub(super) entry: LoggedEntry,
@@ -22,8 +24,8 @@ pub(super) struct ValueOrigin {
 }
 
 impl LoggedBody {
-    /// `entry_body` is what the log of `group` was given at `position`. `None`: `part` is no slice of that
-    /// very memory.
+    /// Locates `part` within `entry_body`, which is the entry that `group` appended at `position`. Returns
+    /// `None` unless `part` is a slice of that same memory.
     #[must_use]
     pub fn within(group: u64, position: LogPosition, entry_body: &Bytes, part: &[u8]) -> Option<Self> {
         let offset = part.as_ptr().addr().checked_sub(entry_body.as_ptr().addr())?;
@@ -32,8 +34,8 @@ impl LoggedBody {
         Some(Self { entry, offset, bytes: entry_body.slice(offset..end) })
     }
 
-    /// Notes in each piece of `row` what it has of this body.
-    pub(super) fn mark<'a>(&self, row: &SplitRow, pieces: impl Iterator<Item = &'a mut SplitValue>) {
+    /// Sets the origin of each piece of `row` that contains a part of this body.
+    pub(super) fn set_origins<'a>(&self, row: &SplitRow, pieces: impl Iterator<Item = &'a mut SplitValue>) {
         // Both are alive and immutable, so the same address and length prove the same bytes.
         if row.body().as_ptr_range() != self.bytes.as_ptr_range() {
             return;

@@ -1,5 +1,6 @@
-//! The manifest of a replica's checkpoint: which state it is, and the totals of its rows. Every batch writes
-//! it atomically with its rows.
+//! The manifest of a replica's checkpoint: which applied state it holds, and the count, size and digest of
+//! its rows. Every batch writes the manifest atomically with its rows, so that a restart can detect lost or
+//! stale rows.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 
@@ -10,7 +11,7 @@ use crate::keyspace;
 use super::engine::ValueHead;
 use super::frame;
 
-/// What the owner of the state machine records about it.
+/// The part of the manifest that the caller supplies: which state of the state machine the checkpoint holds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ManifestFields {
     /// Raft term of the last applied entry.
@@ -19,32 +20,32 @@ pub struct ManifestFields {
     pub index: u64,
     /// The membership in force at that entry, encoded; opaque to this crate.
     pub membership: Bytes,
-    /// Machine time, ms since the Unix epoch.
+    /// The state machine's replicated clock, in ms since the Unix epoch.
     pub machine_time_ms: u64,
     /// Digest of the machine's logical state.
     pub digest: u64,
 }
 
-/// The newest durable checkpoint of a replica.
+/// Describes the newest durable checkpoint of a replica.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Manifest {
-    /// As passed in with the batch.
+    /// The fields that the caller passed with the batch.
     pub fields: ManifestFields,
-    /// Rises by one with each batch, over all generations.
+    /// The batch number. It increases by one with each batch, across generations.
     pub batch: u64,
-    /// The generation whose rows belong to this checkpoint.
+    /// The generation (key prefix) whose rows belong to this checkpoint.
     pub generation: u32,
-    /// Number of these rows.
+    /// The number of rows in the checkpoint.
     pub row_count: u64,
-    /// Size of their stored pairs, bytes, without the engine's overhead.
+    /// The total size of the stored keys and values, in bytes, without the engine's overhead.
     pub row_bytes: u64,
-    /// Sum of the fingerprints of all stored pairs. It reveals a row that has fallen back to an older
+    /// The sum of the fingerprints of all stored pairs. It reveals a row that has reverted to an older
     /// version.
     pub row_digest: u64,
 }
 
 impl Manifest {
-    /// The stored form, framed for its key.
+    /// Encodes and frames the manifest for storage.
     pub(super) fn encode(&self, replica: u64) -> Bytes {
         let fields = &self.fields;
         let mut bytes = BytesMut::new();
@@ -61,7 +62,7 @@ impl Manifest {
         frame::encode(&keyspace::manifest(replica), 1, &bytes)
     }
 
-    /// Reads the stored form.
+    /// Verifies and decodes a stored manifest.
     pub(super) fn decode(replica: u64, stored: &Bytes) -> Result<Self, Error> {
         let (_, payload) = frame::decode(&keyspace::manifest(replica), stored)?;
         let mut rest = Fields::new(&payload);
@@ -96,13 +97,13 @@ impl Manifest {
         self.add_by_start(key, framed, framed.len());
     }
 
-    /// As [`Self::add`], for a value of `bytes` that begins with `start`.
+    /// Like [`Self::add`], but needs only the `start` of the value and its length, `bytes`.
     pub(super) fn add_by_start(&mut self, key: &[u8], start: &[u8], bytes: usize) {
         self.row_bytes = self.row_bytes.wrapping_add((key.len() + bytes) as u64);
         self.row_digest = self.row_digest.wrapping_add(frame::fingerprint(start, bytes));
     }
 
-    /// As [`Self::add`], for a pair that is stored already.
+    /// Like [`Self::add`], for a pair that is already stored.
     pub(super) fn add_head(&mut self, key: &[u8], head: &ValueHead) {
         self.add_by_start(key, &head.start, head.bytes);
     }

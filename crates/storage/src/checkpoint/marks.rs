@@ -1,7 +1,9 @@
-//! Marks: what two replicas compare to find out whether they have the same row.
+//! Row marks: the key, length and checksum of a row. During a snapshot transfer, two replicas compare marks
+//! to find the rows that need not be sent.
 //!
-//! A mark comes from the heads of a row's pieces, so the value log is not read for it. Invariant: it depends
-//! on the value alone, not on the replica or generation that stores it.
+//! A mark is computed from the frame headers of a row's pieces, without reading the value log.
+//!
+//! Invariant: a mark does not depend on the replica or generation that stores the row.
 
 use bytes::Bytes;
 
@@ -12,7 +14,7 @@ use super::engine::ValueHead;
 use super::frame::{self, PIECE_BYTES_MAX};
 use super::rows::{ReplicaRows, SCAN_BYTES, SCAN_PAIRS, damaged_row};
 
-/// A row without its value. Equal marks make equal values likely, not certain.
+/// A row's key, length and checksum. Rows with equal marks are very likely, but not certain, to be equal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RowMark {
     /// The key of the row.
@@ -23,7 +25,7 @@ pub struct RowMark {
     pub checksum: u32,
 }
 
-/// The stored pairs of one row, without their values.
+/// The stored pairs of one row, with only the headers of their values.
 pub(super) struct RowHeads {
     pub(super) key: Bytes,
     pub(super) pairs: Vec<(Vec<u8>, ValueHead)>,
@@ -60,7 +62,7 @@ impl RowMark {
 }
 
 impl RowHeads {
-    /// Fails if a head is damaged or a piece is missing.
+    /// Computes the row's mark. Fails if a header is corrupt or a piece is missing.
     pub(super) fn mark(&self) -> Result<RowMark, Error> {
         let mut mark = RowMark::empty(self.key.clone());
         for (stored_key, head) in &self.pairs {
@@ -76,8 +78,8 @@ impl RowHeads {
 }
 
 impl ReplicaRows {
-    /// The next rows of a generation with keys above `after`; at least one if there is any. The caller keeps
-    /// others from writing.
+    /// The headers of the next rows of a generation with keys above `after`; at least one row if any is left.
+    /// The caller must exclude concurrent writes.
     pub(super) fn row_heads(&self, generation: u32, after: Option<&[u8]>) -> Result<Vec<RowHeads>, Error> {
         let start = match after {
             Some(key) => keyspace::row_end(self.replica, generation, key),
@@ -100,7 +102,7 @@ impl ReplicaRows {
         Ok(rows)
     }
 
-    /// The pairs of one row; none if it does not exist.
+    /// The headers of one row's pieces. There are none if the row does not exist.
     pub(super) fn heads_of(&self, generation: u32, key: Bytes) -> Result<RowHeads, Error> {
         let start = keyspace::row_start(self.replica, generation, &key);
         let end = keyspace::row_end(self.replica, generation, &key);

@@ -1,11 +1,18 @@
-//! Checkpoints: the state of each replica's state machine, some seconds old at most, as rows of a key-value
-//! engine.
+//! The checkpoint store: a copy of each replica's state machine, at most a few seconds old, kept as rows in a
+//! key-value engine. A restart loads the checkpoint and replays only the log entries after it.
 //!
 //! The engine is not trusted. Each row carries a checksum over its key and value. Each batch carries a
-//! manifest with the number of rows, their digest and the digest of the state machine. The log keeps the
-//! newest batch number. If any check fails, the checkpoint of that replica is rejected
-//! ([`crate::Error::Corrupt`]). A row that fails later is noted for whoever repairs it. Nothing is
-//! deleted because it does not parse.
+//! *manifest* with the number of rows, their digest and the state machine's digest. The WAL keeps the newest
+//! batch number, which reveals a store that has rolled back. If any check fails on opening, that replica's
+//! checkpoint is rejected ([`crate::Error::Corrupt`]). A row that fails later is recorded for the repair
+//! task. Data that cannot be parsed is never deleted.
+//!
+//! Terms used in this module:
+//! - A *row* is a key and value of the state machine. It is stored as one or more *pieces*, each of which is
+//!   one key-value *pair* of the engine.
+//! - A *generation* is a key prefix for one complete set of a replica's rows. A received snapshot gets a new
+//!   generation, and the manifest says which one is in use.
+//! - The *tree* is sled or redb. Large values are kept outside it, in the *value log*.
 
 mod damage;
 mod engine;

@@ -1,8 +1,11 @@
-//! Keeps the state that a stream reads while newer checkpoints are written.
+//! Copy-on-write for snapshot streams: preserves (*pins*) the checkpoint that a stream is reading while newer
+//! checkpoints are written.
 //!
-//! The engines keep no old versions of rows. So before a commit changes rows that a stream has not read yet,
-//! it saves their old values: in memory up to a limit, and beyond it in scratch rows. Each row is saved at
-//! most once. Invariant: a commit never fails for a stream's sake; if a row cannot be saved, the stream ends.
+//! The engines keep no old versions of rows. So before a commit changes a row that a stream has not read yet,
+//! it saves the old value: in memory up to a limit, and beyond that in scratch rows on disk. Each row is
+//! saved at most once for each stream.
+//!
+//! Invariant: a stream never makes a commit fail. If a row cannot be saved, the stream fails instead.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -17,28 +20,29 @@ use super::rows::{ReplicaRows, SCAN_BYTES, SCAN_PAIRS};
 use super::scratch::ScratchRows;
 use super::split_row::SplitRow;
 
-/// Streams of one replica at a time: a copy for each other replica, and some backups.
+/// The maximum number of concurrent streams of one replica: enough for a snapshot to each peer, and some
+/// backups.
 pub const STREAMS_MAX: usize = 8;
-/// Memory of a saved row beyond its key and value, bytes.
+/// The memory overhead of a saved row, in addition to its key and value, in bytes.
 const SAVED_ROW_BYTES: usize = 128;
 
-/// The states that are being read, by the numbers of their streams.
+/// The pinned checkpoints of a replica, by stream number.
 #[derive(Default)]
 pub(super) struct Pins {
     by_stream: BTreeMap<u64, Pin>,
     next_stream: u64,
 }
 
-/// One state that is being read.
+/// The checkpoint that one stream is reading: the current rows, overlaid with the saved old values.
 pub(super) struct Pin {
     generation: u32,
-    /// The stream needs no row up to this key any more.
+    /// The stream has consumed all rows up to and including this key.
     read_through: Option<Bytes>,
-    /// Old values of later rows that commits have changed; `None`: the row did not exist.
+    /// The old values of unread rows that commits have changed. `None` means that the row did not exist.
     saved: BTreeMap<Bytes, Option<Bytes>>,
     saved_bytes: usize,
     saved_bytes_max: usize,
-    /// What did not fit into `saved`.
+    /// The old values that did not fit into `saved`, on disk.
     spilled: Option<Spilled>,
     /// Why the stream cannot continue.
     end_reason: Option<String>,
@@ -46,15 +50,15 @@ pub(super) struct Pin {
 
 struct Spilled {
     old_values: ScratchRows,
-    /// Rows that did not exist; their values are empty.
+    /// The keys of rows that did not exist in the pinned checkpoint, with empty values.
     new_keys: ScratchRows,
 }
 
-/// A row of a pinned state, where it was found.
+/// Where a row of the pinned checkpoint was found.
 pub(super) enum FoundRow {
     Stored(RowHeads),
     Saved(Bytes),
-    /// A later commit made it.
+    /// The row was created by a later commit, so the stream must skip it.
     Absent,
 }
 
@@ -63,7 +67,7 @@ fn memory_bytes(key: &Bytes, before: Option<&Bytes>) -> usize {
 }
 
 impl Pins {
-    /// Returns the number of the new stream; `None` if there are too many.
+    /// Pins a checkpoint. Returns the new stream's number, or `None` if there are too many streams.
     pub(super) fn add(&mut self, generation: u32, saved_bytes_max: usize) -> Option<u64> {
         if self.by_stream.len() >= STREAMS_MAX {
             return None;
@@ -90,7 +94,7 @@ impl Pins {
         self.by_stream.is_empty()
     }
 
-    /// The error says why the stream has ended.
+    /// Looks up a stream's pin. If the stream has been ended, the error gives the reason.
     pub(super) fn get(&mut self, stream: u64) -> Result<&mut Pin, String> {
         let pin = self.by_stream.get_mut(&stream).ok_or("it is not pinned")?;
         pin.end_reason.clone().map_or(Ok(pin), Err)
@@ -103,7 +107,8 @@ impl Pins {
 }
 
 impl Pin {
-    /// The next rows with keys above `after`; at least one if there is any.
+    /// Finds the next rows with keys above `after`, by merging the current, spilled and saved rows. Returns
+    /// at least one row if any is left.
     pub(super) fn find_rows(
         &self,
         rows: &ReplicaRows,
@@ -115,7 +120,8 @@ impl Pin {
         let spilled = spilled.transpose()?.unwrap_or_default();
         let from = after.cloned().map_or(Bound::Unbounded, Bound::Excluded);
         let saved: Vec<_> = self.saved.range((from, Bound::Unbounded)).take(SCAN_PAIRS).collect();
-        // Beyond its last row, each of the three may have rows that were not looked at.
+        // Each of the three sources was read only up to its own last key, so the merge is complete only up to
+        // the lowest of those.
         let last_of = |found: &[RowHeads]| found.last().map(|row| row.key.clone());
         let last_saved = saved.last().filter(|_| saved.len() == SCAN_PAIRS).map(|(key, _)| Bytes::clone(key));
         let until = [last_of(&current), last_of(&spilled), last_saved].into_iter().flatten().min();
@@ -133,7 +139,7 @@ impl Pin {
         Ok(found)
     }
 
-    /// The value of a row that this state has.
+    /// The value that a row has in the pinned checkpoint.
     pub(super) fn value(&self, rows: &ReplicaRows, key: &[u8]) -> Result<Option<Bytes>, Error> {
         if let Some(before) = self.saved.get(key) {
             return Ok(before.clone());
@@ -163,7 +169,7 @@ impl Pin {
     }
 
     /// Whether the row must be saved before it changes.
-    fn needs(&self, key: &Bytes) -> Result<bool, Error> {
+    fn needs_saving(&self, key: &Bytes) -> Result<bool, Error> {
         if self.read_through.as_ref().is_some_and(|read| key <= read) || self.saved.contains_key(key) {
             return Ok(false);
         }
@@ -171,13 +177,15 @@ impl Pin {
         Ok(!spilled.old_values.contains(key)? && !spilled.new_keys.contains(key)?)
     }
 
+    /// Saves old values: in memory while they fit, otherwise on disk.
     fn save(&mut self, rows: &Arc<ReplicaRows>, changed: Vec<(Bytes, Option<Bytes>)>) -> Result<(), Error> {
-        let (mut old_values, mut new_keys) = (Vec::new(), Vec::new());
+        let mut old_values = Vec::new();
+        let mut new_keys = Vec::new();
         for (key, before) in changed {
             let bytes = memory_bytes(&key, before.as_ref());
             if self.saved_bytes + bytes <= self.saved_bytes_max {
                 self.saved_bytes += bytes;
-                // Copied: the value may be a slice of something larger.
+                // Copy the value, because a slice would keep a larger buffer alive.
                 self.saved.insert(key, before.map(|before| Bytes::copy_from_slice(&before)));
             } else if before.is_some() {
                 old_values.push((key, before));
@@ -199,8 +207,9 @@ impl Pin {
 }
 
 impl ReplicaRows {
-    /// Saves what streams still need of the rows that are about to change. The caller holds the writer lock,
-    /// so no stream begins meanwhile. Only a fatal error is returned.
+    /// Saves the old values that streams still need, before `changes` are written. The caller holds the
+    /// writer lock, so no stream can begin meanwhile. Only fatal errors are returned; any other error ends
+    /// the affected stream.
     pub(super) fn save_for_streams(
         self: &Arc<Self>,
         changes: &BTreeMap<Bytes, Option<SplitRow>>,
@@ -218,23 +227,25 @@ impl ReplicaRows {
         Ok(())
     }
 
-    /// Takes the lock row by row: deliveries read under it, too.
+    /// Saves old values for one stream. It locks `pinned` for one row at a time, because the reads for
+    /// deliveries need that lock too.
     fn save_for_stream(
         self: &Arc<Self>,
         stream: u64,
         changes: &BTreeMap<Bytes, Option<SplitRow>>,
     ) -> Result<(), Error> {
         let save = |changed| self.pinned.lock().get(stream).map_or(Ok(()), |pin| pin.save(self, changed));
-        let (mut changed, mut changed_bytes) = (Vec::new(), 0);
+        let mut changed = Vec::new();
+        let mut changed_bytes = 0;
         for (key, value) in changes {
             let generation = match self.pinned.lock().get(stream) {
-                Ok(pin) if pin.needs(key)? => pin.generation,
+                Ok(pin) if pin.needs_saving(key)? => pin.generation,
                 Ok(_) => continue,
                 Err(_) => return Ok(()),
             };
             let before = match self.row(generation, key) {
                 Ok(before) => before,
-                Err(Error::Corrupt { .. }) if self.restores(generation, key, value.as_ref()) => continue,
+                Err(Error::Corrupt { .. }) if self.is_repair(generation, key, value.as_ref()) => continue,
                 Err(error) => return Err(error),
             };
             changed_bytes += memory_bytes(key, before.as_ref());
@@ -247,8 +258,9 @@ impl ReplicaRows {
         save(changed)
     }
 
-    /// Whether `value` is what a damaged row held, as far as its heads tell.
-    fn restores(&self, generation: u32, key: &Bytes, value: Option<&SplitRow>) -> bool {
+    /// Whether `value` repairs a corrupt row, that is, matches the checksums in the row's headers. The stream
+    /// can then read the new value, and nothing needs to be saved.
+    fn is_repair(&self, generation: u32, key: &Bytes, value: Option<&SplitRow>) -> bool {
         let value = value.cloned().map(SplitRow::join);
         let stored = self.heads_of(generation, key.clone()).and_then(|heads| heads.mark());
         value.is_some_and(|value| stored.is_ok_and(|stored| stored == RowMark::of(key.clone(), &value)))

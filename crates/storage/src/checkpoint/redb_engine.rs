@@ -1,4 +1,4 @@
-//! redb as the engine: one file of copy-on-write pages with checksums.
+//! The checkpoint engine backed by redb, which keeps copy-on-write pages with checksums in one file.
 
 use std::fs::{self, File};
 use std::io;
@@ -25,7 +25,8 @@ use super::value_log::ValueLogEngine;
 const ROWS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("rows");
 /// redb's page cache, bytes.
 const CACHE_BYTES: usize = 64 * 1024 * 1024;
-/// A smaller store is not rewritten, bytes. redb reuses its free pages, so a rewrite is rare.
+/// The size below which a store is never rewritten, in bytes. redb reuses its free pages, so a rewrite is
+/// rare.
 const REWRITE_BYTES_MIN: u64 = 256 * 1024 * 1024;
 
 /// Free space that a write needs beyond that for its rows, bytes: redb copies the pages that it changes.
@@ -101,7 +102,7 @@ impl StorageBackend for ReservedFile {
     }
 }
 
-/// Opens or creates a store in `dir`, and reads it through once, except for rows under summaries.
+/// Opens or creates a store in `dir`, and scans it once, except for the rows that summaries cover.
 ///
 /// # Errors
 /// [`Error::Corrupt`] when redb cannot read it; [`Error::Locked`] when another process has it.
@@ -147,6 +148,7 @@ fn panicked(operation: &'static str, path: &Path) -> Error {
 }
 
 impl RedbEngine {
+    /// Calls redb, and turns a panic into an error.
     fn guard<T>(
         &self,
         operation: &'static str,
@@ -199,6 +201,7 @@ impl Engine for RedbEngine {
     }
 
     fn flush(&self) -> Result<(), Error> {
+        // An empty durable commit also makes all earlier commits durable.
         let flushed = self.transact("flush", Durability::Immediate, |_| Ok(()));
         flushed.map_err(|error| Error::SyncFailed { why: error.to_string() })
     }

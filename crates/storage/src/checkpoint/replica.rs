@@ -1,8 +1,14 @@
-//! The checkpoint of one replica: opening with verification, reads, commits.
+//! The checkpoint of one replica: opening and verifying it, reading rows, and committing changed rows.
 //!
-//! Invariants: the manifest and the rows it counts change in one atomic batch; a commit returns only once it
-//! is durable; rows of any generation but the manifest's are garbage; a checkpoint that fails a check is
-//! neither opened nor changed.
+//! A checkpoint is a set of rows plus a *manifest*, which holds the last applied log position and the rows'
+//! count and digest. Rows are grouped into *generations*: commits update the current one in place, and a
+//! received snapshot starts a new one.
+//!
+//! Invariants:
+//! - The manifest and the rows that it counts change in one atomic batch.
+//! - A commit returns only once it is durable.
+//! - Rows of any generation other than the manifest's are garbage.
+//! - A checkpoint that fails verification is neither opened nor changed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,28 +32,29 @@ use super::stream::RowStream;
 use super::summary_set::SummarySet;
 use super::verified_rows::{CheckpointItem, VerifiedRows};
 
-/// One replica's rows in an engine that it shares with others.
+/// One replica's rows, in an engine that all replicas of the node share.
 #[derive(Clone)]
 pub struct ReplicaCheckpoint {
     pub(super) inner: Arc<ReplicaRows>,
 }
 
 impl ReplicaCheckpoint {
-    /// Opens and verifies the checkpoint of `replica`: every row's checksum, their number and digest, and
-    /// that the manifest's batch is at least `batch_min`, the number that the log remembers. A replica
-    /// without a manifest and with `batch_min` 0 has no checkpoint yet.
+    /// Opens and verifies the checkpoint of `replica`. Checks every row's checksum, the rows' count and
+    /// digest, and that the manifest's batch number is at least `batch_min`, the number saved in the WAL. A
+    /// replica with no manifest and a `batch_min` of 0 has no checkpoint yet.
     ///
     /// # Errors
-    /// [`Error::Corrupt`] when a check fails; what the engine says.
+    /// [`Error::Corrupt`] when a check fails; errors of the engine.
     pub fn open(engine: Arc<dyn Engine>, replica: u64, batch_min: u64) -> Result<Self, Error> {
         Self::open_reading(engine, replica, batch_min, false, |_| ()).map(|(checkpoint, ())| checkpoint)
     }
 
-    /// As [`Self::open`], and passes the rows to `read` while they are verified, so that a start reads a
-    /// backlog only once. They end early at a damaged one; what `read` has made is then dropped.
+    /// Like [`Self::open`], but passes the rows to `read` as they are verified, so that startup reads a
+    /// backlog only once. The iterator ends early at a corrupt row, and the result of `read` is then dropped.
     ///
-    /// With `uses_summaries`, these come in place of their rows, which the caller must [scrub](Self::scrub)
-    /// and [compare](Self::check_summary) later. Otherwise the next write deletes the summaries.
+    /// With `uses_summaries`, each stored summary is passed instead of the rows that it covers. The caller
+    /// must later [scrub](Self::scrub) those rows and [check](Self::check_summary) the summary. Without it,
+    /// the next write deletes the summaries.
     ///
     /// # Errors
     /// As [`Self::open`].
@@ -69,14 +76,14 @@ impl ReplicaCheckpoint {
         }
         let checkpoint = Self::unverified(engine, replica, manifest, 0)?;
         let mut rows = VerifiedRows::new(&checkpoint.inner, uses_summaries);
-        let made = read(&mut rows);
+        let output = read(&mut rows);
         rows.finish()?;
-        Ok((checkpoint, made))
+        Ok((checkpoint, output))
     }
 
-    /// Opens a replica whose checkpoint was rejected, to receive a new one by
-    /// [`ReplicaCheckpoint::begin_install`]. A row of the old one is used only if it matches the sender's;
-    /// batch numbers continue above `batch_min`.
+    /// Opens a replica whose checkpoint failed verification, so that it can receive a snapshot through
+    /// [`ReplicaCheckpoint::begin_install`]. An old row is reused only if it matches the sender's. Batch
+    /// numbers continue above `batch_min`.
     ///
     /// # Errors
     /// Errors of the engine. [`Error::Corrupt`]: the engine itself cannot read this part of its store, see
@@ -123,8 +130,8 @@ impl ReplicaCheckpoint {
         self.inner.manifest.read().as_ref().map(|manifest| manifest.generation)
     }
 
-    /// Rows with keys above `after`, in order, until `bytes_max` is reached; at least one if there is any.
-    /// They all belong to one state.
+    /// Reads the rows with keys above `after`, in order, until `bytes_max` is reached. Returns at least one
+    /// row if any is left. All returned rows belong to the same checkpoint.
     ///
     /// # Errors
     /// [`Error::Corrupt`] when a row fails its check.
@@ -134,7 +141,7 @@ impl ReplicaCheckpoint {
         Ok(self.inner.rows(generation, after, bytes_max)?.rows)
     }
 
-    /// As [`Self::rows`], but beginning with the row `first` itself, if it exists.
+    /// Like [`Self::rows`], but begins with the row `first` itself, if it exists.
     ///
     /// # Errors
     /// [`Error::Corrupt`] when a row fails its check.
@@ -145,14 +152,14 @@ impl ReplicaCheckpoint {
         Ok(self.inner.rows_at(generation, &start, bytes_max)?.rows)
     }
 
-    /// The row under a key.
+    /// Reads the value of one row.
     ///
     /// # Errors
     /// [`Error::Corrupt`] when it fails its check.
     pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
         let Some(generation) = self.generation() else { return Ok(None) };
-        // A row of one piece is read atomically, even while others write. Any other result takes several
-        // reads, and no write may come between them.
+        // Fast path: a row of one piece is read atomically, even during a write. Any other result needs
+        // several reads, with no write between them.
         if let Ok(Some(row)) = self.inner.short_row(generation, key) {
             return Ok(Some(row));
         }
@@ -161,10 +168,11 @@ impl ReplicaCheckpoint {
         self.inner.row(generation, key)
     }
 
-    /// Writes the changed rows and the manifest as one atomic batch, durable on return. Of two changes to one
-    /// row, the later one counts. `garbage` lists key ranges `start..end` whose rows are no longer needed,
-    /// except for rows that this commit or a later one writes. They are deleted later, in slices, and must be
-    /// reported again after a restart.
+    /// Writes the changed rows and the manifest as one atomic batch, which is durable on return. A value of
+    /// `None` deletes its row. If a key occurs twice, the last value wins.
+    ///
+    /// `garbage` lists key ranges `start..end` whose rows are obsolete, except for rows that this commit or a
+    /// later one writes. They are deleted in the background, and must be reported again after a restart.
     ///
     /// # Errors
     /// [`Error::DiskFull`]: nothing was written, retry. After any other error the machine's changes may be
@@ -179,8 +187,8 @@ impl ReplicaCheckpoint {
         self.commit_logged(fields, rows, garbage, &BTreeMap::new())
     }
 
-    /// As [`Self::commit`]. `bodies` says, by the keys of rows, what the log has of them. The store may point
-    /// to that in place of a copy, see [`Engine::adopt_segments_of`].
+    /// Like [`Self::commit`]. `bodies` says, for each row key, where the WAL already has that row's body. The
+    /// store may then point to the WAL's bytes instead of copying them, see [`Engine::adopt_segments_of`].
     ///
     /// # Errors
     /// As [`Self::commit`].
@@ -202,11 +210,15 @@ impl ReplicaCheckpoint {
             let first_piece = batch.len();
             inner.change_row(&mut manifest, key, value.as_ref(), &mut batch)?;
             if let Some((row, body)) = value.as_ref().zip(bodies.get(key)) {
-                body.mark(row, batch[first_piece..].iter_mut().filter_map(|(_, piece)| piece.as_mut()));
+                body.set_origins(
+                    row,
+                    batch[first_piece..].iter_mut().filter_map(|(_, piece)| piece.as_mut()),
+                );
             }
             inner.summaries.lock().invalidate(key);
         }
         batch.push((keyspace::manifest(inner.replica), Some(manifest.encode(inner.replica).into())));
+        // Snapshots that are being sent must keep seeing the old values.
         inner.save_for_streams(&rows)?;
         reached(WriteStep::Before)?;
         {
@@ -214,6 +226,7 @@ impl ReplicaCheckpoint {
             inner.write_split(batch)?;
         }
         reached(WriteStep::Written)?;
+        // Readers are locked out only for the write above, not for this sync.
         inner.engine.flush()?;
         reached(WriteStep::Durable)?;
         *inner.manifest.write() = Some(manifest.clone());
@@ -221,6 +234,7 @@ impl ReplicaCheckpoint {
         Ok(manifest)
     }
 
+    /// Queues `ranges` for deletion, and takes the rows that this commit wrote out of all queued ranges.
     fn record_garbage(
         &self,
         generation: u32,
@@ -241,8 +255,9 @@ impl ReplicaCheckpoint {
         }
     }
 
-    /// Begins to read all rows of the newest checkpoint as they are now, while commits continue. The old
-    /// values of rows that these change are kept in memory up to `saved_bytes_max`, and beyond it on disk.
+    /// Opens a consistent stream over all rows of the newest checkpoint, while commits continue. The old
+    /// values of rows that those commits change are kept in memory up to `saved_bytes_max`, and beyond that
+    /// on disk.
     ///
     /// # Errors
     /// [`Error::StreamBusy`] while this replica has [`super::STREAMS_MAX`] streams; [`Error::StreamEnded`]
@@ -252,7 +267,7 @@ impl ReplicaCheckpoint {
         RowStream::begin(&self.inner, saved_bytes_max)
     }
 
-    /// Starts to receive a checkpoint from another replica, into a generation of its own.
+    /// Starts to receive a snapshot from another replica, into a new generation.
     ///
     /// # Errors
     /// When there is no further generation.
@@ -261,15 +276,15 @@ impl ReplicaCheckpoint {
         Ok(CheckpointInstall::new(Arc::clone(&self.inner), generation))
     }
 
-    /// What an earlier process had received of a checkpoint, unless it is being collected already. Continue
-    /// with [`CheckpointInstall::compare`]. Does not touch the store.
+    /// Resumes a snapshot that an earlier process had partly received, unless garbage collection has begun to
+    /// delete it. Continue with [`CheckpointInstall::compare`]. Does not touch the store.
     #[must_use]
     pub fn resume_install(&self) -> Option<CheckpointInstall> {
         let generation = self.inner.garbage.lock().take_unfinished(self.inner.replica)?;
         Some(CheckpointInstall::new(Arc::clone(&self.inner), generation))
     }
 
-    /// Space for rows that need not survive this process.
+    /// Creates temporary storage for rows that need not survive this process.
     ///
     /// # Errors
     /// When there is no further generation.
@@ -298,8 +313,9 @@ impl ReplicaCheckpoint {
         inner.collect_counted(rows_max)
     }
 
-    /// Deletes the replica: its manifest at once and durably, its rows in slices, by
-    /// [`ReplicaCheckpoint::collect_garbage`] or, also after a restart, by [`super::collect_destroyed`].
+    /// Deletes the replica. Its manifest is deleted immediately and durably. Its rows are deleted in steps by
+    /// [`ReplicaCheckpoint::collect_garbage`], or by [`super::collect_destroyed`], which also works after a
+    /// restart.
     ///
     /// # Errors
     /// Errors of the engine.

@@ -1,4 +1,5 @@
-//! Rewrites a store that has grown far beyond its live rows into a new one, in steps, while it is in use.
+//! Compacts a store online: when it has grown far beyond its live rows, they are copied to a new store in
+//! steps.
 //!
 //! ```text
 //! <dir>/store-00000001/...            the engine's own files
@@ -57,9 +58,9 @@ pub(super) struct RewritingEngine {
 struct WriteState {
     /// Number of the store in use.
     number: u64,
-    /// No rewrite begins below this size of the store, bytes: twice what the last one achieved ...
+    /// The store size below which no rewrite begins, in bytes: twice the size that the last rewrite achieved.
     rewrite_above_bytes: u64,
-    /// ... with this many bytes of live rows.
+    /// The size of the live rows at the last rewrite, in bytes.
     last_rewrite_live_bytes: u64,
     rewrite: Option<Rewrite>,
 }
@@ -67,7 +68,7 @@ struct WriteState {
 struct Rewrite {
     store: Arc<dyn Engine>,
     number: u64,
-    /// Size of the live rows when it began, bytes.
+    /// The size of the live rows when the rewrite began, in bytes.
     live_bytes: u64,
     /// All rows with keys below this one are copied.
     copied_below: Vec<u8>,
@@ -105,8 +106,8 @@ fn list_stores(dir: &Path) -> Result<Vec<(u64, bool)>, Error> {
         let name = entry.file_name();
         let number = name.to_str().and_then(|name| name.strip_prefix(STORE_PREFIX)?.parse().ok());
         if let Some(number) = number {
-            // An error is not a "no": a store that merely cannot be examined must not pass for a half-written
-            // one.
+            // An error must not count as "missing": a store that merely cannot be examined would be deleted
+            // as half-written.
             let mark = entry.path().join(COMPLETE);
             let is_complete = mark.try_exists().map_err(|error| Error::io("look for", &mark, error))?;
             found.push((number, is_complete));
@@ -138,7 +139,7 @@ fn create_store(
     Ok(store)
 }
 
-/// Marks the store as the one in use, also after a crash.
+/// Durably creates the `complete` marker, which makes this store the one in use.
 fn mark_complete(dir: &Path, number: u64) -> Result<(), Error> {
     let path = store_dir(dir, number);
     let mark = path.join(COMPLETE);
@@ -155,8 +156,8 @@ impl RewritingEngine {
         let reserve = SpaceReserve::open(dir)?;
         let found = list_stores(dir)?;
         let in_use = found.iter().rev().find(|(_, is_complete)| *is_complete).map(|(number, _)| *number);
-        // If there is a complete store, one without `complete` was never in use, and a lower one had been
-        // copied completely before the higher one got its `complete`.
+        // If a complete store exists, all others can be deleted. One without `complete` was never in use, and
+        // a lower one was fully copied before the higher one got its marker.
         for (number, _) in found.iter().filter(|(number, _)| Some(*number) != in_use) {
             if in_use.is_some() {
                 remove_store(dir, *number)?;
@@ -204,7 +205,7 @@ impl RewritingEngine {
         Arc::clone(&self.current.read())
     }
 
-    /// Calls the store in use, and remembers if it says that it is damaged.
+    /// Calls the store in use, and records any corruption that it reports.
     fn call<T>(&self, call: impl FnOnce(&dyn Engine) -> Result<T, Error>) -> Result<T, Error> {
         let store = self.current();
         call(&*store).inspect_err(|error| {
@@ -220,7 +221,7 @@ impl RewritingEngine {
         })
     }
 
-    /// Whether the store is so much larger than its live rows that a rewrite pays.
+    /// Whether the store is so much larger than its live rows that a rewrite is worthwhile.
     fn is_oversized(&self, writes: &WriteState, live_bytes: u64) -> bool {
         // If most rows have been deleted since, the last rewrite says nothing about what a new one could
         // achieve.
@@ -230,19 +231,20 @@ impl RewritingEngine {
         self.disk_bytes() > bound.max(self.rewrite_bytes_min)
     }
 
-    /// Does the next part of a rewrite, or begins one. Returns whether it goes on.
+    /// Does the next step of a rewrite, or begins one if it is due or requested. Returns whether there is
+    /// more to do.
     fn advance_rewrite(
         &self,
         writes: &mut WriteState,
         live_bytes: u64,
-        is_asked: bool,
+        is_requested: bool,
     ) -> Result<bool, Error> {
         let Some(mut rewrite) = writes.rewrite.take() else {
-            if !is_asked && !self.is_oversized(writes, live_bytes) {
+            if !is_requested && !self.is_oversized(writes, live_bytes) {
                 return Ok(false);
             }
-            // On a full disk, a rewrite frees the space of acknowledged messages, if the reserve suffices for
-            // the rows that are left. One that frees nothing leaves the reserve alone.
+            // On a full disk, a rewrite frees the space of acknowledged messages, provided that the reserve
+            // can hold the remaining rows. A rewrite that would free nothing must not use the reserve.
             let needed_bytes = live_bytes.saturating_mul(2).saturating_add(NEW_STORE_BYTES);
             let may_use_reserve = self.is_oversized(writes, live_bytes);
             if !self.reserve.has_space_for(needed_bytes) || (self.is_short_of_space() && !may_use_reserve) {
@@ -303,8 +305,7 @@ impl RewritingEngine {
 }
 
 impl Rewrite {
-    /// Copies some rows. Returns true if they were the last ones for now; more may be added between two
-    /// steps.
+    /// Copies the next rows. Returns true if it has reached the end. That holds only until the next write.
     fn copy_rows(&mut self, from: &dyn Engine) -> Result<bool, Error> {
         let rows = from.scan(&self.copied_below, keyspace::ALL_KEYS.1, STEP_ROWS, STEP_BYTES)?;
         let bytes: usize = rows.iter().map(|(_, value)| value.len()).sum();
@@ -316,7 +317,7 @@ impl Rewrite {
         Ok(reached_end)
     }
 
-    /// The part of a batch that must go to the new store too.
+    /// The changes to keys that are already copied, which must be applied to the new store too.
     fn copied_part(&self, batch: &Batch) -> Batch {
         batch.iter().filter(|(key, _)| *key < self.copied_below).cloned().collect()
     }
@@ -368,12 +369,12 @@ impl Engine for RewritingEngine {
 
     fn rewrite_step(&self, live_bytes: u64) -> Result<bool, Error> {
         let mut writes = self.writes.lock();
-        let is_asked = self.condition.lock().is_renewing;
-        let goes_on = self.advance_rewrite(&mut writes, live_bytes, is_asked);
-        if is_asked && !matches!(goes_on, Ok(true)) {
+        let is_requested = self.condition.lock().is_renewing;
+        let has_more = self.advance_rewrite(&mut writes, live_bytes, is_requested);
+        if is_requested && !matches!(has_more, Ok(true)) {
             self.condition.lock().is_renewing = false;
         }
-        goes_on
+        has_more
     }
 
     fn condition(&self) -> StoreCondition {

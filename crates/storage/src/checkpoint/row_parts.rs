@@ -1,4 +1,4 @@
-//! Rows as parts of the buffers that they were read into, for readers that check payloads themselves.
+//! Zero-copy reads of checkpoint rows, for callers that verify the payloads themselves.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -9,10 +9,10 @@ use super::frame::HEAD_BYTES;
 use super::replica::ReplicaCheckpoint;
 use crate::{Error, keyspace};
 
-/// A value or a row that is not joined. Taking bytes that lie within one buffer copies nothing.
+/// A value or row held as slices of its read buffers. Taking bytes that lie within one buffer copies nothing.
 #[derive(Debug, Default)]
 pub struct StoredParts {
-    /// No range is empty.
+    /// The buffers, each with a non-empty range.
     parts: VecDeque<(Bytes, Range<usize>)>,
     bytes: usize,
 }
@@ -87,9 +87,11 @@ impl Buf for StoredParts {
 }
 
 impl ReplicaCheckpoint {
-    /// All rows from `first` to `last`, whose size the caller must know. It does not hold up a commit, and
-    /// checks nothing: a row may be damaged, lack pieces, or mix two versions. So the caller needs its own
-    /// hash of all that it uses, and reads what fails by [`Self::get`], which notes damage.
+    /// Reads all rows from `first` to `last`. There is no size limit, so the caller must know their size.
+    ///
+    /// The read does not block commits, and verifies nothing: a row may be corrupt, lack pieces, or mix two
+    /// versions. The caller must check everything that it uses against its own hashes, and reread what fails
+    /// with [`Self::get`], which records damage.
     ///
     /// # Errors
     /// As [`Engine::scan_parts`](super::Engine::scan_parts).
@@ -110,7 +112,7 @@ impl ReplicaCheckpoint {
         Ok(rows)
     }
 
-    /// Has the disk begin to read about `bytes` of the rows between `after` and `end`, both exclusive.
+    /// Prefetches about `bytes` of the rows between `after` and `end`, both exclusive.
     pub fn read_ahead(&self, after: &[u8], end: &[u8], bytes: usize) {
         let Some(generation) = self.generation() else { return };
         let start = keyspace::row_end(self.inner.replica, generation, after);

@@ -1,6 +1,10 @@
-//! Stores rows as pairs of the engine: splits them into pieces, joins them again, and counts them.
+//! Maps checkpoint rows to the engine's key-value pairs. A long row is split into *pieces*, each stored as
+//! one pair with its own checksum, and is joined again when it is read.
 //!
-//! Invariant: what a manifest counts (rows, bytes, digest) changes with each pair that goes into a batch.
+//! Every function takes a *generation*, the key prefix of one complete set of a replica's rows, either
+//! directly or through a manifest.
+//!
+//! Invariant: the manifest's totals (rows, bytes, digest) are updated for each pair that goes into a batch.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,28 +32,30 @@ pub(super) const SCAN_BYTES: usize = 4 * 1024 * 1024;
 /// Changes of stored pairs; `None` deletes.
 pub(super) type Batch = Vec<(Vec<u8>, Option<Bytes>)>;
 
-/// Keys and values of a batch, bytes.
+/// The total size of a batch's keys and values, in bytes.
 pub(super) fn batch_bytes(batch: &Batch) -> u64 {
     batch.iter().map(|(key, value)| (key.len() + value.as_ref().map_or(0, Bytes::len)) as u64).sum()
 }
 
-/// State that a replica's checkpoint shares with its streams and installs. Locks are taken in the order of
-/// the fields.
+/// The state that a replica's checkpoint shares with its streams and installs. Lock order is the order of the
+/// fields.
 pub(super) struct ReplicaRows {
     pub(super) engine: Arc<dyn Engine>,
     pub(super) replica: u64,
-    /// Held during a write, until `manifest` is updated.
+    /// Serializes writers. Held from the start of a write until `manifest` is updated.
     pub(super) writer: Mutex<()>,
-    /// Batch numbers continue above this one.
+    /// New batch numbers must be above this one, which the WAL has saved for a rejected checkpoint.
     pub(super) batch_floor: u64,
-    /// The states that are being read. Their lock is held while rows of the generation in use are written,
-    /// and by readers that must not see half of such a write.
+    /// The checkpoints that snapshot streams are reading. This lock also excludes reads from writes: it is
+    /// held while rows of the generation in use are written, and by readers that must not see half of such a
+    /// write.
     pub(super) pinned: Mutex<Pins>,
     pub(super) manifest: RwLock<Option<Manifest>>,
     pub(super) garbage: Mutex<Garbage>,
-    /// Keys of rows in use that have failed a check, until somebody takes them to repair them.
+    /// The keys of live rows that have failed a check, until the repair task takes them.
     pub(super) damaged: Mutex<BTreeSet<Bytes>>,
-    /// Changed only under `writer`.
+    /// The stored summaries, which startup reads instead of the rows that they cover. Changed only under
+    /// `writer`.
     pub(super) summaries: Mutex<SummarySet>,
 }
 
@@ -67,7 +73,8 @@ struct PartialRow {
 }
 
 impl ReplicaRows {
-    /// Fails while the remaining space is reserved for checkpoints.
+    /// Fails with [`Error::DiskFull`] while the store is living on its reserve, which is only for
+    /// checkpoints.
     pub(super) fn check_spare_space(&self) -> Result<(), Error> {
         if self.engine.is_short_of_space() {
             return Err(Error::DiskFull { path: "the checkpoint store".into() });
@@ -75,7 +82,7 @@ impl ReplicaRows {
         Ok(())
     }
 
-    /// Adds the change of one row to a batch and to the manifest's totals.
+    /// Adds the write or deletion (`None`) of one row to `batch`, and updates the manifest's totals.
     pub(super) fn change_row(
         &self,
         manifest: &mut Manifest,
@@ -84,7 +91,7 @@ impl ReplicaRows {
         batch: &mut SplitBatch,
     ) -> Result<(), Error> {
         let generation = manifest.generation;
-        let before = self.subtract_row(manifest, key)?;
+        let old_pieces = self.subtract_row(manifest, key)?;
         let mut pieces = 0;
         if let Some(value) = value {
             pieces = frame::piece_count(value.len()).ok_or_else(|| Error::TooLarge {
@@ -102,13 +109,15 @@ impl ReplicaRows {
             }
             manifest.row_count += 1;
         }
+        // Delete the pieces that the old value had beyond the end of the new one.
         batch.extend(
-            (pieces..before).map(|piece| (keyspace::row(self.replica, generation, key, piece), None)),
+            (pieces..old_pieces).map(|piece| (keyspace::row(self.replica, generation, key, piece), None)),
         );
         Ok(())
     }
 
-    /// Takes a stored row out of the manifest's totals. Returns its number of pieces; 0 if there is none.
+    /// Subtracts a stored row from the manifest's totals. Returns its number of pieces, or 0 if it does not
+    /// exist.
     fn subtract_row(&self, manifest: &mut Manifest, key: &[u8]) -> Result<u16, Error> {
         let first_key = keyspace::row(self.replica, manifest.generation, key, 0);
         let Some(first) = self.engine.get_head(&first_key)? else { return Ok(0) };
@@ -125,7 +134,7 @@ impl ReplicaRows {
         Ok(pieces)
     }
 
-    /// Reads and verifies one of the later pieces of a row. Returns it with its frame, and without.
+    /// Reads and verifies a piece other than the first. Returns the framed value and its payload.
     fn read_piece(&self, stored_key: &[u8], piece: u16, pieces: u16) -> Result<(Bytes, Bytes), Error> {
         let framed = self.engine.get(stored_key)?.ok_or_else(|| missing_piece(stored_key, piece, pieces))?;
         let (claimed, payload) = self.verify(stored_key, &framed)?;
@@ -133,7 +142,7 @@ impl ReplicaRows {
         Ok((framed, payload))
     }
 
-    /// The row under a key, if it has only one piece.
+    /// Reads a row that consists of one piece. Returns `None` for a missing or longer row.
     pub(super) fn short_row(&self, generation: u32, key: &[u8]) -> Result<Option<Bytes>, Error> {
         let stored_key = keyspace::row(self.replica, generation, key, 0);
         let Some(framed) = self.engine.get(&stored_key)? else { return Ok(None) };
@@ -141,7 +150,7 @@ impl ReplicaRows {
         Ok((pieces == 1).then_some(payload))
     }
 
-    /// The row under a key. The caller keeps others from writing.
+    /// Reads and verifies a row. The caller must exclude concurrent writes.
     pub(super) fn row(&self, generation: u32, key: &[u8]) -> Result<Option<Bytes>, Error> {
         let stored_key = |piece| keyspace::row(self.replica, generation, key, piece);
         let Some(framed) = self.engine.get(&stored_key(0))? else { return Ok(None) };
@@ -153,8 +162,8 @@ impl ReplicaRows {
         Ok(Some(concat_payloads(payloads)))
     }
 
-    /// Rows of a generation with keys above `after`, until `bytes_max` is reached; at least one if there is
-    /// any. The caller keeps others from writing.
+    /// Reads the rows with keys above `after`, until `bytes_max` is reached; at least one if any is left. The
+    /// caller must exclude concurrent writes.
     pub(super) fn rows(
         &self,
         generation: u32,
@@ -168,7 +177,7 @@ impl ReplicaRows {
         self.rows_at(generation, &start, bytes_max)
     }
 
-    /// As [`Self::rows`], but beginning at a stored key.
+    /// Like [`Self::rows`], but begins at the stored key `start`.
     pub(super) fn rows_at(
         &self,
         generation: u32,
@@ -178,7 +187,7 @@ impl ReplicaRows {
         self.rows_between(generation, start, &keyspace::generation_end(self.replica, generation), bytes_max)
     }
 
-    /// As [`Self::rows_at`], and ending before another stored key.
+    /// Like [`Self::rows_at`], but stops before the stored key `end`.
     pub(super) fn rows_between(
         &self,
         generation: u32,
@@ -232,7 +241,7 @@ impl ReplicaRows {
         Ok(())
     }
 
-    /// The manifest that the next batch starts from. The first one begins a new generation.
+    /// The current manifest with the next batch number. A replica's first checkpoint gets a new generation.
     pub(super) fn next_manifest(&self) -> Result<Manifest, Error> {
         let mut next = match &*self.manifest.read() {
             Some(manifest) => manifest.clone(),
@@ -261,7 +270,7 @@ fn check_piece_count(stored_key: &[u8], claimed: u16, pieces: u16) -> Result<(),
     if claimed == pieces {
         return Ok(());
     }
-    Err(damaged_row(stored_key, &format!("it is of {claimed} pieces, the row has {pieces}")))
+    Err(damaged_row(stored_key, &format!("it claims {claimed} pieces, but its row has {pieces}")))
 }
 
 fn concat_payloads(mut payloads: Vec<Bytes>) -> Bytes {

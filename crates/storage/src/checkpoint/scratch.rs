@@ -1,7 +1,8 @@
-//! Rows that only the running process needs, and that may be too many for its memory.
+//! Temporary rows on disk, for data that only the running process needs and that may not fit into memory.
 //!
-//! They have a generation of their own that no manifest names. So they are garbage once they are dropped, and
-//! after a restart. All their keys begin with [`SCRATCH_PREFIX`], which tells them from a copy that broke off.
+//! They have their own generation, which no manifest names. So they become garbage when they are dropped, and
+//! after a restart. All their keys begin with [`SCRATCH_PREFIX`], which distinguishes them from a partly
+//! received snapshot.
 
 use std::sync::Arc;
 
@@ -18,10 +19,10 @@ use super::split_row::SplitRow;
 /// No row of a state machine begins with this byte.
 pub(super) const SCRATCH_PREFIX: u8 = 0xFF;
 
-/// See the module.
+/// A temporary key-value map in the checkpoint store. Its rows become garbage when it is dropped.
 pub struct ScratchRows {
     inner: Arc<ReplicaRows>,
-    /// Never stored.
+    /// The generation and totals of these rows. This manifest is never stored.
     totals: Manifest,
 }
 
@@ -35,7 +36,7 @@ impl ScratchRows {
         Ok(Self { inner: Arc::clone(inner), totals: Manifest { generation, ..Manifest::default() } })
     }
 
-    /// Changes rows, each of them once; `None` deletes.
+    /// Writes rows, or deletes those whose value is `None`. Each key may occur only once.
     ///
     /// # Errors
     /// Errors of the engine. [`Error::DiskFull`] also while the remaining space is reserved for checkpoints,
@@ -71,7 +72,7 @@ impl ScratchRows {
         Ok(self.inner.engine.get_head(&stored_key)?.is_some())
     }
 
-    /// As [`ReplicaRows::row_heads`].
+    /// Like [`ReplicaRows::row_heads`], with the scratch prefix removed from the keys.
     pub(super) fn row_heads(&self, after: Option<&[u8]>) -> Result<Vec<RowHeads>, Error> {
         let mut rows = self.inner.row_heads(self.totals.generation, after.map(prefixed).as_deref())?;
         for row in &mut rows {

@@ -1,9 +1,11 @@
-//! sled 0.34.7 as the engine. No other file calls it.
+//! The checkpoint engine backed by sled 0.34.7. No other file calls sled.
 //!
-//! sled is safe only under conditions that were found by measuring (docs/adr/0003). Its barriers are
-//! replaced, and proven at start. Rows stay so small that it writes no blob files, which it never syncs.
-//! Half-written files are removed before it opens a store, and this module syncs the names of new ones. A
-//! panic inside sled means that it cannot read its files, and becomes [`Error::Corrupt`].
+//! sled is crash-safe only under conditions that were found by testing (docs/adr/0003):
+//! - Its calls of `sync_file_range` and `rename` are replaced at link time by versions that really sync (the
+//!   *barrier*). Each startup checks that they are in use.
+//! - Rows stay so small that sled writes no blob files, which it never syncs.
+//! - Half-written files are removed before a store is opened, and this module syncs the names of new files.
+//! - A panic inside sled means that it cannot read its files, and becomes [`Error::Corrupt`].
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -37,11 +39,11 @@ const _: () = assert!(LEAF_ITEMS_MAX * super::frame::PIECE_BYTES_MAX < SEGMENT_B
 /// has 256 parts, and a part checks its size only after 64 accesses. Large rows would fill it far beyond its
 /// limit before that; with these reads, a leaf of 16 large rows reaches the 64.
 const LARGE_ROW_BYTES: usize = 4 * 1024;
-/// See [`LARGE_ROW_BYTES`].
+/// How often each large row is read back after a write. [`LARGE_ROW_BYTES`] gives the reason.
 const LARGE_ROW_READS: usize = 4;
-/// Number of further tries to open a store: one that was just closed may still hold its lock.
-const OPEN_TRIES: u32 = 50;
-/// Pause before each further try.
+/// How often opening a store is retried: one that was just closed may still hold its lock.
+const OPEN_RETRIES_MAX: u32 = 50;
+/// The pause before each retry.
 const OPEN_PAUSE: std::time::Duration = std::time::Duration::from_millis(100);
 /// The files that the start-up check renames.
 const RENAME_PROBES: [&str; 2] = ["rename.probe", "rename.probed"];
@@ -53,7 +55,7 @@ const SPACE_PROBE_BYTES: usize = SEGMENT_BYTES + 1024 * 1024;
 /// itself, bytes: sled also rewrites pages at times of its own.
 const PREALLOCATED_BYTES: u64 = 4 * SEGMENT_BYTES as u64;
 /// After this many failed writes in a row, although there is space, sled will not recover.
-const REFUSED_WRITES_MAX: u32 = 3;
+const FAILED_WRITES_MAX: u32 = 3;
 /// The key that the start-up check writes; it sorts before all keys of rows and manifests.
 const PROBE_KEY: &[u8] = b"\0probe";
 
@@ -62,7 +64,7 @@ const PROBE_KEY: &[u8] = b"\0probe";
 pub struct SledOptions {
     /// sled's page cache, bytes.
     pub cache_bytes: u64,
-    /// A smaller store is not rewritten, bytes.
+    /// The size below which a store is never rewritten, in bytes.
     pub rewrite_bytes_min: u64,
 }
 
@@ -76,33 +78,34 @@ struct SledEngine {
     /// Taken out only when the engine is dropped.
     db: Option<sled::Db>,
     dir: PathBuf,
-    /// A second descriptor of sled's file. The kernel reports a failed write once to each descriptor, and
-    /// sled only logs what its background flusher is told. This descriptor is told too.
+    /// A second descriptor of sled's file. The kernel reports a failed write-back once to each descriptor,
+    /// and sled only logs the errors of its background flusher. Syncing this descriptor reveals them.
     file: File,
     reserve: Arc<SpaceReserve>,
     /// Number of failed syncs of this process when the store was opened.
     earlier_sync_failures: u64,
-    /// Number of writes in a row that sled refused for lack of space although there was some.
-    refused_writes: AtomicU32,
-    /// A call has panicked. The state of sled's threads is unknown, so waiting for them might never end.
+    /// The number of consecutive writes that sled failed for lack of space although the disk had space.
+    failed_writes: AtomicU32,
+    /// Whether a call has panicked. The state of sled's threads is then unknown, so waiting for them might
+    /// never end.
     has_panicked: AtomicBool,
 }
 
-/// Opens or creates a store in `dir`, and reads it through once, except for rows under summaries.
+/// Opens or creates a store in `dir`, and scans it once, except for the rows that summaries cover.
 ///
 /// # Errors
-/// [`Error::Corrupt`] when sled cannot read it or blobs are there; [`Error::Engine`] when the barrier is not
-/// in force.
+/// [`Error::Corrupt`] when sled cannot read the store or has written blob files; [`Error::Engine`] when the
+/// replacements that make sled's writes durable are not linked in.
 pub fn open_sled(dir: &Path) -> Result<Arc<dyn Engine>, Error> {
     open_sled_with(dir, SledOptions::default())
 }
 
-/// As [`open_sled`], with the given options.
+/// Like [`open_sled`], with the given options.
 ///
 /// # Errors
 /// As [`open_sled`].
 pub fn open_sled_with(dir: &Path, options: SledOptions) -> Result<Arc<dyn Engine>, Error> {
-    // Before any file is touched.
+    // Reject an unsupported platform before any file is touched.
     barrier()?;
     let open = Box::new(move |dir: &Path, reserve: &Arc<_>| {
         open_store(dir, options.cache_bytes, Arc::clone(reserve))
@@ -125,7 +128,7 @@ fn open_store(dir: &Path, cache_bytes: u64, reserve: Arc<SpaceReserve>) -> Resul
         file,
         reserve,
         earlier_sync_failures,
-        refused_writes: AtomicU32::new(0),
+        failed_writes: AtomicU32::new(0),
         has_panicked: AtomicBool::new(false),
     };
     let before = barrier()?.syncs;
@@ -148,12 +151,12 @@ fn open_store(dir: &Path, cache_bytes: u64, reserve: Arc<SpaceReserve>) -> Resul
 
 /// Prepares the files of a store so that sled can open it safely.
 fn prepare(dir: &Path) -> Result<(), Error> {
-    refuse_blobs(dir)?;
+    reject_blobs(dir)?;
     let list = fs::read_dir(dir).map_err(|error| Error::io("list", dir, error))?;
     for entry in list {
         let path = entry.map_err(|error| Error::io("list", dir, error))?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        // If it is torn, every later open fails. sled creates it again.
+        // A torn snapshot file makes every later open fail. sled recreates it.
         if name.starts_with("snap.") && name.ends_with(".generating") {
             fs::remove_file(&path).map_err(|error| Error::io("remove", &path, error))?;
         }
@@ -175,12 +178,12 @@ fn wrong_symbol_linked(symbol: &str) -> Error {
     Error::Engine {
         operation: "check the barrier",
         why: format!(
-            "this build links another {symbol} than this program's: what sled writes would not be durable"
+            "this build does not link Phalanx's own {symbol}, so sled's writes would not be durable"
         ),
     }
 }
 
-/// Proves that the standard library, and so sled, renames files by our `rename`.
+/// Checks that the standard library, and therefore sled, uses our replacement of `rename`.
 fn check_rename(dir: &Path) -> Result<(), Error> {
     let [from, to] = RENAME_PROBES.map(|name| dir.join(name));
     let before = barrier()?.renames;
@@ -190,7 +193,7 @@ fn check_rename(dir: &Path) -> Result<(), Error> {
     if barrier()?.renames == before { Err(wrong_symbol_linked("rename")) } else { Ok(()) }
 }
 
-fn refuse_blobs(dir: &Path) -> Result<(), Error> {
+fn reject_blobs(dir: &Path) -> Result<(), Error> {
     let blobs = dir.join("blobs");
     match open_waiting(&blobs, fs::read_dir).map(|mut list| list.next().is_some()) {
         Ok(true) => Err(Error::Corrupt {
@@ -211,12 +214,12 @@ fn open(dir: &Path, cache_bytes: u64) -> Result<sled::Db, Error> {
         .flush_every_ms(Some(FLUSH_EVERY_MS))
         .cache_capacity(cache_bytes)
         .use_compression(false);
-    let mut tries = 0;
+    let mut retries = 0;
     loop {
         match catch_unwind(AssertUnwindSafe(|| config.open())) {
             Ok(Ok(db)) => return Ok(db),
-            Ok(Err(error)) if is_locked(&error) && tries < OPEN_TRIES => {
-                tries += 1;
+            Ok(Err(error)) if is_locked(&error) && retries < OPEN_RETRIES_MAX => {
+                retries += 1;
                 std::thread::sleep(OPEN_PAUSE);
             }
             Ok(Err(error)) if is_locked(&error) => return Err(Error::Locked { path: dir.join("db") }),
@@ -228,7 +231,7 @@ fn open(dir: &Path, cache_bytes: u64) -> Result<sled::Db, Error> {
 
 fn is_locked(error: &sled::Error) -> bool {
     match error {
-        // sled wraps the lock's error in another one and keeps only its text.
+        // sled wraps the lock's error in another one and keeps only its message.
         sled::Error::Io(error) => {
             error.kind() == ErrorKind::WouldBlock || error.to_string().contains("could not acquire lock")
         }
@@ -276,15 +279,15 @@ impl SledEngine {
     /// keep the log from being purged, so the process must restart, which loses nothing.
     fn check_still_full(&self, written: Result<(), Error>) -> Result<(), Error> {
         if !matches!(written, Err(Error::DiskFull { .. })) {
-            self.refused_writes.store(0, Ordering::Relaxed);
+            self.failed_writes.store(0, Ordering::Relaxed);
             return written;
         }
         let parent = self.dir.parent().unwrap_or(Path::new("."));
         if !has_space(parent) {
-            self.refused_writes.store(0, Ordering::Relaxed);
+            self.failed_writes.store(0, Ordering::Relaxed);
             return written;
         }
-        if self.refused_writes.fetch_add(1, Ordering::Relaxed) + 1 < REFUSED_WRITES_MAX {
+        if self.failed_writes.fetch_add(1, Ordering::Relaxed) + 1 < FAILED_WRITES_MAX {
             return written;
         }
         let dir = self.dir.display();
@@ -344,16 +347,17 @@ impl Engine for SledEngine {
     fn flush(&self) -> Result<(), Error> {
         let failed = |why: String| Error::SyncFailed { why };
         self.guard("flush", |db| db.flush()).map_err(|error| match error {
-            // sled could not read a page. The store is given up, so nothing depends on what it has written.
+            // sled could not read a page. The store will be quarantined, so nothing depends on what it has
+            // written.
             Error::Corrupt { .. } => error,
             _ => failed(error.to_string()),
         })?;
-        // sled's background flusher writes too, and what failed there is lost as well.
+        // sled's background flusher also writes, and this detects the writes that failed there.
         self.file.sync_data().map_err(|error| failed(format!("{}: {error}", self.dir.display())))?;
         if barrier()?.failures != self.earlier_sync_failures {
             return Err(failed(format!("{}: an earlier sync", self.dir.display())));
         }
-        refuse_blobs(&self.dir)
+        reject_blobs(&self.dir)
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
@@ -399,14 +403,14 @@ mod tests {
         let db = Some(open(dir, 1024 * 1024).unwrap());
         let file = File::open(dir.join("db")).unwrap();
         let reserve = SpaceReserve::open(dir).unwrap();
-        let (refused_writes, has_panicked) = (AtomicU32::new(0), AtomicBool::new(false));
+        let (failed_writes, has_panicked) = (AtomicU32::new(0), AtomicBool::new(false));
         SledEngine {
             db,
             dir: dir.to_owned(),
             file,
             reserve,
             earlier_sync_failures: 0,
-            refused_writes,
+            failed_writes,
             has_panicked,
         }
     }
@@ -416,14 +420,14 @@ mod tests {
         let base = tempfile::tempdir().unwrap();
         let engine = engine(&base.path().join("store"));
         let full = || Err(Error::DiskFull { path: base.path().to_owned() });
-        for _ in 1..REFUSED_WRITES_MAX {
+        for _ in 1..FAILED_WRITES_MAX {
             assert!(
                 matches!(engine.check_still_full(full()), Err(Error::DiskFull { .. })),
                 "it may be about to pass"
             );
         }
         assert!(engine.check_still_full(Ok(())).is_ok());
-        for _ in 1..REFUSED_WRITES_MAX {
+        for _ in 1..FAILED_WRITES_MAX {
             assert!(matches!(engine.check_still_full(full()), Err(Error::DiskFull { .. })), "it begins anew");
         }
         assert!(engine.check_still_full(full()).unwrap_err().is_fatal());
@@ -435,7 +439,7 @@ mod tests {
         let mut engine = engine(&base.path().join("store"));
         // A directory that does not exist: every write fails, as on a full disk.
         engine.dir = base.path().join("gone/store");
-        for _ in 0..2 * REFUSED_WRITES_MAX {
+        for _ in 0..2 * FAILED_WRITES_MAX {
             let full = Err(Error::DiskFull { path: base.path().to_owned() });
             assert!(matches!(engine.check_still_full(full), Err(Error::DiskFull { .. })));
         }

@@ -1,11 +1,12 @@
-//! Disk space that is reserved for the checkpoint stores.
+//! Reserves disk space for the checkpoint store, so that checkpoints continue on a full disk.
 //!
-//! Neither sled nor redb survives a write that finds no space: every later call fails until the store is
-//! opened again. But checkpoints must continue on a full disk: without them the log cannot be purged, so
-//! acknowledged messages would free no space. Therefore a file of allocated but unused blocks lies beside the
-//! store. When other files have filled the disk, the reserve releases some of its blocks and the store takes
-//! them at once. Invariant: an engine begins a write only if there is space for all of it. Otherwise the
-//! write fails with [`Error::DiskFull`] and changes nothing.
+//! Neither sled nor redb survives a write that runs out of space: every later call fails until the store is
+//! reopened. But without checkpoints the log cannot be purged, so acknowledging messages would free no space.
+//! Therefore a ballast file of allocated but unused blocks is kept next to the store. When other files have
+//! filled the disk, the reserve releases some of its blocks, and the store takes them immediately.
+//!
+//! Invariant: an engine begins a write only if there is space for all of it. Otherwise the write fails with
+//! [`Error::DiskFull`] and changes nothing.
 
 use std::fs::File;
 use std::io::ErrorKind;
@@ -19,14 +20,14 @@ use crate::Error;
 use crate::disk::{Disk as _, RealDisk};
 use crate::error::is_no_space;
 
-/// Name of the file, beside the stores.
+/// The name of the ballast file, in the checkpoint directory.
 const RESERVE_FILE: &str = "space.reserve";
 /// Space that a node may need to open a store, its log and its identity, bytes.
 const STARTUP_BYTES: u64 = 32 * 1024 * 1024;
-/// Released at a time, bytes.
+/// How much of the reserve is released in one step, in bytes.
 const RELEASE_BYTES: u64 = 1024 * 1024;
 
-/// See the module.
+/// A ballast file that is shrunk to give the checkpoint store space on a full disk.
 pub(super) struct SpaceReserve {
     dir: PathBuf,
     state: Mutex<State>,
@@ -36,9 +37,9 @@ pub(super) struct SpaceReserve {
 struct State {
     /// The reserve's file; `None` until it is created.
     file: Option<File>,
-    /// How much it holds, bytes.
+    /// The current size of the reserve, in bytes.
     reserved_bytes: u64,
-    /// How much it should hold, bytes.
+    /// The configured size of the reserve, in bytes.
     target_bytes: u64,
 }
 
@@ -111,7 +112,7 @@ impl SpaceReserve {
         Ok(state.reserved_bytes >= target_bytes)
     }
 
-    /// Releases `bytes`, or all that is left. Returns how many.
+    /// Releases `bytes`, or all that is left. Returns the bytes released.
     pub(super) fn release(&self, bytes: u64) -> u64 {
         let mut state = self.state.lock();
         let left = state.reserved_bytes.saturating_sub(bytes);
@@ -125,8 +126,8 @@ impl SpaceReserve {
         released
     }
 
-    /// Allocates blocks for `bytes` beyond the end of `file`, with help of the reserve if the disk is full.
-    /// No other file can take them then.
+    /// Allocates `bytes` beyond the end of `file`, so that no other file can take that space. Uses the
+    /// reserve if the disk is full.
     ///
     /// # Errors
     /// [`Error::DiskFull`]: the reserve is used up.
@@ -139,14 +140,15 @@ impl SpaceReserve {
                     return Err(Error::DiskFull { path: path.to_owned() });
                 }
                 Ok(_) => return Ok(()),
-                // In small steps, because other files may take released blocks before the store does.
+                // Release in small steps, because other files may take the released blocks before the store
+                // does.
                 Err(error) if is_no_space(&error) && self.release(RELEASE_BYTES) > 0 => {}
                 Err(error) => return Err(Error::io("allocate", path, error)),
             }
         }
     }
 
-    /// Calls `write`. While the disk is full, it releases part of the reserve and tries again.
+    /// Calls `write`. While the disk is full, it releases part of the reserve and retries.
     pub(super) fn write<T>(&self, mut write: impl FnMut() -> std::io::Result<T>) -> std::io::Result<T> {
         loop {
             match write() {

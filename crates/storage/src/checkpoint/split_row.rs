@@ -1,14 +1,15 @@
-//! A row on its way to the store, whose large body stays in the memory that it came in.
+//! A row value in up to three parts (head, body, tail), so that a large message body reaches the checkpoint
+//! store without being copied.
 
 use std::ops::Range;
 
 use bytes::Bytes;
 
-/// The value of a row, or of one of its pieces. It is stored as if its parts were joined.
+/// The value of a row, or of one of its pieces. It is stored as the concatenation of its parts.
 #[derive(Clone, Debug)]
 pub struct SplitRow {
     body: Bytes,
-    /// What comes before and after the body. Most rows are small, and have neither.
+    /// The bytes before and after the body. Most rows are small, and have neither.
     ends: Option<Box<[Bytes; 2]>>,
 }
 
@@ -19,7 +20,7 @@ impl From<Bytes> for SplitRow {
 }
 
 impl SplitRow {
-    /// The row that consists of these parts.
+    /// Creates the value `head + body + tail` without copying.
     #[must_use]
     pub fn new(head: Bytes, body: Bytes, tail: Bytes) -> Self {
         let has_ends = !head.is_empty() || !tail.is_empty();
@@ -41,7 +42,7 @@ impl SplitRow {
         self.parts().iter().map(|part| part.len()).sum()
     }
 
-    /// What each part has of a range of the row.
+    /// A byte range of the value, still in parts and without copying.
     pub(super) fn slice(&self, range: Range<usize>) -> Self {
         let Some([head, tail]) = self.ends.as_deref() else { return self.body.slice(range).into() };
         let cut = |part: &Bytes, part_start: usize| {

@@ -1,6 +1,6 @@
-//! A value on its way to the engine, whose head is not yet joined to its payload.
+//! A framed value on its way to the engine, with the frame header and the payload still in separate buffers.
 //!
-//! Joining them copies every body into new memory. The value log writes both from where they are.
+//! Concatenating them would copy every message body. The value log writes the parts from where they are.
 
 use bytes::Bytes;
 
@@ -11,11 +11,12 @@ use super::split_row::SplitRow;
 /// Changes of stored pairs; `None` deletes.
 pub(super) type SplitBatch = Vec<(Vec<u8>, Option<SplitValue>)>;
 
-/// See [`Engine::write_split`](super::Engine::write_split).
+/// A value for [`Engine::write_split`](super::Engine::write_split), held in several buffers.
 #[derive(Clone, Debug)]
 pub struct SplitValue {
     head: Option<[u8; HEAD_BYTES]>,
     rest: SplitRow,
+    /// Where the WAL already has the body, if that is known.
     pub(super) origin: Option<Box<ValueOrigin>>,
 }
 
@@ -39,18 +40,18 @@ impl SplitValue {
         self.parts().iter().map(|part| part.len()).sum()
     }
 
-    /// How much it has of the body of its row.
+    /// The number of bytes of the row's body that this piece contains.
     pub(super) fn body_bytes(&self) -> usize {
         self.rest.body().len()
     }
 
-    /// The first bytes, filled up with zeros.
+    /// The first `BYTES` bytes, padded with zeros.
     pub(super) fn start<const BYTES: usize>(&self) -> [u8; BYTES] {
         let mut bytes = self.parts().into_iter().flatten().copied();
         std::array::from_fn(|_| bytes.next().unwrap_or(0))
     }
 
-    /// What comes before and after the body.
+    /// The bytes before and after the body.
     pub(super) fn around_body(&self) -> (Vec<u8>, &[u8]) {
         let [head, before, _, after] = self.parts();
         ([head, before].concat(), after)
@@ -61,7 +62,7 @@ impl SplitValue {
     }
 }
 
-/// Turns the values of a batch from one form into the other.
+/// Converts each value of a batch, and keeps its deletions.
 pub(super) fn map_values<Old, New, Pairs: FromIterator<(Vec<u8>, Option<New>)>>(
     pairs: impl IntoIterator<Item = (Vec<u8>, Option<Old>)>,
     convert: impl Fn(Old) -> New,

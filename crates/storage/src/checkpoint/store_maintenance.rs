@@ -1,4 +1,4 @@
-//! Background work on a whole checkpoint store, and the quarantine of one that cannot be read.
+//! Background maintenance of the whole checkpoint store, and the quarantine of a store that cannot be read.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,9 +13,9 @@ use super::manifest::Manifest;
 use super::rewriting_engine::sync_path;
 use super::rows::{SCAN_BYTES, SCAN_PAIRS};
 
-/// Does one step of background work on the store. First it deletes rows of destroyed replicas, `rows_max` at
-/// a time; then it frees files of the value log, and rewrites the store, part by part, if that takes many
-/// times the space of its live rows. Returns whether there is more to do.
+/// Does one step of background maintenance. First it deletes rows of destroyed replicas, `rows_max` at a
+/// time. Then it frees value log files, and compacts the store if that takes many times the space of its live
+/// rows. Returns whether there is more to do.
 ///
 /// # Errors
 /// Errors of the engine. The store stays usable unless the error is fatal.
@@ -29,7 +29,8 @@ pub fn maintain(engine: &dyn Engine, rows_max: usize) -> Result<bool, Error> {
 /// Size of all rows that manifests count, bytes.
 fn live_bytes(engine: &dyn Engine) -> Result<u64, Error> {
     let (start, end) = keyspace::MANIFESTS;
-    let (mut from, mut bytes) = (start.to_vec(), 0_u64);
+    let mut from = start.to_vec();
+    let mut bytes = 0_u64;
     loop {
         let found = engine.scan(&from, end, SCAN_PAIRS, SCAN_BYTES)?;
         let Some((last, _)) = found.last() else { return Ok(bytes) };
@@ -44,7 +45,8 @@ fn live_bytes(engine: &dyn Engine) -> Result<u64, Error> {
     }
 }
 
-/// Calls `visit` with each key in `start..end`, and the head of its value. In a tree, that is all of it.
+/// Calls `visit` with each key in `start..end` and the head of its value. For an engine without a value log,
+/// the head is the whole value.
 pub(super) fn for_each_head(
     engine: &dyn Engine,
     start: &[u8],
@@ -61,7 +63,8 @@ pub(super) fn for_each_head(
     Ok(())
 }
 
-/// Where a scan goes on that began at `from`. A damaged engine could otherwise lead it in circles.
+/// The key at which to continue a scan that began at `from` and ended at `last`. Fails if the keys went
+/// backwards, because a corrupt engine could otherwise make the scan loop forever.
 pub(super) fn key_after(from: &[u8], last: &[u8]) -> Result<Vec<u8>, Error> {
     if last < from {
         return Err(Error::Corrupt {
@@ -75,7 +78,7 @@ pub(super) fn key_after(from: &[u8], last: &[u8]) -> Result<Vec<u8>, Error> {
 /// A store that was renamed because it could not be read.
 #[derive(Clone, Debug)]
 pub struct QuarantinedStore {
-    /// Where it is now, with all its files.
+    /// The directory's new path.
     pub path: PathBuf,
     /// What is damaged.
     pub why: String,

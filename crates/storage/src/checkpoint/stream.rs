@@ -1,7 +1,7 @@
-//! Reads all rows of one manifest while newer checkpoints are written.
+//! Streams all rows of one checkpoint, for a snapshot or a backup, while newer checkpoints are written.
 //!
-//! Invariants: the rows that a stream returns are exactly the rows that its manifest counts; a call that
-//! fails has not moved the stream, so it can be repeated.
+//! Invariants: a stream returns exactly the rows that its manifest counts. A call that fails does not advance
+//! the stream, so it can be retried.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ pub struct RowStream {
     inner: Arc<ReplicaRows>,
     number: u64,
     manifest: Manifest,
-    /// Rows that were found and not returned yet.
+    /// Rows that have been looked up but not returned yet.
     found: VecDeque<RowMark>,
     found_through: Option<Bytes>,
     found_count: u64,
@@ -30,7 +30,7 @@ pub struct RowStream {
 }
 
 impl RowStream {
-    /// The caller holds the writer lock.
+    /// Pins the newest checkpoint. The caller holds the writer lock.
     pub(super) fn begin(inner: &Arc<ReplicaRows>, saved_bytes_max: usize) -> Result<Self, Error> {
         let manifest = inner.manifest.read().clone().ok_or_else(|| Error::StreamEnded {
             replica: inner.replica,
@@ -67,7 +67,8 @@ impl RowStream {
         Ok(rows)
     }
 
-    /// As [`Self::next`], without the values. Until the next call, [`Self::read`] returns any of these.
+    /// Like [`Self::next`], but returns only each row's key, length and checksum. Until the next call,
+    /// [`Self::read`] can fetch any of these rows.
     ///
     /// # Errors
     /// As [`Self::next`].
@@ -76,7 +77,7 @@ impl RowStream {
         Ok(self.take(count))
     }
 
-    /// Rows that the last call of [`Self::next_marks`] named.
+    /// Reads rows that the last call of [`Self::next_marks`] returned.
     ///
     /// # Errors
     /// As [`Self::next`].
@@ -98,7 +99,8 @@ impl RowStream {
         Error::Corrupt { what: format!("snapshot of replica {}", self.inner.replica), why }
     }
 
-    /// Lets go of the rows that were returned, and finds the next ones. Returns how many to return.
+    /// Releases the rows that were already returned, and looks up the next ones. Returns how many fit into
+    /// `bytes_max`.
     fn prepare(&mut self, bytes_max: usize) -> Result<usize, Error> {
         self.with_pin(|pin| {
             self.returned_through.iter().for_each(|key| pin.advance_to(key.clone()));

@@ -1,4 +1,5 @@
-//! Summaries: what a start reads in place of a range of rows (docs/adr/0072).
+//! Summaries: compact forms of row ranges, which startup reads instead of the rows themselves. They hold the
+//! state machine's page indexes (docs/adr/0072).
 //!
 //! ```text
 //! row_count:u64le  row_bytes:u64le  row_digest:u64le  contents        in a frame of one piece
@@ -25,12 +26,12 @@ use crate::keyspace::SummaryKey;
 /// Bytes before the contents.
 const TOTALS_BYTES: usize = 3 * 8;
 
-/// See [`ReplicaCheckpoint::add_summaries`].
+/// A summary to store with [`ReplicaCheckpoint::add_summaries`].
 #[derive(Clone, Debug)]
 pub struct NewSummary {
-    /// The lowest key that it covers; at most 255 bytes.
+    /// The lowest row key that the summary covers; at most 255 bytes.
     pub start: Bytes,
-    /// The end of these keys, exclusive.
+    /// The exclusive end of the covered keys.
     pub end: Bytes,
     /// The number of rows that it describes.
     pub row_count: u64,
@@ -38,12 +39,12 @@ pub struct NewSummary {
     pub contents: Bytes,
 }
 
-/// See [`ReplicaCheckpoint::check_summary`].
+/// The result of [`ReplicaCheckpoint::check_summary`].
 #[derive(Clone, Debug)]
 pub struct SummaryCheck {
     /// The end of its keys, where the next check begins.
     pub end: Bytes,
-    /// The size of its contents; `None` if it was damaged, and is deleted now.
+    /// The size of the summary's contents, or `None` if it was corrupt and has been deleted.
     pub bytes: Option<u64>,
 }
 
@@ -105,11 +106,11 @@ impl ReplicaCheckpoint {
             .map(|summary| (summary.start.clone(), summary.end.clone()))
     }
 
-    /// Stores summaries of the rows as they are now, durably. Leaves out those that overlap another one, or
-    /// whose range has another number of rows. Returns how many it stored.
+    /// Stores summaries of the rows as they are now, durably. Skips a summary that overlaps another one, or
+    /// whose row count does not match its range. Returns how many it stored.
     ///
     /// # Errors
-    /// Errors of the engine, which refuses summaries until its value log is enabled. [`Error::DiskFull`] also
+    /// Errors of the engine, which rejects summaries until its value log is enabled. [`Error::DiskFull`] also
     /// while the remaining space is reserved for checkpoints.
     pub fn add_summaries(&self, mut summaries: Vec<NewSummary>) -> Result<usize, Error> {
         let inner = &self.inner;
@@ -142,7 +143,8 @@ impl ReplicaCheckpoint {
         for summary in added {
             match written {
                 Ok(()) => set.insert(summary),
-                // The store may have it all the same.
+                // The write may have taken effect despite the error, so the next write must delete the
+                // summary.
                 Err(_) => set.obsolete.push(summary.stored_key),
             }
         }

@@ -1,6 +1,7 @@
-//! Which summaries a replica has, and which of them a write must delete.
+//! Tracks a replica's summaries (compact forms of row ranges, which speed up startup), and deletes each one
+//! in the same batch that changes one of its rows.
 //!
-//! Invariant: the valid ones do not overlap, and are of the generation in use.
+//! Invariant: valid summaries do not overlap, and belong to the generation in use.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -16,11 +17,11 @@ use crate::keyspace::SummaryKey;
 
 #[derive(Default)]
 pub(super) struct SummarySet {
-    /// By the end of their rows.
+    /// The valid summaries, by the end of their key range.
     valid: BTreeMap<Bytes, ValidSummary>,
     /// The size of the rows that they cover.
     covered_bytes: u64,
-    /// Stored keys of the others. The next write deletes them.
+    /// The stored keys of all other summaries. The next write deletes them.
     pub(super) obsolete: Vec<Vec<u8>>,
 }
 
@@ -48,7 +49,7 @@ impl SummarySet {
         self.covered_bytes
     }
 
-    /// The one that covers a row, or else the next one.
+    /// The summary that covers the row `key`, or else the next one.
     pub(super) fn first_from(&self, key: &[u8]) -> Option<&ValidSummary> {
         let mut later = self.valid.range::<[u8], _>((Bound::Excluded(key), Bound::Unbounded));
         later.next().map(|(_, summary)| summary)
@@ -59,7 +60,7 @@ impl SummarySet {
         self.valid.insert(summary.end.clone(), summary);
     }
 
-    /// The row is about to be written or deleted.
+    /// Invalidates the summary that covers a row which is about to be written or deleted.
     pub(super) fn invalidate(&mut self, key: &[u8]) {
         let end =
             self.first_from(key).filter(|summary| summary.start <= key).map(|summary| summary.end.clone());
@@ -82,7 +83,7 @@ impl ReplicaRows {
     }
 
     pub(super) fn write_split(&self, mut batch: SplitBatch) -> Result<(), Error> {
-        // They go first, because the batch may have a new summary under the same key.
+        // The deletions go first, because the batch may contain a new summary under the same key.
         batch.splice(..0, self.summaries.lock().obsolete.iter().map(|key| (key.clone(), None)));
         self.engine.write_split(batch)?;
         self.summaries.lock().obsolete = Vec::new();

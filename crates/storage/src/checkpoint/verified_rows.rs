@@ -1,4 +1,5 @@
-//! Reads a checkpoint that is being opened, and compares its rows and summaries with its manifest.
+//! Reads a checkpoint while it is being opened, and verifies its rows and summaries against the manifest's
+//! totals.
 
 use std::collections::VecDeque;
 
@@ -16,16 +17,17 @@ const STEP_BYTES: usize = 1024 * 1024;
 /// A part of a checkpoint that is being opened.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CheckpointItem {
-    /// Key and value.
+    /// A row's key and value.
     Row(Bytes, Bytes),
-    /// The lowest key that it covers, and its contents.
+    /// A summary that stands for a range of rows: the lowest key that it covers, and its contents.
     Summary(Bytes, Bytes),
 }
 
-/// The items, in order. Nothing that was made of them may be used unless [`VerifiedRows::finish`] succeeds.
+/// Iterates over a checkpoint's items in key order. Nothing built from them may be used unless
+/// [`VerifiedRows::finish`] succeeds.
 pub(super) struct VerifiedRows<'a> {
     store: &'a ReplicaRows,
-    /// `None`: there is no checkpoint yet.
+    /// The manifest, or `None` if there is no checkpoint yet.
     manifest: Option<Manifest>,
     /// Totals of the rows that were read or summarized.
     found: Manifest,
@@ -105,7 +107,8 @@ impl<'a> VerifiedRows<'a> {
     pub(super) fn finish(mut self) -> Result<(), Error> {
         self.by_ref().for_each(drop);
         self.end.transpose()?;
-        let (Some(manifest), found) = (self.manifest, self.found) else { return Ok(()) };
+        let Some(manifest) = self.manifest else { return Ok(()) };
+        let found = self.found;
         let corrupt =
             |why| Err(Error::Corrupt { what: format!("checkpoint of replica {}", self.store.replica), why });
         if found.row_count != manifest.row_count {

@@ -1,8 +1,8 @@
-//! Writes that bypass the page cache (`O_DIRECT`), for data that is synced at once and seldom read again.
+//! Direct I/O (`O_DIRECT`), for data that is synced immediately and seldom read again.
 //!
-//! They save the kernel from allocating, filling and writing back a page for each block (docs/adr/0045). A
-//! direct write is not durable before the file is synced, like any other. Reads go through the page cache,
-//! from which the kernel drops what a direct write replaces.
+//! Bypassing the page cache saves the kernel from allocating, filling and writing back a page for each block
+//! (docs/adr/0045). Like any other write, a direct write is not durable until the file is synced. Reads go
+//! through the page cache, from which the kernel drops the pages that a direct write replaces.
 
 use std::fs::File;
 use std::io::{self, ErrorKind};
@@ -15,25 +15,26 @@ use phalanx_os::{HugePage, system};
 use super::open_waiting;
 use crate::format::BLOCK_BYTES;
 
-/// From this size on, a write is copied to a huge page, bytes. That costs less than the disk would spend on
-/// its scattered pages.
+/// The size from which a write is first copied to a huge page, in bytes. The copy costs less than the disk
+/// would spend on scattered pages.
 pub(crate) const HUGE_BYTES_MIN: usize = 64 * 1024;
-/// Huge pages that are kept between writes: one for each of the two logs.
+/// The number of huge pages kept between writes: one for the WAL, and one for the value log.
 const SPARE_PAGES_MAX: usize = 2;
 
 static SPARE_PAGES: Mutex<Vec<HugePage>> = Mutex::new(Vec::new());
 
-/// Bytes from the start of `buffer` to an address that suits a direct write.
+/// The number of bytes to skip at the start of `buffer` to reach an address that is aligned for direct I/O.
 pub(crate) fn alignment_gap(buffer: &[u8]) -> usize {
     buffer.as_ptr().addr().wrapping_neg() % BLOCK_BYTES
 }
 
-/// `None` if no memory can be mapped, which must not fail a write: that would end the log.
+/// Takes a pooled huge page, or maps a new one. Returns `None` if that fails, so that the caller can use
+/// ordinary memory: a failed write would stop the log.
 fn take_huge_page() -> Option<HugePage> {
     SPARE_PAGES.lock().pop().or_else(|| system().huge_page().ok())
 }
 
-/// A second descriptor of a file. `None`: the file could not be opened for direct I/O.
+/// A second file descriptor, opened for direct I/O. Holds `None` if the file could not be opened that way.
 pub(crate) struct DirectWriter(Option<File>);
 
 impl DirectWriter {
@@ -42,15 +43,15 @@ impl DirectWriter {
         Self(None)
     }
 
-    /// `path` must exist.
+    /// Opens an existing file for direct I/O, or falls back to buffered writes.
     pub(crate) fn open(path: &Path) -> Self {
         let opened = open_waiting(path, |path| system().open_direct(path));
         let unavailable = |error: &_| tracing::debug!(%error, path = %path.display(), "no direct I/O");
         Self(opened.inspect_err(unavailable).ok())
     }
 
-    /// Writes `parts` one after the other from `offset` on, then zeros up to the end of the block. `file` is
-    /// the ordinary descriptor, for what the file system cannot write directly.
+    /// Writes `parts` consecutively at `offset`, padded with zeros to a block boundary. `file` is the
+    /// ordinary descriptor, which is the fallback when direct I/O is not possible.
     pub(crate) fn write_blocks(&self, file: &File, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
         let bytes = parts.iter().map(|part| part.len()).sum::<usize>().next_multiple_of(BLOCK_BYTES);
         if let [blocks] = parts
@@ -73,7 +74,8 @@ impl DirectWriter {
         written
     }
 
-    /// `buffer` is aligned, and has whole blocks. What it held before never reaches the file.
+    /// Copies `parts` through `buffer`, which must be aligned and a whole number of blocks long. The buffer's
+    /// old contents never reach the file.
     fn write_through(
         &self,
         buffer: &mut [u8],
@@ -102,7 +104,7 @@ impl DirectWriter {
 
     fn write(&self, file: &File, offset: u64, blocks: &[u8]) -> io::Result<()> {
         match self.0.as_ref().unwrap_or(file).write_all_at(blocks, offset) {
-            // The blocks of this disk are larger than ours.
+            // This disk needs a larger alignment than our block size, so fall back to a buffered write.
             Err(error) if error.kind() == ErrorKind::InvalidInput => file.write_all_at(blocks, offset),
             written => written,
         }

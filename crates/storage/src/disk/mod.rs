@@ -46,7 +46,7 @@ pub trait Disk: Send + Sync + 'static {
     fn remove(&self, path: &Path) -> Result<(), Error>;
     /// Renames, replacing an existing target.
     fn rename(&self, from: &Path, to: &Path) -> Result<(), Error>;
-    /// How many names the file has; 0 if it is missing.
+    /// The number of hard links to the file; 0 if it is missing.
     fn link_count(&self, path: &Path) -> Result<u64, Error>;
     /// Makes creations, renames and removals in the directory durable.
     fn sync_dir(&self, dir: &Path) -> Result<(), Error>;
@@ -65,18 +65,18 @@ pub trait Disk: Send + Sync + 'static {
     }
 }
 
-/// An open file. Safe to share; reads and writes name their offset.
+/// An open file that can be shared between threads, because each read and write gives its own offset.
 pub trait DiskFile: Send + Sync + 'static {
     /// Fills `buffer` from `offset`; fewer bytes only at the end of the file.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<usize, Error>;
     /// Writes all of `bytes` at `offset`, growing the file as needed. On an error any part may have been
     /// written.
     fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<(), Error>;
-    /// As [`Self::write_at`], for whole blocks that will not be read soon. They may bypass the page cache.
+    /// Like [`Self::write_at`], for whole blocks that will not be read soon. They may bypass the page cache.
     fn write_direct_at(&self, offset: u64, blocks: &[u8]) -> Result<(), Error> {
         self.write_parts_at(offset, &[blocks], true)
     }
-    /// As [`Self::write_at`], for parts that follow each other and add up to whole blocks. If `is_direct`,
+    /// Like [`Self::write_at`], for consecutive slices that add up to whole blocks. If `is_direct` is set,
     /// they may bypass the page cache.
     fn write_parts_at(&self, offset: u64, parts: &[&[u8]], is_direct: bool) -> Result<(), Error> {
         let _ = is_direct;
@@ -85,12 +85,11 @@ pub trait DiskFile: Send + Sync + 'static {
             _ => self.write_at(offset, &parts.concat()),
         }
     }
-    /// Makes all that was written to this file before, and its length, durable. An error is
-    /// [`Error::SyncFailed`].
+    /// Makes all earlier writes to this file, and its length, durable. Fails with [`Error::SyncFailed`].
     fn sync_data(&self) -> Result<(), Error>;
-    /// Has the next reads come from the disk, as far as they can.
+    /// Drops the file from the page cache if possible, so that the next reads come from the disk.
     fn drop_cache(&self) {}
-    /// Length, bytes.
+    /// The file's length, in bytes.
     fn len(&self) -> Result<u64, Error>;
     /// True if the file holds nothing.
     fn is_empty(&self) -> Result<bool, Error> {
@@ -98,8 +97,8 @@ pub trait DiskFile: Send + Sync + 'static {
     }
     /// Truncates the file, or extends it with zeros.
     fn set_len(&self, bytes: u64) -> Result<(), Error>;
-    /// Gives an empty file `bytes` of disk space that read as zeros, without writing them. `false`: the file
-    /// system cannot do that.
+    /// Allocates `bytes` of disk space to an empty file without writing them. They read as zeros. Returns
+    /// false if the file system cannot do that.
     fn allocate(&self, bytes: u64) -> Result<bool, Error>;
 }
 

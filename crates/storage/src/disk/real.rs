@@ -146,7 +146,8 @@ impl DiskFile for RealFile {
     fn write_parts_at(&self, offset: u64, parts: &[&[u8]], is_direct: bool) -> Result<(), Error> {
         let bytes: usize = parts.iter().map(|part| part.len()).sum();
         debug_assert!(bytes.is_multiple_of(BLOCK_BYTES), "padding would overwrite what follows");
-        // Buffered parts are joined too: the kernel would read each block that a write only partly fills.
+        // Slices are joined for buffered writes too, because the kernel would first read each block that a
+        // write only partly fills.
         let buffered = DirectWriter::buffered();
         let writer = if is_direct { &self.direct } else { &buffered };
         writer.write_blocks(&self.file, offset, parts).map_err(|e| Error::io("write", &self.path, e))

@@ -1,7 +1,12 @@
-//! Keeps segments of the log as files of the value log, in place of copies of their bodies (docs/adr/0091).
+//! Avoids writing large message bodies twice: the value log *adopts* a WAL segment by hard-linking its file,
+//! and points into it instead of copying the bodies (docs/adr/0091).
 //!
-//! Invariants: a file's name is durable before a pointer into it is written; a file gets no new pointer once
-//! it is being swept or removed.
+//! A segment is identified by its *incarnation*, which increases with each new segment. It is adopted only if
+//! the recent segments consist mostly of bodies that checkpoints store. For each adopted segment, the WAL
+//! allocates a *spare* file as a replacement.
+//!
+//! Invariants: a file's link is durable before a pointer into it is written. A file gets no new pointers once
+//! it is being compacted or removed.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -16,17 +21,19 @@ use crate::Error;
 use crate::checkpoint::split_value::SplitValue;
 use crate::wal::{BodyLocation, LoggedEntry, Wal};
 
-/// Less than this share of a segment says too little about the load.
+/// A segment is judged only once checkpoints have stored bodies of at least its size divided by this. Less
+/// says too little about the workload.
 const SAMPLE_DIVISOR: u64 = 8;
-/// Checkpoints may be this many segments behind the log.
+/// The number of segments by which checkpoints may lag behind the WAL.
 const RECENT_SEGMENTS: u64 = 3;
 
-/// What checkpoints have wanted of the recent segments, by incarnation.
+/// How much checkpoints have used of each recent WAL segment, by incarnation.
 #[derive(Default)]
-pub(super) struct Adoptions(BTreeMap<u64, WantedSegment>);
+pub(super) struct Adoptions(BTreeMap<u64, SegmentUsage>);
 
-struct WantedSegment {
-    /// The size of the bodies that checkpoints have stored. They lie between `start` and `end`.
+struct SegmentUsage {
+    /// The total size of the segment's bodies that checkpoints have stored. They lie between offsets `start`
+    /// and `end`.
     bytes: u64,
     start: u64,
     end: u64,
@@ -37,32 +44,34 @@ struct WantedSegment {
 enum AdoptionState {
     Undecided,
     Adopted { file: u64 },
-    Refused,
+    Rejected,
 }
 
-impl WantedSegment {
-    /// A sweep would copy the bodies of a file of which a third is garbage.
+impl SegmentUsage {
+    /// Whether stored bodies make up over two thirds of their range. With more garbage than that, compaction
+    /// would copy them anyway.
     fn is_dense(&self, segment_bytes: u64) -> bool {
         self.bytes >= segment_bytes / SAMPLE_DIVISOR && 3 * self.bytes > 2 * (self.end - self.start)
     }
 }
 
 impl Adoptions {
-    fn want(&mut self, incarnation: u64, start: u64, bytes: u64) {
-        let first = WantedSegment { bytes: 0, start, end: start, state: AdoptionState::Undecided };
+    fn record_body(&mut self, incarnation: u64, start: u64, bytes: u64) {
+        let first = SegmentUsage { bytes: 0, start, end: start, state: AdoptionState::Undecided };
         let segment = self.0.entry(incarnation).or_insert(first);
         segment.bytes += bytes;
         segment.start = segment.start.min(start);
         segment.end = segment.end.max(start + bytes);
     }
 
-    /// A segment has only begun when it is adopted, so those before it speak for it.
+    /// Whether to adopt a segment. It has only just begun when that is decided, so the preceding segments
+    /// count too.
     fn is_worthwhile(&self, incarnation: u64, segment_bytes: u64) -> bool {
         let mut recent = self.0.range(incarnation.saturating_sub(RECENT_SEGMENTS)..=incarnation);
         recent.any(|(_, segment)| segment.is_dense(segment_bytes))
     }
 
-    /// No more pointers into this file are made.
+    /// Stops creating pointers into this file.
     pub(super) fn close(&mut self, file: u64, files: &mut ValueFiles) {
         self.0.retain(|_, segment| segment.state != AdoptionState::Adopted { file });
         files.stop_growing(file);
@@ -83,8 +92,9 @@ impl ValueLogEngine {
         self.wal.get().and_then(Weak::upgrade)
     }
 
-    /// Makes values durable, and puts their pointers in their place. They count as live from now on.
-    /// Spares leave `needed_bytes` of the disk to the rest of the batch.
+    /// Makes values durable in the value log, by adoption or by copying, and replaces each with its pointer.
+    /// The values count as live from here on. A segment is adopted only if its spare leaves `needed_bytes` of
+    /// disk space for the rest of the batch.
     pub(super) fn store_values(
         &self,
         files: &mut ValueFiles,
@@ -100,7 +110,7 @@ impl ValueLogEngine {
             match origin.and_then(|origin| Some((wal.locate_body(origin.entry)?, origin))) {
                 Some((location, origin)) => {
                     let offset = location.offset + origin.offset as u64;
-                    adoptions.want(location.incarnation, offset, value.body_bytes() as u64);
+                    adoptions.record_body(location.incarnation, offset, value.body_bytes() as u64);
                     located.push((key, value, origin, location, offset));
                 }
                 None => copied.push((key, value)),
@@ -120,7 +130,7 @@ impl ValueLogEngine {
             pointers.push(pointer);
         }
         if !copied.is_empty() {
-            // Rows are read in the order of their keys.
+            // Write in key order, because rows are read in that order.
             copied.sort_by_key(|(key, _)| *key);
             append_values(files, copied)?;
         }
@@ -131,7 +141,8 @@ impl ValueLogEngine {
         Ok(())
     }
 
-    /// The file that the segment of an entry is in the value log, if it is adopted or should be now.
+    /// The number of the value log file for an entry's segment, which is adopted now if that is worthwhile.
+    /// Returns `None` if the body must be copied.
     fn adopted_file(
         &self,
         wal: &Wal,
@@ -147,15 +158,16 @@ impl ValueLogEngine {
         if segment.state == AdoptionState::Undecided && is_worthwhile {
             let has_space = self.disk.has_space_for(wal.segment_bytes() + needed_bytes);
             let file = if has_space { files.adopt(wal, entry, location)? } else { None };
-            segment.state = file.map_or(AdoptionState::Refused, |file| AdoptionState::Adopted { file });
+            segment.state = file.map_or(AdoptionState::Rejected, |file| AdoptionState::Adopted { file });
         }
         Ok(match segment.state {
             AdoptionState::Adopted { file } => Some(file),
-            AdoptionState::Undecided | AdoptionState::Refused => None,
+            AdoptionState::Undecided | AdoptionState::Rejected => None,
         })
     }
 
-    /// Lets sweeps see what is unused in adopted files: in old ones, and in all if space is short.
+    /// Closes adopted files, so that compaction counts their unused parts as garbage: the old files, or all
+    /// of them if disk space is short.
     pub(super) fn close_adoptions(&self, writes: &mut WriteState) {
         if let Some(wal) = self.wal().filter(|_| !writes.adoptions.0.is_empty()) {
             let oldest = wal.newest_incarnation().saturating_sub(RECENT_SEGMENTS);
@@ -164,11 +176,12 @@ impl ValueLogEngine {
         }
     }
 
-    /// Has the log drop the spares of removed files. A start may remove some before it knows the log.
+    /// Tells the WAL to delete the spares of removed files. This is a separate step because startup may
+    /// remove files before the store is connected to the WAL.
     pub(super) fn end_loans(&self) -> Result<(), Error> {
         match self.wal() {
             Some(wal) if self.has_removed_files.swap(false, Ordering::Relaxed) => {
-                // A name that a power cut brought back would need its spare again.
+                // Sync the removal first: a link that a power cut restored would need its spare again.
                 if !Canary::RemovalNotSynced.is_planted() {
                     let _not_set_aside = self.reads.read();
                     self.disk.sync_names(&self.dir)?;

@@ -1,8 +1,10 @@
-//! Gives the space of values back that the tree no longer points to.
+//! Garbage collection of the value log: reclaims the space of values that the *tree* (sled or redb) no longer
+//! points to.
 //!
-//! A queue is consumed in order, so most files lose all their values and are removed as they are. Where a few
-//! values stay in many files, a sweep through the tree appends these again. Once after each start, another
-//! pass moves the values to the log that earlier versions have left in the tree.
+//! A queue is consumed in order, so most files lose all their values and are simply deleted. If a few live
+//! values remain in many files, a *sweep* scans the tree and appends those values again, which empties the
+//! files. Once after each startup, another pass moves large values that earlier versions left in the tree to
+//! the value log.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -19,27 +21,29 @@ use crate::checkpoint::frame;
 use crate::checkpoint::rows::{SCAN_BYTES, SCAN_PAIRS};
 use crate::keyspace;
 
-/// No sweep begins with less garbage than this many files hold.
+/// The minimum garbage that triggers a sweep, in multiples of the file size.
 const GARBAGE_FILES_MIN: u64 = 2;
-/// There may be one byte of garbage for this many live ones. With pages of which a quarter may be settled,
-/// the files then take at most twice the size of the messages.
+/// One byte of garbage is tolerated for this many live bytes. Since up to a quarter of a live page may be
+/// settled messages, the files then take at most twice the size of the messages.
 const LIVE_BYTES_PER_GARBAGE_BYTE: u64 = 2;
-/// One sweep moves at most what this many files hold. The space comes back only at its end.
+/// The most that one sweep moves, in multiples of the file size. The space is freed only when the sweep ends.
 const SWEEP_FILES_MAX: u64 = 8;
-/// Pairs of the tree that one step looks at, and the bytes that it moves.
+/// The limits of one step: the pairs of the tree that it scans, and the bytes that it moves.
 const STEP_PAIRS: usize = 8 * SCAN_PAIRS;
 const STEP_BYTES: usize = 4 * 1024 * 1024;
 /// Files that one step removes.
 const STEP_FILES: usize = 8;
 
+/// A pass over the tree that moves all live values out of `sparse_files`.
 pub(super) struct Sweep {
     sparse_files: BTreeSet<u64>,
-    /// No key below this one points into them.
+    /// Where the scan continues. No lower key points into `sparse_files`.
     next_key: Vec<u8>,
 }
 
 impl Sweep {
-    /// A sweep if there is too much garbage. It then frees at least half as much as it writes.
+    /// Plans a sweep of the sparsest files, if there is too much garbage. The sweep frees at least half as
+    /// much as it writes.
     fn plan(files: &ValueFiles, file_bytes: u64, has_space_for: impl Fn(u64) -> bool) -> Option<Self> {
         let garbage = |usage: FileUsage| usage.bytes.saturating_sub(usage.live_bytes + usage.unclaimed_bytes);
         let movable = || files.closed().filter(|(_, usage)| !usage.is_stuck);
@@ -55,7 +59,7 @@ impl Sweep {
         let fitting = sparse.into_iter().take_while(|(_, usage)| {
             let had_room = moved_bytes < SWEEP_FILES_MAX * file_bytes;
             moved_bytes += usage.live_bytes;
-            // As much again is left for checkpoints.
+            // Leave as much space again for checkpoints.
             had_room && has_space_for(2 * moved_bytes)
         });
         let sparse_files: BTreeSet<u64> = fitting.map(|(number, _)| number).collect();
@@ -63,8 +67,9 @@ impl Sweep {
     }
 }
 
-/// The start of an adopted value comes from the pointer itself, so only its checksum tells of the file.
-fn is_as_pointed(key: &[u8], stored: &[u8], pointer: ValuePointer, value: &Bytes) -> bool {
+/// Whether `value` is what its pointer describes. The start of an adopted value comes from the pointer
+/// itself, so only the checksum can verify the file's part.
+fn matches_pointer(key: &[u8], stored: &[u8], pointer: ValuePointer, value: &Bytes) -> bool {
     let is_copied = inline_parts(stored).0.is_empty();
     value.starts_with(&pointer.start) && (is_copied || frame::decode(key, value).is_ok())
 }
@@ -84,9 +89,9 @@ impl ValueLogEngine {
         if dead.is_empty() {
             return Ok(false);
         }
-        // After a crash the tree must not point into them again.
+        // Flush first, so that a crash cannot bring back pointers into these files.
         self.flush()?;
-        // Reads that begin from now on find no pointer into them.
+        // Wait for reads in progress. Later reads find no pointer into these files.
         drop(self.reads.write());
         for number in dead {
             self.disk.remove(&file_path(&self.dir, number))?;
@@ -98,7 +103,7 @@ impl ValueLogEngine {
         Ok(true)
     }
 
-    /// Does the next part of a sweep, if one is due. Returns whether it has done any.
+    /// Does the next step of a sweep, if one is due. Returns whether it did any work.
     pub(super) fn sweep_step(&self) -> Result<bool, Error> {
         let Some(file_bytes) = self.file_bytes_max() else { return Ok(false) };
         let mut writes = self.writes.lock();
@@ -111,7 +116,8 @@ impl ValueLogEngine {
         if self.move_values(&mut writes, &mut sweep)? {
             writes.sweep = Some(sweep);
         } else {
-            // Those that are empty now are removed next. Another sweep would not help the others.
+            // The emptied files are removed next. Another sweep would not help with the others, so exclude
+            // them.
             sweep.sparse_files.into_iter().for_each(|number| writes.files.mark_stuck(number));
         }
         Ok(true)
@@ -125,13 +131,14 @@ impl ValueLogEngine {
         };
         let mut writes = self.writes.lock();
         let Some(from) = &writes.unchecked_from else { return Ok(false) };
-        // The tree gives the space back only later, and checkpoints come first.
+        // This needs spare space: the tree frees its copy only later, and checkpoints have priority.
         if !self.disk.has_space_for(2 * SWEEP_FILES_MAX * file_bytes) {
             return Ok(false);
         }
         let pairs = self.tree.scan(from, keyspace::ALL_KEYS.1, STEP_PAIRS, STEP_BYTES)?;
         let next_key = pairs.last().map(|(key, _)| [&key[..], &[0]].concat());
-        // A pointer would vouch for a damaged value.
+        // Skip corrupt values. A pointer has its own checksum, and would make the value's header look
+        // verified.
         let misplaced = pairs.into_iter().filter(|(key, stored)| {
             self.belongs_in_log(key, stored.len()) && frame::decode(key, stored).is_ok()
         });
@@ -143,10 +150,13 @@ impl ValueLogEngine {
         Ok(writes.unchecked_from.is_some())
     }
 
-    /// Returns `false` at the end of the tree.
+    /// Scans the next pairs of the tree, and appends again the values that are in the sweep's files. Returns
+    /// `false` at the end of the tree.
     fn move_values(&self, writes: &mut WriteState, sweep: &mut Sweep) -> Result<bool, Error> {
         let pairs = self.tree.scan(&sweep.next_key, keyspace::ALL_KEYS.1, STEP_PAIRS, SCAN_BYTES)?;
-        let (mut reader, mut moved, mut bytes) = (self.reader(), Vec::new(), 0);
+        let mut reader = self.reader();
+        let mut moved = Vec::new();
+        let mut bytes = 0;
         for (key, stored) in &pairs {
             if bytes >= STEP_BYTES {
                 break;
@@ -157,10 +167,10 @@ impl ValueLogEngine {
             {
                 bytes += pointer.bytes as usize;
                 match reader.resolve(key, stored.clone()) {
-                    Ok(value) if is_as_pointed(key, stored, pointer, &value) => {
+                    Ok(value) if matches_pointer(key, stored, pointer, &value) => {
                         moved.push((key.clone(), Some(value.into())))
                     }
-                    // A new pointer would vouch for the damage.
+                    // Do not move a corrupt value: a new pointer would make its header look verified.
                     outcome => {
                         let path = file_path(&self.dir, pointer.file);
                         tracing::error!(path = %path.display(), error = ?outcome.err(), "a value is damaged");

@@ -1,7 +1,11 @@
-//! Counts what the tree needs of each file: most of it at the start, rows under summaries afterwards.
+//! Rebuilds the live-byte count of each value log file from the pointers in the tree (sled or redb). The
+//! counts are not stored.
 //!
-//! So a start walks as much of the tree as its replicas will read, and finds damage there before they open.
-//! Invariant: no file is removed or swept while a key is uncounted.
+//! Most keys are counted at startup. Rows that a summary covers are counted later, in the background. So
+//! startup scans the same part of the tree that its replicas will read, and finds corruption there before
+//! they open.
+//!
+//! Invariant: no file is removed or compacted while any key is uncounted.
 
 use std::collections::VecDeque;
 
@@ -18,10 +22,10 @@ use crate::checkpoint::store_maintenance::{for_each_head, key_after};
 use crate::format::Fields;
 use crate::keyspace::{self, NEXT_VALUE_FILE, SummaryKey};
 
-/// Pairs that one step counts, while checkpoints wait.
+/// The number of pairs that one step counts. Checkpoints are blocked during a step.
 const STEP_PAIRS: usize = 2 * SCAN_PAIRS;
 
-/// The keys that the start has left out: rising ranges that do not overlap.
+/// The keys that startup has skipped, as sorted ranges that do not overlap.
 #[derive(Default)]
 pub(super) struct UncountedKeys(VecDeque<KeyRange>);
 
@@ -54,7 +58,8 @@ impl WriteState {
         let decode = |stored: Bytes| Fields::new(&frame::decode(NEXT_VALUE_FILE, &stored).ok()?.1).u64();
         self.stored_next_file = tree.get(NEXT_VALUE_FILE)?.and_then(decode);
         let mut uncounted = UncountedKeys::default();
-        // Otherwise only the pointers tell the number of a missing file, which must not be used again.
+        // Keys may be skipped only if the next file number is stored. Otherwise only the pointers reveal the
+        // number of a missing file, which must not be reused.
         if let Some(number) = self.stored_next_file {
             self.files.skip_numbers_below(number);
             uncounted = UncountedKeys::under_summaries(tree)?;
@@ -77,8 +82,8 @@ impl WriteState {
         ValuePointer::decode(key, stored).into_iter().for_each(|pointer| self.files.add_live(pointer));
     }
 
-    /// From the first summary on, adds the number of the next file to a batch, unless the tree has it.
-    /// Returns what the tree has after the batch.
+    /// Adds the next file number to a batch if the tree's copy is out of date. The number is stored from the
+    /// first summary on. Returns the number that the tree will have after the batch.
     pub(super) fn store_next_file(&self, changes: &mut Changes, has_summary: bool) -> Option<u64> {
         let number = (has_summary || self.stored_next_file.is_some()).then(|| self.files.next_number())?;
         if self.stored_next_file != Some(number) {
@@ -90,7 +95,7 @@ impl WriteState {
 }
 
 impl ValueLogEngine {
-    /// Counts some of the keys that the start has left out. Returns whether there were any.
+    /// Counts some of the keys that startup has skipped. Returns whether there were any.
     pub(super) fn count_step(&self) -> Result<bool, Error> {
         let mut writes = self.writes.lock();
         let mut budget = STEP_PAIRS;

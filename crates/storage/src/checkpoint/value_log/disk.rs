@@ -1,4 +1,5 @@
-//! What the value log needs of a file system, and the operating system's. The simulation has another one.
+//! The file operations of the value log, as traits, and their real implementation. The simulation has its own
+//! in `sim.rs`.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -23,9 +24,9 @@ pub(super) trait ValueDisk: Send + Sync {
     fn list(&self, dir: &Path) -> Result<Vec<(String, u64)>, Error>;
     /// Creates an empty file, and its directory if need be. Their names are durable on return.
     fn create(&self, path: &Path) -> Result<Box<dyn AppendFile>, Error>;
-    /// Gives a segment of the log a second name, and creates its directory if need be.
+    /// Hard-links a WAL segment at `path`, and creates the directory if necessary.
     fn link(&self, segment: &Path, path: &Path) -> Result<(), Error>;
-    /// Makes the name of `dir` and the names in it durable.
+    /// Syncs `dir` and its parent, which makes their directory entries durable.
     fn sync_names(&self, dir: &Path) -> Result<(), Error>;
     /// Opens a file for reading.
     fn open(&self, path: &Path) -> io::Result<Box<dyn ReadFile>>;
@@ -39,13 +40,13 @@ pub(super) trait ValueDisk: Send + Sync {
     }
 }
 
-/// The newest file of a value log.
+/// The newest file of a value log, which is open for appending.
 pub(super) trait AppendFile: Send {
     /// Writes `parts` one after the other from `offset` on, which is the start of a block.
     fn write(&self, offset: u64, parts: &[&[u8]]) -> Result<(), Error>;
     /// Makes all writes durable.
     fn sync(&self) -> Result<(), Error>;
-    /// Nothing more will be written.
+    /// Closes the file after its last write.
     fn close(self: Box<Self>) {}
 }
 
@@ -53,7 +54,7 @@ pub(super) trait AppendFile: Send {
 pub(super) trait ReadFile {
     /// Fills `buffer` from `offset` on, or fails with [`ErrorKind::UnexpectedEof`].
     fn fill(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;
-    /// As [`Self::fill`], into new memory.
+    /// Like [`Self::fill`], but allocates the buffer.
     fn read_range(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
         let mut buffer = vec![0; bytes];
         self.fill(&mut buffer, offset)?;
@@ -63,7 +64,7 @@ pub(super) trait ReadFile {
     fn read_ahead(&self, start: u64, end: u64) {
         let _ = (start, end);
     }
-    /// Has the next reads come from the disk.
+    /// Drops the file from the page cache, so that the next reads come from the disk.
     fn drop_cache(&self) {}
 }
 
@@ -118,7 +119,8 @@ impl ValueDisk for RealValueDisk {
     }
 
     fn sync_names(&self, dir: &Path) -> Result<(), Error> {
-        // A directory that was set aside is no failed sync, which would end the process.
+        // If the directory was quarantined, fail here with an ordinary error. A failed sync would stop the
+        // process.
         fs::metadata(dir).map_err(|error| Error::io("stat", dir, error))?;
         sync_path(dir)?;
         sync_path(dir.parent().unwrap_or(Path::new(".")))
@@ -144,7 +146,7 @@ impl AppendFile for RealAppendFile {
     fn write(&self, offset: u64, parts: &[&[u8]]) -> Result<(), Error> {
         let bytes: u64 = parts.iter().map(|part| part.len() as u64).sum();
         self.reserve.extend(&self.file, &self.path, BLOCK_BYTES + bytes)?;
-        // Where blocks cannot be allocated in advance, only the write finds the disk full.
+        // On file systems that cannot preallocate, only the write itself detects a full disk.
         let written = self.reserve.write(|| self.direct.write_blocks(&self.file, offset, parts));
         written.map_err(|error| Error::io("write", &self.path, error))
     }
@@ -154,8 +156,8 @@ impl AppendFile for RealAppendFile {
     }
 
     fn close(self: Box<Self>) {
-        // Only a leader with a backlog reads it again. Where it could not be written directly, it is in the
-        // page cache, and would push out what is needed.
+        // Only a leader with a backlog reads the file again. Without direct I/O it is in the page cache,
+        // where it would evict more useful data.
         if let Err(error) = phalanx_os::system().drop_page_cache(&self.file) {
             tracing::debug!(%error, "a file of the value log stays in the page cache");
         }
@@ -167,7 +169,7 @@ impl ReadFile for File {
         self.read_exact_at(buffer, offset)
     }
 
-    /// The standard library reads at an offset only into memory that was zeroed first.
+    /// Uses `pread` directly, because the standard library can read at an offset only into zeroed memory.
     fn read_range(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
         let mut buffer: Vec<u8> = Vec::with_capacity(bytes);
         while buffer.len() < bytes {

@@ -1,4 +1,5 @@
-//! The files of the value log: appending to the newest, and counting what the tree needs of each.
+//! The files of the value log: appends values to the newest one, and counts the live bytes of each. A value
+//! is *live* while the tree (sled or redb) has a pointer to it.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -13,7 +14,7 @@ use crate::checkpoint::split_value::SplitValue;
 use crate::wal::{BodyLocation, LoggedEntry, Wal};
 
 const EXTENSION: &str = ".values";
-/// The newest file is closed early if none of it is needed and it has this share of a whole one.
+/// The newest file is closed early if it has no live values and has reached the full size divided by this.
 const EARLY_CLOSE_DIVISOR: u64 = 8;
 
 pub(super) fn file_path(dir: &Path, number: u64) -> PathBuf {
@@ -23,11 +24,11 @@ pub(super) fn file_path(dir: &Path, number: u64) -> PathBuf {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct FileUsage {
     pub(super) bytes: u64,
-    /// Of the values that the tree points to.
+    /// The total size of the values that the tree points to.
     pub(super) live_bytes: u64,
-    /// What later checkpoints may still point to, in an adopted segment. It is no garbage yet.
+    /// The part of an adopted WAL segment that later checkpoints may still point to. It is not garbage yet.
     pub(super) unclaimed_bytes: u64,
-    /// A sweep could not empty it, because it is damaged.
+    /// Whether compaction failed to empty the file because it is corrupt.
     pub(super) is_stuck: bool,
 }
 
@@ -43,7 +44,7 @@ pub(super) struct ValueFiles {
     usage: BTreeMap<u64, FileUsage>,
     active: Option<ActiveFile>,
     next_number: u64,
-    /// After a failed sync, one that succeeds proves nothing.
+    /// The error of a failed sync. It is permanent, because a later successful sync would prove nothing.
     sync_failure: Option<String>,
 }
 
@@ -61,7 +62,7 @@ impl ValueFiles {
         Ok(Self { dir, disk, usage, active: None, next_number, sync_failure: None })
     }
 
-    /// Writes values one after the other, durably. They count as live from now on.
+    /// Appends values and syncs them. Returns their pointers. The values count as live from here on.
     pub(super) fn append(&mut self, values: &[&SplitValue]) -> Result<Vec<ValuePointer>, Error> {
         let appended = self.write_and_sync(values);
         match &appended {
@@ -72,7 +73,8 @@ impl ValueFiles {
         appended
     }
 
-    /// Makes the segment of an entry a file of the value log, durably. `None`: its bodies must be copied.
+    /// Durably hard-links the WAL segment that holds `entry` as a value log file, and returns the file's
+    /// number. Returns `None` if that is not possible, and the bodies must be copied.
     pub(super) fn adopt(
         &mut self,
         wal: &Wal,
@@ -90,7 +92,7 @@ impl ValueFiles {
             self.next_number = number.saturating_add(1);
             self.disk.link(segment, &file_path(&self.dir, number))
         });
-        // Not within the loan, for which the log's committer may be waiting.
+        // Sync after `lend` has released its lock, which the WAL's committer may be waiting for.
         let synced = lent.and_then(|is_lent| {
             if is_lent && !Canary::LinkNotSynced.is_planted() {
                 self.disk.sync_names(&self.dir)?;
@@ -107,10 +109,12 @@ impl ValueFiles {
         })
     }
 
+    /// Declares that an adopted file gets no more pointers, so that its unclaimed part counts as garbage.
     pub(super) fn stop_growing(&mut self, number: u64) {
         self.usage.entry(number).and_modify(|usage| usage.unclaimed_bytes = 0);
     }
 
+    /// Fails if any earlier sync has failed.
     pub(super) fn check_syncs(&self) -> Result<(), Error> {
         self.sync_failure.clone().map_or(Ok(()), |why| Err(Error::SyncFailed { why }))
     }
@@ -121,6 +125,7 @@ impl ValueFiles {
             None => self.create()?,
         };
         let &mut ActiveFile { number, ref file } = self.active.insert(active);
+        // Start at a new block, so that a torn write cannot damage values that are already durable.
         let mut offset = self.usage[&number].bytes.next_multiple_of(BLOCK_BYTES);
         let parts: Vec<&[u8]> = values.iter().flat_map(|value| value.parts()).collect();
         file.write(offset, &parts)?;
@@ -144,7 +149,7 @@ impl ValueFiles {
         Ok(ActiveFile { number, file })
     }
 
-    /// The tree points to this value. The number of a file that is missing is not used again.
+    /// Counts a value that the tree points to. If its file is missing, that file's number is not reused.
     pub(super) fn add_live(&mut self, pointer: ValuePointer) {
         let usage = self.usage.entry(pointer.file).or_default();
         usage.live_bytes += u64::from(pointer.bytes);
@@ -161,14 +166,15 @@ impl ValueFiles {
         self.next_number = self.next_number.max(number);
     }
 
-    /// The tree no longer points to this value.
+    /// Stops counting a value whose pointer was replaced or deleted.
     pub(super) fn remove_live(&mut self, pointer: ValuePointer) {
         if let Some(usage) = self.usage.get_mut(&pointer.file) {
             usage.live_bytes = usage.live_bytes.saturating_sub(pointer.bytes.into());
         }
     }
 
-    /// Only a closed file can be removed.
+    /// Closes the newest file if it is full, or is partly full and has no live values. Only a closed file can
+    /// be removed.
     pub(super) fn close_if_due(&mut self, file_bytes: u64) {
         let closed = self.active.take_if(|active| {
             let FileUsage { bytes, live_bytes, .. } = self.usage[&active.number];
@@ -189,7 +195,7 @@ impl ValueFiles {
         self.usage.remove(&number);
     }
 
-    /// Goes on without any file. Their numbers are not used again: a removal may be under way.
+    /// Forgets all files. Their numbers are not reused, because a removal may be in progress.
     pub(super) fn forget_all(&mut self) {
         self.usage.clear();
         self.active = None;

@@ -1,4 +1,5 @@
-//! Keeps large values out of the engine's tree, in files that are only appended to (docs/adr/0042).
+//! The value log: keeps large values in append-only files, and only pointers to them in the *tree* (sled or
+//! redb), as in `WiscKey` (docs/adr/0042). This saves the tree from rewriting and caching message bodies.
 //!
 //! ```text
 //! <dir>/values/00000001.values        values one after the other, or an adopted segment of the log
@@ -48,73 +49,82 @@ use crate::{Error, keyspace};
 /// The size at which a node closes a file of the value log, bytes.
 pub const VALUE_FILE_BYTES: u64 = 16 * 1024 * 1024;
 const VALUES_DIR: &str = "values";
-/// Smaller values stay in the tree, bytes. They are mostly rows that change often.
+/// Values below this size stay in the tree, in bytes. They are mostly rows that change often.
 const VALUE_BYTES_MIN: usize = 2 * 1024;
-/// The same for rows that are seldom written again. The tree takes many times the size of what it holds.
+/// The lower threshold for rows that are seldom rewritten, in bytes. The tree takes many times the size of
+/// its contents.
 const COLD_VALUE_BYTES_MIN: usize = 128;
-/// Pairs that a scan takes of the tree at a time. How many it needs shows only as their values are read.
+/// The number of pairs that a scan fetches from the tree at a time. How many it needs is known only as their
+/// values are read.
 const SCAN_STEP_PAIRS: usize = 64;
 /// Free space that the tree needs to write pointers, bytes.
 const TREE_HEADROOM_BYTES: u64 = 8 * 1024 * 1024;
 
-/// `None` deletes.
+/// Changes to the tree, by key. `None` deletes.
 type Changes = BTreeMap<Vec<u8>, Option<Bytes>>;
 
-/// The sizes of a value log. The simulation has small ones, so that seconds fill and empty many files.
+/// The size limits of a value log. The simulation uses small ones, so that a few seconds fill and empty many
+/// files.
 #[derive(Clone, Copy, Debug)]
 pub struct ValueLogLimits {
-    /// Smaller values stay in the tree, bytes. At least 8, which a pointer repeats.
+    /// Values below this size stay in the tree, in bytes. At least 8, because a pointer contains its value's
+    /// first 8 bytes.
     pub value_bytes_min: usize,
     /// Caps the size that [`Engine::enable_value_log`] is given, bytes.
     pub file_bytes_max: u64,
-    /// Segments of the log are adopted even if they have few large bodies.
+    /// Whether WAL segments are adopted even if they have few large bodies.
     pub adopts_every_segment: bool,
 }
 
+/// An [`Engine`] that wraps the tree, and transparently stores large values in the value log.
 pub(super) struct ValueLogEngine {
     tree: Arc<dyn Engine>,
     disk: Arc<dyn ValueDisk>,
     dir: PathBuf,
     limits: ValueLogLimits,
-    /// 0 while the value log is not enabled.
+    /// The size at which a file is closed, in bytes. It is 0 while the value log is not enabled.
     file_bytes_max: AtomicU64,
     /// The size of all files. Metrics read it, and must not wait for a write.
     log_bytes: AtomicU64,
-    /// See [`Engine::set_cold_rows`].
+    /// Identifies the rows that are seldom rewritten. Set by [`Engine::set_cold_rows`].
     is_cold: OnceLock<fn(&[u8]) -> bool>,
-    /// See [`StoreCondition::damaged_values`].
+    /// The number of corrupt values that compaction has found.
     damaged_values: AtomicU64,
-    /// See [`Engine::adopt_segments_of`]. The store must not keep the log's directory locked.
+    /// The WAL whose segments may be adopted (hard-linked). The reference is weak, so that the store does not
+    /// keep the WAL's directory locked.
     wal: OnceLock<Weak<Wal>>,
-    /// See [`Engine::adopted_bytes`].
+    /// The bytes that adoption has saved this process from writing.
     adopted_bytes: AtomicU64,
-    /// The log may keep spares for files that are gone.
+    /// Whether files were removed, so that the WAL may be keeping spare files that it can delete.
     has_removed_files: AtomicBool,
     writes: Mutex<WriteState>,
-    /// Shared from finding a pointer until its value is read.
+    /// Held for reading from the lookup of a pointer until its value is read, so that the file is not removed
+    /// in between.
     reads: RwLock<()>,
 }
 
 struct WriteState {
     files: ValueFiles,
     adoptions: Adoptions,
-    /// Keys, small values and pointers.
+    /// The size of the tree's contents: keys, small values and pointers.
     tree_bytes: u64,
-    /// Neither `files` nor `tree_bytes` has these yet.
+    /// The keys that startup has skipped. Neither `files` nor `tree_bytes` includes them yet.
     uncounted: UncountedKeys,
     /// The value of [`keyspace::NEXT_VALUE_FILE`].
     stored_next_file: Option<u64>,
+    /// The compaction pass in progress.
     sweep: Option<Sweep>,
-    /// From this key on, the tree may have values that an earlier process did not put into the log.
+    /// From this key on, the tree may still hold values that belong in the value log.
     unchecked_from: Option<Vec<u8>>,
 }
 
 impl ValueLogEngine {
-    /// The arguments are those of [`RewritingEngine::open`].
+    /// Opens the tree and the value log in `dir`. The arguments are those of [`RewritingEngine::open`].
     pub(super) fn open(dir: &Path, rewrite_bytes_min: u64, open: OpenStore) -> Result<Self, Error> {
         let values = dir.join(VALUES_DIR);
         if values.exists() && !RewritingEngine::has_store(dir)? {
-            // They belong to the store that is about to be set aside, and the new one would remove them.
+            // These values belong to a store that is about to be quarantined. The new, empty store would
+            // delete them as garbage.
             let path = quarantine(&values)?;
             tracing::warn!(path = %path.display(), "a value log without its store was set aside");
         }
@@ -176,23 +186,26 @@ impl ValueLogEngine {
             || (COLD_VALUE_BYTES_MIN..VALUE_BYTES_MIN).contains(&value_bytes) && is_cold() == Some(true)
     }
 
+    /// Applies a batch: makes its large values durable in the value log, writes the pointers and small values
+    /// to the tree, and updates the live-byte counts.
     fn write_locked(&self, writes: &mut WriteState, batch: SplitBatch) -> Result<(), Error> {
         let WriteState { files, adoptions, uncounted, .. } = writes;
         files.check_syncs()?;
         let sizes = batch.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, SplitValue::len));
         let batch_bytes = sizes.sum::<usize>() as u64;
-        // A key that came twice would have its old value counted out twice.
+        // Deduplicate keys, or a key's old value would be subtracted twice.
         let mut changes: BTreeMap<Vec<u8>, Option<SplitValue>> = batch.into_iter().collect();
         let has_summary =
             changes.iter().any(|(key, value)| key.starts_with(keyspace::SUMMARIES.0) && value.is_some());
         if has_summary && self.file_bytes_max().is_none() {
-            // It is not split into pieces, and may be too large for the tree.
+            // A summary is not split into pieces, and may be too large for the tree.
             return Err(Error::Engine {
                 operation: "write a summary",
                 why: "there is no value log".to_owned(),
             });
         }
-        let (mut replaced, mut replaced_bytes) = (Vec::new(), 0);
+        let mut replaced = Vec::new();
+        let mut replaced_bytes = 0;
         for key in changes.keys().filter(|key| !uncounted.contains(key)) {
             if let Some(stored) = self.tree.get(key)? {
                 replaced.extend(ValuePointer::decode(key, &stored));
@@ -202,7 +215,8 @@ impl ValueLogEngine {
         let values = changes.iter_mut().filter_map(|(key, value)| Some((key, value.as_mut()?)));
         let for_log: Vec<_> = values.filter(|(key, value)| self.belongs_in_log(key, value.len())).collect();
         if self.file_bytes_max().is_some() && !for_log.is_empty() {
-            // Space that the values take is lost if the tree then finds none, and acknowledgements need it.
+            // Check for the tree's space too. If the tree then found none, the values would have wasted space
+            // that acknowledgements need.
             let needed_bytes = TREE_HEADROOM_BYTES + 2 * batch_bytes;
             if self.disk.has_space_for(needed_bytes) {
                 self.store_values(files, adoptions, for_log, needed_bytes)?;
@@ -215,7 +229,8 @@ impl ValueLogEngine {
         let mut added_bytes = 0;
         for (key, stored) in changes.iter().filter_map(|(key, stored)| Some((key, stored.as_ref()?))) {
             if uncounted.contains(key) {
-                // Appending has counted it, and it will be counted again.
+                // The append has counted this value, and the background count will count it again, so
+                // subtract it once.
                 replaced.extend(ValuePointer::decode(key, stored));
             } else {
                 added_bytes += pair_bytes(key, stored);
@@ -242,7 +257,7 @@ impl ValueLogLimits {
     }
 }
 
-/// Appends values to the log, and puts their pointers in their place.
+/// Appends values to the value log, and replaces each with its pointer.
 fn append_values(files: &mut ValueFiles, pairs: Vec<(&Vec<u8>, &mut SplitValue)>) -> Result<(), Error> {
     let pointers = files.append(&pairs.iter().map(|(_, value)| &**value).collect::<Vec<_>>())?;
     for ((key, value), pointer) in pairs.into_iter().zip(pointers) {
@@ -277,8 +292,10 @@ impl Engine for ValueLogEngine {
         bytes_max: usize,
     ) -> Result<Vec<(Vec<u8>, Bytes)>, Error> {
         let _reading = self.reads.read();
-        let (mut reader, mut from) = (self.reader(), start.to_vec());
-        let (mut rows, mut bytes) = (Vec::new(), 0);
+        let mut reader = self.reader();
+        let mut from = start.to_vec();
+        let mut rows = Vec::new();
+        let mut bytes = 0;
         loop {
             let pairs_max = (rows_max - rows.len()).min(SCAN_STEP_PAIRS);
             let pairs = self.tree.scan(&from, end, pairs_max, bytes_max - bytes)?;
@@ -380,7 +397,7 @@ impl Engine for ValueLogEngine {
         writes.stored_next_file = None;
         writes.sweep = None;
         self.log_bytes.store(0, Ordering::Relaxed);
-        // Only a real tree can be set aside, so these files are real, too.
+        // Only a real tree can be set aside, so these files are on the real file system too.
         if let Some(Err(error)) = self.dir.exists().then(|| quarantine(&self.dir)) {
             tracing::warn!(%error, "the values of a damaged store stay, and the next start removes them");
         }
@@ -393,6 +410,7 @@ impl Engine for ValueLogEngine {
 
     fn rewrite_step(&self, live_bytes: u64) -> Result<bool, Error> {
         self.end_loans()?;
+        // The order matters: no file may be removed or swept until all keys are counted.
         if self.count_step()? || self.remove_dead_files()? || self.sweep_step()? || self.move_out_of_tree()? {
             return Ok(true);
         }

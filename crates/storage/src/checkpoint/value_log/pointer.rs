@@ -1,4 +1,4 @@
-//! What the tree holds in place of a value that is in the value log.
+//! Encodes the pointer that the tree (sled or redb) holds instead of a value that is in the value log.
 //!
 //! ```text
 //! 2:u8  crc32c:u32le (of key, then all that follows)  file:u64le  offset:u64le  bytes:u32le  start:8 bytes
@@ -7,7 +7,7 @@
 //! The second kind points into an adopted segment of the log, which has only the middle of the value.
 //!
 //! The first byte is where a [frame](crate::checkpoint::frame) has its version. So a pointer that is damaged,
-//! or read by a program without a value log, is refused as a row.
+//! or read by a program without a value log, is rejected as a row.
 
 use bytes::{BufMut as _, Bytes};
 
@@ -16,7 +16,7 @@ use crate::format::Fields;
 
 const TAG: u8 = 2;
 const TAG_WITH_PARTS: u8 = 3;
-/// The most that a pointer holds of its value, bytes.
+/// The maximum number of its value's bytes that a pointer can hold inline.
 pub(super) const INLINE_BYTES_MAX: usize = u8::MAX as usize;
 /// Bytes before the fields.
 const HEAD_BYTES: usize = 1 + 4;
@@ -28,7 +28,8 @@ pub(super) struct ValuePointer {
     pub(super) offset: u64,
     /// The length of the range in the file, without the [`inline_parts`].
     pub(super) bytes: u32,
-    /// The first bytes of the value. With them its row can be deleted without being read.
+    /// The first bytes of the value, which include its frame header. With them, its row can be deleted
+    /// without reading the file.
     pub(super) start: [u8; 8],
 }
 
@@ -41,7 +42,7 @@ impl ValuePointer {
         self.encode_with_parts(key, &[], &[])
     }
 
-    /// For a value that consists of `head`, the range in the file, and `tail`.
+    /// Encodes a pointer for a value that consists of `head`, the range in the file, and `tail`.
     pub(super) fn encode_with_parts(self, key: &[u8], head: &[u8], tail: &[u8]) -> Bytes {
         let inline_bytes = head.len() + tail.len();
         assert!(inline_bytes <= INLINE_BYTES_MAX, "a value with larger parts is copied");
@@ -62,7 +63,7 @@ impl ValuePointer {
         stored.into()
     }
 
-    /// `None`: what is stored is the value itself, or damaged.
+    /// Decodes a pointer. Returns `None` if `stored` is an ordinary value, or is corrupt.
     pub(super) fn decode(key: &[u8], stored: &[u8]) -> Option<Self> {
         let mut fields = Fields::new(stored);
         let is_whole = match fields.u8()? {
@@ -87,12 +88,12 @@ fn split_parts(stored: &[u8]) -> Option<(&[u8], &[u8])> {
     parts.split_at_checked(usize::from(*head_bytes))
 }
 
-/// What the value of a decoded pointer has before and after its range in the file.
+/// The bytes that a valid pointer holds inline: those before and after its range in the file.
 pub(super) fn inline_parts(stored: &[u8]) -> (&[u8], &[u8]) {
     split_parts(stored).unwrap_or_default()
 }
 
-/// The head of the value of a pair of the tree.
+/// The start and length of the value that a pair of the tree holds or points to.
 pub(super) fn head_of(key: &[u8], stored: Bytes) -> ValueHead {
     match ValuePointer::decode(key, &stored) {
         Some(pointer) => {

@@ -1,4 +1,4 @@
-//! Reads the values that pointers name.
+//! Reads values from the value log's files, given their pointers.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -10,7 +10,8 @@ use super::files::file_path;
 use super::pointer::{ValuePointer, inline_parts};
 use crate::Error;
 
-/// For one call. It keeps only the last file open: a large store has more files than a process may open.
+/// A reader for the duration of one engine call. It keeps only the last file open, because a large store has
+/// more files than a process may open.
 pub(super) struct ValueReader<'a> {
     disk: &'a dyn ValueDisk,
     dir: &'a Path,
@@ -22,7 +23,7 @@ impl<'a> ValueReader<'a> {
         Self { disk, dir, open: None }
     }
 
-    /// The value of a pair of the tree.
+    /// Returns the value that `stored` points to, or `stored` itself if it is not a pointer.
     pub(super) fn resolve(&mut self, key: &[u8], stored: Bytes) -> Result<Bytes, Error> {
         match ValuePointer::decode(key, &stored) {
             Some(pointer) => self.read(pointer, &stored),

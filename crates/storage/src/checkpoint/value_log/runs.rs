@@ -1,6 +1,7 @@
-//! Reads values that are neighbours in a file with one call, into one buffer.
+//! Bulk reads from the value log: adjacent values in a file (a *run*) are read with one system call, into one
+//! buffer.
 //!
-//! These reads do not keep files from being removed, so that a slow disk holds up nobody else. A read of a
+//! These reads do not prevent files from being removed, so that a slow disk blocks nobody else. A read of a
 //! removed file fails.
 
 use std::io;
@@ -14,7 +15,8 @@ use super::{SCAN_STEP_PAIRS, ValueLogEngine};
 use crate::Error;
 use crate::checkpoint::row_parts::StoredParts;
 
-/// A read includes a gap of up to this fraction of the value behind it. The gap stays in memory with it.
+/// A run includes a gap of up to the next value's size divided by this. The gap stays in memory with the
+/// values.
 const GAP_DIVISOR: u64 = 16;
 
 /// A range of a file.
@@ -97,7 +99,8 @@ impl ValueLogEngine {
         Ok(values.into_iter().map(assemble).collect())
     }
 
-    /// Errors are left to the read that follows.
+    /// Prefetches about `bytes` of the values in `start..end`. Errors are ignored, since the actual read
+    /// reports them.
     pub(super) fn read_runs_ahead(&self, start: &[u8], end: &[u8], mut bytes: usize) {
         let mut from = start.to_vec();
         let mut last_file = None;

@@ -100,7 +100,7 @@ impl SimStore {
     }
 }
 
-/// The operating system's error behind one of the simulated disk.
+/// Converts an error of the simulated disk to an I/O error of the same kind.
 fn as_io(error: Error) -> io::Error {
     match &error {
         Error::Io { source, .. } => io::Error::new(source.kind(), error),

@@ -2,7 +2,8 @@
 
 use crate::fail_point::FailPoint;
 
-/// The planted faults and the disk's random numbers (splitmix64: one word of state, so runs can be repeated).
+/// The injected faults and the disk's random numbers (splitmix64: one word of state, so runs can be
+/// repeated).
 pub(super) struct Faults {
     random: u64,
     /// Operations so far that change or sync something.
@@ -13,7 +14,7 @@ pub(super) struct Faults {
     pub(super) is_power_off: bool,
     /// Syncs to go until one fails.
     pub(super) fail_sync_in: Option<u64>,
-    /// Syncs succeed without doing anything.
+    /// Whether syncs report success without doing anything.
     pub(super) lies: bool,
     /// The file system has no hard links.
     pub(super) refuses_links: bool,

@@ -32,7 +32,8 @@ impl FileImage {
     }
 
     pub(super) fn set_len(&mut self, bytes: u64) {
-        let (old, new) = (self.cache.len(), bytes as usize);
+        let old = self.cache.len();
+        let new = bytes as usize;
         self.cache.resize(new, 0);
         if new > old {
             self.mark_dirty(old, new);
@@ -57,7 +58,8 @@ impl FileImage {
 
     pub(super) fn power_cut(&mut self, faults: &mut Faults) {
         let survival = faults.survival_eighths();
-        let (old, new) = (self.durable.len(), self.cache.len());
+        let old = self.durable.len();
+        let new = self.cache.len();
         if old != new && !self.dirty.is_empty() {
             // The file system journals the length separately, so any length between the two may survive.
             let shorter = old.min(new);

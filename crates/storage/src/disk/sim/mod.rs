@@ -1,10 +1,12 @@
-//! A disk in memory that fails like a real one, as a seed decides.
+//! An in-memory disk for deterministic simulation, with faults derived from a seed.
 //!
-//! Every file has a durable image and a cache. Reads and writes go to the cache; a sync copies it to the
-//! image; a power cut throws the cache away, except for a seeded subset of the unsynced 512 B blocks, in no
-//! order. Names behave in the same way: a creation, rename or removal that was not followed by `sync_dir` is
-//! kept or lost by seed. Faults are planted through [`SimDisk`]; clones share the disk, so a test keeps one
-//! while the log owns another.
+//! Every file has a durable image and a cache. Reads and writes go to the cache, and a sync copies it to the
+//! image. A power cut discards the cache, except for a random subset of the unsynced 512-byte blocks.
+//! Directory entries behave in the same way: a creation, rename or removal that was not followed by
+//! `sync_dir` may be kept or lost.
+//!
+//! Faults are injected through [`SimDisk`]. Clones share the disk, so a test keeps one while the log owns
+//! another.
 
 mod faults;
 mod file;
@@ -83,7 +85,7 @@ impl SimDisk {
         self.state.lock().end_process();
     }
 
-    /// Plants a power failure at the n-th operation from now that changes or syncs something (0: the next
+    /// Schedules a power failure at the n-th operation from now that changes or syncs something (0: the next
     /// one). That operation is done in part, and everything fails until [`SimDisk::power_cut`] brings the
     /// disk back.
     pub fn cut_power_at(&self, operations_from_now: u64) {
@@ -91,14 +93,14 @@ impl SimDisk {
         faults.power_cut_at = Some(faults.operations + operations_from_now);
     }
 
-    /// Plants the end of the process at this fail point, the n-th time from now that it is reached (0: the
+    /// Schedules the end of the process at this fail point, the n-th time from now that it is reached (0: the
     /// next time). Everything fails from then on, until [`SimDisk::kill`] or [`SimDisk::power_cut`] says how
     /// it ended.
     pub fn end_process_at(&self, point: FailPoint, passes: u64) {
         self.state.lock().faults.fail_point = Some((point, passes));
     }
 
-    /// True once a planted power failure has happened, until [`SimDisk::power_cut`].
+    /// True once a scheduled power failure has happened, until [`SimDisk::power_cut`].
     pub fn is_without_power(&self) -> bool {
         self.state.lock().faults.is_power_off
     }
@@ -120,12 +122,12 @@ impl SimDisk {
         self.state.lock().faults.lies = true;
     }
 
-    /// From now on, no file gets a second name.
+    /// Makes all further attempts to create a hard link fail.
     pub fn refuse_links(&self) {
         self.state.lock().faults.refuses_links = true;
     }
 
-    /// Gives a file a second name.
+    /// Creates a hard link.
     pub(crate) fn link(&self, from: &Path, to: &Path) -> Result<(), Error> {
         let mut state = self.state.lock();
         if state.begin_operation(to)? {
@@ -139,10 +141,12 @@ impl SimDisk {
         Ok(())
     }
 
-    /// Removes planted faults that have not happened yet, and any limit on space. What was lost stays lost.
+    /// Removes scheduled faults that have not happened yet, and any limit on space. What was lost stays lost.
     pub fn heal(&self) {
         let faults = &mut self.state.lock().faults;
-        (faults.power_cut_at, faults.fail_sync_in, faults.free_bytes) = (None, None, None);
+        faults.power_cut_at = None;
+        faults.fail_sync_in = None;
+        faults.free_bytes = None;
         faults.fail_point = None;
     }
 
