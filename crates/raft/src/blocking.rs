@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 
 use crate::context::Executor;
 
-/// The job has no result: it panicked, or its executor is gone.
+/// The job produced no result: it panicked, or its executor has shut down.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a blocking job failed: {0}")]
 pub(crate) struct JobError(pub String);
@@ -19,7 +19,7 @@ pub(crate) async fn run<T: Send + 'static>(
 ) -> Result<T, JobError> {
     let (done, result) = oneshot::channel();
     executor.blocking(Box::new(move || {
-        // A panic in a store (sled panics on damage) is a result and must not end the executor's thread.
+        // Catch panics, so that they do not kill the executor's thread: sled panics on corrupt data.
         let outcome = catch_unwind(AssertUnwindSafe(job)).map_err(|panic| JobError(panic_message(&*panic)));
         // The caller may have been cancelled; what matters is that the job has run.
         let _ = done.send(outcome);

@@ -1,8 +1,8 @@
-//! What a node passes to its Raft groups: shared stores, options, and traits for everything outside of this
-//! crate.
+//! What a node provides to its Raft groups: the shared stores, the options, and traits for everything outside
+//! this crate.
 //!
-//! Invariant: nothing in this crate starts a thread, blocks a task, reads a wall clock or opens a socket by
-//! itself; all of that goes through the traits here, so that the simulation can implement them.
+//! Invariant: this crate never starts a thread, blocks a task, reads a wall clock or opens a socket itself.
+//! All of that goes through these traits, so that the simulation can replace it.
 
 use std::fmt;
 use std::sync::Arc;
@@ -21,35 +21,36 @@ use crate::checkpoint::payload_budget::PayloadBudget;
 use crate::codec::ENTRY_BYTES_MAX;
 use crate::types::PeerNode;
 
-/// Receives the effects of committed entries.
+/// Receives the effects of applied entries, such as deliveries that the leader must send to consumers.
 pub trait EffectSink: Send + Sync + 'static {
-    /// Whether the next entry's effects are of use; if not, [`Self::applied`] gets none. The same rules apply
-    /// as there.
+    /// Whether the next entry's effects are needed. If not, [`Self::applied`] gets none. Called with the
+    /// state machine locked, so it must not block or call back into the group.
     fn takes_effects(&self, _group: RaftGroupId) -> bool {
         true
     }
 
-    /// Called in the apply path of every replica, leader or not, once for each entry and in the order of the
-    /// log, while the machine is locked. Must not block and must not call back into the group.
+    /// Called on every replica, leader or not, once for each applied batch, in log order. The state machine
+    /// is locked, so this must not block or call back into the group.
     fn applied(&self, group: RaftGroupId, machine: &Machine, effects: Vec<Effect>);
 
-    /// Called when a `CheckDigest` at entry `index` has compared this replica's state with its leader's. The
-    /// same rules apply.
+    /// Called when the `CheckDigest` command in entry `index` has compared this replica's state with its
+    /// leader's. It must not block or call back into the group.
     fn compared(&self, group: RaftGroupId, index: u64, agrees: bool);
 
-    /// Called when a replica that is being opened has rejected its checkpoint, and asks its peers for one.
+    /// Called when a replica that is being opened has found its checkpoint corrupt, and requests a snapshot
+    /// from its peers.
     fn refills(&self, _group: RaftGroupId, _why: &str) {}
 }
 
-/// Runs jobs that block: checkpoints, snapshots, read-back. In production, a bounded number of threads of its
-/// own.
+/// Runs blocking disk jobs: checkpoints, snapshots and reads of payloads. In production this is a dedicated,
+/// bounded thread pool.
 pub trait Executor: Send + Sync + 'static {
     /// Queues the job. Each group has at most a few at a time.
     fn blocking(&self, job: Box<dyn FnOnce() + Send>);
 }
 
-/// What a connection to a peer is for. Each has its own connection, because bulk data must not delay a
-/// heartbeat.
+/// The purpose of a connection to a peer. Each purpose has its own connection, because bulk data must not
+/// delay heartbeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ConnectionPurpose {
     /// Votes, heartbeats, leadership transfers: small and urgent. A reset of this connection may mean that
@@ -62,12 +63,12 @@ pub enum ConnectionPurpose {
 /// Makes connections to peers.
 pub trait Dialer: Send + Sync + 'static {
     /// Returns a channel that connects when it is first used, and reconnects after a failure. Called once for
-    /// each address and purpose, and again for each probe of a peer that seems dead: each channel must have a
-    /// connection of its own.
+    /// each address and purpose, and again for each probe of a peer that seems dead: each channel must have
+    /// its own connection.
     fn channel(&self, address: &str, purpose: ConnectionPurpose) -> Channel;
 }
 
-/// Why the process must stop: it no longer knows what is on disk, or a group broke an invariant.
+/// Why the process must stop: it does not know what is on disk, or a group has broken an invariant.
 #[derive(Clone, Debug)]
 pub struct FatalError {
     /// The group in which it was noticed, if it was in one.
@@ -92,15 +93,15 @@ impl std::error::Error for FatalError {}
 pub struct NodeContext {
     /// This node.
     pub node: NodeId,
-    /// The cluster; RPCs of other clusters are refused.
+    /// The cluster's id. RPCs from other clusters are rejected.
     pub cluster: Id128,
-    /// The log of the node. The owner of this context drives its steps.
+    /// The node's write-ahead log. The owner of this context runs its commit loop.
     pub wal: Arc<Wal>,
-    /// Where checkpoints go.
+    /// The key-value store for checkpoints.
     pub engine: Arc<dyn Engine>,
     /// Connections to peers.
     pub dialer: Arc<dyn Dialer>,
-    /// Blocking jobs.
+    /// Runs blocking jobs.
     pub executor: Arc<dyn Executor>,
     /// Receives the effects of committed entries.
     pub sink: Arc<dyn EffectSink>,
@@ -123,7 +124,8 @@ impl NodeContext {
         }
     }
 
-    /// Refuses entries of another node that has larger segments. The log would take that for a fatal error.
+    /// Rejects entries that are too large for this node's WAL, as a leader with larger segments can send.
+    /// Passing them on to the log would be a fatal error.
     pub(crate) fn check_entries(&self, entries: &[v1::Entry]) -> Result<(), String> {
         match entries.iter().map(|entry| entry.body.len()).max() {
             Some(bytes) if bytes > self.entry_bytes_max() => {
@@ -141,10 +143,10 @@ pub struct GroupSpec {
     pub group: RaftGroupId,
     /// This node's replica of it; never reused.
     pub replica: ReplicaId,
-    /// What it holds.
+    /// The kind of state machine: the catalog or a shard.
     pub kind: MachineKind,
-    /// Nodes that are believed to have other replicas of the group. They are asked for their checkpoint if
-    /// this one is damaged. May be empty or stale.
+    /// Nodes that are believed to have other replicas of the group. They are asked for a snapshot if this
+    /// replica's checkpoint is corrupt. May be empty or stale.
     pub peers: Vec<PeerNode>,
 }
 
@@ -153,51 +155,54 @@ pub struct GroupSpec {
 pub struct RaftOptions {
     /// Time between two heartbeats of a leader.
     pub heartbeat: Duration,
-    /// Shortest time without a leader before a follower asks for votes.
+    /// The minimum election timeout: how long a follower waits without a leader before it asks for votes.
     pub election_min: Duration,
-    /// Longest such time; also how long a vote protects a leader.
+    /// The maximum election timeout. It is also the leader's lease, during which a voter rejects other
+    /// candidates.
     pub election_max: Duration,
-    /// Entries in one append.
+    /// The maximum number of entries in one append request.
     pub append_entries_max: u64,
-    /// Bytes of entries in one append; a single larger entry is sent alone.
+    /// The maximum size of the entries in one append request, in bytes. A single larger entry is sent alone.
     pub append_bytes_max: usize,
     /// Proposals of one group that may be in flight, from `propose` to the reply.
     pub proposals_max: usize,
-    /// Their total size, bytes.
+    /// The maximum total size of one group's proposals in flight, in bytes.
     pub proposal_bytes_max: usize,
-    /// After this time, a proposal without a reply ends with an unknown outcome. An isolated leader would
-    /// keep it for ever.
+    /// The time after which a proposal without a reply fails with an unknown outcome. A partitioned leader
+    /// would otherwise keep it forever.
     pub proposal_timeout: Duration,
-    /// A checkpoint is written after this time if anything has changed. Many busy queues stretch it.
+    /// The time after which a checkpoint is written if anything has changed. It is multiplied by up to 4 on a
+    /// shard with many busy queues.
     pub checkpoint_interval: Duration,
-    /// A checkpoint is written at this many changed rows.
+    /// The number of changed rows that triggers a checkpoint.
     pub checkpoint_rows: usize,
-    /// A checkpoint is written at this many changed bytes. Many busy queues stretch that, too.
+    /// The number of changed bytes that triggers a checkpoint. It is multiplied by up to 4 on a shard with
+    /// many busy queues.
     pub checkpoint_bytes: u64,
     /// Pause between two searches for pages that have no index.
     pub page_index_interval: Duration,
-    /// Entries that stay in the log although a checkpoint has them, so that a follower that was briefly away
-    /// needs no snapshot. There are fewer when the node's log nears its budget.
+    /// The number of entries that stay in the log although a checkpoint covers them, so that a follower that
+    /// was briefly offline needs no snapshot. Fewer are kept when the WAL nears its budget.
     pub log_keep_entries: u64,
     /// Size of one chunk of a snapshot, bytes.
     pub snapshot_chunk_bytes: usize,
-    /// Rate of all snapshots together that this node sends, bytes per second; 0: unlimited.
+    /// The combined rate limit of all snapshots that this node sends, in bytes per second. 0 means unlimited.
     pub snapshot_bytes_per_second: u64,
-    /// How long one chunk of a snapshot may take.
+    /// The timeout for one chunk of a snapshot.
     pub snapshot_chunk_timeout: Duration,
     /// How long to look for a peer that can refill a quarantined replica before `open` gives up.
     pub refill_timeout: Duration,
     /// Whether a checkpoint that finds the disk full is retried until there is space. Otherwise that is an
     /// error.
     pub waits_for_space: bool,
-    /// How often the watchdog asks the Raft task of each group whether it still runs, and how long the task
-    /// may take to answer.
+    /// How often the watchdog pings the Raft task of each group, which is also the timeout of a ping.
     pub watchdog_interval: Duration,
-    /// The replicas follow groups of which they are no members, so the node does not watch those members.
+    /// Whether this node is in a standby region. Its replicas then follow groups of which they are not
+    /// members, so it does not watch those groups' members for failures.
     pub is_standby: bool,
     /// Whether idle shards stop their timers and heartbeats.
     pub idle_shards_sleep: bool,
-    /// Time between two measurements of the shards' loads, by which the server moves queues.
+    /// The interval between two measurements of the shards' load, which the server uses to balance queues.
     pub load_interval: Duration,
 }
 

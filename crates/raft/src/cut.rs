@@ -1,9 +1,12 @@
-//! A leader's part in a *cut*: the state of all groups at one moment (ADR 0023).
+//! A leader's part in a *cut*: a consistent snapshot of all Raft groups at one moment, for a backup (ADR
+//! 0023).
 //!
-//! Each leader stops applying entries, takes the changes for a checkpoint, and goes on when all have stopped.
-//! Nothing is confirmed or delivered before its leader has applied it, so no group's part can depend on what
-//! another group's part lacks. The log goes on meanwhile, and the checkpoint is written afterwards.
-//! Invariant: rows are returned only if this replica has led in one term from before its pause until
+//! Each leader pauses applying entries, takes the changes for a checkpoint, and resumes once all leaders have
+//! paused. Nothing is confirmed or delivered before its leader has applied it, so no group's snapshot can
+//! depend on something that another group's snapshot lacks. Replication continues during the pause, and the
+//! checkpoint is written afterwards.
+//!
+//! Invariant: rows are returned only if this replica was the leader, in one term, from before its pause until
 //! after it.
 
 use std::sync::Arc;
@@ -23,19 +26,19 @@ use crate::runtime;
 use crate::snapshot::part_stream;
 use crate::types::position;
 
-/// No checkpoint is being written, and none begins until this is dropped.
+/// The first stage of a cut. No checkpoint is being written, and none begins until this is dropped.
 pub struct PreparedCut {
     group: Arc<Group>,
     turn: WriteTurn,
 }
 
-/// No entry is applied until this is dropped.
+/// The second stage of a cut. No entry is applied until this is dropped.
 pub struct PausedCut {
     _pause: Arc<OwnedMutexGuard<()>>,
     taken: TakenCut,
 }
 
-/// The state at the pause, on its way into a checkpoint.
+/// The last stage of a cut. The state at the pause is being written to a checkpoint.
 pub struct TakenCut {
     group: Arc<Group>,
     term: u64,
@@ -43,7 +46,7 @@ pub struct TakenCut {
 }
 
 impl Group {
-    /// Waits for the checkpoint that is being written, so that the pause need not.
+    /// Waits for any checkpoint that is being written, so that the pause does not have to.
     pub fn prepare_cut(self: Arc<Self>) -> BoxFuture<'static, PreparedCut> {
         Box::pin(async move {
             let turn = self.store().checkpoint().write_turn().await;
@@ -57,15 +60,17 @@ impl Group {
 }
 
 impl PreparedCut {
-    /// Stops applying entries. Of the rows that change before they are read, `saved_bytes_max` stay in
-    /// memory, and the others go to the disk.
+    /// Stops applying entries. If rows change before the backup has read them, up to `saved_bytes_max` of
+    /// their old values stay in memory, and the rest go to disk.
     pub fn pause(self, saved_bytes_max: usize) -> BoxFuture<'static, PausedCut> {
         Box::pin(async move {
             let Self { group, turn } = self;
             let pause = Arc::new(group.store().pause().await);
             let term = group.applied_term();
-            let (writer, until_taken) = (Arc::clone(&group), Arc::clone(&pause));
-            // In a task of its own, because the machine forgets the changes that it has handed out.
+            let writer = Arc::clone(&group);
+            let until_taken = Arc::clone(&pause);
+            // Spawned, so that it cannot be cancelled: the state machine forgets the changes that it has
+            // handed over.
             let rows = runtime::spawn(async move {
                 let store = writer.store();
                 let written = store.write_changes(&turn, false, move || drop(until_taken)).await?;
@@ -82,7 +87,7 @@ impl PreparedCut {
 }
 
 impl PausedCut {
-    /// Applies entries again. Call it when all groups have paused.
+    /// Resumes applying entries. Call it once all groups have paused.
     #[must_use]
     pub fn resume(self) -> TakenCut {
         self.taken

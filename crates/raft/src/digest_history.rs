@@ -1,22 +1,23 @@
-//! The digests that a replica had after its last entries. They tell a standby whether it has the same past.
+//! The state machine's digests after its most recent entries. They let a standby check that it has the same
+//! history as its source.
 //!
-//! Index and term do not: a cluster that goes back to a copy of its disks gives both again.
+//! Index and term cannot prove that: a cluster that is restored from a copy of its disks reuses both.
 
 use std::collections::VecDeque;
 
-/// Most digests that are kept. The log keeps about as many entries for replicas that are behind.
+/// The maximum number of digests kept. The log keeps about as many entries for lagging replicas.
 const DIGESTS_MAX: usize = 16_384;
 
 #[derive(Default)]
 pub(crate) struct DigestHistory {
-    /// The newest last.
+    /// The digests after consecutive entries, newest last.
     digests: VecDeque<u64>,
     /// The first entry that the newest digest does not include.
     next_index: u64,
 }
 
 impl DigestHistory {
-    /// Notes the digest after the entry `index`.
+    /// Records the digest after the entry `index`. A gap in the indexes discards the older digests.
     pub(crate) fn push(&mut self, index: u64, digest: u64) {
         if index != self.next_index {
             self.digests.clear();
@@ -27,7 +28,7 @@ impl DigestHistory {
         self.next_index = index + 1;
     }
 
-    /// The digest of all entries before `next_index`; `None`: it is not known.
+    /// The digest after all entries before `next_index`, or `None` if it is not known.
     pub(crate) fn before(&self, next_index: u64) -> Option<u64> {
         let age = usize::try_from(self.next_index.checked_sub(next_index)?).ok()?;
         self.digests.iter().nth_back(age).copied()

@@ -7,7 +7,8 @@ use phalanx_state_machine::ids::{NodeId, RaftGroupId, ReplicaId};
 /// Why a proposal or a read has no result.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ProposeError {
-    /// Nothing was written. `leader` is a hint and may be stale; `None`: ask again a little later.
+    /// This replica is not the leader, and nothing was written. `leader` is a hint and may be stale. If it is
+    /// `None`, retry a little later.
     #[error("group {group} is led elsewhere")]
     NotLeader {
         /// The group.
@@ -26,15 +27,15 @@ pub enum ProposeError {
     Overloaded {
         /// The group.
         group: RaftGroupId,
-        /// When to try again.
+        /// How long to wait before a retry.
         retry_after: Duration,
     },
     /// Nothing was written, because the entry is larger than the log accepts.
     #[error("a batch of {bytes} bytes is more than one entry takes ({bytes_max})")]
     TooLarge {
-        /// Size offered.
+        /// The size of the encoded batch, in bytes.
         bytes: usize,
-        /// Largest size.
+        /// The maximum size of an entry, in bytes.
         bytes_max: usize,
     },
     /// The leadership that a read needs was not confirmed in time. Nothing is written by a read; retry.
@@ -60,8 +61,8 @@ pub enum ProposeError {
 }
 
 impl ProposeError {
-    /// True when trying again, elsewhere or later, can help. After [`ProposeError::OutcomeUnknown`]: only
-    /// with the same id.
+    /// True when a retry, on another node or later, can succeed. After [`ProposeError::OutcomeUnknown`], the
+    /// retry must use the same request id.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         match self {
@@ -97,7 +98,7 @@ pub enum OpenError {
         group: RaftGroupId,
         /// What is damaged.
         why: String,
-        /// What the peers answered.
+        /// The error from the last peer that was tried.
         peers: String,
     },
     /// The group is open already, with this replica id.
@@ -116,7 +117,7 @@ pub enum OpenError {
         /// The failure.
         source: phalanx_storage::Error,
     },
-    /// Raft refused its own stored state.
+    /// Raft could not start from its stored state.
     #[error("start group {group}: {why}")]
     Raft {
         /// The group.
@@ -137,10 +138,10 @@ pub enum ChangeError {
         /// The leader's node, as far as known here.
         leader: Option<NodeId>,
     },
-    /// The request makes no sense now. Nothing was changed.
+    /// The request is not valid in the group's current state. Nothing was changed.
     #[error("refused: {0}")]
     Refused(String),
-    /// The change was not finished in time, and may still finish. Check the status, then repeat it.
+    /// The change was not finished in time, and may still finish. Check the status, then retry.
     #[error("not finished in time: {0}")]
     Timeout(String),
     /// This replica was shut down.

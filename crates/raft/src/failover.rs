@@ -1,11 +1,13 @@
-//! Quick failover when a peer's process dies.
+//! Fast failover when a peer's process dies.
 //!
 //! A follower notices a silent leader only after the election timeout. But when a process is killed, the
-//! kernel resets its connections and refuses new ones. So each node keeps a call open to every peer. When
-//! that breaks *and* a new connection is refused, the process is gone: each follower of a leader there
-//! withdraws the lease of its vote and asks for a pre-vote. It wins only if a majority has withdrawn as well,
-//! so one broken connection changes nothing. Because leases can be withdrawn like this, reads do not rely on
-//! them. Invariant: neither a clean end of the call nor a peer that still accepts connections ever starts an
+//! kernel resets its connections and refuses new ones. So each node keeps a streaming call open to every
+//! peer. If that call breaks *and* a new connection is refused, the process is gone. Each follower of a
+//! leader on that node then revokes the lease of its vote, and starts a pre-vote. It wins only if a majority
+//! has revoked the lease as well, so one broken connection changes nothing. Because leases can be revoked
+//! like this, reads do not rely on them.
+//!
+//! Invariant: neither a clean end of the call nor a peer that still accepts connections ever starts an
 //! election.
 
 use std::collections::BTreeMap;
@@ -34,21 +36,22 @@ use crate::types::Vote;
 const MEMBERS_INTERVAL: Duration = Duration::from_millis(250);
 /// Pause before watching a peer again.
 const WATCH_PAUSE: Duration = Duration::from_millis(100);
-/// Attempts to connect to a peer that neither refuses nor answers. After that, the election timeout decides.
+/// The number of attempts to connect to a peer that neither refuses nor responds. After that, the election
+/// timeout decides.
 const PROBES_MAX: u32 = 5;
 /// How long one attempt may take.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
 /// Pause between attempts.
 const PROBE_PAUSE: Duration = Duration::from_millis(10);
-/// Time between the first attempts of two followers to be elected, so that they do not split the vote. A
-/// first attempt often fails: the other follower has not withdrawn yet, or has the longer log. A pre-vote
-/// changes nothing, so the next attempt can follow soon.
+/// The delay between the first election attempts of two followers, so that they do not split the vote. A
+/// first attempt often fails: the other follower has not revoked its lease yet, or has the longer log. A
+/// pre-vote changes nothing, so a retry can follow soon.
 const STAGGER_MIN: Duration = Duration::from_millis(5);
-/// The time doubles up to this for slow networks. It also applies once a follower asks for real votes, which
-/// have to be synced.
+/// The delay backs off exponentially up to this, for slow networks. It jumps to this once a follower asks for
+/// real votes, which have to be synced.
 const STAGGER_MAX: Duration = Duration::from_millis(40);
-/// The elections of a node queue behind each other, so that time is at least this for each of its groups.
-/// Attempts that came sooner would only lengthen the queue, and split votes.
+/// The minimum delay for each group on the node, because a node's elections queue behind each other. Earlier
+/// attempts would only lengthen that queue, and split votes.
 const STAGGER_PER_GROUP: Duration = Duration::from_micros(250);
 
 /// Watches every peer that a group of this node has a replica on, until `stop`.
@@ -70,7 +73,8 @@ pub(crate) async fn watch_peers(groups: Arc<Groups>, stop: CancellationToken) {
         for address in peers {
             watched.entry(address.clone()).or_insert_with(|| {
                 let watch = stop.child_token();
-                let (groups, ended) = (Arc::clone(&groups), watch.clone());
+                let groups = Arc::clone(&groups);
+                let ended = watch.clone();
                 runtime::spawn(async move { ended.run_until_cancelled(watch_peer(&groups, &address)).await });
                 watch
             });
@@ -124,7 +128,7 @@ pub(crate) async fn is_process_gone(groups: &Groups, address: &str) -> bool {
         match tokio::time::timeout(PROBE_TIMEOUT, ping).await {
             Ok(Ok(_)) => return false,
             Ok(Err(status)) if is_refused(&status) => return true,
-            // The connection was reset while the process was ending, or it is slow: try again.
+            // The connection was reset while the process was ending, or it is slow: retry.
             Ok(Err(_)) | Err(_) => {}
         }
         tokio::time::sleep(PROBE_PAUSE).await;
@@ -157,9 +161,9 @@ pub(crate) async fn replace_leader(group: Arc<Group>, address: String, group_cou
         return;
     }
     group.sleep.withdraw(vote);
-    // The other followers notice at different times, so this one keeps trying until the election timeout
-    // takes over anyway. Followers pause for different times, so that two which have split the vote do not
-    // collide again.
+    // The other followers notice at different times, so this one retries until the election timeout takes
+    // over anyway. Followers pause for different times, so that two which have split the vote do not collide
+    // again.
     let until = Instant::now() + group.options().election_max * 2;
     let mut stagger = STAGGER_MIN.max(STAGGER_PER_GROUP * group_count);
     let stagger_max = STAGGER_MAX.max(stagger);

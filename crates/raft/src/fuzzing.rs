@@ -32,9 +32,8 @@ pub fn entry(data: &[u8]) -> bool {
 
 /// Decodes a stored vote.
 pub fn vote(data: &[u8]) -> bool {
-    let (Ok(vote), Ok(replica)) = (codec::decode_vote(data), codec::replica_of_vote(data)) else {
-        return false;
-    };
+    let Ok(vote) = codec::decode_vote(data) else { return false };
+    let Ok(replica) = codec::replica_of_vote(data) else { return false };
     let stored = codec::encode_vote(&vote, replica);
     assert_eq!(codec::decode_vote(&stored).as_ref(), Ok(&vote));
     assert_eq!(codec::replica_of_vote(&stored), Ok(replica));

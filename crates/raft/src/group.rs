@@ -1,7 +1,10 @@
-//! One replica of one Raft group, as the server uses it.
+//! [`Group`]: the server's handle to one replica of a Raft group, for proposing batches, linearizable reads,
+//! status and backups.
 //!
-//! Invariants: a proposal is written in the term it names or not at all; a read after `read_barrier` sees
-//! everything that was acknowledged before the barrier was asked for; no read relies on a lease.
+//! Invariants:
+//! - A proposal is written in the term that it names, or not at all.
+//! - A read after `read_barrier` sees everything that was acknowledged before the barrier was requested.
+//! - No read relies on a leader lease.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -43,13 +46,13 @@ use crate::snapshot::part_stream;
 use crate::transport::connections::Connections;
 use crate::types::{LeaderTerm, PeerNode, Raft, Types};
 
-/// Pause before the next attempt to read a checkpoint that has too many readers.
+/// The pause before a backup retries a checkpoint that has too many readers.
 const BACKUP_RETRY: Duration = Duration::from_millis(250);
 
 /// The parts of a snapshot, as they are read.
 pub type BackupStream = BoxStream<'static, Result<v1::SnapshotPart, Status>>;
 
-/// See the module.
+/// This node's replica of one Raft group: the openraft instance with its log and state machine.
 pub struct Group {
     spec: GroupSpec,
     options: RaftOptions,
@@ -59,22 +62,24 @@ pub struct Group {
     pub(crate) log: LogStore,
     store: Opaque<MachineStore>,
     leadership: watch::Receiver<Leadership>,
+    /// Limits the proposals in flight.
     budget: ProposalBudget,
-    /// Number of snapshots that have begun to arrive; the newest one counts.
+    /// The number of snapshot transfers that have begun to arrive. Only the newest may continue.
     newest_receive: Arc<AtomicU64>,
-    /// Held while payloads are read back: the next reader may find what it wants in the cache. After a
-    /// run of pages has failed, it says until when single pages are read.
+    /// Held while payloads are read back from the checkpoint, so that the next reader can find them in the
+    /// cache. After a failed read-ahead, it holds the time until which only single pages are read.
     pub(crate) read_back_lock: tokio::sync::Mutex<Option<Instant>>,
-    /// See [`Group::mark_for_refill`].
+    /// Whether this replica reports to its peers that it needs a refill. Set by [`Group::mark_for_refill`].
     pub(crate) is_marked_for_refill: AtomicBool,
     pub(crate) stop: CancellationToken,
-    /// The Raft task of this replica does not answer.
+    /// Whether the watchdog has found this replica's Raft task unresponsive.
     pub(crate) is_silent: AtomicBool,
+    /// Whether the replica has stopped its timers because the group is idle.
     pub(crate) sleep: Arc<Sleep>,
     pub(crate) last_heartbeat: parking_lot::Mutex<Option<LastHeartbeat>>,
 }
 
-/// The state of a replica, as far as it knows.
+/// A replica's own view of its Raft state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupStatus {
     /// The group.
@@ -85,38 +90,38 @@ pub struct GroupStatus {
     pub term: u64,
     /// The leader, if known.
     pub leader: Option<(ReplicaId, NodeId)>,
-    /// This replica leads and has a quorum.
+    /// Whether this replica is the leader, and a quorum acknowledges it.
     pub is_leader: bool,
     /// Members that vote.
     pub voters: BTreeMap<ReplicaId, PeerNode>,
-    /// Members that only learn.
+    /// Members that receive the log but do not vote.
     pub learners: BTreeMap<ReplicaId, PeerNode>,
-    /// Last entry in its log.
+    /// The index of the last entry in the replica's log.
     pub last_index: u64,
-    /// Last entry that it knows to be committed.
+    /// The index of the last entry that the replica knows to be committed.
     pub committed: u64,
-    /// Last entry applied to its machine.
+    /// The index of the last entry applied to the state machine.
     pub applied: u64,
-    /// Entries up to here were purged.
+    /// The index of the last purged entry.
     pub purged: u64,
-    /// Last entry in its durable checkpoint.
+    /// The index of the last entry that the durable checkpoint covers.
     pub checkpoint: u64,
-    /// Digest of its machine at `applied`.
+    /// The state machine's digest at `applied`.
     pub digest: u64,
 }
 
 /// Why no backup of a group can be read now.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    /// The group is led elsewhere, or has no quorum.
+    /// This replica is not the leader, or has no quorum.
     #[error(transparent)]
     Leadership(#[from] ProposeError),
-    /// Its checkpoint cannot be read.
+    /// The group's checkpoint cannot be read.
     #[error("the checkpoint of group {group} cannot be read now: {why}")]
     Busy {
         /// The group.
         group: RaftGroupId,
-        /// Why.
+        /// The reason.
         why: String,
     },
 }
@@ -146,8 +151,8 @@ impl Group {
         let context = Arc::clone(groups.context());
         let options = context.options.clone();
         let budget = ProposalBudget::new(options.proposals_max, options.proposal_bytes_max);
-        let receiving = Arc::new(AtomicU64::new(0));
-        let reading_back = tokio::sync::Mutex::default();
+        let newest_receive = Arc::new(AtomicU64::new(0));
+        let read_back_lock = tokio::sync::Mutex::default();
         let is_silent = AtomicBool::new(false);
         let sleep = Arc::new(Sleep::new(raft.clone(), &options));
         Self {
@@ -160,8 +165,8 @@ impl Group {
             store: Opaque::new(store),
             leadership,
             budget,
-            newest_receive: receiving,
-            read_back_lock: reading_back,
+            newest_receive,
+            read_back_lock,
             is_marked_for_refill: AtomicBool::new(false),
             stop,
             is_silent,
@@ -170,13 +175,13 @@ impl Group {
         }
     }
 
-    /// Which group.
+    /// The id of the Raft group.
     #[must_use]
     pub fn id(&self) -> RaftGroupId {
         self.spec.group
     }
 
-    /// Which replica of it.
+    /// This replica's id.
     #[must_use]
     pub fn replica(&self) -> ReplicaId {
         self.spec.replica
@@ -194,7 +199,7 @@ impl Group {
         &self.options
     }
 
-    /// Gives a new group its first members. Repeating it, on any of them, changes nothing.
+    /// Sets the initial members of a new group. It is idempotent, and may be called on any of them.
     ///
     /// # Errors
     /// When this replica is not among `members`, or is stopped.
@@ -214,7 +219,7 @@ impl Group {
         })
     }
 
-    /// Who leads, and whether it is this replica.
+    /// A watch of who leads the group, and whether it is this replica.
     #[must_use]
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.leadership.clone()
@@ -238,12 +243,12 @@ impl Group {
         ProposeError::NotLeader { group: self.id(), leader }
     }
 
-    /// Proposes a batch. Batches enter the log in the order of these calls, if each is awaited before the
-    /// next. The returned handle resolves to the replies. The batch is written only while this replica leads
-    /// in `term`.
+    /// Proposes a batch as one log entry. The returned handle resolves to the replies once the entry is
+    /// committed and applied. Batches enter the log in the order of these calls, if each call is awaited
+    /// before the next. The batch is written only while this replica is the leader in `term`.
     ///
     /// # Errors
-    /// See [`ProposeError`]. After an error of this call itself, nothing was written.
+    /// See [`ProposeError`]. If this call itself fails, nothing was written.
     pub fn propose(&self, batch: Batch, term: u64) -> BoxFuture<'_, Result<ProposalHandle, ProposeError>> {
         Box::pin(async move {
             let group = self.id();
@@ -263,16 +268,20 @@ impl Group {
                 }
             }
             let overloaded = ProposeError::Overloaded { group, retry_after: RETRY_AFTER };
-            // Otherwise the group's Raft task would wait for space, and could not even confirm that it leads.
+            // Reject early. Otherwise the Raft task would block on the full WAL, and could not even confirm
+            // its leadership.
             if self.context.wal.is_full() {
                 return Err(overloaded);
             }
             let permit = self.budget.acquire(body.len()).ok_or(overloaded)?;
-            // If the group falls asleep just after this, its lease is still good, and the entry wakes it.
+            // openraft's lease expires while an idle group sleeps, and it accepts no writes without one. If
+            // the group falls asleep just after this check, its lease is still valid, and the entry wakes it.
             if self.sleep.may_lack_lease() {
                 Box::pin(self.wake()).await;
             }
             let (responder, result) = ProgressResponder::complete_only();
+            // openraft checks the term again when it appends, because leadership may have changed since the
+            // check above.
             let write = self.raft.write(body).with_leader(LeaderTerm { term }).responder(responder);
             if write.await.is_err() {
                 return Err(ProposeError::Stopped { group });
@@ -284,23 +293,24 @@ impl Group {
         })
     }
 
-    /// Whether the Raft task of this replica does not answer. The replica then takes no part in its group.
+    /// Whether this replica's Raft task is unresponsive. The replica then takes no part in its group.
     #[must_use]
     pub fn is_silent(&self) -> bool {
         self.is_silent.load(Ordering::Relaxed)
     }
 
-    /// How long the next messages should wait after `bytes` of others, so that checkpoints keep up.
+    /// How long to delay the next messages after accepting `bytes`, so that checkpoints keep up.
     #[must_use]
     pub fn wait_after(&self, bytes: usize) -> Duration {
         self.store.backlog().wait_after(bytes)
     }
 
-    /// Returns once the machine here has applied everything that was acknowledged before this call. Confirms
-    /// with a quorum that this replica leads; never relies on a lease.
+    /// Waits until the local state machine has applied everything that was acknowledged before this call,
+    /// which makes the next read linearizable. Uses Raft's `ReadIndex`: it confirms leadership with a quorum,
+    /// and never relies on a lease.
     ///
     /// # Errors
-    /// When it does not lead, or no quorum answers within `deadline`.
+    /// When this replica is not the leader, or no quorum responds within `deadline`.
     pub fn read_barrier(&self, deadline: Duration) -> BoxFuture<'_, Result<(), ProposeError>> {
         Box::pin(async move {
             if Canary::StaleReads.is_planted() {
@@ -309,6 +319,7 @@ impl Group {
             let group = self.id();
             let until = Instant::now() + deadline;
             let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(deadline);
+            // While a read waits, heartbeats are sent immediately instead of being batched.
             let waiting = self.connections.waiting_reads.enter();
             let confirmed = self.wake_if_slow(self.raft.get_read_linearizer(option));
             let linearizer = tokio::time::timeout_at(until, confirmed).await;
@@ -332,7 +343,8 @@ impl Group {
         })
     }
 
-    /// Reads the state machine of this replica as it is now. Keep it short, because entries wait meanwhile.
+    /// Reads this replica's state machine as it is now, which may be stale. Keep `inspect` short, because no
+    /// entry is applied meanwhile.
     pub fn read<R>(&self, inspect: impl FnOnce(&Machine) -> R) -> R {
         self.store.read(|state| inspect(&state.machine))
     }
@@ -388,10 +400,10 @@ impl Group {
         }
     }
 
-    /// A new snapshot begins to arrive, which ends the turn of an older one.
+    /// Registers a new incoming snapshot, which supersedes any older transfer.
     pub(crate) fn begin_snapshot(&self) -> ReceivePermit {
-        let mine = self.newest_receive.fetch_add(1, Ordering::AcqRel) + 1;
-        ReceivePermit { number: mine, newest: Arc::clone(&self.newest_receive) }
+        let number = self.newest_receive.fetch_add(1, Ordering::AcqRel) + 1;
+        ReceivePermit { number, newest: Arc::clone(&self.newest_receive) }
     }
 
     /// The whole state of this group as the parts of a snapshot. It is the state after one entry of the log,
@@ -423,7 +435,8 @@ impl Group {
         self.checkpoint_now().await.map_err(|error| error.to_string())
     }
 
-    /// The durable checkpoint, for a peer that needs one of at least this index.
+    /// Opens a reader on a durable checkpoint that includes entry `index_min`, and writes one first if
+    /// necessary.
     pub(crate) async fn stream_checkpoint(&self, index_min: u64) -> Result<CheckpointReader, String> {
         self.checkpoint_through(index_min).await?;
         let rows = self.store.checkpoint().stream().await.map_err(|error| error.to_string())?;
@@ -434,7 +447,7 @@ impl Group {
         Ok(rows)
     }
 
-    /// The leader's node as a hint for errors.
+    /// The `NotLeader` error of a membership change, with the leader's node as a hint.
     pub(crate) fn change_not_leader(&self) -> ChangeError {
         ChangeError::NotLeader { group: self.id(), leader: self.leader_node() }
     }

@@ -1,7 +1,8 @@
-//! All groups of a node.
+//! [`Groups`]: the registry of a node's Raft groups. It opens and closes replicas, and runs the tasks that
+//! they share.
 //!
-//! Invariant: a group is in the table from the moment when it can answer its peers until it is shut down; a
-//! node has at most one replica of a group.
+//! Invariants: a group is registered from the moment when it can respond to its peers until it is shut down.
+//! A node has at most one replica of each group.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -38,14 +39,15 @@ const API_QUEUE: u64 = 4096;
 /// Rows of a discarded replica deleted in one slice.
 const DISCARD_ROWS: usize = 5_000;
 
-/// See the module.
+/// All Raft groups that are open on this node, with their shared connections and storage.
 pub struct Groups {
     context: Arc<NodeContext>,
     connections: Arc<Connections>,
     open: RwLock<BTreeMap<RaftGroupId, Arc<Group>>>,
     /// Groups that are being opened.
     opening: Mutex<BTreeSet<RaftGroupId>>,
-    /// Groups that this process has opened. One that is opened again may be damaged, and is read whole.
+    /// Groups that this process has opened before. One that is reopened may be corrupt, so its whole
+    /// checkpoint is verified.
     ever_opened: Mutex<BTreeSet<RaftGroupId>>,
     stop: CancellationToken,
     has_node_tasks: Mutex<bool>,
@@ -56,9 +58,10 @@ pub struct Groups {
 pub struct DiskUsage {
     /// Segments of the log that are still needed, bytes.
     pub log_bytes: u64,
-    /// Entries are refused for lack of space.
+    /// Whether entries are rejected for lack of space.
     pub log_is_full: bool,
-    /// Bodies that checkpoints have left where the log wrote them, since the start, bytes.
+    /// The bytes of message bodies that checkpoints have shared with the WAL instead of copying, since
+    /// startup.
     pub adopted_bytes: u64,
 }
 
@@ -112,7 +115,7 @@ impl Groups {
         self.context.wal.stats().body_bytes
     }
 
-    /// See [`NodeContext::entry_bytes_max`].
+    /// The largest entry that this node can store, in bytes.
     #[must_use]
     pub fn entry_bytes_max(&self) -> usize {
         self.context.entry_bytes_max()
@@ -146,7 +149,8 @@ impl Groups {
         }
     }
 
-    /// Whether a new connection to a peer is refused. A silent peer takes about a second, and is not gone.
+    /// Whether a peer refuses a new connection. For an unresponsive peer this takes about a second, and
+    /// returns false.
     pub async fn is_process_gone(&self, address: &str) -> bool {
         failover::is_process_gone(self, address).await
     }
@@ -167,13 +171,14 @@ impl Groups {
             let _guard = self.begin_open(&spec)?;
             let group = self.start(spec).await?;
             self.open.write().insert(group.id(), Arc::clone(&group));
-            // Not earlier: once it runs, it may start an election, and the answers of its peers must find it
-            // in the table.
+            // Start Raft only after the group is registered: it may start an election, and its peers'
+            // responses must find it.
             group.raft().run();
             runtime::spawn(replica_maintenance::run(Arc::clone(&group)));
             self.start_node_tasks();
             if self.stop.is_cancelled() {
-                // The shutdown has missed this group. It gets a task, because the caller's is about to end.
+                // A concurrent shutdown has missed this group. Shut it down in a new task, because the
+                // caller's task is about to end.
                 let groups = Arc::clone(self);
                 runtime::spawn(async move { groups.shutdown().await });
             }
@@ -240,8 +245,10 @@ impl Groups {
         let raft = group.raft().clone();
         let sleep = Arc::clone(&group.sleep);
         let stop = group.stop.clone();
-        let (group, on_fatal) = (group.id(), Arc::clone(&self.context.on_fatal));
-        let (lease, heartbeat) = (self.context.options.election_max, self.context.options.heartbeat);
+        let group = group.id();
+        let on_fatal = Arc::clone(&self.context.on_fatal);
+        let lease = self.context.options.election_max;
+        let heartbeat = self.context.options.heartbeat;
         runtime::spawn(async move {
             let ended = leadership::track(raft, &sleep, group, lease, heartbeat, current).await;
             if let Some(fatal) = ended
@@ -319,7 +326,7 @@ impl Groups {
     /// this id, so the caller must first have recorded durably that this node no longer hosts it.
     ///
     /// # Errors
-    /// When the group is open, or the storage fails. Repeat it then.
+    /// When the group is open, or the storage fails. Retry in that case.
     pub fn discard(&self, group: RaftGroupId, replica: ReplicaId) -> BoxFuture<'_, Result<(), OpenError>> {
         Box::pin(async move {
             if let Some(open) = self.get(group) {
@@ -342,7 +349,7 @@ impl Groups {
             destroyed.await.unwrap_or_else(failed).map_err(storage)?;
             let (done, forgotten) = oneshot::channel();
             let done: DurableCallback = Box::new(move |result| {
-                // The caller may have gone. It may repeat the call.
+                // The caller may have been cancelled. It can retry the call.
                 let _ = done.send(result);
             });
             self.context.wal.forget(group, done);
@@ -366,7 +373,7 @@ async fn shut_down(group: &Group) {
     group.sleep.end();
     group.store().checkpoint().copies().close().await;
     if let Err(error) = group.raft().shutdown().await {
-        tracing::warn!(group_id = group.id(), %error, "a group ended badly");
+        tracing::warn!(group_id = group.id(), %error, "a group did not shut down cleanly");
     }
 }
 
@@ -392,9 +399,9 @@ fn config_of(options: &RaftOptions, group: RaftGroupId) -> Result<Config, openra
         enable_pre_vote: Some(true),
         // A restarted leader needs a new election, because its lease may have expired long ago.
         enable_leader_restore: Some(false),
-        // If the newest batch of a log is damaged before another one follows, recovery drops it, because it
-        // looks like one that was being written. The leader then fills the log up again. If this was not
-        // allowed, openraft would stop the leader, which has done nothing wrong (docs/adr/0015).
+        // If the newest batch of a follower's WAL is corrupted before another follows, recovery drops it as a
+        // torn write. The leader then sends those entries again. Without this option, openraft would stop the
+        // leader, which has done nothing wrong (docs/adr/0015).
         allow_log_reversion: Some(true),
         max_payload_entries: options.append_entries_max,
         // A follower gets a snapshot only if the log was purged, never for lagging alone.

@@ -1,6 +1,6 @@
-//! Timers of periodic tasks, which fire together.
+//! Coalesces the timers of periodic tasks, so that they fire together.
 //!
-//! An idle node spends more processor time on waking up than on what it then does.
+//! An idle node spends more CPU time on waking up than on the work that it then does.
 
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -9,15 +9,16 @@ use tokio::time::Instant;
 
 use crate::groups::Groups;
 
-/// Distance between the moments at which these timers fire.
+/// The spacing of the moments at which these timers fire.
 const STEP: Duration = Duration::from_millis(250);
-/// See [`Groups::survey_pause`]: it counts once for so many groups, up to [`SURVEY_STRETCH_MAX`] times.
+/// [`Groups::survey_pause`] is multiplied by the number of groups divided by this, up to
+/// [`SURVEY_STRETCH_MAX`].
 const GROUPS_PER_STRETCH: usize = 32;
 const SURVEY_STRETCH_MAX: usize = 4;
 
 impl Groups {
-    /// The pause of a task that looks at every group for something rare. With hundreds of groups, such tasks
-    /// are much of what an idle node does.
+    /// The polling interval for a task that checks every group for a rare condition. It grows with the number
+    /// of groups, because with hundreds of them such tasks are much of an idle node's work.
     #[must_use]
     pub fn survey_pause(&self, shortest: Duration) -> Duration {
         shortest * (self.count() / GROUPS_PER_STRETCH).clamp(1, SURVEY_STRETCH_MAX) as u32
@@ -29,7 +30,7 @@ pub async fn sleep_about(duration: Duration) {
     tokio::time::sleep_until(in_about(duration)).await;
 }
 
-/// The end of [`sleep_about`].
+/// The instant at which [`sleep_about`] would return.
 pub(crate) fn in_about(duration: Duration) -> Instant {
     static ORIGIN: OnceLock<Instant> = OnceLock::new();
     let exact = Instant::now() + duration;

@@ -1,8 +1,10 @@
-//! Raft groups: log, state machine, snapshots and transport on openraft, which no other crate uses.
+//! Raft groups, built on openraft: the log store, the state machine adapter, snapshots and transport. No
+//! other crate uses openraft.
 //!
-//! This crate puts batches into a replicated log and applies them to a state machine. It does not know what
-//! they mean, who sends them, or what effects lead to. It starts no thread, blocks no task, reads no wall
-//! clock and opens no socket by itself: see `context`.
+//! This crate appends batches of commands to a replicated log and applies them to a state machine. It does
+//! not know what the commands mean, who sends them, or what their effects lead to. It starts no thread,
+//! blocks no task, reads no wall clock and opens no socket itself: the node provides all that through
+//! [`NodeContext`].
 #![deny(missing_docs)]
 
 mod blocking;

@@ -1,10 +1,13 @@
-//! The log and the vote of one group, on the node's write-ahead log.
+//! Implements openraft's log storage for one group, on the write-ahead log (WAL) that all groups of the node
+//! share.
 //!
-//! Entries are readable as soon as `append` returns. openraft learns that they are durable from the log's
-//! callback, on the thread that commits. Truncations and purges do not wait for a sync: the log keeps the
-//! order of all operations, so whatever is acknowledged later is durable after them. Only a vote is waited
-//! for. Invariant: a full disk or a busy log leads to a wait, never to an error, because an error ends the
-//! group.
+//! Entries are readable as soon as `append` returns. openraft learns that they are durable from the WAL's
+//! callback, which runs on the commit thread. Truncations and purges do not wait for a sync: the WAL keeps
+//! the order of operations, so they are durable before anything that is acknowledged later. Only saving a
+//! vote waits.
+//!
+//! Invariant: a full disk or an overloaded WAL causes a wait, never an error, because openraft stops the
+//! group on any storage error.
 
 use std::fmt::Debug;
 use std::io;
@@ -25,18 +28,19 @@ use crate::context::{Executor, FatalError};
 use crate::types::{Entry, LogId, Types, Vote, log_id, position};
 use crate::unreadable_entries::UnreadableEntries;
 
-/// Pause before offering entries again to a log that is busy.
-const RETRY: Duration = Duration::from_millis(5);
-/// Bytes of entries read at a time when applying.
+/// The pause before an append to an overloaded WAL is retried.
+const APPEND_BACKOFF: Duration = Duration::from_millis(5);
+/// The size of each read when entries are applied, in bytes.
 const APPLY_BYTES: usize = 4 * 1024 * 1024;
 
-/// Pause after entries for a follower turned out to be damaged, so that they are not read in a hot loop.
+/// The pause after entries for a follower turn out to be corrupt, so that they are not reread in a hot loop.
 const DAMAGED_PAUSE: Duration = Duration::from_millis(250);
 
-/// How the log is read from the disk.
+/// The function that reads from disk: [`Wal::read`], or [`Wal::read_for_peer`], which handles corruption
+/// differently.
 type ReadLog = fn(&Wal, u64, Range<u64>, usize) -> Result<Vec<LogEntry>, phalanx_storage::Error>;
 
-/// See the module. Clones share the log.
+/// One group's Raft log and vote. Clones refer to the same log.
 #[derive(Clone)]
 pub(crate) struct LogStore {
     wal: Arc<Wal>,
@@ -44,8 +48,9 @@ pub(crate) struct LogStore {
     group: u64,
     replica: u64,
     append_bytes_max: usize,
+    /// Entries that openraft expects, but that cannot be sent to a follower.
     unreadable: Arc<UnreadableEntries>,
-    /// The Raft task waits until its vote is durable, and does nothing else meanwhile.
+    /// Whether the Raft task is blocked until its vote is durable.
     is_saving_vote: Arc<AtomicBool>,
     on_fatal: Arc<dyn Fn(FatalError) + Send + Sync>,
 }
@@ -79,8 +84,9 @@ impl LogStore {
         &self.unreadable
     }
 
-    /// Purges up to `upto` if the Raft task cannot: its vote waits behind entries, and these wait for the
-    /// space that the purge would free. The caller must ask openraft for the same purge until it has made it.
+    /// Breaks a deadlock on a full WAL by purging up to `upto` directly. The Raft task cannot purge while it
+    /// waits for its vote, the vote is queued behind entries, and those wait for the space that the purge
+    /// would free. The caller must keep asking openraft for the same purge until openraft has done it too.
     pub(crate) fn purge_if_vote_waits(&self, upto: u64) {
         if !self.is_saving_vote.load(Ordering::Relaxed) || !self.wal.is_full() {
             return;
@@ -92,9 +98,10 @@ impl LogStore {
         }
     }
 
-    /// A callback for an operation that nobody waits for: it only reports a failure.
+    /// A callback for an operation that nobody waits for. It reports a failure as fatal.
     fn report_failure(&self, what: &'static str) -> DurableCallback {
-        let (group, on_fatal) = (self.group, Arc::clone(&self.on_fatal));
+        let group = self.group;
+        let on_fatal = Arc::clone(&self.on_fatal);
         Box::new(move |result| {
             if let Err(error) = result {
                 on_fatal(FatalError { group: Some(group), why: format!("{what}: {error}") });
@@ -117,17 +124,18 @@ impl LogStore {
         let state = self.wal.state(self.group);
         let first = state.purged.map_or(0, |(_, index)| index + 1);
         let after_last = state.last.map_or(0, |(_, index)| index + 1);
-        let (start, end) = (start.max(first), end.min(after_last));
+        let start = start.max(first);
+        let end = end.min(after_last);
         // A log that was never purged begins at its first entry, whose index need not be 0.
-        let begins = |index: &u64| self.wal.term_of(self.group, *index).is_some();
-        if state.purged.is_some() || start >= end || begins(&start) {
+        let has_entry = |index: &u64| self.wal.term_of(self.group, *index).is_some();
+        if state.purged.is_some() || start >= end || has_entry(&start) {
             return (start, end);
         }
-        ((start..end).find(begins).unwrap_or(end), end)
+        ((start..end).find(has_entry).unwrap_or(end), end)
     }
 
-    /// Entries of `range`: all of them, or fewer if `bytes_max` is reached. Those that have left the log's
-    /// cache are read by the executor, so that a follower that catches up holds up no other task.
+    /// Reads the entries of `range`, or fewer if `bytes_max` is reached. Entries that are not cached are read
+    /// on a blocking thread, so that a follower that is catching up delays no other task.
     pub(crate) async fn read(
         &self,
         range: impl RangeBounds<u64>,
@@ -150,21 +158,24 @@ impl LogStore {
             let read = match self.wal.read_cached(self.group, start..end, bytes_max) {
                 Some(entries) => Ok(entries),
                 None => {
-                    let (wal, group) = (Arc::clone(&self.wal), self.group);
+                    let wal = Arc::clone(&self.wal);
+                    let group = self.group;
                     let job = move || read_log(&wal, group, start..end, bytes_max);
                     blocking::run(&self.executor, job).await.map_err(io::Error::other)?
                 }
             };
             let entries = match read {
                 Ok(entries) => entries,
-                // Since the range was looked up, the log was purged or truncated, and perhaps filled again.
+                // The log was purged or truncated, and perhaps appended to again, since the range was looked
+                // up. Retry.
                 Err(phalanx_storage::Error::NotFound { index, .. })
                     if self.held_range(&range) != (start, end)
                         || self.wal.term_of(self.group, index).is_some() =>
                 {
                     continue;
                 }
-                // Only a read for a peer says this.
+                // Only `read_for_peer` returns this. Record the index, so that the transport ends the stream.
+                // The entry can then be purged, and the follower gets a snapshot.
                 Err(phalanx_storage::Error::Corrupt { .. }) => {
                     tokio::time::sleep(DAMAGED_PAUSE).await;
                     self.unreadable.set_damaged(Some(start));
@@ -177,15 +188,11 @@ impl LogStore {
         }
     }
 
-    /// Offers entries until the log accepts them. This must not wait for space: the task that calls it also
-    /// carries out the purges that would make some.
-    async fn append_when_possible(
-        &self,
-        entries: Vec<LogEntry>,
-        flushed: IOFlushed<Types>,
-    ) -> io::Result<()> {
-        // The log drops its callback when it refuses entries, so openraft's callback stays here until it is
-        // needed.
+    /// Retries the append until the WAL accepts it. This must not wait for disk space, because the calling
+    /// task also performs the purges that would free some.
+    async fn append_with_retry(&self, entries: Vec<LogEntry>, flushed: IOFlushed<Types>) -> io::Result<()> {
+        // The WAL drops the callback of a rejected append, so openraft's callback is shared between the
+        // attempts.
         let flushed = Arc::new(parking_lot::Mutex::new(Some(flushed)));
         loop {
             let slot = Arc::clone(&flushed);
@@ -196,7 +203,7 @@ impl LogStore {
             });
             match self.wal.append(self.group, entries.clone(), done) {
                 Ok(()) => return Ok(()),
-                Err(error) if error.is_retryable() => tokio::time::sleep(RETRY).await,
+                Err(error) if error.is_retryable() => tokio::time::sleep(APPEND_BACKOFF).await,
                 Err(error) => return Err(io_error(error)),
             }
         }
@@ -218,10 +225,10 @@ impl RaftLogReader<Types> for LogStore {
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         let entries = self.read_by(Wal::read_for_peer, start..end, self.append_bytes_max).await?;
-        // Entries purged meanwhile are missing at the front. The follower's log would refuse entries after a
-        // gap, and its process would stop.
-        let begins_there = entries.first().is_none_or(|first| first.log_id.index == start);
-        Ok(if begins_there { entries } else { Vec::new() })
+        // A concurrent purge may have removed the first entries. The follower's WAL would reject entries
+        // after a gap, and its process would stop.
+        let starts_at_range = entries.first().is_none_or(|first| first.log_id.index == start);
+        Ok(if starts_at_range { entries } else { Vec::new() })
     }
 
     async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = io::Result<Entry>> + OptionalSend
@@ -229,6 +236,7 @@ impl RaftLogReader<Types> for LogStore {
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
         let (start, end) = self.held_range(&range);
+        // The stream's state: the store, the next index to read, and the entries already read.
         let state = (self.clone(), start, Vec::new().into_iter());
         futures::stream::try_unfold(state, move |(store, next, mut read)| async move {
             if let Some(entry) = read.next() {
@@ -283,8 +291,8 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         let state = self.wal.state(self.group);
-        // The committed position may belong to an entry that was lost with the end of the log. openraft would
-        // look for that entry and not start. The leader will tell again what is committed.
+        // The commit position may refer to an entry that was lost with a torn tail. openraft would look for
+        // that entry and fail to start. Dropping the position is safe, because the leader sends it again.
         let last = state.last.map(|(_, index)| index);
         let known = state.committed.filter(|(_, index)| Some(*index) <= last);
         Ok(known.map(|(term, index)| log_id(term, index)))
@@ -304,7 +312,7 @@ impl RaftLogStorage<Types> for LogStore {
             callback.io_completed(Ok(()));
             return Ok(());
         }
-        self.append_when_possible(entries, callback).await
+        self.append_with_retry(entries, callback).await
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> io::Result<()> {

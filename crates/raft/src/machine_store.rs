@@ -1,9 +1,13 @@
-//! The state machine of one group, as openraft uses it.
+//! Implements openraft's state machine interface for one group: applies committed entries, and takes
+//! checkpoints.
 //!
-//! An entry is decoded outside the lock and applied under it. Its effects reach the sink before the lock is
-//! released, so that they arrive in the order of the log. Then the proposer gets its replies. Snapshots are
-//! the durable checkpoint, never built for openraft. Invariant: machine, log id and membership change
-//! together, under one lock.
+//! An entry is decoded outside the lock and applied under it. Its *effects*, such as deliveries to consumers,
+//! reach the [`EffectSink`] before the lock is released, so they arrive in log order. Then the proposer gets
+//! its replies.
+//!
+//! openraft's snapshot is just a handle to the durable checkpoint; no separate snapshot is ever built.
+//!
+//! Invariant: the state machine, its last applied log id and the membership change together, under one lock.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -31,10 +35,10 @@ use crate::snapshot::snapshot_receiver::SnapshotReceiver;
 use crate::snapshot::{ReceivedSnapshot, SnapshotHandle, SnapshotParts, SnapshotSource, meta_of};
 use crate::types::{LogId, Replies, Snapshot, SnapshotMeta, StoredMembership, Types, log_id};
 
-/// The operation that the error of a checkpoint's task names.
+/// The `operation` in the error of a checkpoint task that panicked or was cancelled.
 const TAKE_CHANGES: &str = "take the changes for a checkpoint";
 
-/// See the module. Clones share the machine.
+/// One group's state machine and its checkpoint. Clones refer to the same state machine.
 #[derive(Clone)]
 pub struct MachineStore {
     inner: Arc<Inner>,
@@ -43,28 +47,32 @@ pub struct MachineStore {
 struct Inner {
     group: u64,
     state: RwLock<State>,
-    /// Held while an entry is applied, and while a [cut](crate::cut) pauses that.
+    /// Held while an entry is applied. A backup's [cut](crate::cut) holds it to pause applying.
     apply_lock: Arc<Mutex<()>>,
     sink: Arc<dyn EffectSink>,
     checkpoint: Arc<CheckpointStore>,
-    /// Set by the checkpoint loop: the next snapshot that openraft builds is the checkpoint that was just
-    /// written.
+    /// Set when a checkpoint has just been written, so that openraft's next snapshot reuses it instead of
+    /// writing another.
     is_checkpoint_new: AtomicBool,
+    /// The size of the changes that are not checkpointed yet, which throttles sends.
     backlog: GroupBacklog,
-    /// Set once the group runs.
+    /// Who leads the group. Set once the group runs.
     leadership: OnceLock<watch::Receiver<Leadership>>,
 }
 
+/// The applied state of a group.
 pub(crate) struct State {
     pub machine: Machine,
+    /// The id of the last applied entry.
     pub applied: Option<LogId>,
     pub membership: StoredMembership,
+    /// The digests after the most recent entries, which standbys compare with their own.
     pub digests: DigestHistory,
 }
 
 impl State {
-    /// Call it when the machine has the entry.
-    fn note_applied(&mut self, id: LogId) {
+    /// Records that the entry `id` has been applied.
+    fn record_applied(&mut self, id: LogId) {
         self.applied = Some(id);
         self.digests.push(id.index, self.machine.digest());
     }
@@ -76,7 +84,7 @@ impl State {
     ) -> Result<Self, crate::codec::CodecError> {
         let membership = decode_membership(fields.membership.clone())?;
         let mut state = Self { machine, applied: None, membership, digests: DigestHistory::default() };
-        state.note_applied(log_id(fields.term, fields.index));
+        state.record_applied(log_id(fields.term, fields.index));
         Ok(state)
     }
 }
@@ -88,8 +96,9 @@ impl MachineStore {
         sink: Arc<dyn EffectSink>,
         checkpoint: Arc<CheckpointStore>,
     ) -> Self {
-        let (announced, leadership) = (AtomicBool::new(false), OnceLock::new());
-        let unwritten = GroupBacklog::new(Arc::clone(checkpoint.payload_budget()));
+        let is_checkpoint_new = AtomicBool::new(false);
+        let leadership = OnceLock::new();
+        let backlog = GroupBacklog::new(Arc::clone(checkpoint.payload_budget()));
         let state = RwLock::new(state);
         Self {
             inner: Arc::new(Inner {
@@ -98,8 +107,8 @@ impl MachineStore {
                 apply_lock: Arc::default(),
                 sink,
                 checkpoint,
-                is_checkpoint_new: announced,
-                backlog: unwritten,
+                is_checkpoint_new,
+                backlog,
                 leadership,
             }),
         }
@@ -113,22 +122,23 @@ impl MachineStore {
         inspect(&self.inner.state.read())
     }
 
+    /// Changes the state machine outside the log, for local matters such as evicting payloads.
     pub(crate) fn with_machine<T>(&self, change: impl FnOnce(&mut Machine) -> T) -> T {
         change(&mut self.inner.state.write().machine)
     }
 
-    /// The next snapshot that openraft asks for is the existing checkpoint: no new one is written for it.
+    /// Makes openraft's next snapshot reuse the existing checkpoint.
     pub(crate) fn announce_checkpoint(&self) {
         self.inner.is_checkpoint_new.store(true, Ordering::Release);
     }
 
-    /// Called when the group runs, which makes its leader known here.
+    /// Connects the store to the group's leadership, once the group runs.
     pub(crate) fn set_leadership(&self, leadership: watch::Receiver<Leadership>) {
         // This is called once for each store, so it was not set before.
         let _ = self.inner.leadership.set(leadership);
     }
 
-    /// True if another replica leads: then nobody needs payloads from the memory of this one.
+    /// True unless this replica leads. A follower delivers nothing, so it needs no payloads in memory.
     fn is_follower(&self) -> bool {
         self.inner.leadership.get().is_some_and(|leadership| !leadership.borrow().is_leader)
     }
@@ -137,11 +147,12 @@ impl MachineStore {
         &self.inner.backlog
     }
 
-    /// Writes what changed since the last checkpoint. `None` if there was nothing to write; `force` writes
-    /// even then.
+    /// Writes the changes since the last checkpoint. Returns `None` if no entry was applied since then,
+    /// unless `force` is set.
     ///
-    /// It finishes even if the caller gives up (such as a peer that asked for a checkpoint and hung up),
-    /// because the machine forgets the changes that it has handed out.
+    /// The write is spawned, so that it finishes even if the caller is cancelled, such as a peer that
+    /// requested a checkpoint and disconnected. The state machine forgets the changes that it has handed
+    /// over, so a cancelled write would lose them.
     pub(crate) async fn write_checkpoint(
         &self,
         force: bool,
@@ -156,8 +167,8 @@ impl MachineStore {
         })
     }
 
-    /// As [`Self::write_checkpoint`], for a caller that does not drop this future. `taken` is called when
-    /// the machine may change again.
+    /// Like [`Self::write_checkpoint`], but not cancel safe. `taken` is called once the state is locked, and
+    /// the caller may let applying resume.
     pub(crate) async fn write_changes(
         &self,
         turn: &WriteTurn,
@@ -181,12 +192,12 @@ impl MachineStore {
         })
     }
 
-    /// No entry is applied until the result is dropped.
+    /// Pauses applying entries until the guard is dropped.
     pub(crate) async fn pause(&self) -> OwnedMutexGuard<()> {
         Arc::clone(&self.inner.apply_lock).lock_owned().await
     }
 
-    /// Writes all rows of the catalog from memory. The caller must not drop this future.
+    /// Rewrites the catalog's whole checkpoint from memory. This future is not cancel safe.
     pub(crate) async fn write_catalog_anew(&self) -> Result<(), phalanx_storage::Error> {
         let take = || {
             let mut state = self.inner.state.write();
@@ -196,11 +207,11 @@ impl MachineStore {
         self.inner.checkpoint.write_anew(take, || self.confirm_batch()).await
     }
 
-    /// `None` before the first entry.
+    /// Takes the dirty rows and the manifest fields for a checkpoint. Returns `None` before the first entry.
     fn take_batch(&self, state: &mut State) -> Option<CheckpointBatch> {
         let (term, index) = crate::types::position(&state.applied?);
         self.inner.backlog.begin_checkpoint();
-        // Taking the changes counts each changed queue again, so the digest comes after it.
+        // Take the changes before the digest, because taking them recounts each changed queue.
         let changes = state.machine.take_split_changes();
         let fields = ManifestFields {
             term,
@@ -212,8 +223,10 @@ impl MachineStore {
         Some(CheckpointBatch { fields, changes })
     }
 
+    /// Tells the state machine that the checkpoint is durable, so that it can evict the payloads in it.
     fn confirm_batch(&self) {
-        // A follower drops payloads from memory. If it becomes the leader, it reads them back.
+        // A follower evicts them all, and reads them back if it becomes the leader. A leader keeps what its
+        // budget allows.
         if self.is_follower() {
             self.with_machine(|machine| machine.checkpoint_done(true));
         } else {
@@ -223,11 +236,14 @@ impl MachineStore {
         self.inner.backlog.finish_checkpoint();
     }
 
+    /// Applies one committed entry, passes its effects to the sink, and returns the replies to its commands.
     pub(crate) fn apply_one(&self, entry: crate::types::Entry) -> io::Result<Replies> {
-        // Decoded before the lock is taken, so that readers do not wait for it.
+        // Decode before taking the lock, so that readers do not wait for the decoding.
         let (term, index) = crate::types::position(&entry.log_id);
         let decoded = match entry.payload {
             EntryPayload::Normal(body) => {
+                // Track the buffer, so that a checkpoint can find its large payloads in the WAL instead of
+                // writing them again.
                 let body = body.wrapped(|bytes| self.inner.checkpoint.origins.track((term, index), bytes));
                 Some(MachineEntry { index, term, batch: body.decode().map_err(io::Error::from)? })
             }
@@ -235,13 +251,13 @@ impl MachineStore {
             EntryPayload::Membership(members) => {
                 let mut state = self.inner.state.write();
                 state.membership = StoredMembership::new(Some(entry.log_id), members);
-                state.note_applied(entry.log_id);
+                state.record_applied(entry.log_id);
                 return Ok(Replies::default());
             }
         };
         let mut state = self.inner.state.write();
         let Some(decoded) = decoded else {
-            state.note_applied(entry.log_id);
+            state.record_applied(entry.log_id);
             return Ok(Replies::default());
         };
         let applied = if self.inner.sink.takes_effects(self.inner.group) {
@@ -249,7 +265,7 @@ impl MachineStore {
         } else {
             state.machine.apply_without_effects(decoded)
         };
-        state.note_applied(entry.log_id);
+        state.record_applied(entry.log_id);
         self.inner.backlog.set_changed(state.machine.dirty_estimate().1);
         self.inner.sink.applied(self.inner.group, &state.machine, applied.effects);
         for reply in &applied.replies {
@@ -263,14 +279,15 @@ impl MachineStore {
     /// Installs a received snapshot.
     async fn install(&self, received: ReceivedSnapshot) -> io::Result<()> {
         let ReceivedSnapshot { install, fields, row_count, machine } = received;
-        let (group_id, index) = (self.inner.group, fields.index);
+        let group_id = self.inner.group;
+        let index = fields.index;
         let state = State::from_checkpoint(machine, &fields)?;
         let inner = Arc::clone(&self.inner);
         let swap = move || {
             let mut current = inner.state.write();
             *current = state;
             inner.backlog.set_changed(current.machine.dirty_estimate().1);
-            // There are no effects: the sink derives its timers and streams from the machine again.
+            // A snapshot has no effects. The sink rebuilds its timers and streams from the new state machine.
             inner.sink.applied(inner.group, &current.machine, Vec::new());
         };
         let installed = self.inner.checkpoint.finish_install(install, fields, row_count, swap).await;
@@ -305,7 +322,8 @@ impl RaftSnapshotBuilder<Types> for MachineStore {
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         if !self.inner.is_checkpoint_new.swap(false, Ordering::AcqRel) {
             let written = self.write_checkpoint(false).await;
-            // An error would end the group. A damaged replica goes on until it is repaired.
+            // An error would stop the group. A replica with a corrupt checkpoint keeps running until it is
+            // repaired.
             if self.inner.checkpoint.breakage().is_none() {
                 written.map_err(io::Error::other)?;
             }
@@ -313,8 +331,8 @@ impl RaftSnapshotBuilder<Types> for MachineStore {
         if let Some(snapshot) = self.current_snapshot()? {
             return Ok(snapshot);
         }
-        // An empty snapshot. openraft would ask for one when a replica starts that has applied nothing but
-        // whose log was purged. Opening a replica refuses that case earlier.
+        // There is no checkpoint, so return an empty snapshot. openraft would need one to start a replica
+        // that has applied nothing but whose log was purged. Opening a replica rejects that case earlier.
         let source = SnapshotSource::Own(self.clone());
         Ok(Snapshot { meta: SnapshotMeta::default(), snapshot: SnapshotHandle { source } })
     }
@@ -335,7 +353,7 @@ impl RaftStateMachine<Types> for MachineStore {
         while let Some((entry, responder)) = entries.try_next().await? {
             let reached = |step| self.inner.checkpoint.hit_fail_point(FailPoint::new(WriteKind::Apply, step));
             reached(WriteStep::Before).map_err(io::Error::other)?;
-            // A panic would end openraft's worker and leave the group hanging. An error stops the process,
+            // A panic would kill openraft's worker and leave the group hanging. An error stops the process
             // with a message.
             let applied = {
                 let _unpaused = self.inner.apply_lock.lock().await;
@@ -343,6 +361,7 @@ impl RaftStateMachine<Types> for MachineStore {
             };
             let replies = applied.unwrap_or_else(|_| Err(io::Error::other("the machine panicked")))?;
             reached(WriteStep::Durable).map_err(io::Error::other)?;
+            // Only the replica that proposed the entry has a responder.
             if let Some(responder) = responder {
                 responder.send(replies);
             }

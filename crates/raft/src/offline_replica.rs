@@ -1,10 +1,11 @@
-//! Reads the checkpoint and the log of a replica without Raft, to recover the data of a cluster that will not
+//! Reads a replica's checkpoint and log without running Raft, to recover the data of a cluster that will not
 //! run again.
 //!
-//! Every entry of the log counts, whether it is known to be committed or not: any of them may have been
-//! acknowledged together with replicas whose disks are lost. Of the replicas that are left, the one with the
-//! newest last entry would have become the leader. Invariant: a replica that was read like this is never
-//! opened as a member of its cluster again; the caller makes sure of that.
+//! Every log entry is applied, whether it is known to be committed or not: any of them may have been
+//! acknowledged by a quorum that included replicas whose disks are lost. Of the surviving replicas, the one
+//! with the newest last entry would have become the leader.
+//!
+//! Invariant, which the caller ensures: a replica that was read like this never rejoins its cluster.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,7 +33,7 @@ use crate::types::{Entry, Membership, PeerNode, log_id, vote};
 /// Bytes of entries read at a time.
 const READ_BYTES: usize = 4 * 1024 * 1024;
 
-/// See the module.
+/// The state of a replica after its whole log has been applied outside Raft.
 pub struct OfflineReplica {
     spec: GroupSpec,
     store: MachineStore,
@@ -65,12 +66,12 @@ impl OfflineReplica {
 }
 
 impl Groups {
-    /// Makes the closed replica of a standby, which has the entries before `next_index`, one of these
-    /// `voters`. One checkpoint brings the members and the changes, so it may be repeated after a crash, as
-    /// long as the replica has not been opened since.
+    /// Promotes a standby's closed replica, which has the entries before `next_index`, to one of `voters`.
+    /// One checkpoint stores both the new membership and `changes`. So the call can be retried after a crash,
+    /// as long as the replica has not been opened since.
     ///
     /// # Errors
-    /// When it is damaged or elsewhere in its log, or the storage fails.
+    /// When the replica is corrupt or at another log position, or the storage fails.
     pub fn promote<'a>(
         &'a self,
         spec: GroupSpec,
@@ -79,7 +80,9 @@ impl Groups {
         changes: &'a Promotion,
     ) -> BoxFuture<'a, Result<(), OpenError>> {
         Box::pin(async move {
-            let (group, replica, context) = (spec.group, spec.replica, self.context());
+            let group = spec.group;
+            let replica = spec.replica;
+            let context = self.context();
             let failed = |why: String| OpenError::Raft { group, why };
             let offline = self.read_offline(spec).await?;
             let store = &offline.store;
@@ -99,9 +102,11 @@ impl Groups {
             }
             store.checkpoint().close().await;
             let (term, index) = offline.last();
-            let (wal, executor) = (Arc::clone(&context.wal), Arc::clone(&context.executor));
+            let wal = Arc::clone(&context.wal);
+            let executor = Arc::clone(&context.executor);
             let mut log = LogStore::new(wal, executor, group, replica, 0, Arc::clone(&context.on_fatal));
-            // No entry leads to this state, so a new replica must get it by a copy.
+            // No sequence of entries leads to this state, so purge the log: a new replica must get a
+            // snapshot.
             log.purge(log_id(term, index)).await.map_err(|error| failed(error.to_string()))?;
             log.save_vote(&vote(term + 1, replica, false)).await.map_err(|error| failed(error.to_string()))
         })
@@ -115,7 +120,7 @@ impl Groups {
         self.read_salvaged(spec, DamagedQueues::default())
     }
 
-    /// As [`Self::read_offline`], right after [`Self::give_up_pages`].
+    /// Like [`Self::read_offline`], right after [`Self::give_up_pages`].
     ///
     /// # Errors
     /// When it is damaged, or the storage fails.
@@ -125,9 +130,11 @@ impl Groups {
         queues: DamagedQueues,
     ) -> BoxFuture<'_, Result<OfflineReplica, OpenError>> {
         Box::pin(async move {
-            let (group, context) = (spec.group, self.context());
+            let group = spec.group;
+            let context = self.context();
             let store = recover::open(context, self.connections(), &spec, recover::Reading::Whole).await?;
-            let (wal, executor) = (Arc::clone(&context.wal), Arc::clone(&context.executor));
+            let wal = Arc::clone(&context.wal);
+            let executor = Arc::clone(&context.executor);
             let on_fatal = Arc::clone(&context.on_fatal);
             let log = LogStore::new(wal, executor, group, spec.replica, READ_BYTES, on_fatal);
             let damaged = |error: std::io::Error| OpenError::Raft { group, why: error.to_string() };

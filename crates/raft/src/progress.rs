@@ -1,8 +1,9 @@
-//! How far a replica is, beside its leader.
+//! Reports how far a replica lags behind its leader.
 //!
-//! A follower keeps the name of its leader until there is another one, however long that one has been dead.
-//! So this goes by the heartbeats, which also tell a follower that waits for a snapshot how much it lacks.
-//! Invariant: nothing here waits for the Raft task, the machine or a disk, since those may hang.
+//! A follower keeps its leader's id until there is a new leader, however long the old one has been dead. So
+//! this relies on heartbeats, which also tell a follower that is waiting for a snapshot how far behind it is.
+//!
+//! Invariant: nothing here waits for the Raft task, the state machine or a disk, since those may hang.
 
 use std::time::Duration;
 
@@ -11,12 +12,13 @@ use tokio::time::Instant;
 
 use crate::group::Group;
 
-/// See the module.
+/// A replica's log positions, and what it last heard from its leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReplicaProgress {
-    /// Time since the last heartbeat of a leader; `None`: there was none since the replica was opened.
+    /// The time since the last heartbeat from a leader, or `None` if there has been none since the replica
+    /// was opened.
     pub leader_silent_for: Option<Duration>,
-    /// Last entry that the leader, which may be this replica, has called committed; `None`: not known.
+    /// The last commit index reported by the leader, which may be this replica. `None` if it is not known.
     pub leader_committed: Option<u64>,
     /// Last entry that this replica has applied.
     pub applied: u64,
@@ -34,7 +36,7 @@ pub(crate) struct LastHeartbeat {
 }
 
 impl Group {
-    /// How far this replica is.
+    /// This replica's progress, compared with its leader's.
     #[must_use]
     pub fn progress(&self) -> ReplicaProgress {
         let is_leader = self.leadership().borrow().is_leader;
@@ -58,7 +60,7 @@ impl Group {
         }
     }
 
-    /// Notes a heartbeat, with the last entry that its sender knows to be committed.
+    /// Records a heartbeat, with its sender's commit index.
     pub(crate) fn note_heartbeat(&self, committed: Option<u64>) {
         *self.last_heartbeat.lock() = Some(LastHeartbeat { at: Instant::now(), committed });
     }

@@ -1,4 +1,5 @@
-//! Proposals in flight: a budget that limits them, and a handle that resolves to their outcome.
+//! Proposals in flight: the budget that limits them, and the handle that resolves to their outcome. A
+//! *proposal* is a batch of commands that the leader has passed to Raft as one log entry.
 //!
 //! Invariant: every error is `OutcomeUnknown`, unless it is certain that nothing was written.
 
@@ -17,19 +18,19 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::error::ProposeError;
 use crate::types::Types;
 
-/// How long callers should wait after they were refused because too much is in flight.
+/// How long a caller should wait before it retries a proposal that was rejected as overloaded.
 pub(crate) const RETRY_AFTER: Duration = Duration::from_millis(20);
-/// Unit of the byte budget, bytes.
+/// The number of bytes that one permit of the byte budget stands for.
 const BUDGET_UNIT: usize = 1024;
 
-/// Limits what is in flight, in entries and in bytes.
+/// Back-pressure for one group: limits its proposals in flight, by count and by size.
 pub(crate) struct ProposalBudget {
     entries: Arc<Semaphore>,
     kilobytes: Arc<Semaphore>,
     kilobytes_max: usize,
 }
 
-/// The part of the budget that one proposal takes.
+/// One proposal's share of the budget, which is returned when this is dropped.
 pub(crate) struct ProposalPermit {
     _entry: OwnedSemaphorePermit,
     _kilobytes: OwnedSemaphorePermit,
@@ -45,8 +46,8 @@ impl ProposalBudget {
         }
     }
 
-    /// A permit for one proposal, if the budget allows it. A proposal that is larger than the whole budget is
-    /// admitted alone.
+    /// Takes a permit for a proposal of `bytes` without waiting, or returns `None` if the budget is
+    /// exhausted. A proposal that is larger than the whole budget is admitted when it is the only one.
     pub(crate) fn acquire(&self, bytes: usize) -> Option<ProposalPermit> {
         let units = bytes.div_ceil(BUDGET_UNIT).clamp(1, self.kilobytes_max);
         let units = u32::try_from(units).unwrap_or(u32::MAX);
@@ -63,24 +64,26 @@ pub struct ProposalHandle {
 }
 
 impl ProposalHandle {
+    /// Wraps openraft's `result`. The permit is held until the result arrives or `timeout` passes. `node_of`
+    /// finds the leader's node for a `NotLeader` hint.
     pub(crate) fn new(
         group: RaftGroupId,
         permit: ProposalPermit,
-        limit: Duration,
+        timeout: Duration,
         result: impl Future<Output = Option<ClientWriteResult<Types>>> + Send + 'static,
         node_of: impl Fn(&ForwardToLeader<Types>) -> Option<u64> + Send + 'static,
     ) -> Self {
         let outcome = async move {
-            let result = tokio::time::timeout(limit, result).await;
+            let result = tokio::time::timeout(timeout, result).await;
             drop(permit);
             match result {
                 Ok(Some(Ok(written))) => Ok(written.data.0),
-                // Refused before anything was appended.
+                // Rejected before anything was appended, so the caller can safely retry on the leader.
                 Ok(Some(Err(ClientWriteError::ForwardToLeader(forward)))) => {
                     Err(ProposeError::NotLeader { group, leader: node_of(&forward) })
                 }
-                // The entry was appended and then discarded by this replica, or there was no answer: it may
-                // still commit elsewhere.
+                // This replica appended the entry and then discarded it, or no result arrived. Another leader
+                // may still commit the entry.
                 Ok(Some(Err(
                     ClientWriteError::LogEntryDiscarded(_)
                     | ClientWriteError::ChangeMembershipError(_)

@@ -1,11 +1,12 @@
-//! Opens a replica from its checkpoint and its log, or, if its checkpoint is damaged, from that of a peer.
+//! Opens a replica from its checkpoint and its log. If the checkpoint is corrupt, it is first *refilled*:
+//! replaced with a peer's snapshot.
 //!
 //! The rules:
-//! - openraft starts only on a machine that was loaded completely and has the digest in its manifest;
-//! - a checkpoint is rejected only for its rows, never for its page indexes;
-//! - if only the checkpoint is damaged, the replica keeps its vote, its log and its id: what it has promised
-//!   is still known;
-//! - if the log is damaged, promises may be lost, so the replica id must not be used again
+//! - openraft starts only on a state machine that was loaded completely and matches its manifest's digest.
+//! - A checkpoint is rejected only for its rows, never for its page indexes, which are just a cache.
+//! - If only the checkpoint is corrupt, the replica keeps its vote, its log and its id, because everything
+//!   that it has promised is still known.
+//! - If the log is corrupt, promises may be lost, so the replica id must not be used again
 //!   ([`OpenError::LogDamaged`]).
 
 use std::sync::Arc;
@@ -36,8 +37,9 @@ const REFILL_PAUSE: Duration = Duration::from_millis(200);
 /// How much of a checkpoint is read to open it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reading {
-    /// Pages that have an index are left to the scrubber.
+    /// Skip the message pages that have an index. The scrubber verifies them later.
     Indexes,
+    /// Read and verify every row.
     Whole,
 }
 
@@ -80,7 +82,8 @@ pub(crate) async fn open(
     }
 }
 
-/// Has later starts check everything, the engine's own files included. Returns `false` if there was no index.
+/// Deletes the page indexes, so that later startups verify everything, including the engine's own files.
+/// Returns `false` if there were none.
 async fn delete_indexes(context: &NodeContext, spec: &GroupSpec) -> Result<bool, OpenError> {
     let engine = Arc::clone(&context.engine);
     let replica = spec.replica;
@@ -93,7 +96,7 @@ async fn delete_indexes(context: &NodeContext, spec: &GroupSpec) -> Result<bool,
     }
 }
 
-/// Refuses a log that another replica wrote.
+/// Rejects a log that another replica wrote.
 fn check_replica(spec: &GroupSpec, log: &GroupState) -> Result<(), OpenError> {
     let Some(vote) = &log.vote else { return Ok(()) };
     let raft = |why| OpenError::Raft { group: spec.group, why };
@@ -133,7 +136,9 @@ async fn load_from_disk(
     reading: Reading,
 ) -> Result<Result<MachineStore, String>, OpenError> {
     let storage = |source| OpenError::Storage { group: spec.group, source };
-    let (engine, replica, batch) = (Arc::clone(&context.engine), spec.replica, log.checkpoint_batch);
+    let engine = Arc::clone(&context.engine);
+    let replica = spec.replica;
+    let batch = log.checkpoint_batch;
     let kind = spec.kind;
     let opened = blocking::run(&context.executor, move || {
         let uses_indexes = reading == Reading::Indexes;
@@ -155,7 +160,7 @@ async fn load_from_disk(
         // sled panics on damage.
         Err(panicked) => return Ok(Err(panicked.to_string())),
     };
-    // The repair tells of their losses.
+    // Record these pages, so that the repair task reports their lost bodies.
     lossy_pages.iter().for_each(|key| rows.note_damaged(key));
     let fields = rows.manifest().map(|manifest| manifest.fields);
     if let Some(why) = find_gap(fields.as_ref(), log) {
@@ -176,7 +181,8 @@ async fn load_from_disk(
         Err(error) => return Ok(Err(error.to_string())),
     };
     if machine.digest() != fields.digest {
-        let (got, expected) = (machine.digest(), fields.digest);
+        let got = machine.digest();
+        let expected = fields.digest;
         return Ok(Err(format!("its rows have the digest {got:016x}, its manifest names {expected:016x}")));
     }
     // The checkpoint may have become durable before a truncation of the log did. After a power cut, the log
@@ -206,7 +212,7 @@ fn load_items(
     loader.finish()
 }
 
-/// Says why entries are missing between checkpoint and log, if they are.
+/// Describes the gap between the checkpoint and the log, if entries are missing.
 fn find_gap(fields: Option<&ManifestFields>, log: &GroupState) -> Option<String> {
     let (_, purged) = log.purged?;
     match fields {
@@ -226,7 +232,9 @@ async fn refill(
     log: &GroupState,
     why: String,
 ) -> Result<MachineStore, OpenError> {
-    let (engine, replica, batch) = (Arc::clone(&context.engine), spec.replica, log.checkpoint_batch);
+    let engine = Arc::clone(&context.engine);
+    let replica = spec.replica;
+    let batch = log.checkpoint_batch;
     let opened =
         blocking::run(&context.executor, move || ReplicaCheckpoint::open_rejected(engine, replica, batch))
             .await;
@@ -238,7 +246,8 @@ async fn refill(
     let rows = opened.map_err(|source| OpenError::Storage { group: spec.group, source })?;
     let checkpoint = CheckpointStore::new(spec.group, spec.kind, rows, None, shared(context));
     let received = fetch_from_any(context, connections, spec, log, &checkpoint, why).await?;
-    let (term, index) = (received.fields.term, received.fields.index);
+    let term = received.fields.term;
+    let index = received.fields.index;
     let ReceivedSnapshot { install, fields, row_count, machine } = received;
     let state = State::from_checkpoint(machine, &fields);
     let state = state.map_err(|error| OpenError::Raft { group: spec.group, why: error.to_string() })?;

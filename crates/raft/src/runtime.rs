@@ -1,10 +1,12 @@
-//! The runtime for openraft: tokio, but the timers of all groups fire at the same moments.
+//! The async runtime for openraft: tokio, with the timers of all groups coalesced.
 //!
-//! openraft wakes each replica every fifth of a heartbeat, each at a phase of its own. A node with nine
-//! groups would wake hundreds of times per second to find nothing to do. Here, timers fire on a grid that the
-//! whole process shares, so that one wake-up serves all groups, and their heartbeats are sent together (see
-//! `transport::heartbeat`). openraft also uses timers of 1 µs to collect reports of synced entries: such
-//! short ones are exact. Invariant: no wait ends early, and at most [`GRID`] late. Timeouts are exact.
+//! openraft wakes each replica every fifth of a heartbeat, each at its own phase. A node with nine groups
+//! would wake hundreds of times per second to find nothing to do. Here, timers fire on a grid that the whole
+//! process shares, so that one wake-up serves all groups, and their heartbeats are sent together (see
+//! `transport::heartbeat`). openraft also uses timers of 1 µs to batch notifications of synced entries; such
+//! short timers stay exact.
+//!
+//! Invariant: a wait never ends early, and ends at most [`GRID`] late. Timeouts are exact.
 
 use std::future::Future;
 use std::sync::OnceLock;
@@ -16,14 +18,14 @@ use openraft_rt_tokio::{TokioInstant, TokioRuntime};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, Sleep};
 
-/// Distance of the grid. Elections begin at most this much later. Heartbeats are sent at multiples of it:
+/// The spacing of the grid. Elections begin at most this much later. Heartbeats are sent at multiples of it:
 /// with the default interval of 100 ms at every second one, even if a timer fires up to 10 ms late.
 pub(crate) const GRID: Duration = Duration::from_millis(55);
 
 /// Shorter waits are not put on the grid.
 const EXACT_BELOW: Duration = Duration::from_millis(1);
 
-/// See the module.
+/// A tokio runtime whose `sleep_until` rounds deadlines up to the shared grid.
 #[derive(Debug)]
 pub struct Runtime(TokioRuntime);
 
@@ -37,8 +39,8 @@ fn next_on_grid(deadline: Instant) -> Instant {
     u32::try_from(steps).map_or(deadline, |steps| origin + GRID * steps)
 }
 
-/// Like `tokio::spawn`, whose code is compiled for each type of future. A boxed one has the type of its
-/// output.
+/// Like `tokio::spawn`, but boxes the future to save compile time. tokio's task code is then instantiated
+/// once for each output type instead of once for each future.
 pub(crate) fn spawn<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
     tokio::spawn(task.boxed())
 }

@@ -1,8 +1,10 @@
-//! Replicas of a standby region: learners of which their group does not know.
+//! The replicas of a standby region. They act as learners, but their group does not know of them.
 //!
-//! They fetch entries that another replica has applied, and hand them to Raft as a leader would. So no leader
-//! waits or keeps anything for them. Invariant: the log of a standby has only committed entries. Whether they
-//! continue its state is for the caller to check, by digests.
+//! They fetch entries that another replica has applied, and pass them to Raft as a leader would. So no leader
+//! waits for them or keeps entries for them.
+//!
+//! Invariant: a standby's log has only committed entries. The caller must check, by digests, that they
+//! continue the standby's own history.
 
 use std::sync::Arc;
 
@@ -27,12 +29,13 @@ use crate::types::{Vote, log_id, position, vote};
 
 /// The leader in the vote of a standby. No replica has this id.
 pub(crate) const NO_REPLICA: ReplicaId = 0;
-/// More elections than a group holds unseen.
+/// The gap in terms between the primary region and a standby. It exceeds the number of elections that a group
+/// could hold without the standby noticing.
 const TERMS_SKIPPED: u64 = 1_000_000;
 /// Most entries of one group in one response.
 const ENTRIES_MAX: u64 = 4096;
 
-/// A term above all that the first region can reach from `term` on.
+/// A term above any that the primary region can reach from `term`.
 pub(crate) fn term_beyond(term: u64) -> u64 {
     (term / TERMS_SKIPPED + 2) * TERMS_SKIPPED
 }
@@ -51,7 +54,7 @@ pub fn commands_of(entry: &v1::Entry) -> Vec<Command> {
 }
 
 impl Group {
-    /// How far this replica is. It does not wake a sleeping group.
+    /// This replica's log position and digest. Does not wake a sleeping group.
     #[must_use]
     pub fn position(&self) -> v1::ReplicaPosition {
         let applied = self.store().read(|state| state.applied.as_ref().map(position));
@@ -91,15 +94,16 @@ impl Group {
         self.store().read(|state| (inspect(&state.machine), state.applied.map_or(0, |id| id.index + 1)))
     }
 
-    /// Applied entries from an index on: about `bytes_max`, and none if the log has lost the first. `None`:
-    /// this replica has applied no such entry.
+    /// Reads about `bytes_max` of applied entries, starting at index `from`. The result is empty if the log
+    /// has lost that entry, and `None` if this replica has not applied it yet.
     pub fn applied_entries(&self, from: u64, bytes_max: usize) -> BoxFuture<'_, Option<Vec<v1::Entry>>> {
         Box::pin(async move {
             let ((), end) = self.read_with_next_index(|_| ());
             if from >= end {
                 return None;
             }
-            let (wal, group) = (Arc::clone(&self.context.wal), self.id());
+            let wal = Arc::clone(&self.context.wal);
+            let group = self.id();
             let indexes = from..end.min(from + ENTRIES_MAX);
             let entries = match wal.read_cached(group, indexes.clone(), bytes_max) {
                 Some(entries) => entries,

@@ -31,7 +31,8 @@ impl fmt::Display for PeerNode {
 pub struct Replies(pub Vec<Reply>);
 
 openraft::declare_raft_types!(
-    /// See the module.
+    /// openraft's type configuration. A Raft node id is a replica id, an entry carries an encoded batch, and
+    /// applying it yields the batch's replies.
     pub Types:
         D = Body,
         R = Replies,

@@ -1,16 +1,18 @@
-//! Entries that openraft counts on, but that the log cannot give to a follower.
+//! Tracks log entries that openraft expects to exist, but that cannot be sent to a follower: they are
+//! corrupt, or were purged without openraft's knowledge.
 //!
-//! A purge gets rid of them, and the follower then gets a copy. But openraft purges nothing that an open
-//! stream of appends still needs, so the transport ends a stream that is stuck at such an entry.
+//! Once openraft has purged them, it sends the follower a snapshot. But it purges nothing that an open append
+//! stream still needs, so the transport ends a stream that is stuck at such an entry.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Each field is an index plus one, because a log may begin at 0. So 0 means none.
+/// The unreadable entries of one group. Each field holds an index plus one, so that zero means none: a log
+/// may begin at index zero.
 #[derive(Default)]
 pub(crate) struct UnreadableEntries {
-    /// The first entry of a read that has found damage.
+    /// The first entry of a read that has found corruption.
     damaged: AtomicU64,
-    /// The last entry that was purged without openraft.
+    /// The last entry that was purged directly in the WAL, bypassing openraft.
     purged_ahead: AtomicU64,
 }
 
@@ -23,7 +25,7 @@ impl UnreadableEntries {
         self.damaged.store(index.map_or(0, |index| index + 1), Ordering::Relaxed);
     }
 
-    /// The entry up to which the log is purged, while openraft does not know that.
+    /// The index up to which the log has been purged without openraft's knowledge.
     pub(crate) fn purged_ahead(&self) -> Option<u64> {
         self.purged_ahead.load(Ordering::Relaxed).checked_sub(1)
     }
@@ -32,7 +34,7 @@ impl UnreadableEntries {
         self.purged_ahead.fetch_max(upto + 1, Ordering::Relaxed);
     }
 
-    /// openraft no longer asks for the entries up to `upto`.
+    /// Records that openraft has purged up to `upto` itself, and so will not ask for those entries.
     pub(crate) fn note_known_purge(&self, upto: u64) {
         let clear = |ahead| (ahead <= upto + 1).then_some(0);
         // An error only says that openraft is still behind.

@@ -1,10 +1,12 @@
-//! Checks that the Raft task of each group still answers.
+//! Checks that the Raft task of each group is still responsive.
 //!
-//! A task that hangs keeps its replica out of the group, and nothing else shows it: the process is alive, and
-//! the group has a majority without this replica, until the next failure. So the watchdog sends a request to
-//! each task regularly. If one does not answer, the log and the metrics say so. If it stays silent although
-//! the node's log works, the process ends, as after a failed sync: a restart repairs it. Invariant: a disk
-//! that is full or hangs never ends the process here, because a task that waits for it will continue.
+//! A hung task keeps its replica out of the group, and nothing else shows it: the process is alive, and the
+//! group has a majority without this replica, until the next failure. So the watchdog pings each task
+//! regularly. If one does not respond, the log and the metrics say so. If it stays unresponsive although the
+//! WAL is working, the process exits, as after a failed sync, and a restart repairs it.
+//!
+//! Invariant: a full or hung disk never makes the watchdog stop the process, because a task that waits for
+//! the disk will continue.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,18 +22,19 @@ use crate::context::FatalError;
 use crate::group::Group;
 use crate::groups::Groups;
 
-/// Unanswered requests in a row after which a group is reported as silent.
+/// The number of consecutive missed pings after which a group is reported as unresponsive.
 const SILENT_AFTER: u32 = 2;
-/// Unanswered requests in a row, made while the log worked, after which the process ends.
+/// The number of consecutive missed pings, sent while the WAL was working, after which the process exits.
 const STUCK_AFTER: u32 = 6;
-/// A sleeping group, whose task has nothing to hang on, is asked in one of so many rounds.
+/// A sleeping group, whose task has nothing to hang on, is pinged only once in this many rounds.
 const ASLEEP_ROUNDS: u64 = 12;
 
 /// Runs until `stop`, or until a group has to end the process.
 pub(crate) async fn run(groups: Arc<Groups>, stop: CancellationToken) {
     let context = Arc::clone(groups.context());
     let interval = context.options.watchdog_interval;
-    let (mut missed_answers, mut progress) = (BTreeMap::new(), LogProgress::default());
+    let mut missed_answers = BTreeMap::new();
+    let mut progress = LogProgress::default();
     let mut round = 0_u64;
     while stop.run_until_cancelled(tokio::time::sleep(interval)).await.is_some() {
         round += 1;
@@ -42,7 +45,7 @@ pub(crate) async fn run(groups: Arc<Groups>, stop: CancellationToken) {
             !one.is_asleep() || has_missed || (round + one.id()).is_multiple_of(ASLEEP_ROUNDS)
         });
         let Some(answers) =
-            stop.run_until_cancelled(join_all(open.iter().map(|one| ask(one, interval)))).await
+            stop.run_until_cancelled(join_all(open.iter().map(|one| ping(one, interval)))).await
         else {
             return;
         };
@@ -73,9 +76,9 @@ pub(crate) async fn run(groups: Arc<Groups>, stop: CancellationToken) {
     }
 }
 
-/// Whether the group's Raft task answers. If it has ended, the call returns its error at once; that is
-/// handled elsewhere.
-async fn ask(group: &Group, timeout: Duration) -> bool {
+/// Whether the group's Raft task responds in time. A task that has ended fails the call immediately and
+/// counts as responsive, because that case is handled elsewhere.
+async fn ping(group: &Group, timeout: Duration) -> bool {
     tokio::time::timeout(timeout, group.raft().with_raft_state(|_| ())).await.is_ok()
 }
 
@@ -87,7 +90,7 @@ enum TaskState {
     Stuck,
 }
 
-/// Requests in a row that a group has not answered.
+/// The consecutive pings that a group has missed.
 #[derive(Debug, Default)]
 struct MissedAnswers {
     asked: u32,

@@ -1,8 +1,12 @@
-//! Reads back the payloads for a reader of a log, who asks for many pages at once and does not ask again.
+//! Reads message payloads from the checkpoint in bulk, for a reader of a topic's log (such as a Kafka
+//! consumer), which requests many pages at once and does not request them again. A *page* is a checkpoint row
+//! that holds the payloads of consecutive messages.
 //!
-//! Such a reader may be a day behind, and must not slow others. So its pages are not cached, it holds no lock
-//! while the disk works, and it leaves threads for checkpoints. Invariant: a payload is returned only if it
-//! matches the hash that the machine took when it was sent. That covers the disk, so it is the only check.
+//! Such a reader may be a day behind, and must not slow down other clients. So its pages are not cached, it
+//! holds no lock during disk I/O, and it leaves blocking threads free for checkpoints.
+//!
+//! Invariant: a payload is returned only if it matches the hash that the state machine computed when the
+//! message was sent. That also detects disk corruption, so the rows' own checksums are skipped.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -20,16 +24,17 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use crate::checkpoint::read_back::ReadBack;
 use crate::group::Group;
 
-/// Reads that a node makes at a time: half of its threads for blocking jobs.
+/// The maximum number of concurrent bulk reads on a node: half of its threads for blocking jobs.
 pub(crate) const BULK_READS_MAX: usize = 2;
-/// A read of this size is worth waking a second thread, bytes.
+/// The size from which a read is worth splitting across two threads, in bytes.
 const SPLIT_BYTES_MIN: usize = 512 * 1024;
 
-/// A payload's check, and the key of its page.
+/// A payload's expected size and hash, and the key of its page.
 type WantedPayload = (BodyCheck, Bytes);
 
 impl Group {
-    /// As [`Self::payloads`], for rising sequences. What fails is read again that way, which finds damage.
+    /// Like [`Self::payloads`], for ascending sequences. Payloads that the bulk read misses are retried
+    /// through [`Self::payloads`], which detects corruption.
     pub fn payloads_in_bulk(&self, uid: QueueUid, mut sequences: Vec<Sequence>) -> BoxFuture<'_, ReadBack> {
         Box::pin(async move {
             let mut found = self.read_in_bulk(uid, &sequences).await;
@@ -52,7 +57,8 @@ impl Group {
         }
         let permits = &self.context.payload_budget.bulk_reads;
         let permit = Arc::clone(permits).acquire_owned().await.expect("the semaphore is never closed");
-        // A consumer with one fetch in flight is idle meanwhile. No permit is free while other readers wait.
+        // A consumer with one fetch in flight is idle during the read, so use a second thread to cut its
+        // latency. This delays no other reader, because no permit is free while one is waiting.
         if bytes >= SPLIT_BYTES_MIN
             && wanted.len() > 1
             && let Ok(second_permit) = Arc::clone(permits).try_acquire_owned()
@@ -67,7 +73,7 @@ impl Group {
         self.read_in_job(wanted, permit, 1).await
     }
 
-    /// Reads on one thread, which then has `ahead_factor` times as much read ahead.
+    /// Reads on one blocking thread, which then prefetches `ahead_factor` times as many bytes as it has read.
     async fn read_in_job(
         &self,
         wanted: Vec<WantedPayload>,
@@ -76,10 +82,11 @@ impl Group {
     ) -> BTreeMap<Sequence, Bytes> {
         let (sender, receiver) = oneshot::channel();
         let job = self.store().checkpoint().run_job(move |checkpoint| {
-            // The job keeps its thread even if the reader gives up.
+            // The job holds the permit, because it occupies its thread even if the reader gives up.
             let _permit = permit;
             let (found, page_bytes) = read_checked(checkpoint, &wanted);
-            // The reader does not wait for the read-ahead, which scans the tree again.
+            // Send the result first, so that the reader does not wait for the prefetch, which scans the store
+            // again.
             let _ = sender.send(found);
             if ahead_factor > 0
                 && let Some((_, last)) = wanted.last()
@@ -99,14 +106,15 @@ impl Group {
     }
 }
 
-/// The wanted payloads that are intact, and the size of the pages that were read for them, bytes.
+/// Returns the requested payloads that match their hashes, and the size of the pages that were read, in
+/// bytes.
 fn read_checked(
     checkpoint: &ReplicaCheckpoint,
     wanted: &[WantedPayload],
 ) -> (BTreeMap<Sequence, Bytes>, usize) {
     let mut found = BTreeMap::new();
     let mut page_bytes = 0;
-    // A hole ends a run, because any number of unwanted pages may lie in it.
+    // A gap in the sequences ends a range read, because any number of unwanted pages may lie in it.
     let runs = wanted
         .chunk_by(|(check, key), (next, next_key)| check.sequence + 1 == next.sequence || key == next_key);
     for run in runs {

@@ -1,9 +1,13 @@
-//! Changes that no checkpoint has yet, summed over the node, and how long new messages wait because of them.
+//! Back-pressure from checkpoints: tracks the node's changes that are not checkpointed yet, and delays new
+//! messages as they grow.
 //!
-//! Such changes are in memory, several times over while a checkpoint of them is written. A node that receives
-//! more than it can write would in the end hold as much as its log. So the more there is, the more slowly its
-//! leaders accept new messages; all other commands never wait. A follower accepts everything: it writes what
-//! its leader writes, and its log limits what it holds. Invariant: the node's sum is that of its open groups.
+//! Such changes are held in memory, in several copies while their checkpoint is being written. A node that
+//! receives more than it can write would eventually hold as much as its whole log. So the larger this
+//! backlog, the more slowly the node's leaders accept new messages. Other commands are never delayed.
+//! Followers are not throttled: they write what their leader writes, and the size of the log bounds what they
+//! hold.
+//!
+//! Invariant: the node's total is the sum over its open groups.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -11,23 +15,24 @@ use std::time::Duration;
 
 use crate::checkpoint::payload_budget::PayloadBudget;
 
-/// Roughly the most that a node should hold, bytes. Messages begin to wait at half of it.
+/// The soft limit on a node's backlog, in bytes. Throttling begins at half of it.
 const BACKLOG_BYTES_MAX: u64 = 64 * 1024 * 1024;
-/// Rate at which each group accepts messages at that limit, bytes per second.
+/// The rate at which each group accepts messages when the backlog is at its limit, in bytes per second.
 const FULL_BYTES_PER_SECOND: f64 = 1024.0 * 1024.0;
-/// Longest wait of a message, however large those before it were.
+/// The maximum delay of a message, however large the preceding messages were.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// The sum over all groups of a node.
+/// The total backlog of a node, and its number of groups.
 #[derive(Debug, Default)]
 pub(crate) struct CheckpointBacklog {
     bytes: AtomicU64,
     groups: AtomicU64,
 }
 
-/// One group's part of the sum.
+/// One group's share of the node's backlog.
 pub(crate) struct GroupBacklog {
     payload_budget: Arc<PayloadBudget>,
+    /// Bytes that have changed since the last checkpoint began.
     changed_bytes: AtomicU64,
     /// Bytes in the checkpoint that is being written.
     writing_bytes: AtomicU64,
@@ -58,19 +63,19 @@ impl GroupBacklog {
         }
     }
 
-    /// A checkpoint of all of it begins.
+    /// Records that a checkpoint of all current changes has begun.
     pub(crate) fn begin_checkpoint(&self) {
         self.set_part(&self.writing_bytes, self.changed_bytes.load(Ordering::Relaxed));
         self.set_part(&self.changed_bytes, 0);
     }
 
-    /// That checkpoint is durable.
+    /// Records that the checkpoint being written is durable.
     pub(crate) fn finish_checkpoint(&self) {
         self.set_part(&self.writing_bytes, 0);
     }
 
-    /// How full the node is: 0 at half of its limit, 1 at the limit. Always 0 for a group that holds less
-    /// than its equal part.
+    /// How full the node is: 0 at half of its limit, 1 at the limit, and more beyond it. Always 0 for a group
+    /// that holds less than its fair share, so that quiet groups are not throttled.
     fn fullness(&self) -> f64 {
         let CheckpointBacklog { bytes, groups } = &self.payload_budget.backlog;
         let own = self.changed_bytes.load(Ordering::Relaxed) + self.writing_bytes.load(Ordering::Relaxed);
@@ -85,14 +90,16 @@ impl GroupBacklog {
         self.fullness() > 0.0
     }
 
-    /// The group is closed: even if a reference to it remains, it must not slow down the others.
+    /// Removes a closed group's share, so that it cannot throttle the others even if a reference to it
+    /// remains.
     pub(crate) fn close(&self) {
         self.is_closed.store(true, Ordering::Relaxed);
         self.set_part(&self.changed_bytes, 0);
         self.finish_checkpoint();
     }
 
-    /// How long the next messages wait after `bytes` of others were accepted.
+    /// How long to delay the next messages after accepting `bytes`. The delay grows with the square of the
+    /// fullness.
     pub(crate) fn wait_after(&self, bytes: usize) -> Duration {
         let fullness = self.fullness();
         WAIT_MAX.min(Duration::from_secs_f64(fullness * fullness * bytes as f64 / FULL_BYTES_PER_SECOND))

@@ -1,4 +1,7 @@
-//! Which entries the copies of a replica still need from its log.
+//! Holds on a replica's Raft log, which delay the purge of entries that a snapshot transfer still needs.
+//!
+//! The receiver of a snapshot also needs all entries after it. If those were purged during the transfer, it
+//! would need another snapshot.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,7 +10,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// How long a hold outlasts its call: the next call, or Raft's own replication, continues from there.
+/// How long a hold outlives its transfer, so that the next transfer, or normal replication, can continue from
+/// there.
 const LINGER: Duration = Duration::from_secs(3);
 
 /// The holds of one replica. Clones share them.
@@ -22,11 +26,11 @@ struct Holds {
 
 struct Hold {
     index: u64,
-    /// Set when its call has ended.
+    /// When the hold expires. Set when its transfer has ended.
     ends_at: Option<Instant>,
 }
 
-/// Keeps the entries after an index, unless the log is over its budget because of them.
+/// Keeps the entries after an index from being purged, unless they push the WAL over its budget.
 pub(crate) struct LogHold {
     holds: LogHolds,
     number: u64,
@@ -41,7 +45,7 @@ impl LogHolds {
         LogHold { holds: self.clone(), number }
     }
 
-    /// The entries after this index are needed.
+    /// The lowest held index, if any. The entries after it must be kept. Also drops expired holds.
     pub(crate) fn lowest(&self) -> Option<u64> {
         let mut holds = self.0.lock();
         holds.by_number.retain(|_, hold| hold.ends_at.is_none_or(|at| Instant::now() < at));

@@ -1,4 +1,5 @@
-//! Checkpoints of the state machine: writing them often enough, and reading payloads back from them.
+//! Checkpoints of the state machine: scheduling and writing them, purging the log behind them, and reading
+//! message payloads back from them.
 
 pub mod bulk_read;
 pub mod checkpoint_backlog;

@@ -1,6 +1,8 @@
-//! Reads the queues of a live move on their source: their rows at one checkpoint, then all later changes.
+//! The source side of a live move of queues to another shard: reads their rows at one checkpoint, and then a
+//! journal of all later changes.
 //!
-//! The rows may take any time. Changes that pile up meanwhile wait in scratch rows.
+//! Copying the rows may take arbitrarily long, so a journal that grows large is spooled to temporary rows on
+//! disk.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -20,18 +22,19 @@ use prost::Message as _;
 use super::reader::CheckpointReader;
 use crate::group::Group;
 
-/// Rows that are read at a time, bytes.
+/// The size of one read of rows, in bytes.
 const ROWS_BYTES: usize = 2 * 1024 * 1024;
-/// Changes beyond this size leave the memory, bytes.
+/// The journal size above which changes are spooled to disk, in bytes.
 const UNSPOOLED_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Time between two looks at that size.
+/// How often the journal's size is checked.
 const SPOOL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The changes of the moving queues. They are recorded until this is dropped.
+/// The journal of changes to the moving queues. Recording stops when this is dropped.
 pub struct MoveJournal {
     group: Arc<Group>,
     migration_id: u64,
-    /// The numbers of the pages in `scratch`. Held while a page is on its way there, to keep the order.
+    /// The numbers of the journal pages in `scratch`. Locked while a page is being spooled, to keep the pages
+    /// in order.
     spooled: tokio::sync::Mutex<Range<u64>>,
     scratch: Arc<Mutex<Option<ScratchRows>>>,
 }
@@ -49,10 +52,11 @@ fn page_key(number: u64) -> Bytes {
 }
 
 impl MoveJournal {
-    /// Begins to record the queues that are copied under that id, and pins the rows that the changes follow.
+    /// Starts the journal for the queues of `migration_id`, and pins the checkpoint on which the journal
+    /// builds.
     ///
     /// # Errors
-    /// Here and in all other calls: why this attempt cannot go on. Another one may succeed.
+    /// Here and in all other methods: the reason why this attempt cannot continue. A new attempt may succeed.
     pub async fn begin(
         group: Arc<Group>,
         migration_id: u64,
@@ -71,8 +75,8 @@ impl MoveJournal {
         Ok((this, MoveRows { checkpoint, by_source_row_uid, current_row_uid: 0 }))
     }
 
-    /// Moves changes from the memory to the disk. Returns only with an error. Once it is dropped, a page may
-    /// be missing.
+    /// Spools the journal from memory to disk, and returns only on an error. Cancelling this future may lose
+    /// a page.
     pub async fn keep_spooling(&self) -> String {
         loop {
             match self.spool_page().await {
@@ -83,7 +87,7 @@ impl MoveJournal {
         }
     }
 
-    /// Takes the oldest changes; empty if there are none.
+    /// Takes the oldest page of changes, which is empty if there are none.
     ///
     /// # Errors
     /// See [`Self::begin`].
@@ -101,7 +105,7 @@ impl MoveJournal {
         CatchUp::decode(page).map(|page| page.entries).map_err(|error| error.to_string())
     }
 
-    /// About how many pages of changes wait.
+    /// The approximate number of pages of changes that are waiting.
     ///
     /// # Errors
     /// See [`Self::begin`].
@@ -110,7 +114,7 @@ impl MoveJournal {
         Ok(spooled.end - spooled.start + self.with_journal(|journal| journal.page_count() as u64)?)
     }
 
-    /// The state of the closed queues, if all their changes were taken.
+    /// The state of the closed queues, or `None` while any of their changes have not been taken.
     ///
     /// # Errors
     /// See [`Self::begin`].

@@ -1,8 +1,9 @@
-//! Writes pages again without their settled messages, so that a few messages that stay do not keep the space
-//! of all their neighbours (docs/adr/0051).
+//! Compacts sparse pages (docs/adr/0051). A *page* is a checkpoint row that holds the payloads of consecutive
+//! messages. It is rewritten without its settled messages, so that a few remaining messages do not pin the
+//! space of all their neighbours.
 //!
-//! Each replica does that by itself, leader or not. One task of the node visits them in turn, so the rate
-//! does not grow with their number.
+//! Each replica does this independently, whether it leads or not. One task visits all replicas of the node in
+//! turn, so the write rate does not grow with their number.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,23 +21,25 @@ use crate::groups::Groups;
 use crate::idle_timer::sleep_about;
 use crate::runtime::until_tick_after;
 
-/// Pause between two searches of a replica. A page must have been the same for so long to be written again.
+/// The pause between two scans of a replica. A page is rewritten only after it has been unchanged for this
+/// long.
 const ROUND_PAUSE: Duration = Duration::from_secs(2);
 /// Pause after a step that has read pages, or has used up its budget.
 const STEP_PAUSE: Duration = Duration::from_millis(100);
-/// Queues and chunks of 64 messages that one step looks at while it holds the machine. It reads about 256
-/// pages at most, which are 2 MiB.
+/// The number of queues and 64-message chunks that one step examines under the state machine's lock. A step
+/// reads at most about 256 pages, which are 2 MiB.
 const STEP_BUDGET: usize = 2_048;
-/// A checkpoint is written when rows of this size wait in memory, bytes.
+/// The size of rewritten pages in memory that triggers a checkpoint, in bytes.
 const WAITING_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// Runs until `stop`.
 pub(crate) async fn run(groups: Arc<Groups>, stop: CancellationToken) {
-    // The index of the checkpoint with which a replica had nothing left to do.
+    // For each replica that had nothing left to compact, the index of its checkpoint at that time.
     let mut finished: BTreeMap<ReplicaId, u64> = BTreeMap::new();
     while stop.run_until_cancelled(sleep_about(ROUND_PAUSE)).await.is_some() {
         let all = groups.all();
-        // An idle shard has not heard of a new level, but the catalog has.
+        // An idle shard does not learn of a new feature level, but the catalog does, so any one group
+        // suffices.
         if all.iter().all(|group| group.read(Machine::level) < PAGE_COMPACTION_LEVEL) {
             continue;
         }
@@ -52,7 +55,7 @@ pub(crate) async fn run(groups: Arc<Groups>, stop: CancellationToken) {
     }
 }
 
-/// Searches a replica once, and writes its sparse pages again. Returns whether nothing is left to do.
+/// Scans a replica once, and rewrites its sparse pages. Returns whether nothing is left to do.
 async fn compact(group: &Group) -> bool {
     let mut search = SparsePageSearch::default();
     let mut waiting_bytes = 0;
@@ -79,15 +82,15 @@ async fn compact(group: &Group) -> bool {
     is_complete && !search.has_seen_change()
 }
 
-/// New rows take space before the old ones give theirs back, and a copy that is being sent has to keep the
-/// old ones.
+/// Whether compaction may write. It pauses when disk space is short, because new rows take space before the
+/// old ones free theirs, and during a snapshot transfer, which would have to keep the old rows.
 fn may_write(group: &Group) -> bool {
     !group.stop.is_cancelled()
         && !group.context.engine.is_short_of_space()
         && group.store().checkpoint().copies().holds.lowest().is_none()
 }
 
-/// Returns the bytes that wait in memory for the next checkpoint because of this page.
+/// Rewrites the page in memory if it is sparse. Returns the bytes that this adds to the next checkpoint.
 async fn rewrite_if_sparse(group: &Group, page: &StoredPage) -> usize {
     let row = match group.store().checkpoint().get(page.key.clone()).await {
         Ok(Some(row)) if page.is_sparse(&row) => row,
@@ -101,7 +104,7 @@ async fn rewrite_if_sparse(group: &Group, page: &StoredPage) -> usize {
     if Machine::payloads_in_page(&row).is_ok_and(rewrite) { row.len() } else { 0 }
 }
 
-/// An idle replica would write none by itself.
+/// Forces a checkpoint, because an idle replica would not write one otherwise.
 async fn write_checkpoint(group: &Group) {
     if !group.stop.is_cancelled()
         && let Err(error) = replica_maintenance::checkpoint(group, true).await

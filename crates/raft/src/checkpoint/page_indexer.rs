@@ -1,7 +1,9 @@
-//! Writes indexes for pages that have stopped changing, so that a start need not read them (docs/adr/0072).
+//! Writes *page indexes*, so that startup need not read every message body (docs/adr/0072). A *page* is a
+//! checkpoint row that holds the payloads of consecutive messages. An index has the metadata of a range of
+//! pages that have stopped changing. The storage crate calls it a *summary*.
 //!
-//! Each replica does that by itself, from memory. It does not matter where pages came from: sends, an older
-//! version, a copy, a move or a backup. One task of the node visits the replicas in turn.
+//! Each replica builds its own indexes from memory, whether the pages came from sends, an older version, a
+//! snapshot, a move or a backup. One task visits all replicas of the node in turn.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,18 +21,20 @@ use crate::idle_timer::sleep_about;
 
 /// Pause between two steps.
 const STEP_PAUSE: Duration = Duration::from_millis(50);
-/// Queues, indexes and pages that one step looks at. It indexes about 80,000 messages of 256 bytes.
+/// The number of queues, indexes and pages that one step examines. That covers about 80,000 messages of 256
+/// bytes.
 const STEP_BUDGET: u64 = 4_096;
-/// A range that is being filled or consumed waits one more search for so many of its messages. With searches
-/// 2 s apart, writing its index again and again then costs about 1 KB/s at most.
+/// A range that is still being filled or consumed is indexed one scan later for each this many of its
+/// messages. With scans 2 s apart, repeatedly rewriting its index then costs at most about 1 KB/s.
 const MESSAGES_PER_SEARCH: u64 = 256;
 
-/// What the last search of a replica has left.
+/// The state that is kept between two scans of a replica.
 #[derive(Default)]
 struct IndexProgress {
     /// Ranges without an index, and how many searches in a row have found each.
     waiting: BTreeMap<PageRange, u64>,
-    /// The batch of the checkpoint, and the bytes under indexes, when that search began.
+    /// The checkpoint's batch number and indexed bytes when the last scan began. They show whether anything
+    /// has changed.
     searched: Option<(u64, u64)>,
 }
 
@@ -40,7 +44,8 @@ pub(crate) async fn run(groups: Arc<Groups>, stop: CancellationToken) {
     let mut by_replica: BTreeMap<ReplicaId, IndexProgress> = BTreeMap::new();
     while stop.run_until_cancelled(sleep_about(context.options.page_index_interval)).await.is_some() {
         let all = groups.all();
-        // An idle shard has not heard of a new level, but the catalog has.
+        // An idle shard does not learn of a new feature level, but the catalog does, so any one group
+        // suffices.
         if all.iter().all(|group| group.read(Machine::level) < PAGE_INDEX_LEVEL) {
             continue;
         }
@@ -68,7 +73,8 @@ impl IndexProgress {
                 group.read(|machine| search.step(machine, STEP_BUDGET, &|key| rows.summary_from(key)));
             ranges.retain(|range| {
                 let searches = before.get(range).copied().unwrap_or(0);
-                // It stays until a search misses it, so one that is not stored now is tried again.
+                // A range stays in `waiting` while scans find it, so one whose index is not stored now is
+                // retried.
                 self.waiting.insert(*range, searches + 1);
                 searches > if range.is_full() { 0 } else { range.message_count() / MESSAGES_PER_SEARCH }
             });
@@ -92,7 +98,7 @@ async fn write_indexes(group: &Group, ranges: Vec<PageRange>) {
         Some(NewSummary { start, end, row_count: range.page_count(), contents })
     };
     let make = move || ranges.into_iter().filter_map(summarize).collect();
-    // Checkpoints tell of a full disk, and the scrubber of damage.
+    // Debug level is enough: checkpoints report a full disk, and the scrubber reports corruption.
     if let Err(error) = group.store().checkpoint().write_indexes(make).await {
         tracing::debug!(group_id = group.id(), %error, "pages stay without an index for now");
     }

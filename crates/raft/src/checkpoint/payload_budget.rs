@@ -1,7 +1,8 @@
-//! A budget for the payload bytes that the groups of a node together keep in memory.
+//! The node-wide memory budget for message payloads, shared by all Raft groups. A payload that is in a
+//! checkpoint can be evicted from memory, and read back for delivery.
 //!
-//! Invariant: while the node is over its budget, every group with more than its equal part drops payloads
-//! from memory, as far as a checkpoint has them; a group below its part keeps everything.
+//! Invariant: while the node is over its budget, every group above its fair share (the budget divided by the
+//! number of groups) evicts checkpointed payloads. A group below its share evicts nothing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,15 +15,18 @@ use crate::checkpoint::bulk_read::BULK_READS_MAX;
 use crate::checkpoint::checkpoint_backlog::CheckpointBacklog;
 use crate::checkpoint::read_back::PageCache;
 
-/// Shared by all groups of a node.
+/// The memory budget for payloads, and the other limits that all groups of a node share.
 #[derive(Debug)]
 pub struct PayloadBudget {
     bytes_max: u64,
+    /// The payload bytes that each group last reported to hold in memory.
     group_bytes: Mutex<BTreeMap<RaftGroupId, u64>>,
-    /// Pages that were read back lately. They are not part of the budget.
+    /// The cache of pages that were recently read back from checkpoints. It does not count towards the
+    /// budget.
     pub(crate) read_back_cache: Mutex<PageCache>,
-    /// Limits the threads that readers of logs take.
+    /// Limits the blocking threads that bulk reads of topic logs occupy.
     pub(crate) bulk_reads: Arc<Semaphore>,
+    /// The changes that are not checkpointed yet, which throttle sends.
     pub(crate) backlog: CheckpointBacklog,
 }
 
@@ -39,7 +43,7 @@ impl PayloadBudget {
         }
     }
 
-    /// Bytes that a group may load into memory: what the others leave, but at least its equal part.
+    /// How many bytes a group may hold in memory: what the other groups leave, but at least its fair share.
     #[must_use]
     pub fn loadable_bytes(&self, group: RaftGroupId) -> u64 {
         let held = self.group_bytes.lock();
@@ -48,24 +52,24 @@ impl PayloadBudget {
         self.bytes_max.saturating_sub(others).max(self.bytes_max / groups)
     }
 
-    /// Records how much a group holds now. Returns how much of that it should drop.
+    /// Records that a group holds `bytes`. Returns how many of them it should evict.
     #[must_use]
     pub fn excess(&self, group: RaftGroupId, bytes: u64) -> u64 {
         let mut held = self.group_bytes.lock();
         held.insert(group, bytes);
         let over_budget = held.values().sum::<u64>().saturating_sub(self.bytes_max);
-        let equal_part = self.bytes_max / held.len() as u64;
-        over_budget.min(bytes.saturating_sub(equal_part))
+        let fair_share = self.bytes_max / held.len() as u64;
+        over_budget.min(bytes.saturating_sub(fair_share))
     }
 
-    /// The groups that should drop some of what they have recorded last.
+    /// The groups that should evict payloads, according to their last reports.
     pub(crate) fn groups_in_excess(&self) -> Vec<RaftGroupId> {
         let held = self.group_bytes.lock();
         if held.values().sum::<u64>() <= self.bytes_max {
             return Vec::new();
         }
-        let equal_part = self.bytes_max / held.len() as u64;
-        held.iter().filter(|(_, bytes)| **bytes > equal_part).map(|(group, _)| *group).collect()
+        let fair_share = self.bytes_max / held.len() as u64;
+        held.iter().filter(|(_, bytes)| **bytes > fair_share).map(|(group, _)| *group).collect()
     }
 
     /// Forgets a group that was closed.

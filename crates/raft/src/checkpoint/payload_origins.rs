@@ -1,8 +1,9 @@
-//! Finds the entries that the large payloads of a checkpoint came with.
+//! Maps the large payloads of a checkpoint to the log entries in which they arrived. The checkpoint store can
+//! then point to the WAL's bytes instead of writing them again (docs/adr/0091).
 //!
-//! A payload is a slice of its entry's memory, so its address tells the entry and the offset. Entries are
-//! held weakly: one whose messages are settled is freed, and whatever gets its address next is not taken for
-//! it.
+//! A payload is a slice of its entry's buffer, so its address identifies the entry and the offset. Entries
+//! are referenced weakly: one whose messages are settled is freed, and a later allocation at the same address
+//! is not mistaken for it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -13,13 +14,14 @@ use phalanx_state_machine::limits::LARGE_PAYLOAD_BYTES_MIN;
 use phalanx_storage::checkpoint::LoggedBody;
 use phalanx_storage::wal::LogPosition;
 
-/// Entries that are tracked between two checkpoints. The payloads of further ones are copied.
+/// The maximum number of entries tracked between two checkpoints. The payloads of further entries are copied.
 const ENTRIES_MAX: usize = 16 * 1024;
 
 /// The large entries that a group has applied since its last checkpoint.
 #[derive(Default)]
 pub(crate) struct PayloadOrigins(Mutex<Vec<(LogPosition, Weak<Bytes>)>>);
 
+/// Owns an entry's buffer on behalf of all its slices, so that the weak reference dies with the last slice.
 struct TrackedBody(Arc<Bytes>);
 
 impl AsRef<[u8]> for TrackedBody {
@@ -29,7 +31,8 @@ impl AsRef<[u8]> for TrackedBody {
 }
 
 impl PayloadOrigins {
-    /// Returns the same bytes, to decode the entry from.
+    /// Tracks an entry's body if it is large. Returns the same bytes, from which the caller must decode the
+    /// entry.
     pub(crate) fn track(&self, position: LogPosition, body: Bytes) -> Bytes {
         let mut entries = self.0.lock();
         if body.len() < LARGE_PAYLOAD_BYTES_MIN || entries.len() >= ENTRIES_MAX {
@@ -40,7 +43,8 @@ impl PayloadOrigins {
         Bytes::from_owner(TrackedBody(body))
     }
 
-    /// Finds the payloads of a checkpoint, by the keys of their rows. Forgets the entries up to its index.
+    /// Finds the entry of each payload of a checkpoint. `payloads` and the result are keyed by row. Stops
+    /// tracking the entries up to `index`, which the checkpoint covers.
     pub(crate) fn take(
         &self,
         group: u64,
@@ -51,6 +55,7 @@ impl PayloadOrigins {
         for (position, body) in self.0.lock().extract_if(.., |(position, _)| position.1 <= index) {
             by_address.extend(body.upgrade().map(|body| (body[..].as_ptr().addr(), (position, body))));
         }
+        // The only candidate is the last entry that starts at or before the payload. `within` checks the end.
         let find = |(key, payload): (Bytes, Bytes)| {
             let (_, (position, body)) = by_address.range(..=payload.as_ptr().addr()).next_back()?;
             Some((key, LoggedBody::within(group, *position, body, &payload)?))

@@ -1,9 +1,12 @@
-//! Reads back payloads that only the checkpoint holds, so that they can be delivered.
+//! Reads evicted message payloads back from the checkpoint, so that they can be delivered. A *page* is a
+//! checkpoint row that holds the payloads of consecutive messages.
 //!
-//! A backlog is consumed in order, a few messages at a time, often by several consumers at once. So its pages
-//! are read in runs and cached until newer ones need the space. Random reads fetch single pages. Invariant:
-//! the payload of a sequence never changes, so a cached page is never wrong; it may hold messages that are
-//! gone.
+//! A backlog is consumed in order, a few messages at a time, often by several consumers at once. So
+//! sequential access reads ahead, in *runs* of pages, and the pages are cached until newer ones need the
+//! space. Random access fetches single pages.
+//!
+//! Invariant: the payload of a sequence never changes, so a cached page is never stale, although it may hold
+//! messages that are gone.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -18,34 +21,36 @@ use tokio::time::Instant;
 
 use crate::group::Group;
 
-/// First run that is read of a backlog, bytes. Later runs are twice as large as what is cached of it, because
-/// under load each read waits until a checkpoint has been written ...
+/// The size of the first read-ahead of a backlog, in bytes. Later ones are twice the size of its cached
+/// pages, because under load each read has to wait for a checkpoint to be written.
 const RUN_BYTES_MIN: usize = 128 * 1024;
-/// ... up to this size, the most that a store returns at once.
+/// The maximum read-ahead, in bytes. It is the most that the store returns in one call.
 const RUN_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// A read at most this many sequences after the last message of the page before counts as reading in order.
+/// A read counts as sequential if it is within this many sequences of the end of the previous cached page.
 const IN_ORDER_DISTANCE: u64 = 128;
-/// Attempts to find a page: it may be deleted before it is read, or begin at another sequence after a
-/// snapshot.
+/// The number of attempts to find a page. It may be deleted before it is read, or begin at another sequence
+/// after a snapshot.
 const ATTEMPTS_MAX: usize = 2;
-/// Memory that a cached payload takes in addition to its bytes, bytes.
+/// The memory overhead of each cached payload, in bytes.
 const PAYLOAD_OVERHEAD_BYTES: usize = 64;
-/// Pages that a node caches, over all its groups, bytes.
+/// The size of the node's page cache, which all groups share, in bytes.
 const CACHED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// After a run of pages has failed, single pages are read for this long: only one of them may be damaged.
+/// How long read-ahead is disabled after it has failed. Only one of its pages may be corrupt, and the others
+/// can still be read singly.
 const RUNS_PAUSE: Duration = Duration::from_secs(1);
 
-/// What the checkpoint had of some payloads.
+/// The result of reading payloads back from the checkpoint.
 #[derive(Clone, Debug, Default)]
 pub struct ReadBack {
-    /// Those that were read.
+    /// The payloads that were read, by sequence.
     pub found: BTreeMap<Sequence, Bytes>,
     /// Messages whose page could not be read, or lacks them: see [`Group::recover_payloads`].
     pub failed: Vec<Sequence>,
 }
 
-/// The checkpoint store failed for another reason than damage, and no other replica stood in.
+/// The checkpoint store failed for a reason other than corruption, and no other replica supplied the
+/// payloads.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("read messages of queue {uid} back: {why}")]
 pub struct ReadBackError {
@@ -60,10 +65,10 @@ type Page = Arc<BTreeMap<Sequence, Bytes>>;
 /// A group, and the key of one of its page rows.
 type PageKey = (RaftGroupId, Bytes);
 
-/// The pages that were read last, by all groups of a node.
+/// A FIFO cache of recently read pages, shared by all groups of a node.
 #[derive(Debug, Default)]
 pub(crate) struct PageCache {
-    /// Each with the memory that it takes, bytes.
+    /// Each page with its memory use in bytes.
     pages: BTreeMap<PageKey, (Page, usize)>,
     /// Keys in the order in which their pages were read. Some pages may be gone.
     order: VecDeque<PageKey>,
@@ -75,7 +80,7 @@ impl PageCache {
         self.pages.get(page_key).map(|(page, _)| Arc::clone(page))
     }
 
-    /// Whether the messages just before this one are cached: then the backlog is being read in order.
+    /// Whether the backlog is being read sequentially, judged by whether the preceding messages are cached.
     fn is_read_in_order(&self, page_key: &PageKey, sequence: Sequence) -> bool {
         let before = self.pages.range(..page_key).next_back();
         before.is_some_and(|((group, key), (page, _))| {
@@ -84,8 +89,8 @@ impl PageCache {
         })
     }
 
-    /// How much to read at once of the backlog that `page_key` belongs to. Pages of other backlogs must stay
-    /// cached until they were consumed.
+    /// The read-ahead size for the backlog that `page_key` belongs to. It is limited to a share of the cache,
+    /// so that it does not evict other backlogs' pages before they are consumed.
     fn run_bytes(&self, page_key: &PageKey) -> usize {
         let is_same = |a: &PageKey, b: &PageKey| a.0 == b.0 && rows::is_same_table(&a.1, &b.1);
         let own =
@@ -127,13 +132,14 @@ impl PageCache {
 }
 
 impl Group {
-    /// Reads payloads back that only the checkpoint holds. Messages that are gone, since they were settled or
-    /// purged or their queue was deleted, are left out.
+    /// Reads evicted payloads back from the checkpoint. Omits messages that are gone because they were
+    /// settled or purged, or their queue was deleted.
     pub fn payloads(&self, uid: QueueUid, mut sequences: Vec<Sequence>) -> BoxFuture<'_, ReadBack> {
         Box::pin(async move {
             let mut read = ReadBack::default();
             for _ in 0..ATTEMPTS_MAX {
-                let (mut page, mut missing_key) = (Page::default(), None);
+                let mut page = Page::default();
+                let mut missing_key = None;
                 read.failed.clear();
                 for (check, key) in self.page_keys(uid, &sequences) {
                     let sequence = check.sequence;
@@ -144,7 +150,8 @@ impl Group {
                         };
                         page = loaded.inspect_err(report).unwrap_or_default();
                     }
-                    // A checksum does not show a payload that was wrong before its page was written.
+                    // Verify the payload's own hash. The row's checksum misses corruption from before the
+                    // page was written.
                     if let Some(payload) = page.get(&sequence).filter(|payload| check.matches(payload)) {
                         read.found.insert(sequence, payload.clone());
                     } else {
@@ -162,8 +169,8 @@ impl Group {
         })
     }
 
-    /// The keys of the pages that hold the payloads, for messages that still exist. One call for all of them,
-    /// because under load each access to the machine waits for its lock.
+    /// The hash and page key of each message that still exists. They are looked up together, because under
+    /// load each access to the state machine waits for its lock.
     pub(super) fn page_keys(&self, uid: QueueUid, sequences: &[Sequence]) -> Vec<(BodyCheck, Bytes)> {
         self.read(|machine| {
             let keys = sequences
@@ -173,20 +180,22 @@ impl Group {
         })
     }
 
-    /// The page under `page_key`, which should hold `sequence`; empty if it is gone.
+    /// Gets the page that should hold `sequence`, from the cache or the checkpoint. The result is empty if
+    /// the page is gone.
     async fn load_page(&self, page_key: PageKey, sequence: Sequence) -> Result<Page, String> {
         let cached = || self.context.payload_budget.read_back_cache.lock().get(&page_key);
         // After a snapshot was installed, a page may have the key of an earlier one but hold more messages.
-        let has_it = |page: &Page| page.contains_key(&sequence);
-        if let Some(page) = cached().filter(has_it) {
+        let has_sequence = |page: &Page| page.contains_key(&sequence);
+        if let Some(page) = cached().filter(has_sequence) {
             return Ok(page);
         }
+        // One reader at a time. The one that held the lock before may have cached this page, so check again.
         let mut runs_paused_until = self.read_back_lock.lock().await;
-        if let Some(page) = cached().filter(has_it) {
+        if let Some(page) = cached().filter(has_sequence) {
             return Ok(page);
         }
-        // Asked before the read: a checkpoint that is written meanwhile may bring the page just after the
-        // read missed it.
+        // Check this before the read: a concurrent checkpoint may write the page just after the read has
+        // missed it.
         let awaits_checkpoint = self.read(Machine::awaits_checkpoint);
         let may_read_run = runs_paused_until.is_none_or(|until| until <= Instant::now());
         let mut page = match self.read_pages(&page_key, sequence, may_read_run).await {
@@ -203,8 +212,8 @@ impl Group {
         Ok(page.unwrap_or_default())
     }
 
-    /// Reads the page under `page_key` and caches it. If the backlog is being read in order, it may read the
-    /// next pages too.
+    /// Reads and caches the page under `page_key`. With `may_read_run`, sequential access also reads the
+    /// following pages.
     async fn read_pages(
         &self,
         page_key: &PageKey,

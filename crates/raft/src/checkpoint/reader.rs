@@ -1,4 +1,5 @@
-//! Reads one durable checkpoint, for a copy or a backup, while newer ones are written.
+//! Reads a consistent view of one durable checkpoint, for a snapshot or a backup, while newer checkpoints are
+//! written.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,14 +12,16 @@ use tokio::time::Instant;
 
 use crate::checkpoint::writer::CheckpointStore;
 
-/// Old values of changed rows that one reader keeps in memory, bytes. Further ones go to the disk.
+/// How much memory one reader may use for the old values of rows that later checkpoints change, in bytes.
+/// Further values go to disk.
 const SAVED_BYTES: usize = 16 * 1024 * 1024;
 /// How long a reader waits for the repair of a damaged row.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(20);
 /// Pause before a damaged row is read again.
 const REPAIR_PAUSE: Duration = Duration::from_millis(500);
 
-/// See the module.
+/// An async stream over all rows of one checkpoint. A read that meets a corrupt row is retried until the row
+/// is repaired, or [`REPAIR_TIMEOUT`] has passed.
 pub(crate) struct CheckpointReader {
     store: Arc<CheckpointStore>,
     rows: Arc<Mutex<RowStream>>,
@@ -26,12 +29,12 @@ pub(crate) struct CheckpointReader {
 }
 
 impl CheckpointStore {
-    /// Reads all of the durable checkpoint as it is now.
+    /// Opens a reader on the newest durable checkpoint.
     pub(crate) async fn stream(self: &Arc<Self>) -> Result<CheckpointReader, Error> {
         self.stream_saving(SAVED_BYTES).await
     }
 
-    /// The same, with less memory for old values.
+    /// Like [`Self::stream`], but keeps at most `bytes_max` of old values in memory.
     pub(crate) async fn stream_saving(self: &Arc<Self>, bytes_max: usize) -> Result<CheckpointReader, Error> {
         let rows = self.run_job(move |rows| rows.stream(bytes_max.min(SAVED_BYTES))).await?;
         let manifest = rows.manifest().clone();
@@ -54,12 +57,12 @@ impl CheckpointReader {
         self.run(move |rows| rows.next(chunk_bytes)).await
     }
 
-    /// See [`RowStream::next_marks`].
+    /// The keys, lengths and checksums of the next rows. See [`RowStream::next_marks`].
     pub(crate) async fn next_marks(&mut self, bytes_max: usize) -> Result<Vec<RowMark>, Error> {
         self.run(move |rows| rows.next_marks(bytes_max)).await
     }
 
-    /// See [`RowStream::read`].
+    /// Reads rows that the last [`Self::next_marks`] returned.
     pub(crate) async fn read(&self, keys: Vec<Bytes>) -> Result<Vec<(Bytes, Bytes)>, Error> {
         self.run(move |rows| rows.read(keys.iter().cloned())).await
     }
@@ -70,9 +73,11 @@ impl CheckpointReader {
     ) -> Result<T, Error> {
         let until = Instant::now() + REPAIR_TIMEOUT;
         loop {
-            let (rows, read) = (Arc::clone(&self.rows), read.clone());
+            let rows = Arc::clone(&self.rows);
+            let read = read.clone();
             let outcome = self.store.run_job(move |_| read(&mut rows.lock())).await;
-            // If the replica is opened again, its commits save nothing for this reader.
+            // If the replica has been reopened, its commits do not preserve old values for this reader, so
+            // the result may be inconsistent.
             if self.store.copies().is_closed() {
                 return Err(Error::Engine {
                     operation: "read a snapshot",

@@ -1,8 +1,12 @@
-//! Background work of a replica: it writes checkpoints, purges its log, drops payloads from memory and
-//! collects garbage.
+//! The background task of each replica: writes checkpoints, purges the Raft log, evicts payloads from memory,
+//! and deletes obsolete checkpoint rows.
 //!
-//! Invariant: the log is purged at most up to the checkpoint before the newest, so that a damaged newest one
-//! still has its log.
+//! All groups share the node's WAL, whose segments are freed oldest first. A group *pins* a segment while it
+//! has unpurged entries there. When the WAL needs space, the groups that pin its oldest segment checkpoint
+//! immediately.
+//!
+//! Invariant: the log is purged at most up to the second-newest checkpoint, so that the log after it survives
+//! in case the newest is corrupt.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,22 +24,22 @@ use crate::groups::Groups;
 use crate::idle_timer::sleep_about;
 use crate::runtime::until_tick_after;
 
-/// How often a group checks what it has to do, at the same moments as all others of the process.
+/// How often a group checks for work. All groups of the process check at the same moments.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// The same for a sleeping group that had nothing to do, unless [`call_sleepers`] calls it.
+/// How often a sleeping group without work checks, unless [`notify_sleeping_groups`] prompts it earlier.
 const ASLEEP_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// An applied entry, and when it was first seen.
+/// The index of the last applied entry, and when this task first saw it.
 struct SeenEntry {
     index: Option<u64>,
     at: Instant,
 }
 
-/// Runs until the group stops or its storage fails, which has been reported then.
+/// Runs until the group stops or its storage fails. A failure has already been reported when this returns.
 pub(crate) async fn run(group: Arc<Group>) {
     let mut last_checkpoint = Instant::now();
     let mut last_entry = SeenEntry { index: None, at: last_checkpoint };
-    let mut is_done = false;
+    let mut is_idle = false;
     loop {
         tokio::select! {
             () = group.stop.cancelled() => {
@@ -43,7 +47,7 @@ pub(crate) async fn run(group: Arc<Group>) {
                 group.store().backlog().close();
                 return;
             }
-            () = until_next_check(&group, is_done) => {}
+            () = until_next_check(&group, is_idle) => {}
         }
         let level = group.read(Machine::level);
         if level >= VALUE_LOG_LEVEL {
@@ -55,7 +59,7 @@ pub(crate) async fn run(group: Arc<Group>) {
         let is_pinning = pinned_index(&group).is_some();
         if is_pinning || is_due(&group, last_checkpoint, &mut last_entry) {
             last_checkpoint = Instant::now();
-            // After damage, checkpoints go on when the replica is repaired.
+            // Corruption does not end this task: checkpoints resume once the replica is repaired.
             if let Err(error) = checkpoint(&group, is_pinning).await
                 && !matches!(error, phalanx_storage::Error::Corrupt { .. })
                 && group.store().checkpoint().breakage().is_none()
@@ -71,15 +75,15 @@ pub(crate) async fn run(group: Arc<Group>) {
         }
         group.store().checkpoint().copies().expire(applied);
         spill(&group);
-        let owes_purge = repeat_purge(&group).await;
+        let owes_purge = replay_purge(&group).await;
         let has_garbage = collect_garbage(&group).await;
         let durable = group.store().checkpoint().durable().map(|fields| fields.index);
-        is_done = !is_pinning && !owes_purge && !has_garbage && applied == durable;
+        is_idle = !is_pinning && !owes_purge && !has_garbage && applied == durable;
     }
 }
 
-/// Calls the sleeping groups whose log entries or memory the node needs back.
-pub(crate) fn call_sleepers(groups: &Groups) {
+/// Prompts the maintenance of sleeping groups that must purge their log or evict payloads.
+pub(crate) fn notify_sleeping_groups(groups: &Groups) {
     let context = groups.context();
     let mut needed = context.payload_budget.groups_in_excess();
     let pinning = context.wal.pressure().into_iter().flat_map(|pressure| pressure.pinned_by);
@@ -92,8 +96,8 @@ pub(crate) fn call_sleepers(groups: &Groups) {
     }
 }
 
-async fn until_next_check(group: &Group, is_done: bool) {
-    if is_done && group.is_asleep() {
+async fn until_next_check(group: &Group, is_idle: bool) {
+    if is_idle && group.is_asleep() {
         tokio::select! {
             () = group.sleep.until_awake() => {}
             () = group.sleep.maintenance_wanted.notified() => return,
@@ -117,8 +121,8 @@ async fn collect_garbage(group: &Group) -> bool {
     }
 }
 
-/// The entry up to which this group must be purged to free the log's oldest segment or a damaged one, if the
-/// group needs that segment.
+/// The index up to which this group must purge to free the WAL's oldest segment or a corrupt one. `None` if
+/// the WAL needs nothing from this group.
 fn pinned_index(group: &Group) -> Option<u64> {
     let wal = &group.context.wal;
     let pinned_by = wal.pressure().map(|pressure| pressure.pinned_by).unwrap_or_default();
@@ -126,6 +130,7 @@ fn pinned_index(group: &Group) -> Option<u64> {
     oldest.or_else(|| wal.retire_through(group.id()))
 }
 
+/// Whether entries were applied since the last checkpoint, and the schedule asks for a new one.
 fn is_due(group: &Group, last: Instant, last_entry: &mut SeenEntry) -> bool {
     let store = group.store();
     let durable = store.checkpoint().durable().map(|fields| fields.index);
@@ -147,7 +152,8 @@ fn is_due(group: &Group, last: Instant, last_entry: &mut SeenEntry) -> bool {
     })
 }
 
-/// Writes a checkpoint, tells Raft about it, and purges the log up to the previous one.
+/// Writes a checkpoint, tells openraft about it, and purges the log up to the previous checkpoint. With
+/// `force`, writes one even if no entry was applied since the last.
 pub(crate) async fn checkpoint(group: &Group, force: bool) -> Result<(), phalanx_storage::Error> {
     if group.store().write_checkpoint(force).await?.is_none() || announce(group).await {
         purge(group).await;
@@ -155,27 +161,29 @@ pub(crate) async fn checkpoint(group: &Group, force: bool) -> Result<(), phalanx
     Ok(())
 }
 
-/// Tells Raft about a new checkpoint. `false`: Raft has stopped; the checkpoint is valid all the same.
+/// Tells openraft about a new checkpoint by triggering a snapshot, which then reuses it. Returns false if
+/// Raft has stopped; the checkpoint is still valid.
 pub(crate) async fn announce(group: &Group) -> bool {
     group.store().announce_checkpoint();
-    let told = group.raft().trigger().snapshot().await;
-    if let Err(error) = &told {
+    let triggered = group.raft().trigger().snapshot().await;
+    if let Err(error) = &triggered {
         tracing::debug!(group_id = group.id(), %error, "a stopped group was not told of its checkpoint");
     }
-    told.is_ok()
+    triggered.is_ok()
 }
 
+/// Purges the log as far as is safe, but keeps recent entries for lagging followers if space allows.
 async fn purge(group: &Group) {
     let Some(previous) = group.store().checkpoint().previous() else { return };
     let metrics = group.raft().metrics().borrow_watched().clone();
     let last = metrics.last_log_index.unwrap_or(0);
     let purged = metrics.purged.map_or(0, |id| id.index);
     let kept = last.saturating_sub(group.options().log_keep_entries);
-    // Under pressure, everything that is safe is purged: only whole segments are freed, so a smaller purge
-    // might free nothing.
+    // Under pressure, purge everything that is safe. Only whole segments are freed, so a smaller purge might
+    // free nothing.
     let safe = if pinned_index(group).is_some() { previous.index } else { previous.index.min(kept) };
-    // A replica that receives a copy needs the entries that it has not got yet. But the log's budget comes
-    // first, if they are what keeps the log above it.
+    // A replica that is receiving a snapshot needs the entries after it. But the WAL's budget has priority if
+    // those entries are what keeps the WAL above it.
     let pressure = group.context.wal.pressure();
     let is_over_budget = pressure.is_some_and(|pressure| pressure.used_bytes > pressure.budget_bytes);
     let held = group.store().checkpoint().copies().holds.lowest();
@@ -194,8 +202,9 @@ async fn ask_for_purge(group: &Group, upto: u64) {
     }
 }
 
-/// Has openraft repeat a purge that was made without it. Returns whether to look again.
-async fn repeat_purge(group: &Group) -> bool {
+/// Makes openraft catch up with a purge that bypassed it (see `LogStore::purge_if_vote_waits`). Returns
+/// whether to check again.
+async fn replay_purge(group: &Group) -> bool {
     let unreadable = group.log.unreadable();
     let Some(upto) = unreadable.purged_ahead() else { return false };
     let known = group.raft().metrics().borrow_watched().purged;
@@ -203,16 +212,18 @@ async fn repeat_purge(group: &Group) -> bool {
         unreadable.note_known_purge(known.index);
         return true;
     }
-    // It purges only as far as the last checkpoint that it has heard of. An error means that it has stopped.
+    // openraft purges only up to the last checkpoint that it knows of. An error means that it has stopped.
     let _ = group.raft().trigger().snapshot().await;
     ask_for_purge(group, upto).await;
     true
 }
 
-/// Frees the log's oldest segment of entries that cannot be purged, because this replica does not learn
-/// whether they are committed: it waits for a copy, or for a leader. The node's other groups need the space.
+/// Copies unapplied entries out of the WAL's oldest segment, so that the node's other groups get the space.
+/// The entries cannot be purged, because this replica does not know whether they are committed: it is waiting
+/// for a snapshot, or for a leader.
 async fn move_unapplied(group: &Group, applied: Option<u64>) {
-    let (wal, group_id) = (Arc::clone(&group.context.wal), group.id());
+    let wal = Arc::clone(&group.context.wal);
+    let group_id = group.id();
     let purged = wal.state(group_id).purged.map(|(_, index)| index);
     if purged < applied || pinned_index(group) <= applied {
         return;
@@ -223,7 +234,7 @@ async fn move_unapplied(group: &Group, applied: Option<u64>) {
     }
 }
 
-/// Drops payloads that the checkpoint holds from memory, while the node is over its budget.
+/// Evicts checkpointed payloads from memory while the node is over its budget.
 fn spill(group: &Group) {
     let resident = group.read(Machine::resident_bytes);
     let excess = group.context.payload_budget.excess(group.id(), resident);

@@ -1,16 +1,19 @@
-//! When a replica's next checkpoint is due.
+//! Decides when a replica's next checkpoint is due: after a number of changed rows or bytes, or after an
+//! interval.
 //!
-//! Each busy queue costs a checkpoint about ten rows, and its messages in flight, which the next checkpoint
-//! deletes again. So a shard with many busy queues writes its checkpoints less often. The log has all that
-//! they lack, and asks for one when it needs space.
+//! Each busy queue costs a checkpoint about ten rows, plus its messages in flight, which the next checkpoint
+//! deletes again. So a shard with many busy queues multiplies its time and size limits by a *stretch* factor.
+//! This risks no data: the log has everything that the checkpoint lacks, and forces a checkpoint when it
+//! needs space.
 
 use std::time::Duration;
 
 use crate::RaftOptions;
 
-/// The limits of time and size count once for so many changed queues.
+/// The stretch factor is the number of changed queues divided by this.
 const QUEUES_PER_STRETCH: usize = 16;
-/// Keeps the pause well below the 10 s after which a node takes its disk for hung.
+/// The maximum stretch factor. It keeps the interval well below the 10 s after which a node considers its
+/// disk hung.
 const STRETCH_MAX: usize = 4;
 
 /// What has changed since the last checkpoint.
@@ -19,10 +22,11 @@ pub(super) struct UnwrittenChanges {
     pub(super) queues: usize,
     pub(super) rows: usize,
     pub(super) bytes: u64,
+    /// The time since the last checkpoint.
     pub(super) age: Duration,
-    /// Time since the newest of them.
+    /// The time since the newest change.
     pub(super) quiet: Duration,
-    /// Sends or a restore wait until they are written.
+    /// Whether sends or a restore are waiting for the checkpoint, in which case the limits are not stretched.
     pub(super) are_awaited: bool,
 }
 

@@ -1,5 +1,6 @@
-//! Background work on the whole checkpoint store: deletes the rows of destroyed replicas, and rewrites a file
-//! that is many times larger than its live rows. Both happen in bounded steps while the groups work.
+//! The node's background task for the shared checkpoint store. It deletes the rows of destroyed replicas, and
+//! compacts a store that is many times larger than its live rows, both in bounded steps while the groups keep
+//! running. It also logs a warning while the WAL is full.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,12 +18,12 @@ const IDLE_PAUSE: Duration = Duration::from_secs(1);
 const STEP_PAUSE: Duration = Duration::from_millis(20);
 /// Pause after a step that failed.
 const FAILED_PAUSE: Duration = Duration::from_secs(30);
-/// Number of checks between two log lines that say that the log is full.
+/// The number of checks between two warnings that the WAL is full.
 const CHECKS_PER_WARNING: u32 = 10;
 /// Rows deleted in one step.
 const STEP_ROWS: usize = 5_000;
 
-/// Runs until `stop`, or until the store has failed for good, which is reported.
+/// Runs until `stop`, or until the store has failed permanently, which is reported as fatal.
 pub(crate) async fn run(context: Arc<NodeContext>, stop: CancellationToken) {
     let mut full_checks = 0;
     loop {
@@ -41,11 +42,11 @@ pub(crate) async fn run(context: Arc<NodeContext>, stop: CancellationToken) {
                 });
             }
             Ok(Err(error)) => {
-                tracing::warn!(%error, "the checkpoint store was not tidied up; it is tried again");
+                tracing::warn!(%error, "maintenance of the checkpoint store failed, and will be retried");
                 FAILED_PAUSE
             }
             Err(error) => {
-                tracing::warn!(%error, "the checkpoint store was not tidied up; it is tried again");
+                tracing::warn!(%error, "maintenance of the checkpoint store failed, and will be retried");
                 FAILED_PAUSE
             }
         };
@@ -56,7 +57,7 @@ pub(crate) async fn run(context: Arc<NodeContext>, stop: CancellationToken) {
     }
 }
 
-/// Sends are refused while the log is full, so the operator must be able to find out why.
+/// Sends are rejected while the WAL is full, so the operator must be able to find out why.
 fn warn_log_is_full(context: &NodeContext) {
     let Some(pressure) = context.wal.pressure() else {
         return tracing::warn!("the log accepts no entries: its disk is full");

@@ -1,7 +1,14 @@
-//! The durable checkpoint of one replica: writes, reads and installs, and how they exclude each other.
+//! `CheckpointStore`: async access to one replica's checkpoint. It writes checkpoints, reads rows and
+//! installs snapshots on blocking threads, and keeps these operations from interfering with each other.
 //!
-//! Invariants: changes taken from the machine become durable as one batch, or no later checkpoint builds on
-//! them; a checkpoint of the old machine is never written after a received snapshot was installed.
+//! A checkpoint is incremental. The state machine hands over the rows that have changed, and then forgets
+//! that they were dirty. So a checkpoint that fails cannot simply be skipped: the next one would lack those
+//! rows. A received snapshot is instead written to a new *generation* of rows, which replaces the old one
+//! atomically.
+//!
+//! Invariants:
+//! - Changes taken from the state machine become durable as one batch, or no later checkpoint builds on them.
+//! - A checkpoint of the old state machine is never written after a received snapshot has been installed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -22,17 +29,19 @@ use crate::checkpoint::payload_origins::PayloadOrigins;
 use crate::context::{Executor, FatalError};
 use crate::snapshot::copies::Copies;
 
-/// Pause before the next attempt to write a checkpoint on a full disk.
-const FULL_PAUSE: Duration = Duration::from_millis(500);
-/// Rows deleted in one slice of garbage collection: each slice keeps the engine busy for a few milliseconds.
+/// The pause before a write is retried on a full disk.
+const DISK_FULL_BACKOFF: Duration = Duration::from_millis(500);
+/// The number of rows that one step of garbage collection deletes. A step takes the engine a few
+/// milliseconds.
 const GARBAGE_ROWS: usize = 5_000;
-/// Rows of the catalog that are written at a time when all are written anew.
+/// The number of rows in each write when the catalog's whole checkpoint is rewritten.
 const INSTALL_ROWS: usize = 1_000;
 
-/// The operation that the error of a closed store names.
+/// The `operation` in the error of a closed store. [`CheckpointStore::report_fatal`] recognizes that error by
+/// it.
 const CLOSED: &str = "use a closed checkpoint";
 
-/// See the module.
+/// One replica's checkpoint, with the locks and bookkeeping that writing it needs.
 pub(crate) struct CheckpointStore {
     group: u64,
     kind: MachineKind,
@@ -43,16 +52,22 @@ pub(crate) struct CheckpointStore {
     payload_budget: Arc<PayloadBudget>,
     /// Held while a checkpoint is written or a received snapshot is installed.
     write_lock: Arc<tokio::sync::Mutex<()>>,
+    /// The manifests of the two newest durable checkpoints.
     durable: Mutex<DurableCheckpoints>,
+    /// The state of the snapshot transfers that this replica sends and receives.
     copies: Copies,
+    /// Which log entries the large payloads came from, so that they need not be written twice.
     pub(crate) origins: PayloadOrigins,
-    /// The size of the pages that the start has left out, until the scrubber has read them all.
+    /// The size of the message pages that startup has skipped. It becomes 0 once the scrubber has read them
+    /// all.
     pub(crate) unread_bytes: AtomicU64,
-    /// See [`crate::Group::had_wrong_index`].
+    /// Whether startup failed with the page indexes, and succeeded without them.
     pub(crate) had_wrong_index: AtomicBool,
-    /// Why no checkpoint can be added to the stored rows: damage has cost changes that the machine forgot.
+    /// Why checkpoints are suspended, if they are. Corruption has lost changes that the state machine has
+    /// already forgotten, so nothing may build on the stored rows until they are all replaced.
     breakage: Mutex<Option<phalanx_storage::Error>>,
-    /// Each job holds a share of it. `false`: the replica is closed, and another one may use its rows.
+    /// Each blocking job holds a read lock, so that closing waits for it. Once the value is `false`, the
+    /// replica is closed, and another instance may be using its rows.
     is_open: Arc<tokio::sync::RwLock<bool>>,
     on_fatal: Arc<dyn Fn(FatalError) + Send + Sync>,
     waits_for_space: bool,
@@ -61,16 +76,16 @@ pub(crate) struct CheckpointStore {
 #[derive(Default)]
 struct DurableCheckpoints {
     current: Option<ManifestFields>,
-    /// The log may be purged up to here.
+    /// The checkpoint before `current`. The log may be purged up to its index.
     previous: Option<ManifestFields>,
 }
 
-/// The right to write the next checkpoint.
+/// A guard that grants the exclusive right to write the next checkpoint.
 pub(crate) struct WriteTurn {
     _lock: tokio::sync::OwnedMutexGuard<()>,
 }
 
-/// What a checkpoint writes.
+/// The contents of one checkpoint: its manifest fields and the changed rows.
 pub(crate) struct CheckpointBatch {
     pub fields: ManifestFields,
     pub changes: Changes,
@@ -83,12 +98,13 @@ pub(crate) struct StoreContext {
     pub chunk_bytes: usize,
     pub payload_budget: Arc<PayloadBudget>,
     pub on_fatal: Arc<dyn Fn(FatalError) + Send + Sync>,
-    /// See [`crate::RaftOptions`].
+    /// Whether a checkpoint is retried on a full disk, instead of failing.
     pub waits_for_space: bool,
 }
 
 impl CheckpointStore {
-    /// `current` comes from the manifest; `None` if there is none or it was rejected.
+    /// Wraps an opened checkpoint. `current` comes from its manifest, and is `None` if there is no checkpoint
+    /// or it failed verification.
     pub(crate) fn new(
         group: u64,
         kind: MachineKind,
@@ -136,27 +152,28 @@ impl CheckpointStore {
         &self.copies
     }
 
-    /// The rows, for calls that do not touch the store.
+    /// Direct access to the checkpoint, only for calls that do no I/O.
     pub(crate) fn rows(&self) -> &ReplicaCheckpoint {
         &self.rows
     }
 
-    /// Why no more checkpoints are written, if that is so.
+    /// The error that has suspended checkpoints, if any.
     pub(crate) fn breakage(&self) -> Option<phalanx_storage::Error> {
         self.breakage.lock().clone()
     }
 
-    /// Writes no more checkpoints, until all rows are replaced. Returns when none is being written.
+    /// Suspends checkpoints until all rows are replaced. Waits for a checkpoint that is being written.
     pub(crate) async fn suspend(&self, why: phalanx_storage::Error) {
-        let _gate = self.write_lock.lock().await;
+        let _write_guard = self.write_lock.lock().await;
         self.breakage.lock().get_or_insert(why);
     }
 
-    /// Waits for the jobs that run, and refuses later ones.
+    /// Waits for the running jobs, and rejects later ones.
     pub(crate) async fn close(&self) {
         *self.is_open.write().await = false;
     }
 
+    /// Runs a blocking operation on the checkpoint, on the node's executor. Fails if the replica is closed.
     pub(crate) async fn run_job<T: Send + 'static>(
         &self,
         job: impl FnOnce(&ReplicaCheckpoint) -> Result<T, phalanx_storage::Error> + Send + 'static,
@@ -170,7 +187,7 @@ impl CheckpointStore {
             });
         }
         let job = move || {
-            // The job goes on if its caller stops waiting.
+            // The job holds the lock, because it keeps running if its caller is cancelled.
             let _running = is_open;
             job(&rows)
         };
@@ -180,13 +197,16 @@ impl CheckpointStore {
         })
     }
 
+    /// Waits for the exclusive right to write a checkpoint.
     pub(crate) async fn write_turn(&self) -> WriteTurn {
         WriteTurn { _lock: Arc::clone(&self.write_lock).lock_owned().await }
     }
 
-    /// Writes the changes that `take` returns as a checkpoint, and calls `done` before the next ones are
-    /// taken. If they are lost to damage, no more checkpoints are written; after any other failure, the
-    /// process stops. The caller must not drop this future.
+    /// Writes the changes that `take` returns as a checkpoint, and calls `done` once it is durable. Returns
+    /// `None` if `take` has nothing to write.
+    ///
+    /// A full disk is retried. Corruption suspends checkpoints, and any other failure stops the process. This
+    /// future is not cancel safe: dropping it loses the changes.
     pub(crate) async fn write_checkpoint(
         &self,
         _turn: &WriteTurn,
@@ -198,6 +218,8 @@ impl CheckpointStore {
         let Some(CheckpointBatch { fields, changes }) = take(durable.as_ref()) else { return Ok(None) };
         let mut rows: Vec<(Bytes, Option<SplitRow>)> =
             changes.rows.into_iter().map(|change| (change.key, change.value.map(SplitRow::from))).collect();
+        // Pages with a large payload come in parts, so that the payload is not copied, and can be found in
+        // the WAL by its address.
         let mut payloads = Vec::with_capacity(changes.split_pages.len());
         for (key, page) in changes.split_pages {
             payloads.push((key.clone(), page.payload.clone()));
@@ -205,9 +227,11 @@ impl CheckpointStore {
         }
         let garbage = changes.garbage;
         let bodies = Arc::new(self.origins.take(self.group, fields.index, payloads));
-        let mut is_waiting = false;
+        let mut has_warned = false;
         loop {
-            let (fields, rows, garbage) = (fields.clone(), rows.clone(), garbage.clone());
+            let fields = fields.clone();
+            let rows = rows.clone();
+            let garbage = garbage.clone();
             let bodies = Arc::clone(&bodies);
             match self.run_job(move |store| store.commit_logged(fields, rows, garbage, &bodies)).await {
                 Ok(manifest) => {
@@ -217,12 +241,13 @@ impl CheckpointStore {
                 }
                 Err(error) if error.is_retryable() && !self.waits_for_space => return Err(error),
                 Err(error) if error.is_retryable() => {
-                    if !std::mem::replace(&mut is_waiting, true) {
+                    if !std::mem::replace(&mut has_warned, true) {
                         tracing::warn!(group_id = self.group, %error, "a checkpoint waits for disk space");
                     }
-                    tokio::time::sleep(FULL_PAUSE).await;
+                    tokio::time::sleep(DISK_FULL_BACKOFF).await;
                 }
-                // From here on, the machine no longer knows that these rows were changed.
+                // The state machine has already marked these rows as clean, so a later checkpoint would lack
+                // them.
                 Err(error @ phalanx_storage::Error::Corrupt { .. }) => {
                     tracing::error!(group_id = self.group, %error, "no checkpoint is written until the replica is repaired");
                     *self.breakage.lock() = Some(error.clone());
@@ -237,12 +262,12 @@ impl CheckpointStore {
     }
 
     /// Stores the page indexes that `make` returns, between two checkpoints. Returns how many were stored.
-    /// The caller must not drop this future.
+    /// This future is not cancel safe.
     pub(crate) async fn write_indexes(
         &self,
         make: impl FnOnce() -> Vec<NewSummary> + Send + 'static,
     ) -> Result<usize, phalanx_storage::Error> {
-        let _gate = self.write_lock.lock().await;
+        let _write_guard = self.write_lock.lock().await;
         self.breakage().map_or(Ok(()), Err)?;
         self.run_job(move |rows| rows.add_summaries(make())).await.inspect_err(|error| {
             if error.is_fatal() {
@@ -251,14 +276,14 @@ impl CheckpointStore {
         })
     }
 
-    /// Replaces all rows by those that `take` returns, in a generation of their own. Until that has
-    /// succeeded, no other checkpoint is written. The caller must not drop this future.
+    /// Replaces all rows with those that `take` returns, in a new generation. Until that has succeeded, no
+    /// other checkpoint is written. This future is not cancel safe.
     pub(crate) async fn write_anew(
         &self,
         take: impl FnOnce() -> Option<CheckpointBatch> + Send,
         done: impl FnOnce() + Send,
     ) -> Result<(), phalanx_storage::Error> {
-        let _gate = self.write_lock.lock().await;
+        let _write_guard = self.write_lock.lock().await;
         if let Some(CheckpointBatch { fields, changes }) = take() {
             let written = self.install_rows(fields, changes).await;
             let manifest = written.inspect_err(|error| match error.is_fatal() {
@@ -286,11 +311,14 @@ impl CheckpointStore {
         self.run_job(move |_| install.finish(fields, rows.len() as u64)).await
     }
 
+    /// Records a durable checkpoint, and saves its batch number in the WAL. A restart compares the two, to
+    /// detect a checkpoint store that has rolled back.
     fn record_durable(&self, fields: ManifestFields, batch: u64) {
         let mut durable = self.durable.lock();
         durable.previous = durable.current.replace(fields);
         drop(durable);
-        let (group, on_fatal) = (self.group, Arc::clone(&self.on_fatal));
+        let group = self.group;
+        let on_fatal = Arc::clone(&self.on_fatal);
         let done: DurableCallback = Box::new(move |result| {
             if let Err(error) = result {
                 on_fatal(FatalError {
@@ -315,12 +343,12 @@ impl CheckpointStore {
         (self.on_fatal)(FatalError { group: Some(self.group), why: format!("{what}: {error}") });
     }
 
-    /// The row under a machine key.
+    /// Reads one row.
     pub(crate) async fn get(&self, key: Bytes) -> Result<Option<Bytes>, phalanx_storage::Error> {
         self.run_job(move |rows| rows.get(&key)).await
     }
 
-    /// The row under a machine key and those after it, until `bytes_max` is reached.
+    /// Reads the row `first` and those after it, until `bytes_max` is reached.
     pub(crate) async fn rows_from(
         &self,
         first: Bytes,
@@ -329,9 +357,9 @@ impl CheckpointStore {
         self.run_job(move |rows| rows.rows_from(&first, bytes_max)).await
     }
 
-    /// Deletes a slice of the garbage. Returns the number of rows.
+    /// Does one step of garbage collection. Returns the number of rows deleted.
     pub(crate) async fn collect_garbage(&self) -> Result<usize, phalanx_storage::Error> {
-        // This is called often and there is mostly nothing to do, which is not worth a job on another thread.
+        // This is called often and usually has nothing to do, so avoid the hop to another thread.
         if !self.rows.has_garbage() {
             return Ok(0);
         }
@@ -350,13 +378,14 @@ impl CheckpointStore {
         self.run_job(move |_| install.put(rows).map(|()| install)).await
     }
 
-    /// Builds a state machine from a generation that is not in use yet.
+    /// Builds a state machine from the rows of a received snapshot, before it is installed.
     pub(crate) async fn load_install(
         &self,
         install: CheckpointInstall,
     ) -> Result<(CheckpointInstall, Result<Machine, LoadError>), phalanx_storage::Error> {
-        let (kind, chunk_bytes, loadable_bytes) =
-            (self.kind, self.chunk_bytes, self.payload_budget.loadable_bytes(self.group));
+        let kind = self.kind;
+        let chunk_bytes = self.chunk_bytes;
+        let loadable_bytes = self.payload_budget.loadable_bytes(self.group);
         self.run_job(move |_| {
             let machine = load_rows(kind, loadable_bytes, |after| install.rows(after, chunk_bytes))?;
             Ok((install, machine))
@@ -364,8 +393,8 @@ impl CheckpointStore {
         .await
     }
 
-    /// Puts a received generation into use. `swap` replaces the machine, and runs before any other checkpoint
-    /// can be written.
+    /// Makes a received snapshot the replica's checkpoint. `swap` replaces the state machine, and runs before
+    /// any other checkpoint can be written.
     pub(crate) async fn finish_install(
         &self,
         install: CheckpointInstall,
@@ -373,7 +402,7 @@ impl CheckpointStore {
         row_count: u64,
         swap: impl FnOnce(),
     ) -> Result<(), phalanx_storage::Error> {
-        let _gate = self.write_lock.lock().await;
+        let _write_guard = self.write_lock.lock().await;
         match self.finish_with_space(install, fields, row_count).await {
             Ok(manifest) => {
                 swap();
@@ -388,23 +417,24 @@ impl CheckpointStore {
         }
     }
 
-    /// Raft has accepted the snapshot, so a full disk can only be waited out.
+    /// Finishes the install, and retries while the disk is full. Raft has already accepted the snapshot, so
+    /// giving up is not an option.
     async fn finish_with_space(
         &self,
         mut install: CheckpointInstall,
         fields: ManifestFields,
         row_count: u64,
     ) -> Result<Manifest, phalanx_storage::Error> {
-        let mut is_waiting = false;
+        let mut has_warned = false;
         loop {
             let fields = fields.clone();
             match self.run_job(move |_| Ok((install.try_finish(fields, row_count), install))).await? {
                 (Err(error @ phalanx_storage::Error::DiskFull { .. }), kept) if self.waits_for_space => {
-                    if !std::mem::replace(&mut is_waiting, true) {
+                    if !std::mem::replace(&mut has_warned, true) {
                         tracing::warn!(group_id = self.group, %error, "a snapshot waits for disk space");
                     }
                     install = kept;
-                    tokio::time::sleep(FULL_PAUSE).await;
+                    tokio::time::sleep(DISK_FULL_BACKOFF).await;
                 }
                 (outcome, _) => return outcome,
             }
@@ -413,7 +443,7 @@ impl CheckpointStore {
 }
 
 /// Builds a state machine from rows, with at most `resident_bytes_max` of payloads in memory.
-fn machine_of(
+fn build_machine(
     kind: MachineKind,
     rows: impl Iterator<Item = (Bytes, Bytes)>,
     resident_bytes_max: u64,
@@ -426,18 +456,19 @@ fn machine_of(
     Machine::load_within(kind, rows, resident_bytes_max)
 }
 
-/// As [`machine_of`], from rows that are read in chunks.
+/// Like [`build_machine`], from rows that are read in chunks.
 fn load_rows(
     kind: MachineKind,
     resident_bytes_max: u64,
     mut read: impl FnMut(Option<&[u8]>) -> Result<Vec<(Bytes, Bytes)>, phalanx_storage::Error>,
 ) -> Result<Result<Machine, LoadError>, phalanx_storage::Error> {
-    let (mut failure, mut after) = (None, None::<Bytes>);
+    let mut failure = None;
+    let mut after = None::<Bytes>;
     let chunks = std::iter::from_fn(|| {
         let rows = read(after.as_deref()).map_err(|error| failure = Some(error)).ok()?;
         after = Some(rows.last()?.0.clone());
         Some(rows)
     });
-    let machine = machine_of(kind, chunks.flatten(), resident_bytes_max);
+    let machine = build_machine(kind, chunks.flatten(), resident_bytes_max);
     failure.map_or(Ok(machine), Err)
 }

@@ -1,4 +1,4 @@
-//! Bodies of log entries: one byte for the kind, then the payload.
+//! Encodes the body of a Raft log entry: one byte for its kind, then the payload.
 
 use std::fmt;
 
@@ -10,17 +10,17 @@ use prost::Message as _;
 use super::{CodecError, membership};
 use crate::types::{Entry, PeerNode, log_id};
 
-/// Largest body of one entry, bytes: a batch of 20 MiB and its frame.
+/// The maximum body size of one entry, in bytes: enough for a batch of 20 MiB and its framing.
 pub const ENTRY_BYTES_MAX: usize = 24 * 1024 * 1024;
 
-/// An entry that only marks a leader's term.
+/// A no-op entry, which a new leader appends to start its term.
 const KIND_BLANK: u8 = 1;
 /// A batch of commands.
 const KIND_BATCH: u8 = 2;
-/// A change of members.
+/// A membership change.
 const KIND_MEMBERSHIP: u8 = 3;
 
-/// The body of an entry that carries a batch, as it is stored.
+/// The encoded body of an entry that carries a batch of commands.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Body(Bytes);
 
@@ -34,15 +34,15 @@ impl Body {
         Self(bytes.freeze())
     }
 
-    /// Decodes the batch. Payloads inside share this body's memory.
+    /// Decodes the batch. Its message payloads are slices of this body, not copies.
     ///
     /// # Errors
-    /// When the bytes are no batch.
+    /// When the bytes are not a valid batch.
     pub fn decode(&self) -> Result<Batch, CodecError> {
         Batch::decode(self.0.slice(1..)).map_err(|error| CodecError::new("batch", error))
     }
 
-    /// The same body under another owner. `wrap` must return the bytes that it is given.
+    /// Replaces the owner of the body's buffer. `wrap` must return the same bytes that it is given.
     pub(crate) fn wrapped(self, wrap: impl FnOnce(Bytes) -> Bytes) -> Self {
         Self(wrap(self.0))
     }
@@ -67,7 +67,7 @@ impl fmt::Display for Body {
     }
 }
 
-/// The stored body of an entry.
+/// Encodes an entry's payload for the log and the wire.
 pub(crate) fn encode_payload(payload: &EntryPayload<Body, u64, PeerNode>) -> Bytes {
     match payload {
         EntryPayload::Blank => Bytes::from_static(&[KIND_BLANK]),
@@ -82,7 +82,7 @@ pub(crate) fn encode_payload(payload: &EntryPayload<Body, u64, PeerNode>) -> Byt
     }
 }
 
-/// The entry that a stored body belongs to.
+/// Decodes an entry from its position and encoded body.
 pub(crate) fn decode_entry(term: u64, index: u64, body: Bytes) -> Result<Entry, CodecError> {
     let payload = match body.first() {
         Some(&KIND_BLANK) if body.len() == 1 => EntryPayload::Blank,

@@ -1,5 +1,4 @@
-//! Memberships, as they are stored in log entries and, together with the id of their entry, in the manifest
-//! of a checkpoint.
+//! Encodes Raft memberships, for log entries and for the manifest of a checkpoint.
 
 use std::collections::BTreeSet;
 
@@ -9,13 +8,13 @@ use prost::Message as _;
 use super::CodecError;
 use crate::types::{LogId, Membership, PeerNode, StoredMembership, log_id, position};
 
-/// Stored.
+/// The stored form of a membership. Fields may only be added.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct MembershipRecord {
-    /// The entry that contains it; not set inside that entry.
+    /// The id of the entry that set this membership. It is omitted inside that entry itself.
     #[prost(message, optional, tag = "1")]
     log_id: Option<LogIdRecord>,
-    /// One set of voters; two during a change.
+    /// One set of voters, or two during joint consensus.
     #[prost(message, repeated, tag = "2")]
     voters: Vec<VotersRecord>,
     /// All members, voters and learners, in rising order.
@@ -23,7 +22,7 @@ pub(super) struct MembershipRecord {
     members: Vec<MemberRecord>,
 }
 
-/// Stored.
+/// The stored form of a log id.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 struct LogIdRecord {
     #[prost(uint64, tag = "1")]
@@ -32,14 +31,14 @@ struct LogIdRecord {
     index: u64,
 }
 
-/// Stored.
+/// The stored form of a set of voters.
 #[derive(Clone, PartialEq, prost::Message)]
 struct VotersRecord {
     #[prost(uint64, repeated, tag = "1")]
     replicas: Vec<u64>,
 }
 
-/// Stored.
+/// The stored form of one member.
 #[derive(Clone, PartialEq, prost::Message)]
 struct MemberRecord {
     #[prost(uint64, tag = "1")]
@@ -82,7 +81,7 @@ pub(super) fn parse_membership(bytes: Bytes) -> Result<(Option<LogId>, Membershi
     Ok((id, members))
 }
 
-/// The membership of a manifest.
+/// Encodes a membership and its log id for a checkpoint's manifest.
 pub(crate) fn encode_membership(stored: &StoredMembership) -> Bytes {
     membership_record(stored.log_id().as_ref(), stored.membership()).encode_to_vec().into()
 }

@@ -1,8 +1,10 @@
-//! Stored bytes of this crate: entry bodies, votes, memberships.
+//! The storage formats of this crate: entry bodies, votes and memberships.
 //!
-//! openraft's own types are not a stable format, so everything that reaches a disk is encoded here. Fields
-//! are only added, numbers are never reused, and `tests/golden/` has a golden file for each kind. Invariant:
-//! a body is the same bytes in the log, on the wire and in memory, and is never copied between them.
+//! openraft's own types have no stable format, so everything that reaches a disk is encoded here. Fields are
+//! only added, numbers are never reused, and `tests/golden/` has a golden file for each kind.
+//!
+//! Invariant: an entry's body has the same bytes in the log, on the wire and in memory, and is never copied
+//! between them.
 
 mod body;
 #[cfg(test)]
@@ -15,14 +17,14 @@ pub(crate) use body::{decode_entry, encode_payload};
 pub(crate) use membership::{decode_membership, encode_membership};
 pub(crate) use vote::{decode_vote, encode_vote, replica_of_vote};
 
-/// Stored bytes that do not parse: they were damaged without a checksum noticing, or written by a newer
-/// version.
+/// Stored bytes could not be decoded: they have corruption that the checksum missed, or a newer version wrote
+/// them.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("stored {what} does not parse: {why}")]
 pub struct CodecError {
-    /// What it should have been.
+    /// The kind of value that was expected.
     pub what: &'static str,
-    /// Why it is not.
+    /// Why decoding failed.
     pub why: String,
 }
 

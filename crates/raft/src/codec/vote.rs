@@ -1,4 +1,4 @@
-//! Stored votes, each with the replica that cast it.
+//! Encodes a Raft vote for storage, together with the replica that cast it.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -6,7 +6,7 @@ use prost::Message as _;
 use super::CodecError;
 use crate::types::{Vote, vote};
 
-/// Stored.
+/// The stored form of a vote. Fields may only be added.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 struct VoteRecord {
     #[prost(uint64, tag = "1")]
@@ -15,12 +15,12 @@ struct VoteRecord {
     voted_for: u64,
     #[prost(bool, tag = "3")]
     committed: bool,
-    /// The replica that cast it, so that the log of one replica is never taken for another's.
+    /// The replica that cast the vote, so that one replica's log is never mistaken for another's.
     #[prost(uint64, tag = "4")]
     replica: u64,
 }
 
-/// The vote that `replica` cast.
+/// Encodes a vote that `replica` has cast.
 pub(crate) fn encode_vote(cast: &Vote, replica: u64) -> Bytes {
     let record = VoteRecord {
         term: cast.leader_id.term,

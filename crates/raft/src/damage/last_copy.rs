@@ -1,11 +1,15 @@
-//! Gives up the damaged pages of a shard's last replica, so that it opens with all its other messages.
+//! Salvages a shard's last replica: replaces its corrupt pages with ones that mark their bodies as lost, so
+//! that it opens with all its other messages. A *page* is a checkpoint row that holds the payloads of
+//! consecutive messages.
 //!
-//! The hashes of those messages are lost with the page, so the digest changes. That is why a replica with
-//! peers never does this. Invariant: the checkpoint is changed only if it loads afterwards, and after the
-//! remains of its pages were saved.
+//! The hashes of those messages are lost with the page, so the state machine's digest changes. That is why a
+//! replica with peers never does this.
 //!
-//! The replacement may put messages in another order, so that the log's later entries would lease and settle
-//! other messages than they did. Such entries are never applied to it.
+//! A replacement page may order its messages differently, so later log entries could lease and settle other
+//! messages than they originally did. Such commands are never applied to the salvaged queues.
+//!
+//! Invariant: the checkpoint is changed only if it loads afterwards, and only after the remains of its pages
+//! have been saved.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,15 +34,15 @@ use crate::types::Entry;
 
 /// Rows that are read at a time, bytes.
 const STEP_BYTES: usize = 1024 * 1024;
-/// Most pages that are given up. Their replacements are held in memory.
+/// The maximum number of pages to replace. The replacements are held in memory.
 const PAGES_MAX: usize = 65_536;
 
 /// Why a replica is the last one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SalvageMode {
-    /// Its group has no other member. Nothing but the pages may be at risk.
+    /// The group has no other member. Salvage proceeds only if nothing beyond the corrupt pages is at risk.
     OnlyMember,
-    /// An operator saves what is left of a cluster.
+    /// An operator is recovering what is left of a cluster.
     Recovery,
 }
 
@@ -50,8 +54,8 @@ pub type KeepRemains = Box<dyn Fn(u64, Sequence, &[u8]) -> Result<(), Error> + S
 pub struct DamagedQueues(BTreeSet<QueueUid>);
 
 impl DamagedQueues {
-    /// Removes from an entry what leases or settles messages of these queues, so that those messages are
-    /// delivered again. Returns whether there was any.
+    /// Removes the commands that lease or settle messages of these queues from an entry, so that those
+    /// messages are redelivered. Returns whether there were any.
     pub(crate) fn strip(&self, entry: &mut Entry) -> bool {
         let EntryPayload::Normal(body) = &mut entry.payload else { return false };
         let Some(mut batch) = (!self.0.is_empty()).then(|| body.decode().ok()).flatten() else {
@@ -64,7 +68,7 @@ impl DamagedQueues {
             Some(CommandKind::Settle(settle)) => !self.0.contains(&settle.uid),
             Some(CommandKind::Transferred(transferred)) => !self.0.contains(&transferred.uid),
             Some(CommandKind::Transaction(transaction)) => {
-                // Its sends stay, or the sequences of their queues would shift.
+                // Keep the transaction's sends, or the sequence numbers of their queues would shift.
                 transaction.settles.retain(|settle| !self.0.contains(&settle.uid));
                 true
             }
@@ -74,7 +78,7 @@ impl DamagedQueues {
         batch != before
     }
 
-    /// Whether the log has something to strip after the entry `index`.
+    /// Whether any entry after `index` leases or settles messages of these queues.
     fn are_consumed_after(&self, wal: &Wal, group: u64, mut index: u64) -> Result<bool, Error> {
         let last_index = wal.state(group).last.map_or(0, |(_, last_index)| last_index);
         while index < last_index {
@@ -91,11 +95,11 @@ impl DamagedQueues {
 }
 
 impl Groups {
-    /// Replaces the damaged pages of a closed replica by ones that name their bodies as lost. A recovery
+    /// Replaces the corrupt pages of a closed replica with ones that mark their bodies as lost. A recovery
     /// must pass the result to [`Self::read_salvaged`].
     ///
     /// # Errors
-    /// Why that would not help, or is not safe. The checkpoint is unchanged then.
+    /// When that would not help, or is not safe. The checkpoint is then unchanged.
     pub fn give_up_pages(
         &self,
         spec: GroupSpec,
@@ -156,7 +160,7 @@ fn load_with_replacements(
     let mut step = checkpoint.scrub(None, STEP_BYTES)?;
     while let Some(last_key) = step.last_key {
         let mut found: BTreeMap<Bytes, Bytes> = step.sound.into_iter().collect();
-        // Reads that have looked ahead note later rows, too, and may note a row twice.
+        // Reads that looked ahead have also recorded later rows, and may record a row twice.
         for key in checkpoint.take_damaged().into_iter().filter(|key| *key <= last_key) {
             if pages.contains_key(&key) {
                 continue;

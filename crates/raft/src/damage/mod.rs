@@ -1,8 +1,10 @@
-//! What a running replica can do about its damaged data. The node decides when (docs/adr/0047).
+//! Detects and repairs corruption in a running replica's data. The server decides when to call these
+//! operations (docs/adr/0047).
 //!
-//! The machine in memory is still right, and knows the hash of each payload. So a payload may come from any
-//! replica, or from what is left of its page, and a damaged page is written again without stopping anything.
-//! Any other damage to a shard's checkpoint needs a refill, for which the replica is closed and opened again.
+//! The state machine in memory is still correct, and knows the hash of each payload. So a payload can be
+//! taken from any replica, or from the remains of its *page* (the checkpoint row that holds it), and a
+//! corrupt page is rewritten online. Any other corruption of a shard's checkpoint needs a *refill*: the
+//! replica is closed, and reopened from a peer's snapshot.
 
 mod last_copy;
 mod payloads;

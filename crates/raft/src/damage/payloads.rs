@@ -1,7 +1,7 @@
-//! Gets payloads that this replica's checkpoint does not yield: from other replicas, or from what is left of
-//! their pages.
+//! Recovers payloads that cannot be read from this replica's checkpoint: from other replicas, or from the
+//! remains of their corrupt pages.
 //!
-//! Invariant: a payload is returned only if it has the hash that this replica's machine knows.
+//! Invariant: a payload is returned only if it matches the hash that this replica's state machine has for it.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -24,25 +24,25 @@ use crate::group::Group;
 /// Payloads in one response to a peer. With their tags and lengths they must fit a message.
 const RESPONSE_PAYLOADS_MAX: usize = 16 * 1024;
 
-/// Why nobody had a payload, from the least certain to the most.
+/// Why a payload could not be recovered, ordered from the least to the most certain loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BodyLoss {
-    /// A replica of an older version may have it, but gives only whole checkpoints.
+    /// A replica on an older version may have the payload, but can only send whole snapshots.
     NeedsRefill,
-    /// A replica that may have it did not answer, or is behind.
+    /// A replica that may have the payload did not respond, or is lagging.
     Unconfirmed,
-    /// No replica can read it.
+    /// No replica can read the payload.
     Unreadable,
-    /// No replica can read it, and this one has given it up.
+    /// No replica can read the payload, and this one has marked it as lost.
     Lost,
 }
 
-/// See [`Group::recover_payloads`].
+/// The result of [`Group::recover_payloads`].
 #[derive(Clone, Debug, Default)]
 pub struct RecoveredPayloads {
-    /// Those that were found.
+    /// The payloads that were recovered, by sequence.
     pub found: BTreeMap<Sequence, Bytes>,
-    /// The others, unless their messages are gone.
+    /// Why each other payload was not recovered. Messages that are gone are omitted.
     pub missing: BTreeMap<Sequence, BodyLoss>,
 }
 
@@ -50,9 +50,9 @@ pub struct RecoveredPayloads {
 #[derive(Default)]
 struct PayloadSearch {
     found: BTreeMap<Sequence, Bytes>,
-    /// Each with the key of its page.
+    /// The payloads still to be found, each with its hash and the key of its page.
     wanted: BTreeMap<Sequence, (BodyCheck, Bytes)>,
-    /// Those that their page names as lost.
+    /// The sequences that their page already marks as lost.
     given_up: Vec<Sequence>,
 }
 
@@ -83,7 +83,7 @@ impl PayloadSearch {
         self.wanted.keys().copied().collect()
     }
 
-    /// Looks through what is left of each page. Blocks.
+    /// Searches the remains of each page for its payloads. Blocks.
     fn salvage(&mut self, rows: &ReplicaCheckpoint) -> Result<(), Error> {
         let wanted: Vec<(BodyCheck, Bytes)> = self.wanted.values().cloned().collect();
         for page in wanted.chunk_by(|one, other| one.1 == other.1) {
@@ -108,7 +108,7 @@ impl PayloadSearch {
 }
 
 impl Group {
-    /// Gets payloads that [`Group::payloads`] has failed to read, and notes their pages for repair.
+    /// Gets payloads that [`Group::payloads`] has failed to read, and records their pages for repair.
     ///
     /// # Errors
     /// See [`ReadBackError`].
@@ -124,7 +124,8 @@ impl Group {
         })
     }
 
-    /// As [`Group::recover_payloads`], for the repair itself.
+    /// Like [`Group::recover_payloads`], but does not record the pages for repair, because the repair itself
+    /// calls this.
     pub(super) async fn gather_payloads(
         &self,
         uid: QueueUid,
@@ -143,7 +144,7 @@ impl Group {
         uid: QueueUid,
         mut search: PayloadSearch,
     ) -> Result<RecoveredPayloads, ReadBackError> {
-        // Peers first: their answer takes less time than searching a page.
+        // Ask the peers first, which is faster than searching a corrupt page.
         let mut losses = self.search_peers(uid, &mut search).await;
         let search = self.salvage(uid, search).await?;
         self.read(|machine| {
@@ -159,7 +160,7 @@ impl Group {
         Ok(RecoveredPayloads { found: search.found, missing: losses })
     }
 
-    /// Returns how sure it is that no peer has the payloads that are still wanted.
+    /// Asks the other voters for the payloads. Returns, for each, how certain it is that no peer has it.
     async fn search_peers(&self, uid: QueueUid, search: &mut PayloadSearch) -> BTreeMap<Sequence, BodyLoss> {
         let sequences = search.sequences();
         let mut losses: BTreeMap<_, _> =
@@ -168,7 +169,7 @@ impl Group {
         while !search.wanted.is_empty()
             && let Some(answer) = answers.next().await
         {
-            let (doubt, mut response) = match answer {
+            let (certainty, mut response) = match answer {
                 PeerAnswer::Answered(_, response) => (BodyLoss::Unconfirmed, response),
                 PeerAnswer::Older => (BodyLoss::NeedsRefill, v1::ReadPayloadsResponse::default()),
                 PeerAnswer::Silent => (BodyLoss::Unconfirmed, v1::ReadPayloadsResponse::default()),
@@ -178,7 +179,7 @@ impl Group {
             let unconfirmed = losses
                 .iter_mut()
                 .filter(|(sequence, _)| response.unreadable.binary_search(sequence).is_err());
-            unconfirmed.for_each(|(_, loss)| *loss = doubt.min(*loss));
+            unconfirmed.for_each(|(_, loss)| *loss = certainty.min(*loss));
         }
         losses
     }
@@ -195,7 +196,7 @@ impl Group {
         salvaged.await.map_err(|error| ReadBackError { uid, why: error.to_string() })
     }
 
-    /// Answers another replica, from this one's memory and disk alone.
+    /// Serves another replica's request for payloads, only from this replica's own memory and disk.
     pub(crate) async fn payloads_for_peer(
         &self,
         uid: QueueUid,

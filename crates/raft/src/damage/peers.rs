@@ -13,19 +13,19 @@ use tonic::Code;
 use crate::group::Group;
 use crate::transport::wire::RpcRoute;
 
-/// Time that another replica has to answer.
+/// The timeout for another replica's response.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) enum PeerAnswer {
     Answered(NodeId, v1::ReadPayloadsResponse),
-    /// Its version gives only whole checkpoints.
+    /// The peer runs an older version, which can only send whole snapshots.
     Older,
-    /// It is down, slow, or being refilled.
+    /// The peer is down, slow, or being refilled.
     Silent,
 }
 
 impl Group {
-    /// Asks all other voters at once. Their answers come as they arrive.
+    /// Asks all other voters in parallel, and yields their responses as they arrive.
     pub(super) fn ask_voters(
         &self,
         uid: QueueUid,
@@ -49,13 +49,13 @@ impl Group {
         others.map(ask).collect()
     }
 
-    /// Tells other replicas that ask whether this one is waiting for a refill itself.
+    /// Sets whether this replica reports to its peers that it needs a refill itself.
     pub fn mark_for_refill(&self, needs_refill: bool) {
         self.is_marked_for_refill.store(needs_refill, Ordering::Relaxed);
     }
 
-    /// Whether this replica may be closed for a refill: another one is sound, and the others keep the group
-    /// going meanwhile. In a group of two, they cannot, and the other one is enough.
+    /// Whether this replica may be closed for a refill: another replica is healthy, and the others keep a
+    /// quorum meanwhile. In a group of two they cannot, so a healthy peer is enough.
     pub fn can_be_refilled(&self) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             let answers: Vec<PeerAnswer> = self.ask_voters(0, &[]).collect().await;
@@ -65,7 +65,7 @@ impl Group {
                 PeerAnswer::Older => true,
                 PeerAnswer::Silent => false,
             });
-            // Of two that would both close now, the one on the lower node goes first.
+            // If two replicas need a refill, the one with the lower node id goes first.
             let must_wait = answers.iter().any(|answer| {
                 matches!(answer, PeerAnswer::Answered(node, response) if response.needs_refill && *node < self.context.node)
             });

@@ -1,4 +1,4 @@
-//! Looks at damaged rows of a replica's checkpoint, and repairs those that can be written from memory.
+//! Examines the corrupt rows of a replica's checkpoint, and repairs those that can be rebuilt.
 
 use std::collections::BTreeMap;
 
@@ -13,20 +13,21 @@ use crate::checkpoint::replica_maintenance;
 use crate::group::Group;
 use crate::runtime;
 
-/// What a row turned out to be that was noted as damaged.
+/// The result of examining a row that was recorded as damaged.
 #[derive(Debug)]
 pub enum RowState {
-    /// It can be read, or is no longer there.
+    /// The row is readable, or has been deleted.
     Sound,
-    /// A page that the next checkpoint writes again, whole: see [`Group::write_repairs`].
+    /// The row is a page that was rebuilt completely, and that the next checkpoint writes. See
+    /// [`Group::write_repairs`].
     Rebuilt(StoredPage),
     /// A page of which some payloads were not found.
     Incomplete(Box<IncompletePage>),
-    /// Any other row, and what is wrong with it. If it stays, the replica needs a refill.
+    /// A corrupt row that is not a page, with the error. If it stays corrupt, the replica needs a refill.
     Other(String),
 }
 
-/// See [`RowState::Incomplete`].
+/// A page whose payloads could not all be recovered.
 #[derive(Debug)]
 pub struct IncompletePage {
     /// The page.
@@ -52,13 +53,13 @@ impl Group {
         self.store().checkpoint().rows().take_damaged()
     }
 
-    /// Has the repair look at a row, as if a read had failed there.
+    /// Records a row for repair, as if reading it had failed.
     pub fn note_damaged_row(&self, key: &[u8]) {
         self.store().checkpoint().rows().note_damaged(key);
     }
 
-    /// Whether a noted row is intact, but of a queue that is not open yet. Its lost bodies can only be told
-    /// afterwards.
+    /// Whether a recorded row is intact but belongs to a queue that is not open yet. Its lost bodies can be
+    /// reported only once the queue is open.
     pub fn has_staged_losses<'a>(&'a self, key: &'a Bytes) -> BoxFuture<'a, bool> {
         Box::pin(async move {
             self.read(|machine| machine.is_staged_row(key))
@@ -72,10 +73,11 @@ impl Group {
         self.store().checkpoint().rows().has_garbage()
     }
 
-    /// Reads a row again, and gathers the payloads of a damaged page. The row is not noted afterwards.
+    /// Rereads a row, and recovers the payloads of a corrupt page. Afterwards the row is not recorded as
+    /// damaged.
     ///
     /// # Errors
-    /// When the store fails for another reason than damage. Try again later.
+    /// When the store fails for a reason other than corruption. Retry later.
     pub fn examine_row(&self, key: Bytes) -> BoxFuture<'_, Result<RowState, String>> {
         Box::pin(async move {
             // A restored page is in the machine before it is in a checkpoint.
@@ -83,7 +85,7 @@ impl Group {
                 self.checkpoint_now().await.map_err(|error| error.to_string())?;
             }
             let state = self.find_state(&key).await;
-            // These reads have noted it again.
+            // The reads above have recorded the row again.
             self.store().checkpoint().rows().forget_damaged(&key);
             state
         })
@@ -116,7 +118,8 @@ impl Group {
         found.extend(recovered.found);
         if recovered.missing.is_empty() {
             let is_taken = self.store().with_machine(|machine| machine.rewrite_page(&page, found));
-            // Otherwise the page is gone. If it is not, the next reader notes it again.
+            // If the state machine did not take the page, the page is gone, or the next reader will record it
+            // again.
             return Ok(if is_taken { RowState::Rebuilt(page) } else { RowState::Sound });
         }
         let is_certain = is_damaged && recovered.missing.values().all(|loss| *loss >= BodyLoss::Unreadable);
@@ -132,15 +135,15 @@ impl Group {
         })))
     }
 
-    /// Has the next checkpoint write a page again with its missing payloads named as lost, so that the
-    /// replica can be opened, copied and backed up. Returns `false` if the feature level does not allow that.
+    /// Makes the next checkpoint rewrite a page with its missing payloads marked as lost, so that the replica
+    /// can be opened, copied and backed up. Returns `false` if the feature level does not allow that.
     #[must_use]
     pub fn give_up_payloads(&self, incomplete: &IncompletePage) -> bool {
         let IncompletePage { page, found, .. } = incomplete;
         self.store().with_machine(|machine| machine.rewrite_page_with_losses(page, found.clone()))
     }
 
-    /// Makes the pages durable that were rebuilt.
+    /// Makes the rebuilt pages durable.
     ///
     /// # Errors
     /// As [`Group::checkpoint_now`].
@@ -163,7 +166,8 @@ impl Group {
     /// If this is not the catalog.
     pub fn write_catalog_anew(&self) -> BoxFuture<'static, Result<(), Error>> {
         let store = self.store().clone();
-        // It must end even if the caller gives up: the machine forgets the changes that it has handed out.
+        // Spawned, so that it cannot be cancelled: the state machine forgets the changes that it has handed
+        // over.
         let writing = runtime::spawn(async move { store.write_catalog_anew().await });
         let failed = |why: tokio::task::JoinError| Error::Engine {
             operation: "write the catalog",

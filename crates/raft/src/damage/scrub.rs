@@ -1,4 +1,4 @@
-//! Reads through the checkpoint of a replica while it changes.
+//! Scrubs a replica's checkpoint: verifies its rows and payloads in the background, while it keeps changing.
 
 use std::sync::atomic::Ordering;
 
@@ -12,16 +12,16 @@ use phalanx_storage::checkpoint::SummaryCheck;
 use crate::group::Group;
 use crate::machine_store::MachineStore;
 
-/// How far a pass through a checkpoint is.
+/// The position of a scrub pass in a checkpoint.
 ///
-/// A queue may grow faster than it is read, and the pass would follow it for ever. So the pages of one queue
-/// may take no more bytes than the whole checkpoint had when the pass came to them. Newer pages have higher
-/// keys, and are left to the next pass.
+/// A queue may grow faster than it is scrubbed, and the pass would chase it forever. So the pass reads no
+/// more of one queue's pages than the size of the whole checkpoint when it reached them. Newer pages have
+/// higher keys, and are left to the next pass.
 #[derive(Debug, Default)]
 pub struct ScrubCursor {
     /// The last key that was read, or a key behind the pages of a queue.
     after: Option<Bytes>,
-    /// What the table of that key may still take, bytes.
+    /// How many more bytes the pass may read in that key's table.
     table_bytes_left: u64,
 }
 
@@ -32,27 +32,28 @@ impl Group {
         self.store().checkpoint().rows().manifest().map_or(0, |manifest| manifest.row_bytes)
     }
 
-    /// Of those, the pages that have an index, which a start does not read, bytes.
+    /// The size of the checkpoint's pages that have an index, and that startup therefore skips, in bytes.
     #[must_use]
     pub fn indexed_bytes(&self) -> u64 {
         self.store().checkpoint().rows().summarized_bytes()
     }
 
-    /// What this replica's start did not read, bytes; 0 once a pass has ended.
+    /// The bytes that this replica's startup skipped; 0 once a scrub pass has finished.
     #[must_use]
     pub fn unread_bytes(&self) -> u64 {
         self.store().checkpoint().unread_bytes.load(Ordering::Relaxed)
     }
 
-    /// Whether this replica failed to start from its page indexes, although its rows were sound. That costs
+    /// Whether this replica failed to start from its page indexes, although its rows were intact. That costs
     /// only time, so tests would not notice it otherwise.
     #[must_use]
     pub fn had_wrong_index(&self) -> bool {
         self.store().checkpoint().had_wrong_index.load(Ordering::Relaxed)
     }
 
-    /// Checks the next page index from a key on; `None` at the end. A damaged one is made again. If the store
-    /// has lost pages under it, the replica writes no checkpoints until it is refilled.
+    /// Checks the next page index at or after the key `from`, and returns `None` at the end. A corrupt index
+    /// is rebuilt later. If the store has lost pages that it covers, checkpoints are suspended until the
+    /// replica is refilled.
     ///
     /// # Errors
     /// As [`Self::scrub_step`].
@@ -73,8 +74,8 @@ impl Group {
         })
     }
 
-    /// Reads about `bytes_max` of the next rows, and returns how many bytes that were; `None` at the end. It
-    /// notes the rows that are damaged, and pages that lack payloads, which another replica may have by now.
+    /// Verifies about `bytes_max` of the next rows. Returns the bytes read, or `None` at the end. Records
+    /// corrupt rows for repair, and also pages that lack payloads, which another replica may have by now.
     ///
     /// # Errors
     /// When the store fails as a whole, or the replica is closed.
@@ -103,7 +104,7 @@ impl Group {
     }
 }
 
-/// Of some rows of one table, the pages that lack the payload of a live message, or have a wrong one.
+/// The keys of the pages in `table` in which a live message's payload is missing or wrong.
 fn wrong_pages<'a>(store: &MachineStore, table: &'a [(Bytes, Bytes)]) -> Vec<&'a Bytes> {
     let Some(uid) = store.read(|state| state.machine.owner_of_page(&table[0].0)) else { return Vec::new() };
     let is_wrong = |(key, row): &&(Bytes, Bytes)| {

@@ -1,4 +1,5 @@
-//! Checks and repairs of what all groups of a node share: the log, and the checkpoint store as a whole.
+//! Checks and repairs the storage that all groups of a node share: the WAL, and the checkpoint store as a
+//! whole.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -36,11 +37,12 @@ impl Groups {
         })
     }
 
-    /// Goes on with an empty checkpoint store, and returns where the old one is now. Close all shards before;
-    /// afterwards open them, which refills them, and have the catalog written anew.
+    /// Quarantines the checkpoint store, continues with an empty one, and returns the old one's new path.
+    /// Close all shards first. Afterwards reopen them, which refills them, and rewrite the catalog's
+    /// checkpoint.
     ///
     /// # Errors
-    /// When no new store can be made. The catalog must be written anew all the same.
+    /// When no new store can be created. The catalog's checkpoint must still be rewritten.
     pub fn set_store_aside(&self) -> BoxFuture<'_, Result<PathBuf, Error>> {
         Box::pin(async move {
             let why = Error::Corrupt {

@@ -1,8 +1,10 @@
-//! Who leads, as far as this replica knows, and whether this replica leads with a quorum.
+//! Tracks who leads a group, as far as this replica knows, and whether this replica leads with a quorum.
 //!
-//! openraft calls a replica the leader from the moment when it wins the election, but `is_leader` is true
-//! only while a quorum has acknowledged it within the lease. Invariant: `is_leader` turns false at the latest
-//! one heartbeat and one tick after the quorum's last acknowledgement became older than the lease.
+//! openraft calls a replica the leader as soon as it wins the election, but `is_leader` is true only while a
+//! quorum has acknowledged it within the lease.
+//!
+//! Invariant: `is_leader` turns false at most one heartbeat and one tick after the quorum's last
+//! acknowledgement has become older than the lease.
 
 use std::time::Duration;
 
@@ -17,21 +19,21 @@ use crate::runtime::until_tick_after;
 use crate::sleep::Sleep;
 use crate::types::{Raft, Types, Vote};
 
-/// See the module.
+/// A replica's view of its group's leadership.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Leadership {
     /// The term this replica is in.
     pub term: u64,
     /// The leader of that term, if one is known.
     pub leader: Option<(ReplicaId, NodeId)>,
-    /// This replica leads and a quorum acknowledges it: proposals in `term` are accepted.
+    /// Whether this replica leads and a quorum acknowledges it, so that proposals in `term` are accepted.
     pub is_leader: bool,
 }
 
 type Metrics = openraft::RaftMetrics<Types>;
 
-/// Derives the leadership from openraft's metrics. `vouched`: the vote whose lease the claims of a sleeping
-/// group keep alive.
+/// Derives the leadership from openraft's metrics. `vouched` is the vote whose lease is kept alive by a
+/// sleeping group's claims instead of heartbeats.
 fn leadership_of(metrics: &Metrics, lease: Duration, vouched: Option<Vote>) -> Leadership {
     let members = metrics.membership_config.membership();
     let leader = metrics.current_leader.and_then(|replica| {

@@ -1,7 +1,7 @@
-//! Leadership transfers and changes of members, made by the leader.
+//! Leadership transfers and the replacement of members, performed by the leader.
 //!
 //! Invariant: openraft is asked for a change only when it can be expected to succeed. A change that it did
-//! not finish in time is reported as a timeout, never as refused.
+//! not finish in time is reported as a timeout, never as rejected, because it may still take effect.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -37,8 +37,8 @@ enum Readiness {
 
 impl Group {
     /// Transfers leadership to another voter. Finish your proposals first: none is accepted until the next
-    /// leader is known, and a transfer cannot be cancelled. It starts only once the target has answered one
-    /// of the last two heartbeats and lacks at most one entry.
+    /// leader is known, and a transfer cannot be cancelled. It starts only once the target has responded to
+    /// one of the last two heartbeats and lacks at most one entry.
     ///
     /// # Errors
     /// `Refused`: the target is not ready, and this replica still leads. `Timeout`: the target was asked to
@@ -91,12 +91,12 @@ impl Group {
     }
 
     /// Replaces a voter by a new replica, which first catches up as a learner and then gets the old one's
-    /// vote. The new replica's node must open the group under the new replica id meanwhile. A repeated call
-    /// continues where the last one ended.
+    /// vote. The new replica's node must open the group under the new replica id meanwhile. A retry continues
+    /// where the last call ended.
     ///
     /// # Errors
     /// `Refused`: the request is not valid, and nothing was changed. `Timeout`: the change is not finished,
-    /// and may still finish; repeat it.
+    /// and may still finish; retry it.
     pub fn replace_replica(
         &self,
         old: ReplicaId,
@@ -136,7 +136,7 @@ impl Group {
         })
     }
 
-    /// Replaces a learner by a new replica. Repeating it changes nothing.
+    /// Replaces a learner with a new replica. It is idempotent.
     ///
     /// # Errors
     /// As [`Self::replace_replica`].
@@ -173,8 +173,8 @@ impl Group {
         is_leader && metrics.membership_config.voter_ids().all(has_term)
     }
 
-    /// Whether a replica has a vote that no other leader can take back. That is not so in the middle of a
-    /// change, nor before the change is committed.
+    /// Whether a replica is a voter in a committed membership that is not a joint configuration, so that no
+    /// later leader can undo it.
     #[must_use]
     pub fn has_vote(&self, replica: ReplicaId) -> bool {
         let metrics = self.raft().metrics().borrow_watched().clone();

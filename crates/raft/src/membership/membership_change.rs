@@ -1,9 +1,10 @@
-//! Moves the members of a group toward the desired ones. The group's leader does it, one step for each call.
+//! Reconciles a group's members with the desired ones. The leader takes one step for each call.
 //!
-//! New replicas start as learners and get their votes once they have caught up; only then do old ones lose
-//! theirs. A leader that is to be removed transfers its leadership first. Invariants: after each step, a
-//! majority of the voters has caught up and answers; each step is derived from the actual members, so that
-//! another leader can continue where this one stopped.
+//! New replicas start as learners, and become voters once they have caught up. Only then are old voters
+//! demoted. A leader that is to be removed first transfers its leadership.
+//!
+//! Invariants: after each step, a majority of the voters is caught up and responsive. Each step is derived
+//! from the actual membership, so that another leader can continue where this one stopped.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,7 +40,7 @@ pub struct TargetReplica {
 pub enum ChangeStep {
     /// The members are the desired ones, and that is committed.
     Done,
-    /// A step was taken, or something is waited for, as the text says: call again.
+    /// A step was taken, or is being waited for, as the string describes. Call again.
     Working(String),
 }
 
@@ -51,7 +52,7 @@ struct MembershipView {
     is_committed: bool,
     voters: BTreeSet<ReplicaId>,
     members: BTreeMap<ReplicaId, PeerNode>,
-    /// Number of entries that each member lacks. Members that have not answered lately are missing.
+    /// The number of entries that each member lacks. Members that have not responded recently are omitted.
     lag: BTreeMap<ReplicaId, u64>,
 }
 
@@ -60,7 +61,7 @@ struct MembershipView {
 enum NextStep {
     Done,
     Wait(String),
-    /// Finish a change that was begun: its old voters are dropped.
+    /// Leave the joint configuration of an interrupted change, which drops its old voters.
     FinishChange,
     AddLearners(BTreeMap<ReplicaId, PeerNode>),
     UpdateAddresses(BTreeMap<ReplicaId, PeerNode>),
@@ -112,7 +113,7 @@ impl MembershipView {
             let node = self.members.get(new).map_or(0, |peer| peer.node);
             return NextStep::Wait(match self.lag.get(new) {
                 Some(lag) => format!("node {node} copies: {lag} entries to go"),
-                None => format!("node {node} does not answer for its new replica"),
+                None => format!("the new replica on node {node} does not respond"),
             });
         }
         if !votes.contains(&self.own) {
@@ -121,7 +122,7 @@ impl MembershipView {
             if !successors.is_empty() {
                 return NextStep::TransferLeadership(successors);
             }
-            // None of them can lead yet, so they get their votes in addition to this one.
+            // None of the new voters can lead yet, so this replica stays a voter in addition to them.
             votes.insert(self.own);
             if votes == self.voters {
                 return NextStep::Wait("no other replica is fit to lead".to_owned());
@@ -130,7 +131,7 @@ impl MembershipView {
         let caught_up = votes.iter().filter(|voter| self.is_caught_up(**voter)).count();
         if caught_up * 2 <= votes.len() {
             return NextStep::Wait(format!(
-                "only {caught_up} of the {} replicas that are to vote are level",
+                "only {caught_up} of the {} intended voters have caught up",
                 votes.len()
             ));
         }
@@ -158,7 +159,7 @@ impl Group {
             let (what, change) = match self.view().next(target) {
                 NextStep::Done => return Ok(ChangeStep::Done),
                 NextStep::Wait(why) => return Ok(ChangeStep::Working(why)),
-                NextStep::TransferLeadership(heirs) => return self.transfer_to_any(heirs).await,
+                NextStep::TransferLeadership(successors) => return self.transfer_to_any(successors).await,
                 NextStep::FinishChange => {
                     ("a change of members is finished", ChangeMembers::AddVoterIds(BTreeSet::new()))
                 }
@@ -169,8 +170,8 @@ impl Group {
                     ("replicas are reached elsewhere", ChangeMembers::SetNodes(nodes))
                 }
                 NextStep::SetVoters(votes) => ("other replicas vote", ChangeMembers::ReplaceAllVoters(votes)),
-                NextStep::RemoveLearners(strays) => {
-                    ("old replicas leave", ChangeMembers::RemoveNodes(strays))
+                NextStep::RemoveLearners(obsolete) => {
+                    ("old replicas leave", ChangeMembers::RemoveNodes(obsolete))
                 }
             };
             tracing::info!(group_id = self.id(), ?change, what);
@@ -183,8 +184,8 @@ impl Group {
 
     async fn transfer_to_any(&self, successors: Vec<ReplicaId>) -> Result<ChangeStep, ChangeError> {
         let mut last = ChangeError::Refused("nobody can lead".to_owned());
-        for heir in successors {
-            match self.transfer_leader(heir).await {
+        for successor in successors {
+            match self.transfer_leader(successor).await {
                 Ok(()) => return Ok(ChangeStep::Working("leadership was handed over".to_owned())),
                 Err(error @ (ChangeError::Refused(_) | ChangeError::Timeout(_))) => last = error,
                 Err(error) => return Err(error),
@@ -278,11 +279,16 @@ mod tests {
             view.lag = view.members.keys().filter(|one| !down.contains(one)).map(|one| (*one, 0)).collect();
             match view.next(wanted) {
                 NextStep::AddLearners(nodes) | NextStep::UpdateAddresses(nodes) => view.members.extend(nodes),
-                NextStep::TransferLeadership(heirs) => {
-                    view.own = *heirs.iter().find(|heir| !down.contains(heir)).expect("somebody can lead");
+                NextStep::TransferLeadership(successors) => {
+                    view.own = *successors
+                        .iter()
+                        .find(|successor| !down.contains(successor))
+                        .expect("somebody can lead");
                 }
                 NextStep::SetVoters(next) => view.voters = next,
-                NextStep::RemoveLearners(strays) => view.members.retain(|member, _| !strays.contains(member)),
+                NextStep::RemoveLearners(obsolete) => {
+                    view.members.retain(|member, _| !obsolete.contains(member))
+                }
                 NextStep::FinishChange => view.is_joint = false,
                 end @ (NextStep::Done | NextStep::Wait(_)) => return (voters, end),
             }

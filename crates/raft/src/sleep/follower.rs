@@ -1,4 +1,5 @@
-//! A follower sleeps for as long as its leader's claims arrive.
+//! The follower's side of sleeping: it keeps its election timer stopped for as long as its leader's *claims*
+//! arrive. A claim replaces heartbeats, and names the leader's term and last entry.
 
 use std::time::Duration;
 
@@ -10,7 +11,8 @@ use super::{Metrics, Phase, settled_entry};
 use crate::group::Group;
 use crate::types::{log_id, vote};
 
-/// Lets the replica sleep on, if the claim describes exactly its state.
+/// Starts or extends the replica's sleep if the claim matches its vote and its log exactly. Returns whether
+/// it does.
 pub(super) fn accept(group: &Group, claim: &SleepClaim, now: Instant) -> bool {
     let leader = vote(claim.term, claim.from_replica, true);
     let mut state = group.sleep.state.lock();
@@ -34,9 +36,10 @@ pub(super) fn accept(group: &Group, claim: &SleepClaim, now: Instant) -> bool {
     true
 }
 
-/// openraft's own timer runs out during the sleep, so a follower asks for votes as soon as it wakes. This is
-/// the time that openraft would have waited, plus a little because claims are rarer. The followers take
-/// turns, so that they do not split the vote, and share the groups of a lost node.
+/// How long a follower sleeps after a claim. openraft's own timer expires during the sleep, so the follower
+/// starts an election as soon as it wakes. This is therefore the time that openraft would have waited, plus a
+/// little because claims are rarer than heartbeats. The followers' timeouts are staggered, so that they do
+/// not split the vote, and share the groups of a lost node.
 fn election_timeout(group: &Group, metrics: &Metrics, leader: u64) -> Duration {
     let options = group.options();
     let candidates = || metrics.membership_config.voter_ids().filter(|voter| *voter != leader);

@@ -1,4 +1,5 @@
-//! A leader decides when its group sleeps, and checks in each round that it still may.
+//! The leader's side of sleeping: decides when an idle group stops its heartbeats, and checks in each round
+//! that it still may. Instead of heartbeats it sends *claims*, which name its term and last entry.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,8 +15,8 @@ use super::{Metrics, Phase, State, settled_entry};
 use crate::group::Group;
 use crate::types::{LogId, log_id, vote};
 
-/// Leases for which a group is idle before it sleeps. More than one, so that a leader that has stopped its
-/// heartbeats for a transfer is not taken for an idle one.
+/// How long a group must be idle before it sleeps, in leases. More than one, so that a leader that has
+/// stopped its heartbeats for a leadership transfer is not mistaken for an idle one.
 const IDLE_LEASES: u32 = 2;
 
 /// What a leader claims, and who has accepted it.
@@ -37,7 +38,7 @@ struct Follower {
 pub(super) fn watch_idle(group: &Group, idle: Option<(LogId, Instant)>, now: Instant) -> Phase {
     let metrics = group.sleep.metrics.borrow_watched();
     let lease = group.sleep.lease;
-    let Some(last) = led_entry(&metrics).filter(|last| are_all_level(&metrics, *last, lease)) else {
+    let Some(last) = led_entry(&metrics).filter(|last| are_all_caught_up(&metrics, *last, lease)) else {
         return Phase::Awake { idle: None };
     };
     let since = idle.filter(|(entry, _)| *entry == last).map_or(now, |(_, since)| since);
@@ -55,8 +56,8 @@ pub(super) fn watch_idle(group: &Group, idle: Option<(LogId, Instant)>, now: Ins
     Phase::Leading(Claims { last, since: now, followers: followers.collect() })
 }
 
-/// Notes the answer to a claim that was made at `made_at`.
-pub(super) fn note_answer(group: &Group, claim: &SleepClaim, made_at: Instant, is_accepted: bool) {
+/// Records a follower's response to a claim that was made at `made_at`.
+pub(super) fn record_response(group: &Group, claim: &SleepClaim, made_at: Instant, is_accepted: bool) {
     let mut state = group.sleep.state.lock();
     let State { phase: Phase::Leading(claims), vouched } = &mut *state else { return };
     if claims.last != log_id(claim.term, claim.index) || made_at < claims.since {
@@ -74,7 +75,8 @@ pub(super) fn note_answer(group: &Group, claim: &SleepClaim, made_at: Instant, i
 }
 
 impl Claims {
-    /// Adds the claims of this round to `out`. `false`: they no longer hold, and the group must wake.
+    /// Adds this round's claims to `out`. Returns false if they do not hold any more, and the group must
+    /// wake.
     pub(super) fn renew(&self, group: &Group, now: Instant, out: &mut ClaimsByAddress) -> bool {
         let sleep = &group.sleep;
         let is_unchanged = led_entry(&sleep.metrics.borrow_watched()) == Some(self.last);
@@ -111,8 +113,8 @@ fn led_entry(metrics: &Metrics) -> Option<LogId> {
     settled_entry(metrics).filter(|_| metrics.state == ServerState::Leader)
 }
 
-/// Whether the members do not change, all have the whole log, and all voters answer heartbeats.
-fn are_all_level(metrics: &Metrics, last: LogId, lease: Duration) -> bool {
+/// Whether the membership is stable, all members have the whole log, and all voters respond to heartbeats.
+fn are_all_caught_up(metrics: &Metrics, last: LogId, lease: Duration) -> bool {
     let members = metrics.membership_config.membership();
     let answers = |voter: ReplicaId| {
         let answered = metrics.heartbeat.as_ref().and_then(|all| all.get(&voter)?.as_ref());

@@ -1,10 +1,14 @@
-//! Idle groups sleep: their ticks, heartbeats and timers stop (docs/adr/0069).
+//! Lets idle groups *sleep* (quiesce): their ticks, heartbeats and timers stop (docs/adr/0069).
 //!
-//! In their place, the leader's node vouches for all its sleeping groups in one message to each peer. No
-//! message is needed to wake a replica, so none can be lost: sleep ends by itself unless it is renewed.
-//! Invariants: a follower sleeps for at most an election timeout after the last claim that matched its vote
-//! and its log; a leader sleeps only while its log stands still and every follower accepts its claims.
-//! A claim never counts for a commit or a read.
+//! Instead, the leader's node sends one message to each peer, with a *claim* for each sleeping group: the
+//! leader's term and last entry. Sleep expires unless a claim renews it, so there is no wake-up message that
+//! could be lost.
+//!
+//! Invariants:
+//! - A follower sleeps for at most an election timeout after the last claim that matched its vote and its
+//!   log.
+//! - A leader sleeps only while its log is unchanged and every follower accepts its claims.
+//! - A claim never counts towards a commit or a read.
 
 mod follower;
 mod leader;
@@ -28,21 +32,23 @@ use crate::types::{LogId, Raft, Types, Vote};
 
 type Metrics = openraft::RaftMetrics<Types>;
 
-/// Whether one replica sleeps, and on what grounds.
+/// The sleep state of one replica.
 pub(crate) struct Sleep {
     raft: Opaque<Raft>,
     metrics: Opaque<WatchReceiverOf<Types, Metrics>>,
     /// How long a heartbeat protects a leader.
     lease: Duration,
-    /// The same for a claim. It is longer by as much as claims are rarer, so it survives the same delay.
+    /// How long a claim protects a leader. Claims are rarer than heartbeats, so this is longer by the
+    /// difference, and tolerates the same network delay.
     claim_lease: Duration,
     /// Locked before `metrics` is borrowed, never after.
     state: Mutex<State>,
     /// Changes only while `state` is locked, and together with openraft's ticks.
     is_asleep: watch::Sender<bool>,
-    /// openraft knows nothing of claims, so its lease runs out during the sleep.
+    /// Whether openraft's lease may have expired. openraft knows nothing of claims, so that happens during
+    /// sleep.
     may_lack_lease: AtomicBool,
-    /// The node needs the maintenance of this replica, although it sleeps.
+    /// Notified when the node needs this replica to do its maintenance although it sleeps.
     pub(crate) maintenance_wanted: Notify,
 }
 
@@ -53,11 +59,12 @@ struct State {
 }
 
 enum Phase {
-    /// `idle`: the last entry, and since when a leader has had nothing else to do.
+    /// The replica is awake. For an idle leader, `idle` has its last entry and the time since which it has
+    /// been idle.
     Awake { idle: Option<(LogId, Instant)> },
-    /// It sends claims. Its heartbeats go on until all followers have accepted one.
+    /// The leader sends claims. Its heartbeats continue until all followers have accepted one.
     Leading(leader::Claims),
-    /// It sleeps `until` a `timeout` after the last claim.
+    /// The follower sleeps `until` the `timeout` after the last claim has passed.
     Following { timeout: Duration, until: Instant },
 }
 
@@ -84,13 +91,14 @@ impl Sleep {
         let _ = self.is_asleep.subscribe().wait_for(|is_asleep| !is_asleep).await;
     }
 
-    /// Starts the timers again, and the idle time anew.
+    /// Wakes the replica: restarts its timers, and resets its idle time.
     pub(crate) fn end(&self) {
         self.end_locked(&mut self.state.lock());
     }
 
-    /// Stops protecting a leader that is dead or hands over. A follower sleeps on until its timeout: whoever
-    /// is to succeed is told so, and a tick would only make the others run against it.
+    /// Revokes the lease of a leader that is dead or is transferring leadership. A follower keeps sleeping
+    /// until its timeout: the successor is triggered explicitly, and a tick would only make the others
+    /// compete with it.
     pub(crate) fn withdraw(&self, leader: Vote) {
         let mut state = self.state.lock();
         state.vouched.take_if(|(vote, _)| *vote == leader);
@@ -104,7 +112,7 @@ impl Sleep {
         self.state.lock().vouched.filter(|(_, at)| at.elapsed() < self.claim_lease).map(|(vote, _)| vote)
     }
 
-    /// The refusal that openraft would give if claims were heartbeats. Without it, a node that restarts
+    /// Rejects a vote request as openraft would if claims were heartbeats. Without this, a restarting node
     /// would depose the leaders of all sleeping groups.
     pub(crate) fn refuse_vote(&self, request: &VoteRequest<Types>) -> Option<VoteResponse<Types>> {
         let (vote, last) = {
@@ -120,7 +128,7 @@ impl Sleep {
     }
 
     fn end_locked(&self, state: &mut State) {
-        // A leader keeps its lease, which bridges the time until its heartbeats are answered.
+        // A leader keeps its lease, which bridges the time until its heartbeats are acknowledged.
         if matches!(state.phase, Phase::Following { .. }) {
             state.vouched = None;
         }
@@ -137,14 +145,15 @@ impl Sleep {
 }
 
 impl Group {
-    /// Whether this replica sleeps. If a leader does, all its followers answer and have applied everything.
+    /// Whether this replica sleeps. If a leader does, all its followers are responsive and have applied
+    /// everything.
     #[must_use]
     pub fn is_asleep(&self) -> bool {
         self.sleep.is_asleep()
     }
 
-    /// Wakes the group, and renews the lease without which openraft writes nothing. That takes one round
-    /// trip. If no quorum answers, openraft refuses what follows.
+    /// Wakes the group, and renews the lease without which openraft accepts no writes. That takes one round
+    /// trip. If no quorum responds, openraft rejects the write that follows.
     pub(crate) async fn wake(&self) {
         let sleep = &self.sleep;
         sleep.end();
@@ -157,14 +166,18 @@ impl Group {
             let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(sleep.lease);
             let round = Box::pin(self.raft().get_read_linearizer(option));
             if !matches!(tokio::time::timeout(sleep.lease, round).await, Ok(Ok(_))) {
-                tracing::debug!(group_id = self.id(), "a replica that woke up leads no quorum");
+                tracing::debug!(
+                    group_id = self.id(),
+                    "a replica that woke up could not confirm its leadership"
+                );
             }
         }
         let _state = sleep.state.lock();
         sleep.may_lack_lease.store(sleep.is_asleep(), Ordering::Release);
     }
 
-    /// Waits for a read. Its own heartbeats are enough, so the group wakes only to repeat lost ones.
+    /// Waits for a linearizable read. The read sends its own heartbeats, so the group is woken only if it is
+    /// slow, to resend lost ones.
     pub(crate) async fn wake_if_slow<T>(&self, read: impl Future<Output = T>) -> T {
         let mut read = std::pin::pin!(read);
         loop {

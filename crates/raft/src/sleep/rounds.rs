@@ -1,4 +1,6 @@
-//! The one timer of a node for all its sleeping replicas, and the calls that carry their claims.
+//! The node's single timer for all its sleeping replicas. In each *round*, it wakes the replicas whose sleep
+//! has expired, and sends each peer one message with the claims that replace the heartbeats of sleeping
+//! leaders.
 //!
 //! Invariant: a round waits for no peer, disk or Raft task, so none of them can keep a replica asleep.
 
@@ -32,7 +34,7 @@ pub(crate) async fn run(groups: Arc<Groups>, stop: CancellationToken) {
     let mut next_round = Instant::now();
     while stop.run_until_cancelled(sleep_until(next_round)).await.is_some() {
         let all = groups.all();
-        // An idle shard has not heard of a new level, but the catalog has.
+        // An idle shard does not learn of a new feature level, but the catalog does.
         has_level = has_level || all.first().is_some_and(|first| first.read(Machine::level) >= SLEEP_LEVEL);
         let now = Instant::now();
         let mut claims = ClaimsByAddress::new();
@@ -49,11 +51,11 @@ pub(crate) async fn run(groups: Arc<Groups>, stop: CancellationToken) {
                 peers.insert(address, rounds);
             }
         }
-        replica_maintenance::call_sleepers(&groups);
+        replica_maintenance::notify_sleeping_groups(&groups);
     }
 }
 
-/// Answers the claims of a peer.
+/// Handles a peer's claims, and returns the positions of those that are rejected.
 pub(crate) fn answer(groups: &Groups, claims: &[SleepClaim]) -> VouchResponse {
     let now = Instant::now();
     let accepts = |claim: &SleepClaim| {
@@ -84,8 +86,8 @@ fn check(group: &Group, may_sleep: bool, now: Instant, out: &mut ClaimsByAddress
     }
 }
 
-/// Sends each round to a peer, until there are no more or the call fails. The next round then calls again.
-/// A failure needs no report, because unanswered claims run out.
+/// Streams each round's claims to a peer, until there are no more or the call fails. The next round then
+/// reconnects. A failure needs no report, because unacknowledged claims expire.
 async fn vouch(groups: Arc<Groups>, address: Arc<str>, mut rounds: watch::Receiver<Round>) -> Option<()> {
     let lease = groups.context().options.election_max;
     let mut control = groups.connections().to(&address).control.clone();
@@ -103,7 +105,7 @@ async fn vouch(groups: Arc<Groups>, address: Arc<str>, mut rounds: watch::Receiv
         let response = timeout(lease, responses.message()).await.ok()?.ok()??;
         for (position, claim) in (0..).zip(&claims) {
             if let Some(group) = groups.get(claim.group) {
-                leader::note_answer(
+                leader::record_response(
                     &group,
                     claim,
                     made_at,

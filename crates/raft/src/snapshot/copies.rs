@@ -1,4 +1,5 @@
-//! What one replica keeps for the copies that it sends and receives, from call to call.
+//! The state of a replica's *copies* (resumable snapshot transfers) that outlives a single RPC: the log holds
+//! of those that it sends, and what has arrived of the one that it receives.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -19,28 +20,29 @@ use crate::checkpoint::writer::StoreContext;
 use crate::context::Executor;
 use crate::group::Group;
 
-/// A replica that applies entries this long after the last step of a copy follows the log again.
+/// If a replica applies entries this long after a copy's last step, it has resumed normal replication, and
+/// the partial copy is discarded.
 const FOLLOWS_LOG_AFTER: Duration = Duration::from_secs(30);
-/// How long a copy that broke off keeps its disk space otherwise.
+/// How long an interrupted copy is kept otherwise, so that it can be resumed.
 const KEPT_FOR: Duration = Duration::from_secs(3600);
 
 /// How much of a copy a replica has received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CopyProgress {
-    /// Rows that it has, bytes. With all of them, it still has to load them.
+    /// The size of the rows received so far, in bytes. Once all have arrived, they still have to be loaded.
     pub done_bytes: u64,
-    /// All rows, bytes.
+    /// The size of all rows of the copy, in bytes.
     pub total_bytes: u64,
 }
 
-/// See the module.
+/// One replica's outgoing and incoming snapshot transfers.
 pub(crate) struct Copies {
     pub(crate) holds: LogHolds,
     pub(crate) chunk_bytes: usize,
     pub(super) group: u64,
     pub(super) wal: Arc<Wal>,
     pub(super) executor: Arc<dyn Executor>,
-    /// Held by the job that works on it, also if its caller has gone.
+    /// The partial copy. The blocking job that works on it holds the lock, even if its caller is cancelled.
     incoming: Arc<tokio::sync::Mutex<Incoming>>,
     activity: Mutex<Activity>,
     is_closed: AtomicBool,
@@ -49,7 +51,7 @@ pub(crate) struct Copies {
 struct Activity {
     progress: Option<CopyProgress>,
     last_step_at: Instant,
-    /// What the replica had applied [`FOLLOWS_LOG_AFTER`] that.
+    /// The replica's applied index at [`FOLLOWS_LOG_AFTER`] after the last step.
     applied: Option<u64>,
 }
 
@@ -75,15 +77,16 @@ impl Copies {
         }
     }
 
-    /// Returns the number of a new call, which ends older ones: their senders have given up or lost their
-    /// terms.
+    /// Registers a new call, and returns its number. It supersedes older calls, whose senders have given up
+    /// or lost their leadership.
     pub(super) async fn begin_call(&self) -> u64 {
         let mut incoming = self.incoming.lock().await;
         incoming.call += 1;
         incoming.call
     }
 
-    /// Runs one step of a call. Damage that it meets is not that of the checkpoint in use.
+    /// Runs one step of a call on a blocking thread. Corruption that it meets concerns the copy, not the
+    /// checkpoint in use.
     pub(super) async fn run<T: Send + 'static>(
         &self,
         call: u64,
@@ -106,7 +109,7 @@ impl Copies {
         outcome
     }
 
-    /// Gives up what has arrived of a copy that is no longer needed, or that nobody continues.
+    /// Discards a partial copy that is not needed any more, or that nobody has resumed.
     pub(crate) fn expire(&self, applied: Option<u64>) {
         let mut activity = self.activity.lock();
         let idle = activity.last_step_at.elapsed();

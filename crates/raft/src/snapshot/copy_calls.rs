@@ -1,4 +1,5 @@
-//! Both ends of the calls `PushCopy` and `FetchCopy`. They differ only in who calls whom.
+//! Client and server of the RPCs `PushCopy` and `FetchCopy`, which carry a *copy* (a resumable snapshot
+//! transfer). With `PushCopy` the sender makes the call, and with `FetchCopy` the receiver does.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +26,8 @@ use crate::transport::connections::Connections;
 use crate::transport::wire::{self, RpcRoute};
 use crate::types::{Snapshot, Vote};
 
-/// A channel that holds its first message already: a call is answered only after that has arrived.
+/// A channel that already holds its first message, because the server responds to a call only after that has
+/// arrived.
 fn beginning_with<T>(first: T) -> (mpsc::Sender<T>, ReceiverStream<T>) {
     let (sender, receiver) = mpsc::channel(1);
     assert!(sender.try_send(first).is_ok(), "a new channel has room");
@@ -76,7 +78,7 @@ pub(crate) async fn push(
     }
 }
 
-/// The answers of a follower to a call whose first step was `begin`.
+/// The follower's responses to a `PushCopy` call whose first step, `begin`, has been read.
 pub(crate) fn answer_push(
     group: Arc<Group>,
     vote: Vote,
@@ -92,8 +94,8 @@ pub(crate) fn answer_push(
             None => next_in_time(&mut steps, part_timeout).await?,
         };
         let answer = receiver.answer(step).await?;
-        let goes_on = !answer.is_done && answer.higher.is_none();
-        Ok(Some((answer, goes_on.then_some((receiver, steps, None)))))
+        let has_more = !answer.is_done && answer.higher.is_none();
+        Ok(Some((answer, has_more.then_some((receiver, steps, None)))))
     });
     answers.boxed()
 }
@@ -177,7 +179,7 @@ pub(crate) fn answer_fetch(
 ) -> BoxStream<'static, Result<v1::CopyStep, Status>> {
     let (steps, responses) = beginning_with(begin_step(v1::CopyBegin::default()));
     let link = Link { steps, answers: answers.boxed(), timeout: group.options().snapshot_chunk_timeout };
-    // In a task of its own, whose deadlines also pass if the caller stops reading.
+    // Spawned, so that its timeouts also fire if the caller stops reading.
     let sending = runtime::spawn(CopySender::run(group.store().clone(), connections, link, index_min));
     let failure = sending.into_stream().filter_map(|ended| async move {
         let why = ended.map_or_else(|error| Some(error.to_string()), |sent| Some(sent.err()?.to_string()))?;

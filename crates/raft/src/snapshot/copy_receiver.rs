@@ -1,7 +1,10 @@
-//! Answers the steps of one call that brings a copy.
+//! The receiving side of a *copy* (a resumable snapshot transfer): handles the steps of one call, and
+//! responds to each.
 //!
-//! A follower hands the copy to Raft as the messages that its leader could have sent: a snapshot, then
-//! appends. Invariant: it hands over only what the leader of this call knows to be committed.
+//! A follower passes the copy to Raft as the messages that its leader could have sent: a snapshot, then
+//! appends.
+//!
+//! Invariant: it passes on only what the leader of this call knows to be committed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,16 +22,16 @@ use crate::group::Group;
 use crate::transport::wire;
 use crate::types::{LogId, Types, Vote};
 
-/// How long one step works. The sender's next entries wait meanwhile.
+/// The time limit of one `Work` step. The sender's next entries wait meanwhile.
 const WORK_TIME: Duration = Duration::from_millis(100);
 /// Pause while entries are being applied, or none can be taken.
 const WORK_PAUSE: Duration = Duration::from_millis(2);
 
-/// See the module.
+/// The receiver's state for one call.
 pub(super) struct CopyReceiver {
     store: Arc<CheckpointStore>,
     call: u64,
-    /// `None`: the replica is not open, and installs the copy itself.
+    /// The open replica. `None` during a refill, where the caller installs the copy itself.
     follower: Option<Follower>,
     /// Index of the last entry that Raft was given.
     appended: u64,
@@ -57,7 +60,7 @@ impl CopyReceiver {
         Ok(answer)
     }
 
-    /// The copy, once a replica that is not open is done.
+    /// Takes the finished copy, for a replica that is not open.
     pub(super) async fn take_loaded(&self) -> Result<ReceivedSnapshot, ReceiveError> {
         self.run(|copy| copy.take_loaded(u64::MAX)).await
     }
@@ -87,7 +90,7 @@ impl CopyReceiver {
     }
 
     async fn begin(&mut self) -> Result<Option<v1::LogId>, ReceiveError> {
-        // First, so that a leader of the past does not end the call of the present one.
+        // Check the vote first, so that a deposed leader cannot supersede the current leader's call.
         if let Some(follower) = &self.follower {
             follower.confirm_leader().await?;
         }
@@ -96,7 +99,8 @@ impl CopyReceiver {
         self.run(move |copy| Ok(copy.begin(applied))).await
     }
 
-    /// Returns whether the call has reached its aim.
+    /// Loads, installs and applies the copy for up to [`WORK_TIME`]. Returns whether the replica has reached
+    /// the requested index.
     async fn work(&mut self, work: v1::CopyWork) -> Result<bool, ReceiveError> {
         let until = Instant::now() + WORK_TIME;
         let follower = self.follower.clone();
@@ -128,7 +132,7 @@ impl CopyReceiver {
         loop {
             let applied = follower.applied().ok_or(ReceiveError::Order)?.index;
             if applied >= work.index_at_least {
-                // The sender takes the end of the call for a sign that its vote is accepted.
+                // The sender takes a completed call as proof that its vote is accepted, so confirm that.
                 return follower.confirm_leader().await.map(|()| true);
             }
             if Instant::now() >= until {
@@ -143,7 +147,7 @@ impl CopyReceiver {
         }
     }
 
-    /// Returns whether there were entries.
+    /// Appends the next spooled entries to Raft. Returns whether there were any.
     async fn append_next(
         &mut self,
         follower: &Follower,

@@ -1,7 +1,11 @@
-//! Sends a copy: the rows that the receiver lacks of one checkpoint, and all committed entries after it.
+//! The sending side of a *copy* (a resumable snapshot transfer): sends the rows of one checkpoint that the
+//! receiver lacks, and all committed entries after it. The receiver first gets *marks* (keys and checksums),
+//! and responds with the rows that it needs.
 //!
-//! Entries go first and are not throttled, like those for any follower. So the log keeps only what is on its
-//! way, however long the rows and their load take. Invariant: no wait depends on the size of the checkpoint.
+//! Entries have priority and are not throttled, like those for any follower. So the log must keep only the
+//! entries in transit, however long the rows take to send and load.
+//!
+//! Invariant: no timeout depends on the size of the checkpoint.
 
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -28,13 +32,13 @@ use crate::machine_store::MachineStore;
 use crate::transport::connections::Connections;
 use crate::transport::wire;
 
-/// Steps that may be in flight without an answer.
+/// The maximum number of steps in flight without a response.
 const STEPS_IN_FLIGHT_MAX: usize = 4;
 /// Chunks of rows that one step of marks stands for. The receiver may have to write that much for it.
 const CHUNKS_PER_MARKS: usize = 8;
 /// Entries in one step.
 const STEP_ENTRIES_MAX: u64 = 4096;
-/// Time between two steps of entries while rows wait for their turn, or for a repair.
+/// How often entries are forwarded while rows wait for the throttle, or for a repair.
 const FORWARD_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The two directions of a call.
@@ -45,14 +49,14 @@ pub(super) struct Link {
     pub timeout: Duration,
 }
 
-/// See the module.
+/// The sender's state for one call.
 pub(super) struct CopySender {
     store: MachineStore,
     connections: Arc<Connections>,
     link: Link,
     /// Index of the last entry that was sent, or that the receiver does not need.
     forwarded: u64,
-    /// What `forwarded` was at each step that has no answer yet.
+    /// The value of `forwarded` at each step that has no response yet.
     unanswered: VecDeque<u64>,
     hold: LogHold,
 }
@@ -128,7 +132,8 @@ impl CopySender {
             sent_bytes += missing.iter().map(RowMark::row_bytes).sum::<usize>();
             self.send_rows(&reader, missing).await?;
         }
-        let (group_id, row_bytes) = (self.copies().group, manifest.row_bytes);
+        let group_id = self.copies().group;
+        let row_bytes = manifest.row_bytes;
         tracing::info!(group_id, index, row_bytes, sent_bytes, "the rows of a copy were sent");
         self.send(Step::Trailer(v1::SnapshotTrailer { row_count: manifest.row_count })).await
     }
@@ -139,7 +144,9 @@ impl CopySender {
         self.wait_for_turn(&step).await?;
         let positions = self.ask(step).await?.missing;
         let missing: Option<Vec<_>> = positions.iter().map(|at| marks.get(*at as usize).cloned()).collect();
-        missing.ok_or_else(|| Status::invalid_argument("a row is missing that was not named").into())
+        missing.ok_or_else(|| {
+            Status::invalid_argument("the receiver requested a row that was not offered").into()
+        })
     }
 
     async fn send_rows(
@@ -163,7 +170,7 @@ impl CopySender {
         Ok(())
     }
 
-    /// Waits for the throttle, and lets entries pass.
+    /// Waits for the throttle, and forwards entries meanwhile.
     async fn wait_for_turn(&mut self, step: &Step) -> Result<(), TransferError> {
         let connections = Arc::clone(&self.connections);
         self.forward_during(connections.snapshot_throttle.wait_to_send(step.encoded_len())).await?;
@@ -215,7 +222,7 @@ impl CopySender {
         Ok(())
     }
 
-    /// Sends a step and waits for its answer.
+    /// Sends a step and waits for its response.
     async fn ask(&mut self, step: Step) -> Result<v1::CopyAnswer, TransferError> {
         self.send(step).await?;
         loop {
@@ -233,9 +240,10 @@ impl CopySender {
     }
 }
 
-/// At least one of the entries after `after`, up to `through`.
+/// Reads at least one of the entries after `after`, up to and including `through`.
 async fn read_entries(copies: &Copies, after: u64, through: u64) -> Result<Vec<LogEntry>, TransferError> {
-    let (group, bytes_max) = (copies.group, copies.chunk_bytes);
+    let group = copies.group;
+    let bytes_max = copies.chunk_bytes;
     let indexes = after + 1..through.min(after + STEP_ENTRIES_MAX) + 1;
     if let Some(entries) = copies.wal.read_cached(group, indexes.clone(), bytes_max) {
         return Ok(entries);

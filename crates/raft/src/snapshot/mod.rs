@@ -1,12 +1,15 @@
-//! Snapshots: the durable checkpoint of one replica, read row by row by another one.
+//! Raft snapshots. A snapshot is one replica's durable checkpoint, transferred row by row to another replica.
 //!
-//! Nothing is built for a snapshot. The handle that openraft passes around either refers to this replica's
-//! own checkpoint, or holds a new generation that was received and checked (row count, checksum of each part,
-//! digest of the resulting machine) but is not in use yet. Invariant: a generation is used only after the
-//! machine built from it had the sender's digest.
+//! No snapshot file is ever built. The handle that openraft passes around either refers to this replica's own
+//! checkpoint, or holds a received *generation* (a separate set of rows) that is verified but not in use yet.
+//! Verification covers the row count, the checksum of each part, and the digest of the resulting state
+//! machine.
 //!
-//! A snapshot travels as a *copy* (docs/adr/0048), from `copy_sender` to `copy_receiver`. Backups and older
-//! nodes get it whole, as the parts in this file.
+//! A snapshot normally travels as a *copy* (docs/adr/0048): a resumable transfer from `copy_sender` to
+//! `copy_receiver`, which skips the rows that the receiver has, and carries later entries too. Backups and
+//! older nodes get the whole snapshot, as the parts defined in this file.
+//!
+//! Invariant: a generation is used only if the state machine built from it has the sender's digest.
 
 pub mod copies;
 pub mod copy_calls;
@@ -42,10 +45,11 @@ use snapshot_throttle::SnapshotThrottle;
 
 /// Parts that may be in flight without an acknowledgement.
 const PARTS_IN_FLIGHT_MAX: usize = 2;
-/// The slowest load of a whole snapshot that its sender waits for, bytes per second.
+/// The slowest rate at which a receiver is expected to load a whole snapshot, in bytes per second. The
+/// sender's timeout is derived from it.
 const LOAD_BYTES_PER_SECOND_MIN: u64 = 8 * 1024 * 1024;
 
-/// The data of a snapshot, as openraft calls it.
+/// A reference to a snapshot, which serves as openraft's `SnapshotData`.
 pub struct SnapshotHandle {
     pub(crate) source: SnapshotSource,
 }
@@ -73,7 +77,7 @@ pub(crate) fn meta_of(fields: &ManifestFields) -> Result<SnapshotMeta, crate::co
     })
 }
 
-/// Why a snapshot could not be sent. Another attempt makes sense after each of them.
+/// Why a snapshot could not be sent. All of these errors are retryable.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum TransferError {
     #[error("the checkpoint cannot be read: {0}")]
@@ -194,8 +198,7 @@ async fn send_whole(
     let (outgoing, requests) = mpsc::channel(1);
     let ballot = wire::encode_vote(&vote);
     let silent = |_| TransferError::TimedOut(part_timeout);
-    // The receiver answers the call only after its first message, so that one is sent before waiting for the
-    // answer.
+    // The receiver responds to the call only after its first message, so queue that message before waiting.
     let header = parts.next().await.map_err(TransferError::Source)?;
     let hello = v1::InstallSnapshotRequest { peer: Some(route.encode()), ballot: Some(ballot), part: header };
     outgoing.try_send(hello).map_err(|_| TransferError::Ended)?;

@@ -1,7 +1,8 @@
-//! Receives a whole snapshot: stores its parts as a new generation, which is checked before it is used.
+//! Receives a whole snapshot: stores its parts as a new *generation* of checkpoint rows, which is verified
+//! before it is used.
 //!
-//! Invariant: parts come in order (header, rows, trailer); a part out of order or a failed check drops the
-//! whole generation.
+//! Invariant: parts come in order (header, rows, trailer). A part out of order, or a failed check, discards
+//! the whole generation.
 
 use std::sync::Arc;
 
@@ -26,15 +27,15 @@ pub(crate) enum ReceiveError {
     Malformed(String),
     #[error("{received} rows arrived of {expected}")]
     Incomplete { received: u64, expected: u64 },
-    #[error("the rows make no machine: {0}")]
+    #[error("the snapshot's rows cannot be loaded: {0}")]
     Machine(String),
-    #[error("the rows make another machine than the sender's (digest {got:016x}, not {expected:016x})")]
+    #[error("the loaded snapshot differs from the sender's state (digest {got:016x}, not {expected:016x})")]
     Digest { got: u64, expected: u64 },
-    #[error("keep a part of the snapshot: {0}")]
+    #[error("cannot store a part of the snapshot: {0}")]
     Storage(#[from] phalanx_storage::Error),
     #[error("a newer snapshot is on its way, or the replica was closed")]
     Superseded,
-    #[error("there is the newer vote {0}")]
+    #[error("the sender was deposed by the newer vote {0}")]
     Deposed(Vote),
     #[error("{0}")]
     Raft(String),

@@ -5,9 +5,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// See the module.
+/// A rate limiter that all outgoing snapshots of a node share.
 pub(crate) struct SnapshotThrottle {
-    /// 0: unlimited.
+    /// The rate limit. 0 means unlimited.
     bytes_per_second: u64,
     /// When the next part may be sent.
     next_send_at: Mutex<Option<Instant>>,

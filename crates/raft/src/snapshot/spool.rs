@@ -1,7 +1,10 @@
-//! The entries that arrive with a copy, until the replica can take them into its log.
+//! Spools the log entries that arrive during a snapshot transfer, until the snapshot is installed and the
+//! replica can append them.
 //!
-//! They are scratch rows of the checkpoint store: the log has a budget, and a copy may take any time.
-//! Invariant: they are committed, and follow each other without a gap.
+//! They are kept as temporary rows of the checkpoint store, because the WAL has a size budget, and a transfer
+//! may take arbitrarily long.
+//!
+//! Invariant: the spooled entries are committed and consecutive.
 
 use std::collections::VecDeque;
 
@@ -12,13 +15,13 @@ use prost::Message as _;
 
 use super::snapshot_receiver::ReceiveError;
 
-/// See the module.
+/// A queue of log entries, in batches on disk, with the newest entries in memory.
 pub(super) struct Spool {
     /// Index of the entry before the first.
     start: u64,
     /// Batches, each under the index of its last entry.
     rows: Option<ScratchRows>,
-    /// Those indexes, rising.
+    /// The index of each stored batch's last entry, in ascending order.
     stored: VecDeque<u64>,
     /// The entry before `newest`.
     stored_through: v1::LogId,
@@ -36,7 +39,7 @@ fn key_of(index: u64) -> Bytes {
 }
 
 impl Spool {
-    /// For the entries after this one.
+    /// Creates an empty spool for the entries after `start`.
     pub(super) fn after(start: v1::LogId) -> Self {
         Self {
             start: start.index,
@@ -53,7 +56,7 @@ impl Spool {
         self.newest.last().map_or(self.stored_through, id_of)
     }
 
-    /// Whether it has the entry after this one.
+    /// Whether the spool has the entry after `index`.
     pub(super) fn continues(&self, index: u64) -> bool {
         (self.start..self.end().index).contains(&index)
     }

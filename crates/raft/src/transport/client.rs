@@ -1,10 +1,12 @@
-//! The client of one replica for another one of its group, as openraft needs it.
+//! Implements openraft's network interface: the client through which one replica sends appends, votes and
+//! snapshots to another replica of its group.
 //!
-//! Appends are pipelined on a stream (see `multiplex`), and their answers come in order. Snapshots are sent
-//! in acknowledged parts. Every wait has a deadline: openraft's own for votes and heartbeats, ours for longer
-//! operations.
-//! Invariant: if a peer cannot be reached, the error is `Unreachable` (openraft backs off), otherwise it is
-//! `Network` (openraft tries again soon).
+//! Appends are pipelined on a stream (see `multiplex`), and their responses arrive in order. Snapshots are
+//! sent in acknowledged parts. Every wait has a timeout: openraft's for votes and heartbeats, and ours for
+//! longer operations.
+//!
+//! Invariant: if a peer cannot be reached, the error is `Unreachable`, and openraft backs off. Otherwise it
+//! is `Network`, and openraft retries soon.
 
 use std::future::Future;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -26,7 +28,7 @@ use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use super::connections::{Connections, PeerConnection};
-use super::multiplex::receiver::Answers;
+use super::multiplex::receiver::AppendResponses;
 use super::wire::{self, RpcRoute};
 use crate::idle_timer::in_about;
 use crate::log_store::LogStore;
@@ -34,22 +36,22 @@ use crate::snapshot::{SnapshotHandle, copy_calls};
 use crate::standby::NO_REPLICA;
 use crate::types::{PeerNode, Snapshot, Types, Vote, vote};
 
-/// An append stream must be set up within this time.
-const STREAM_SETUP: Duration = Duration::from_secs(2);
-/// An append must be answered within this time, which allows for a slow sync at the peer.
-const APPEND_ANSWER: Duration = Duration::from_secs(5);
-/// Pauses between attempts at an unreachable peer; the last repeats.
+/// The timeout for opening an append stream.
+const STREAM_SETUP_TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeout for the response to an append. It allows for a slow sync on the peer.
+const APPEND_TIMEOUT: Duration = Duration::from_secs(5);
+/// The back-off between retries to an unreachable peer, in ms. The last value repeats.
 const BACKOFF_MS: [u64; 4] = [20, 50, 100, 200];
 
 type RpcError = RPCError<Types>;
-type AppendAnswers<'s> = BoxStream<'s, Result<StreamAppendResult<Types>, RpcError>>;
+type AppendResults<'s> = BoxStream<'s, Result<StreamAppendResult<Types>, RpcError>>;
 
 /// The current address of a member; `None` if the replica is no member.
 pub(crate) type AddressOf = dyn Fn(u64) -> Option<String> + Send + Sync;
 
 /// Creates the clients of one group.
 pub(crate) struct ClientFactory {
-    /// Set when the group runs.
+    /// Looks up the members' current addresses. Set once the group runs.
     pub addresses: Arc<OnceLock<Box<AddressOf>>>,
     pub connections: Arc<Connections>,
     pub cluster: Id128,
@@ -59,16 +61,16 @@ pub(crate) struct ClientFactory {
     pub log: LogStore,
 }
 
-/// The client for one replica.
+/// The client for one target replica.
 pub(crate) struct Client {
     connections: Arc<Connections>,
     addresses: Arc<OnceLock<Box<AddressOf>>>,
-    /// Address of the replica when this client was created.
+    /// The target's address when this client was created. It is the fallback if the target is not a member.
     address: String,
     route: RpcRoute,
     chunk_timeout: Duration,
     log: LogStore,
-    /// The client is for heartbeats, which share the control connection with those of other groups.
+    /// Whether this client sends heartbeats, which share the control connection with those of other groups.
     is_for_heartbeats: bool,
 }
 
@@ -98,7 +100,7 @@ impl RaftNetworkFactory<Types> for ClientFactory {
     }
 }
 
-/// True when no process was reached, so that nothing can have happened there.
+/// True when the request did not reach the target replica, and so cannot have had an effect.
 fn is_unreachable(status: &Status) -> bool {
     matches!(
         status.code(),
@@ -119,8 +121,8 @@ fn network_error(why: impl ToString) -> RpcError {
 }
 
 impl Client {
-    /// The connections to the current address of the replica, because openraft keeps a client when the
-    /// address of its member changes.
+    /// The connections to the target's current address. It is looked up each time, because openraft keeps a
+    /// client when its member's address changes.
     fn peer(&self) -> Arc<PeerConnection> {
         let address = self.addresses.get().and_then(|address_of| address_of(self.route.to));
         self.connections.to(address.as_ref().unwrap_or(&self.address))
@@ -130,20 +132,20 @@ impl Client {
         RPCError::Timeout(Timeout { action, id: self.route.from, target: self.route.to, timeout })
     }
 
-    async fn within<T>(
+    async fn with_timeout<T>(
         &self,
         action: RPCTypes,
         limit: Duration,
         call: impl Future<Output = Result<T, Status>>,
     ) -> Result<T, RpcError> {
         match tokio::time::timeout(limit, call).await {
-            Ok(Ok(answer)) => Ok(answer),
+            Ok(Ok(response)) => Ok(response),
             Ok(Err(status)) => Err(rpc_error(&status)),
             Err(_) => Err(self.timeout(action, limit)),
         }
     }
 
-    async fn ask_vote(
+    async fn request_vote(
         &self,
         request: VoteRequest<Types>,
         option: &RPCOption,
@@ -151,18 +153,19 @@ impl Client {
     ) -> Result<VoteResponse<Types>, RpcError> {
         let mut control = self.peer().control.clone();
         let message = wire::encode_vote_request(self.route, &request, pre_vote);
-        let answer = self.within(RPCTypes::Vote, option.soft_ttl(), control.vote(message)).await?;
-        wire::decode_vote_response(answer.into_inner()).map_err(network_error)
+        let response = self.with_timeout(RPCTypes::Vote, option.soft_ttl(), control.vote(message)).await?;
+        wire::decode_vote_response(response.into_inner()).map_err(network_error)
     }
 
-    /// Gives another founder the entry with the first members, before it votes. openraft initializes no
-    /// replica that has voted, so if this candidate were lost then, no other could ever stand.
+    /// Sends the initial membership entry to another founding member before asking for its vote. openraft
+    /// does not initialize a replica that has voted, so if this candidate then failed, no other could ever
+    /// stand for election.
     async fn share_first_entry(&mut self, limit: Duration) -> Result<(), RpcError> {
         let entries = self.log.try_get_log_entries(0..1).await.map_err(network_error)?;
         // Term 0 never has a leader, and all founders write the same entry in it.
         let vote = vote(0, NO_REPLICA, true);
         let append = AppendEntriesRequest { vote, prev_log_id: None, entries, leader_commit: None };
-        // A founder that refuses it has the entry already, or is in a later term.
+        // A member that rejects the append already has the entry, or is in a later term.
         self.send_heartbeat(&append, limit).await.map(drop)
     }
 
@@ -176,98 +179,104 @@ impl Client {
         let reads = &self.connections.waiting_reads;
         let sent = peer.heartbeats.send(self.route.encode(), wire::encode_append(request), reads);
         match tokio::time::timeout(limit, sent).await {
-            Ok(Ok(answer)) => wire::decode_append_result(answer).map_err(network_error),
+            Ok(Ok(response)) => wire::decode_append_result(response).map_err(network_error),
             Ok(Err(why)) => Err(network_error(why)),
             Err(_) => Err(self.timeout(RPCTypes::AppendEntries, limit)),
         }
     }
 
-    async fn open_stream<S>(&self, mut input: S) -> Result<AppendAnswers<'static>, RpcError>
+    /// Pipelines openraft's append requests to the target, and returns the stream of its responses.
+    async fn open_stream<S>(&self, mut input: S) -> Result<AppendResults<'static>, RpcError>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {
-        // openraft waits for its back-off before it returns the first request. Connecting earlier would try a
-        // dead peer in a hot loop.
+        // openraft waits out its back-off before it yields the first request. Connecting earlier would retry
+        // a dead peer in a hot loop.
         let Some(first) = input.next().await else {
             return Ok(Box::pin(futures::stream::empty()));
         };
         let unreadable = Arc::clone(self.log.unreadable());
+        // The log store returns no entries for an index that is corrupt or was purged behind openraft's back,
+        // so the follower would get empty requests forever.
         let is_stuck = move |request: &AppendEntriesRequest<Types>| {
             request.entries.is_empty()
                 && unreadable.contains(request.prev_log_id.map_or(0, |id| id.index + 1))
         };
-        // Only an error makes openraft decide anew between entries and a copy. A stream that ends is opened
-        // again, and fails here.
+        // Only an error makes openraft choose again between entries and a snapshot. A stream that merely ends
+        // is reopened, and then fails here.
         if is_stuck(&first) {
             return Err(RPCError::Unreachable(Unreachable::from_string("its next entry is unreadable here")));
         }
         let input = input.take_while(move |request| std::future::ready(!is_stuck(request)));
         let later = super::commit_coalescing::coalesce(self.route.group, input);
         let input = futures::stream::iter([first]).chain(later);
-        let unanswered = Arc::new(AtomicUsize::new(0));
-        let counter = Arc::clone(&unanswered);
+        let in_flight = Arc::new(AtomicUsize::new(0));
+        let counter = Arc::clone(&in_flight);
         let appends = input.map(move |request| {
             counter.fetch_add(1, Ordering::AcqRel);
             wire::encode_append(&request)
         });
-        let answers = self.within(RPCTypes::AppendEntries, STREAM_SETUP, self.send_appends(appends)).await?;
-        let expired = self.timeout(RPCTypes::AppendEntries, APPEND_ANSWER);
-        let answers = futures::stream::unfold(Some((answers, unanswered, expired)), async |state| {
-            let (mut answers, unanswered, expired) = state?;
-            match next_answer(&mut answers, &unanswered).await {
-                None => Some((Err(expired), None)),
-                Some(Some(Ok(answer))) => {
-                    unanswered.fetch_sub(1, Ordering::AcqRel);
-                    let answer = wire::decode_append_result(answer).map_err(network_error);
-                    Some((answer, Some((answers, unanswered, expired))))
+        let responses = self
+            .with_timeout(RPCTypes::AppendEntries, STREAM_SETUP_TIMEOUT, self.send_appends(appends))
+            .await?;
+        let timeout_error = self.timeout(RPCTypes::AppendEntries, APPEND_TIMEOUT);
+        let responses = futures::stream::unfold(Some((responses, in_flight, timeout_error)), async |state| {
+            let (mut responses, in_flight, timeout_error) = state?;
+            match next_response(&mut responses, &in_flight).await {
+                None => Some((Err(timeout_error), None)),
+                Some(Some(Ok(response))) => {
+                    in_flight.fetch_sub(1, Ordering::AcqRel);
+                    let response = wire::decode_append_result(response).map_err(network_error);
+                    Some((response, Some((responses, in_flight, timeout_error))))
                 }
                 Some(None) => None,
                 Some(Some(Err(status))) => Some((Err(rpc_error(&status)), None)),
             }
         });
-        Ok(Box::pin(answers))
+        Ok(Box::pin(responses))
     }
 
-    /// Sends appends within the call that all groups share, or in a call of their own to an older node.
+    /// Sends appends on the call that all groups share. Falls back to a separate call for an older node.
     async fn send_appends(
         &self,
         appends: impl Stream<Item = v1::Append> + Send + 'static,
-    ) -> Result<Answers, Status> {
+    ) -> Result<AppendResponses, Status> {
         let peer = self.peer();
-        match peer.appends.call(STREAM_SETUP).await {
+        match peer.appends.call(STREAM_SETUP_TIMEOUT).await {
             Ok(call) => return Ok(call.open(self.route.encode(), appends)),
             Err(status) if status.code() == Code::Unimplemented => {}
             Err(status) => return Err(status),
         }
         let first = v1::AppendRequest { peer: Some(self.route.encode()), append: None };
         let requests = appends.map(|append| v1::AppendRequest { peer: None, append: Some(append) });
-        let answers = peer.bulk.clone().append(futures::stream::iter([first]).chain(requests)).await?;
-        Ok(answers.into_inner().boxed())
+        let responses = peer.bulk.clone().append(futures::stream::iter([first]).chain(requests)).await?;
+        Ok(responses.into_inner().boxed())
     }
 }
 
-/// The next answer; `None` when an append has been unanswered for too long. An idle stream may stay silent
-/// for ever.
-async fn next_answer(
-    answers: &mut Answers,
-    unanswered: &AtomicUsize,
+/// Waits for the next item of `responses`. Returns `None` on a timeout, and `Some(None)` at the end of the
+/// stream. A stream with no append in flight may stay silent forever.
+async fn next_response(
+    responses: &mut AppendResponses,
+    in_flight: &AtomicUsize,
 ) -> Option<Option<Result<v1::AppendResponse, Status>>> {
-    let next = answers.next();
+    let next = responses.next();
     tokio::pin!(next);
-    let mut waited = false;
-    let mut until = Instant::now() + APPEND_ANSWER;
+    let mut was_waiting = false;
+    let mut until = Instant::now() + APPEND_TIMEOUT;
     loop {
-        if let Ok(answer) = tokio::time::timeout_at(until, next.as_mut()).await {
-            return Some(answer);
+        if let Ok(response) = tokio::time::timeout_at(until, next.as_mut()).await {
+            return Some(response);
         }
-        // The append may just have been sent: it counts only if one was unanswered in the round before, too.
-        let waits = unanswered.load(Ordering::Acquire) > 0;
-        if waits && waited {
+        // The append may have only just been sent, so time out only if one was in flight at the previous
+        // check too.
+        let is_waiting = in_flight.load(Ordering::Acquire) > 0;
+        if is_waiting && was_waiting {
             return None;
         }
-        waited = waits;
-        // The idle streams of all groups look at the same moments.
-        until = in_about(APPEND_ANSWER);
+        was_waiting = is_waiting;
+        // Align the timers, so that the idle streams of all groups wake together.
+        until = in_about(APPEND_TIMEOUT);
     }
 }
 
@@ -287,22 +296,23 @@ impl RaftNetworkV2<Types> for Client {
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<AppendAnswers<'s>, RpcError>>
+    ) -> BoxFuture<'s, Result<AppendResults<'s>, RpcError>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
         Box::pin(async move {
             if !self.is_for_heartbeats {
-                let answers: AppendAnswers<'s> = self.open_stream(input).await?;
-                return Ok(answers);
+                let responses: AppendResults<'s> = self.open_stream(input).await?;
+                return Ok(responses);
             }
-            let (client, limit) = (&*self, option.soft_ttl());
-            let answers: AppendAnswers<'s> =
+            let client = &*self;
+            let limit = option.soft_ttl();
+            let responses: AppendResults<'s> =
                 Box::pin(futures::stream::unfold(input, move |mut input| async move {
                     let request = input.next().await?;
                     Some((client.send_heartbeat(&request, limit).await, input))
                 }));
-            Ok(answers)
+            Ok(responses)
         })
     }
 
@@ -313,11 +323,12 @@ impl RaftNetworkV2<Types> for Client {
     ) -> Result<VoteResponse<Types>, RpcError> {
         if request.last_log_id.is_some_and(|last| last.index == 0) {
             self.share_first_entry(option.soft_ttl()).await?;
-            // The voter takes that append for a leader's, and would wait for its lease to end. No real
-            // lease is at stake: a voter that has an entry of any leader refuses this candidate for its log.
+            // The voter mistakes that append for a leader's, and would reject votes until its lease ends, so
+            // bypass the lease. No real lease is at stake: a voter with an entry from any leader rejects this
+            // candidate for its short log.
             request.leadership_transfer = true;
         }
-        self.ask_vote(request, &option, false).await
+        self.request_vote(request, &option, false).await
     }
 
     async fn pre_vote(
@@ -325,7 +336,7 @@ impl RaftNetworkV2<Types> for Client {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RpcError> {
-        self.ask_vote(request, &option, true).await
+        self.request_vote(request, &option, true).await
     }
 
     async fn full_snapshot(
@@ -340,12 +351,14 @@ impl RaftNetworkV2<Types> for Client {
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
             sent = send => match sent {
-                Ok(answer) => Ok(SnapshotResponse::new(answer)),
-                // Never a `StorageError`, which would end the leader's group: the snapshot can be sent again.
+                Ok(response) => Ok(SnapshotResponse::new(response)),
+                // Never a `StorageError`, which would stop the leader's group: sending the snapshot can be
+                // retried.
                 Err(why) => {
-                    // The attempts at a dead node go on for as long as it is dead.
+                    // Rate-limit the warning, because retries continue for as long as the node is down.
                     if self.peer().may_warn() {
-                        let (group_id, to) = (self.route.group, self.route.to);
+                        let group_id = self.route.group;
+                        let to = self.route.to;
                         tracing::warn!(group_id, to, %why, "a snapshot could not be sent");
                     }
                     Err(StreamingError::Unreachable(Unreachable::from_string(why)))
@@ -363,14 +376,15 @@ impl RaftNetworkV2<Types> for Client {
         let message = wire::encode_transfer(self.route, &request);
         // The target waits until its log is synced, for up to an election timeout.
         let call = control.transfer_leader(message);
-        let answer = self.within(RPCTypes::TransferLeader, option.soft_ttl(), call).await?.into_inner();
-        if answer.refusal.is_empty() {
+        let response =
+            self.with_timeout(RPCTypes::TransferLeader, option.soft_ttl(), call).await?.into_inner();
+        if response.refusal.is_empty() {
             return Ok(Ok(()));
         }
         tracing::warn!(
             group_id = self.route.group,
             to = self.route.to,
-            why = answer.refusal,
+            why = response.refusal,
             "transfer refused"
         );
         let expected = request.last_log_id().copied();

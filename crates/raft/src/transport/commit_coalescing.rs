@@ -1,12 +1,13 @@
-//! Tells followers of commits less often than entries are committed.
+//! Coalesces the leader's commit notifications, so that followers get fewer messages and apply entries in
+//! larger batches.
 //!
-//! When an entry is committed, openraft tells each follower by a request without entries. Under load, the
-//! next entries follow soon and can carry the committed index, so the extra request would cost both sides a
-//! round of messages for nothing. And a follower that applies each small entry by itself does so just when
-//! the next one waits for its log, so small entries of a shard carry the index only now and then.
+//! When an entry commits, openraft notifies each follower with an append request that has no entries. Under
+//! load, the next entries follow soon and can carry the commit index, so that extra request is dropped. In
+//! addition, a follower that applies each small entry separately does so just when the next append is waiting
+//! for its log. So a shard's small appends carry the commit index only occasionally.
 //!
-//! Invariant: the committed index is left out only if another request follows, at the latest when the entries
-//! of this one commit. If they never do, or the stream ends, the next heartbeat has the index.
+//! Invariant: the commit index is omitted only if another request follows, at the latest when this request's
+//! entries commit. If they never do, or the stream ends, the next heartbeat carries the index.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -19,20 +20,21 @@ use tokio::time::Instant;
 
 use crate::types::{Entry, Types};
 
-/// How long a shard's request without entries waits, and how long its entries go without the committed
-/// index. So followers apply an entry later by up to twice that time and one commit. That harms nobody,
-/// because only the leader serves reads and deliveries. It is longer than the time between two entries of a
-/// group that waits for the node's pace.
+/// How long a shard delays a request without entries, and how long its appends may omit the commit index.
+/// Followers therefore apply an entry later by up to twice this time plus one commit. That is harmless,
+/// because only the leader serves reads and deliveries. It is longer than the interval between two entries of
+/// a group that the server's pacer delays.
 const SHARD_DELAY: Duration = Duration::from_millis(20);
-/// How long a request without entries waits in the catalog, whose copies all nodes read.
+/// How long the catalog delays a request without entries. It is shorter, because all nodes read their own
+/// replica of the catalog.
 const CATALOG_DELAY: Duration = Duration::from_millis(5);
-/// Most bytes of entries that go without the committed index. A follower applies them in one go, and its
-/// appends wait meanwhile.
+/// The maximum size of entries sent without the commit index, in bytes. A follower applies them all at once,
+/// and its appends wait meanwhile.
 const WITHHELD_BYTES_MAX: usize = 128 * 1024;
 
 type Request = AppendEntriesRequest<Types>;
 
-/// The requests of a group's stream, with fewer reports of commits.
+/// Wraps a group's stream of append requests, and removes most of its commit notifications.
 pub(super) fn coalesce<S>(group: RaftGroupId, input: S) -> impl Stream<Item = Request> + Send
 where
     S: Stream<Item = Request> + Send + Unpin + 'static,
@@ -47,8 +49,7 @@ where
     })
 }
 
-/// The requests of `input`, without those that have no entries and are followed by another request within
-/// `delay_max`.
+/// Drops each request without entries that is followed by another request within `delay_max`.
 fn skip_empty_requests<S>(input: S, delay_max: Duration) -> impl Stream<Item = Request> + Send
 where
     S: Stream<Item = Request> + Send + Unpin + 'static,
@@ -73,19 +74,19 @@ where
     })
 }
 
-/// The last request that had the committed index.
+/// When a request last carried the commit index, and how many bytes of entries have been sent since.
 struct LastReport {
     at: Instant,
     bytes_since: usize,
 }
 
 impl LastReport {
-    /// Whether `request` may go without the committed index. If not, it becomes the last report.
+    /// Whether `request` may omit the commit index. If not, it is recorded as the last report.
     fn may_withhold(&mut self, request: &Request) -> bool {
         let now = Instant::now();
         self.bytes_since += request.entries.iter().map(batch_bytes).sum::<usize>();
-        // The commit of its last entry causes another request. Nothing need follow entries that are
-        // committed already.
+        // The commit of its last entry will cause another request. If its entries are already committed, none
+        // may follow.
         let is_followed = request.entries.last().map(|entry| entry.log_id) > request.leader_commit;
         if is_followed && now < self.at + SHARD_DELAY && self.bytes_since <= WITHHELD_BYTES_MAX {
             return true;

@@ -1,7 +1,8 @@
-//! Connections to peers: one for control and one for bulk data, for each address.
+//! The node's connections to its peers: for each address, one for control messages and one for bulk data, so
+//! that appends and snapshots cannot delay votes and heartbeats.
 //!
-//! Invariant: a channel is made once for each address and purpose and then shared by all groups; it
-//! reconnects by itself.
+//! Invariant: a channel is created once for each address and purpose, and is shared by all groups. It
+//! reconnects automatically.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use super::multiplex::Multiplexer;
 use crate::context::{ConnectionPurpose, Dialer};
 use crate::snapshot::snapshot_throttle::SnapshotThrottle;
 
-/// Shortest time between two warnings about one peer, whatever the group.
+/// The minimum interval between two warnings about one peer, across all groups.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A client whose message limits allow an entry of the largest size.
@@ -32,7 +33,7 @@ pub(crate) fn client(channel: Channel) -> RaftClient {
 pub(crate) struct Connections {
     dialer: Arc<dyn Dialer>,
     peers: Mutex<BTreeMap<String, Arc<PeerConnection>>>,
-    /// For snapshots.
+    /// Limits the combined rate of all outgoing snapshots.
     pub(crate) snapshot_throttle: SnapshotThrottle,
     pub(crate) waiting_reads: WaitingReads,
 }
@@ -47,7 +48,7 @@ pub(crate) struct PeerConnection {
     warned_at: Mutex<Option<Instant>>,
 }
 
-/// The state of the call that stays open to a peer: see [`crate::failover`].
+/// The state of the call that stays open to a peer to detect its death. See [`crate::failover`].
 #[derive(Clone, Copy)]
 pub(crate) enum WatchState {
     Open,
@@ -57,7 +58,7 @@ pub(crate) enum WatchState {
 }
 
 impl PeerConnection {
-    /// Whether a failure that repeats itself is to be logged now.
+    /// Rate-limits warnings about this peer. Returns whether a recurring failure should be logged now.
     pub(crate) fn may_warn(&self) -> bool {
         let mut warned_at = self.warned_at.lock();
         let is_due = warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);

@@ -1,11 +1,13 @@
-//! Sends the heartbeats of all groups to one peer on one stream.
+//! Coalesces the heartbeats of all Raft groups to one peer on one stream.
 //!
 //! Each group's leader sends a small append to every follower several times per second. With many groups,
-//! those are many calls between the same two nodes. Here they share a stream, with at most one request per
-//! [`SEND_INTERVAL`]. The first heartbeat after a pause only waits until the tasks that are ready have run.
-//! That is enough to collect the heartbeats of the other groups, since all groups tick at the same moments
-//! (see `crate::runtime`). A heartbeat that a linearizable read waits for ignores the interval.
-//! Invariant: every heartbeat gets exactly one answer or error; one slow group delays no other's answer.
+//! that would be many calls between the same two nodes. Here they share a stream, with at most one request
+//! per [`SEND_INTERVAL`]. The first heartbeat after a pause waits only until the ready tasks have run. That
+//! is enough to collect the other groups' heartbeats, since all groups tick at the same moments (see
+//! `crate::runtime`). A heartbeat that a linearizable read is waiting for ignores the interval.
+//!
+//! Invariants: every heartbeat gets exactly one response or error. A slow group delays no other group's
+//! response.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,20 +26,23 @@ use crate::runtime;
 
 /// Shortest time between two requests to one peer, unless a read waits.
 const SEND_INTERVAL: Duration = Duration::from_millis(10);
-/// Number of tasks from a group's tick to its heartbeat, each of which wakes the next one.
+/// The number of tasks between a group's tick and its heartbeat, each of which wakes the next. Yielding this
+/// often lets the other groups' heartbeats arrive.
 const TASKS_TO_HEARTBEAT: usize = 3;
-/// A stream is closed when answers are due and the peer has sent nothing at all for this long.
+/// A stream is closed if responses are outstanding and the peer has sent nothing for this long.
 const SILENCE_MAX: Duration = Duration::from_millis(500);
-/// Most heartbeats that wait for one peer. Beyond that they fail at once, because the peer is not answering.
+/// The maximum number of heartbeats queued for one peer. Further ones fail immediately, because the peer is
+/// not responding.
 const WAITING_MAX: usize = 4096;
-/// Most requests that the connection has not accepted yet. Beyond that, the stream is closed.
+/// The maximum number of requests that the connection has not accepted yet. Beyond that, the stream is
+/// closed.
 const UNSENT_MAX: usize = 16 + UNSENT_URGENT_MAX;
-/// From so many such requests on, reads wait for the interval, too.
+/// From this many unsent requests on, even heartbeats for reads wait for the interval.
 const UNSENT_URGENT_MAX: usize = 8;
 
-/// The answer to one heartbeat, or why there is none.
+/// The response to one heartbeat, or the error.
 type HeartbeatResult = Result<v1::AppendResponse, String>;
-/// Heartbeats that were sent and not answered yet, by tag.
+/// The heartbeats that were sent and have no response yet, by tag.
 type PendingHeartbeats = BTreeMap<u64, oneshot::Sender<HeartbeatResult>>;
 
 /// Counts the linearizable reads of a node that wait for a quorum.
@@ -55,11 +60,11 @@ impl WaitingReads {
     }
 }
 
-/// See the module. Cheap to clone.
+/// Batches the heartbeats to one peer. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct HeartbeatCoalescer {
     inner: Arc<Inner>,
-    /// The stream ends with the last clone.
+    /// Closes the stream when the last clone is dropped.
     _end: Arc<DropGuard>,
 }
 
@@ -68,72 +73,73 @@ struct Inner {
     /// Cancelled when nobody sends heartbeats to this peer any more.
     closed: CancellationToken,
     state: Mutex<State>,
-    /// Notified when a heartbeat waits.
+    /// Notified when a heartbeat is queued.
     ready: Notify,
 }
 
 #[derive(Default)]
 struct State {
     waiting: Vec<(v1::Peer, v1::Append, oneshot::Sender<HeartbeatResult>)>,
-    /// A task has opened a stream, or is about to.
+    /// Whether a task has opened a stream, or is about to.
     has_stream_task: bool,
-    /// A read may depend on one of those that wait.
+    /// Whether a linearizable read may depend on one of the queued heartbeats.
     is_urgent: bool,
 }
 
 impl HeartbeatCoalescer {
     pub(crate) fn new(client: RaftClient) -> Self {
-        let over = CancellationToken::new();
-        let end = Arc::new(over.clone().drop_guard());
-        let inner = Inner { client, closed: over, state: Mutex::new(State::default()), ready: Notify::new() };
+        let closed = CancellationToken::new();
+        let end = Arc::new(closed.clone().drop_guard());
+        let inner = Inner { client, closed, state: Mutex::new(State::default()), ready: Notify::new() };
         Self { inner: Arc::new(inner), _end: end }
     }
 
-    /// Sends one heartbeat, together with others that are due, and waits for its answer. The caller limits
-    /// the wait.
+    /// Sends one heartbeat, batched with others that are due, and waits for its response. The caller applies
+    /// the timeout.
     pub(crate) async fn send(
         &self,
         peer: v1::Peer,
         append: v1::Append,
         reads: &WaitingReads,
     ) -> HeartbeatResult {
-        let (answer, answered) = oneshot::channel();
-        let is_carried = {
+        let (responder, response) = oneshot::channel();
+        let had_stream_task = {
             let mut state = self.inner.state.lock();
             if state.waiting.len() >= WAITING_MAX {
                 return Err("too many heartbeats wait for this peer".to_owned());
             }
-            state.waiting.push((peer, append, answer));
+            state.waiting.push((peer, append, responder));
             state.is_urgent |= reads.any();
             std::mem::replace(&mut state.has_stream_task, true)
         };
-        if is_carried {
+        if had_stream_task {
             self.inner.ready.notify_one();
         } else {
             runtime::spawn(Arc::clone(&self.inner).run_stream());
         }
-        answered.await.unwrap_or_else(|_| Err("the stream ended without an answer".to_owned()))
+        response.await.unwrap_or_else(|_| Err("the stream ended without an answer".to_owned()))
     }
 }
 
 impl Inner {
     /// Opens a stream and sends heartbeats on it until it fails. The next heartbeat then opens another one.
     async fn run_stream(self: Arc<Self>) {
-        let mut unanswered = PendingHeartbeats::new();
-        let end = self.exchange(&mut unanswered).await;
+        let mut pending = PendingHeartbeats::new();
+        let end = self.exchange(&mut pending).await;
         let waiting = {
             let mut state = self.state.lock();
             state.has_stream_task = false;
             std::mem::take(&mut state.waiting)
         };
-        for answer in unanswered.into_values().chain(waiting.into_iter().map(|(_, _, answer)| answer)) {
-            // A sender that gave up needs no answer.
-            let _ = answer.send(Err(end.to_string()));
+        for responder in pending.into_values().chain(waiting.into_iter().map(|(_, _, responder)| responder)) {
+            // The sender may have timed out, and then needs no response.
+            let _ = responder.send(Err(end.to_string()));
         }
     }
 
-    /// Returns why the stream has ended.
-    async fn exchange(&self, unanswered: &mut PendingHeartbeats) -> Status {
+    /// Sends batches of heartbeats and dispatches their responses, until the stream fails. Returns the
+    /// reason.
+    async fn exchange(&self, pending: &mut PendingHeartbeats) -> Status {
         let silent = || Status::deadline_exceeded("the peer is silent");
         let (requests, outgoing) = mpsc::channel(UNSENT_MAX);
         let mut client = self.client.clone();
@@ -143,85 +149,88 @@ impl Inner {
                 Ok(Err(status)) => return status,
                 Err(_) => return silent(),
             };
-        let (mut next_tag, mut not_before) = (0, Instant::now());
-        // Since when answers are due without any having come.
-        let mut unanswered_since: Option<Instant> = None;
+        let mut next_tag = 0;
+        let mut not_before = Instant::now();
+        // Since when responses have been outstanding without any arriving.
+        let mut pending_since: Option<Instant> = None;
         loop {
             // Without the interval, a short stall of the connection would fill the stream and end it.
-            let may_hurry = requests.capacity() > UNSENT_MAX - UNSENT_URGENT_MAX;
+            let may_skip_interval = requests.capacity() > UNSENT_MAX - UNSENT_URGENT_MAX;
             tokio::select! {
                 biased;
                 () = self.closed.cancelled() => return Status::cancelled("this peer needs no heartbeats any more"),
                 response = responses.message() => match response {
                     Ok(Some(response)) => {
-                        answer(response, unanswered);
-                        unanswered_since = (!unanswered.is_empty()).then(Instant::now);
+                        dispatch_response(response, pending);
+                        pending_since = (!pending.is_empty()).then(Instant::now);
                     }
                     Ok(None) => return Status::unavailable("the peer ended the stream"),
                     Err(status) => return status,
                 },
-                () = tokio::time::sleep_until(unanswered_since.unwrap_or(not_before) + SILENCE_MAX), if unanswered_since.is_some() => {
+                () = tokio::time::sleep_until(pending_since.unwrap_or(not_before) + SILENCE_MAX), if pending_since.is_some() => {
                     return silent();
                 }
-                () = self.due(not_before, may_hurry) => {
-                    let is_urgent = std::mem::take(&mut self.state.lock().is_urgent) && may_hurry;
-                    let items = self.take(&mut next_tag, unanswered);
+                () = self.due(not_before, may_skip_interval) => {
+                    let is_urgent = std::mem::take(&mut self.state.lock().is_urgent) && may_skip_interval;
+                    let items = self.take(&mut next_tag, pending);
                     if items.is_empty() {
                         continue;
                     }
                     if requests.try_send(v1::HeartbeatRequest { items }).is_err() {
                         return Status::unavailable("the peer takes no heartbeats");
                     }
-                    // Otherwise a read would wait behind a tick's heartbeat that the last read has put off.
+                    // An urgent request does not restart the interval. Otherwise the next read would wait
+                    // behind a regular heartbeat that this read has postponed.
                     if !is_urgent {
                         not_before = Instant::now() + SEND_INTERVAL;
                     }
-                    unanswered_since.get_or_insert_with(Instant::now);
+                    pending_since.get_or_insert_with(Instant::now);
                 }
             }
         }
     }
 
     /// Resolves when a heartbeat waits and the next request may be sent. Cancel safe.
-    async fn due(&self, not_before: Instant, may_hurry: bool) {
+    async fn due(&self, not_before: Instant, may_skip_interval: bool) {
         while self.state.lock().waiting.is_empty() {
             self.ready.notified().await;
         }
         for _ in 0..TASKS_TO_HEARTBEAT {
             tokio::task::yield_now().await;
         }
-        while !(may_hurry && self.state.lock().is_urgent) {
+        while !(may_skip_interval && self.state.lock().is_urgent) {
             if tokio::time::timeout_at(not_before, self.ready.notified()).await.is_err() {
                 return;
             }
         }
     }
 
-    /// Takes the waiting heartbeats and gives each a tag. Heartbeats whose sender gave up are left out, or
-    /// forgotten if they were already sent.
-    fn take(&self, next_tag: &mut u64, unanswered: &mut PendingHeartbeats) -> Vec<v1::HeartbeatItem> {
-        unanswered.retain(|_, answer| !answer.is_closed());
+    /// Takes the queued heartbeats, and tags each so that its response can be matched. Drops heartbeats whose
+    /// senders have timed out, whether queued or already sent.
+    fn take(&self, next_tag: &mut u64, pending: &mut PendingHeartbeats) -> Vec<v1::HeartbeatItem> {
+        pending.retain(|_, responder| !responder.is_closed());
         let waiting = std::mem::take(&mut self.state.lock().waiting);
-        let items =
-            waiting.into_iter().filter(|(_, _, answer)| !answer.is_closed()).map(|(peer, append, answer)| {
+        let items = waiting.into_iter().filter(|(_, _, responder)| !responder.is_closed()).map(
+            |(peer, append, responder)| {
                 let tag = *next_tag;
                 *next_tag += 1;
-                unanswered.insert(tag, answer);
+                pending.insert(tag, responder);
                 v1::HeartbeatItem { tag, peer: Some(peer), append: Some(append) }
-            });
+            },
+        );
         items.collect()
     }
 }
 
-fn answer(response: v1::HeartbeatResponse, unanswered: &mut PendingHeartbeats) {
-    let Some(answer) = unanswered.remove(&response.tag) else { return };
+fn dispatch_response(response: v1::HeartbeatResponse, pending: &mut PendingHeartbeats) {
+    let Some(responder) = pending.remove(&response.tag) else { return };
     let outcome = match response.outcome {
         Some(v1::heartbeat_response::Outcome::Answer(append)) => Ok(append),
         Some(v1::heartbeat_response::Outcome::Refusal(why)) => Err(why),
         None => Err("an empty answer".to_owned()),
     };
-    // A sender that gave up needs no answer.
-    let _ = answer.send(outcome);
+    // The sender may have timed out, and then needs no response.
+    let _ = responder.send(outcome);
 }
 
 #[cfg(test)]

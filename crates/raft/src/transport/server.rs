@@ -1,4 +1,5 @@
-//! The Raft service on the peer listener.
+//! The gRPC service on the peer listener, which receives appends, heartbeats, votes and snapshots, and routes
+//! each to its Raft group.
 //!
 //! Invariant: a request reaches a replica only if it names the right cluster, group and replica.
 
@@ -19,7 +20,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::multiplex::receiver::{self, Answers};
+use super::multiplex::receiver::{self, AppendResponses};
 use super::wire::{self, RpcRoute, WireError};
 use crate::context::NodeContext;
 use crate::group::Group;
@@ -30,21 +31,21 @@ use crate::snapshot::snapshot_receiver::{ReceiveError, SnapshotReceiver, install
 use crate::snapshot::{copy_calls, part_stream};
 use crate::types::{Types, Vote};
 
-/// Most heartbeats of one peer that are handled at the same time.
+/// The maximum number of one peer's heartbeats that are handled concurrently.
 const HEARTBEATS_MAX: usize = 8192;
-/// Longest time for a group to answer a heartbeat. By then, its sender has given up long ago.
+/// The timeout for a group to handle a heartbeat. By then, the sender has long since timed out.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Number of checks whether a full log has space again, before the stream of an append is closed. Its sender
-/// will open another one.
+/// How often a full WAL is polled for space before the append stream is closed. The sender then opens a new
+/// stream.
 const LOG_SPACE_CHECKS_MAX: u32 = 20;
-/// Pause between two of these checks.
+/// The pause between two polls of a full WAL.
 const LOG_SPACE_PAUSE: Duration = Duration::from_millis(100);
-/// How long the first message of a stream may take.
+/// The timeout for the first message of a stream.
 const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-/// See the module.
+/// The gRPC service that other nodes' replicas call.
 pub struct PeerService {
     groups: Arc<Groups>,
 }
@@ -76,7 +77,7 @@ impl PeerService {
         Ok(group)
     }
 
-    /// As [`Self::replica`], but replica 0 stands for whichever this node has.
+    /// Like [`Self::replica`], but replica id 0 matches whichever replica of the group this node has.
     fn any_replica(&self, peer: Option<&v1::Peer>) -> Result<Arc<Group>, Status> {
         let mut route = RpcRoute::decode(peer)?;
         if route.to == 0
@@ -95,20 +96,20 @@ impl PeerService {
         Err(Status::failed_precondition(format!("this node belongs to cluster {}", self.groups.cluster())))
     }
 
-    /// Passes a stream of appends to the replica that it is addressed to.
-    fn answer_appends(
+    /// Passes a stream of appends to the replica that it is addressed to, and returns the responses.
+    fn handle_appends(
         &self,
         peer: Option<&v1::Peer>,
         appends: impl Stream<Item = v1::Append> + Send + 'static,
-    ) -> Result<Answers, Status> {
+    ) -> Result<AppendResponses, Status> {
         let group = self.replica(RpcRoute::decode(peer)?)?;
-        let results = group.raft().stream_append(decoded(appends, Arc::clone(&group.context)));
-        let answers = results.map(|result| Ok(wire::encode_append_result(&result.map_err(stopped)?)));
-        Ok(answers.boxed())
+        let results = group.raft().stream_append(decode_appends(appends, Arc::clone(&group.context)));
+        let responses = results.map(|result| Ok(wire::encode_append_result(&result.map_err(stopped)?)));
+        Ok(responses.boxed())
     }
 
     /// Handles one heartbeat.
-    async fn answer_heartbeat(&self, item: v1::HeartbeatItem) -> v1::HeartbeatResponse {
+    async fn handle_heartbeat(&self, item: v1::HeartbeatItem) -> v1::HeartbeatResponse {
         let tag = item.tag;
         let outcome = match self.append_one(item).await {
             Ok(result) => Outcome::Answer(wire::encode_append_result(&result)),
@@ -117,15 +118,14 @@ impl PeerService {
         v1::HeartbeatResponse { tag, outcome: Some(outcome) }
     }
 
-    /// Handles one heartbeat within a time limit, so that a group that hangs does not keep its heartbeats
-    /// here for ever.
-    async fn answer_heartbeat_in_time(&self, item: v1::HeartbeatItem) -> v1::HeartbeatResponse {
+    /// Handles one heartbeat with a timeout, so that the heartbeats of a hung group do not accumulate.
+    async fn handle_heartbeat_with_timeout(&self, item: v1::HeartbeatItem) -> v1::HeartbeatResponse {
         let tag = item.tag;
         let late = |_| v1::HeartbeatResponse {
             tag,
             outcome: Some(Outcome::Refusal("no answer in time".to_owned())),
         };
-        tokio::time::timeout(HEARTBEAT_TIMEOUT, self.answer_heartbeat(item)).await.unwrap_or_else(late)
+        tokio::time::timeout(HEARTBEAT_TIMEOUT, self.handle_heartbeat(item)).await.unwrap_or_else(late)
     }
 
     async fn append_one(&self, item: v1::HeartbeatItem) -> Result<StreamAppendResult<Types>, Status> {
@@ -137,7 +137,8 @@ impl PeerService {
         let previous = append.prev_log_id;
         let last = append.entries.last().map_or(previous, |entry| Some(entry.log_id));
         let response = group.raft().append_entries(append).await.map_err(stopped)?;
-        // Only now: the heartbeat has set the election timer back, unless it is from a deposed leader.
+        // Wake the replica only now that the heartbeat has reset its election timer, or it would start an
+        // election. A heartbeat from a deposed leader resets nothing.
         if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
             group.sleep.end();
         }
@@ -154,8 +155,8 @@ async fn first_message<T>(requests: &mut Streaming<T>) -> Result<Option<T>, Stat
     first.map_err(|_| Status::deadline_exceeded("no first message"))?
 }
 
-/// Waits until the log has space for entries; false if it takes too long. The entries wait here and not in
-/// the group's Raft task, which can answer other requests meanwhile.
+/// Waits until the WAL has space for entries, and returns false on a timeout. The entries wait here instead
+/// of in the group's Raft task, which can then still handle other requests.
 async fn wait_for_log_space(wal: &Wal) -> bool {
     for _ in 0..LOG_SPACE_CHECKS_MAX {
         if !wal.is_full() {
@@ -166,8 +167,8 @@ async fn wait_for_log_space(wal: &Wal) -> bool {
     false
 }
 
-/// Decodes appends, until they end, one is malformed or too large, or the log has no space.
-fn decoded(
+/// Decodes a stream of appends. It ends early if one is malformed or too large, or the WAL stays full.
+fn decode_appends(
     appends: impl Stream<Item = v1::Append> + Send + 'static,
     context: Arc<NodeContext>,
 ) -> impl Stream<Item = AppendEntriesRequest<Types>> + Send {
@@ -206,11 +207,11 @@ impl Raft for PeerService {
         let mut requests = request.into_inner();
         let hello = first_message(&mut requests).await?;
         let appends = futures::stream::unfold(requests, async |mut requests| {
-            // An end and a failure mean the same here: the stream brings no more appends.
+            // Whether the stream has ended or failed, it brings no more appends.
             let append = requests.message().await.ok()??.append?;
             Some((append, requests))
         });
-        self.answer_appends(hello.and_then(|hello| hello.peer).as_ref(), appends).map(Response::new)
+        self.handle_appends(hello.and_then(|hello| hello.peer).as_ref(), appends).map(Response::new)
     }
 
     async fn replicate(
@@ -218,8 +219,8 @@ impl Raft for PeerService {
         request: Request<Streaming<v1::ReplicateRequest>>,
     ) -> Result<Response<Self::ReplicateStream>, Status> {
         let service = Self::new(Arc::clone(&self.groups));
-        let open = move |peer: &v1::Peer, appends| service.answer_appends(Some(peer), appends);
-        let responses = receiver::answer(request.into_inner(), open).take_until(self.groups.stopping());
+        let open = move |peer: &v1::Peer, appends| service.handle_appends(Some(peer), appends);
+        let responses = receiver::serve(request.into_inner(), open).take_until(self.groups.stopping());
         Ok(Response::new(responses.map(Ok).boxed()))
     }
 
@@ -228,17 +229,17 @@ impl Raft for PeerService {
         request: Request<Streaming<v1::HeartbeatRequest>>,
     ) -> Result<Response<Self::HeartbeatStream>, Status> {
         let items = futures::stream::unfold(request.into_inner(), |mut requests| async move {
-            // An end and a failure mean the same here: the stream brings no more heartbeats.
+            // Whether the stream has ended or failed, it brings no more heartbeats.
             let request = requests.message().await.ok().flatten()?;
             Some((futures::stream::iter(request.items), requests))
         });
         let groups = Arc::clone(&self.groups);
         let beats = items.flatten().map(move |item| {
             let service = Self { groups: Arc::clone(&groups) };
-            async move { Ok(service.answer_heartbeat_in_time(item).await) }
+            async move { Ok(service.handle_heartbeat_with_timeout(item).await) }
         });
-        let answers = beats.buffer_unordered(HEARTBEATS_MAX).take_until(self.groups.stopping());
-        Ok(Response::new(answers.boxed()))
+        let responses = beats.buffer_unordered(HEARTBEATS_MAX).take_until(self.groups.stopping());
+        Ok(Response::new(responses.boxed()))
     }
 
     async fn vouch(
@@ -246,12 +247,12 @@ impl Raft for PeerService {
         request: Request<Streaming<v1::VouchRequest>>,
     ) -> Result<Response<Self::VouchStream>, Status> {
         let service = Self::new(Arc::clone(&self.groups));
-        let answers = request.into_inner().map(move |request| {
+        let responses = request.into_inner().map(move |request| {
             let request = request?;
             service.check_cluster(&request.cluster_id)?;
             Ok(sleep::rounds::answer(&service.groups, &request.claims))
         });
-        Ok(Response::new(answers.take_until(self.groups.stopping()).boxed()))
+        Ok(Response::new(responses.take_until(self.groups.stopping()).boxed()))
     }
 
     async fn vote(&self, request: Request<v1::VoteRequest>) -> Result<Response<v1::VoteResponse>, Status> {
@@ -293,21 +294,21 @@ impl Raft for PeerService {
             return Err(WireError::Missing("begin").into());
         };
         let group = self.replica(RpcRoute::decode(begin.peer.as_ref())?)?;
-        let answers = copy_calls::answer_push(group, wire::decode_vote(begin.ballot)?, steps);
-        Ok(Response::new(answers))
+        let responses = copy_calls::answer_push(group, wire::decode_vote(begin.ballot)?, steps);
+        Ok(Response::new(responses))
     }
 
     async fn fetch_copy(
         &self,
         request: Request<Streaming<v1::CopyAnswer>>,
     ) -> Result<Response<Self::FetchCopyStream>, Status> {
-        let mut answers = request.into_inner();
-        let fetch = first_message(&mut answers).await?.and_then(|first| first.fetch);
+        let mut requests = request.into_inner();
+        let fetch = first_message(&mut requests).await?.and_then(|first| first.fetch);
         let fetch = fetch.ok_or(WireError::Missing("fetch"))?;
         let group = self.any_replica(fetch.peer.as_ref())?;
         group.checkpoint_through(fetch.index_at_least).await.map_err(Status::unavailable)?;
         let connections = Arc::clone(self.groups.connections());
-        Ok(Response::new(copy_calls::answer_fetch(&group, connections, fetch.index_at_least, answers)))
+        Ok(Response::new(copy_calls::answer_fetch(&group, connections, fetch.index_at_least, requests)))
     }
 
     async fn install_snapshot(
@@ -324,11 +325,11 @@ impl Raft for PeerService {
             group,
             vote,
         };
-        // This ends an older transfer, whose sender has given up or lost its term.
-        let turn = receiving.group.begin_snapshot();
-        let state = Some((receiving, requests, first.part, turn));
-        let answers = futures::stream::try_unfold(state, move |state| async move {
-            let Some((mut receiving, mut requests, part, turn)) = state else { return Ok(None) };
+        // This supersedes an older transfer, whose sender has given up or lost its leadership.
+        let permit = receiving.group.begin_snapshot();
+        let state = Some((receiving, requests, first.part, permit));
+        let responses = futures::stream::try_unfold(state, move |state| async move {
+            let Some((mut receiving, mut requests, part, permit)) = state else { return Ok(None) };
             let part = match part {
                 Some(part) => part,
                 None => {
@@ -338,14 +339,14 @@ impl Raft for PeerService {
                     next.part.ok_or(WireError::Missing("part"))?
                 }
             };
-            if turn.is_superseded() {
+            if permit.is_superseded() {
                 return Err(ReceiveError::Superseded.into());
             }
             let ballot = receiving.take(part).await?;
-            let state = ballot.is_none().then_some((receiving, requests, None, turn));
+            let state = ballot.is_none().then_some((receiving, requests, None, permit));
             Ok::<_, Status>(Some((v1::InstallSnapshotResponse { ballot }, state)))
         });
-        Ok(Response::new(answers.boxed()))
+        Ok(Response::new(responses.boxed()))
     }
 
     async fn fetch_snapshot(
@@ -356,10 +357,10 @@ impl Raft for PeerService {
         let group = self.any_replica(request.peer.as_ref())?;
         let rows = group.stream_checkpoint(request.index_at_least).await.map_err(Status::unavailable)?;
         let part_timeout = group.options().snapshot_chunk_timeout;
-        let (parts, answers) = mpsc::channel(1);
+        let (parts, responses) = mpsc::channel(1);
         let hold = group.store().checkpoint().copies().holds.hold_after(rows.fields().index);
-        // Read in a task of its own, so that a caller that stops reading pins the checkpoint for no longer
-        // than one part may take.
+        // Read in a separate task, so that a caller that stops reading pins the checkpoint only until one
+        // part times out.
         runtime::spawn(async move {
             let _hold = hold;
             let mut stream = std::pin::pin!(part_stream(rows));
@@ -372,7 +373,7 @@ impl Raft for PeerService {
                 }
             }
         });
-        Ok(Response::new(ReceiverStream::new(answers).boxed()))
+        Ok(Response::new(ReceiverStream::new(responses).boxed()))
     }
 
     async fn read_payloads(

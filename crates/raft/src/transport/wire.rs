@@ -1,6 +1,6 @@
-//! Converts openraft's requests and answers to messages of `raft.proto` and back.
+//! Converts between openraft's requests and responses and the messages of `raft.proto`.
 //!
-//! Invariant: received messages are not trusted; a malformed one is an error, never a panic.
+//! Invariant: received messages are not trusted. A malformed one is an error, never a panic.
 
 use openraft::raft::{
     AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest, VoteRequest,

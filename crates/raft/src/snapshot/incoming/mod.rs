@@ -1,7 +1,8 @@
-//! What a replica has received of a copy. It outlasts the call that brought it.
+//! The part of a *copy* (a resumable snapshot transfer) that a replica has received. It outlives the call
+//! that brought it, so that the next call can resume.
 //!
-//! All methods may block. Invariants: steps count only in the order that `raft.proto` describes; rows that
-//! failed a check are not used again, so no later attempt fails for the same reason.
+//! All methods may block. Invariants: steps are accepted only in the order that `raft.proto` describes. Rows
+//! that failed a check are not reused, so no retry fails for the same reason.
 
 #[cfg(test)]
 mod tests;
@@ -18,18 +19,18 @@ use super::snapshot_receiver::{ReceiveError, check_digest};
 use super::spool::Spool;
 use super::{ReceivedSnapshot, decode_rows, fields_of};
 
-/// See the module.
+/// A partly received copy: its rows, its stage, and the entries that came with it.
 pub(super) struct Incoming {
     store: ReplicaCheckpoint,
     kind: MachineKind,
     chunk_bytes: usize,
-    /// Number of the newest call. Older ones are refused.
+    /// The number of the newest call. Steps of older calls are rejected.
     pub(super) call: u64,
-    /// Also without a stage: what earlier calls or processes have received.
+    /// The rows received so far. Without a `stage`, these are from an earlier call or process.
     install: Option<CheckpointInstall>,
     stage: Option<(Checkpoint, Stage)>,
     spool: Option<Spool>,
-    /// Rows that the replica's own checkpoint has need not be sent.
+    /// Whether rows may be taken from the replica's own checkpoint instead of being sent.
     reuses_own: bool,
 }
 
@@ -75,7 +76,8 @@ impl Incoming {
         Some(CopyProgress { done_bytes, total_bytes: checkpoint.row_bytes })
     }
 
-    /// A call begins. Returns the entry after which the sender's log would suffice.
+    /// Begins a call. Returns the last entry that the replica has or can reach, if any. If the sender's log
+    /// continues from there, no rows are needed.
     pub(super) fn begin(&mut self, applied: Option<v1::LogId>) -> Option<v1::LogId> {
         let applied_index = applied.map(|id| id.index);
         self.stage.take_if(|(checkpoint, stage)| {
@@ -154,8 +156,8 @@ impl Incoming {
         self.spool.as_mut().ok_or(ReceiveError::Order)?.push(&self.store, entries, self.chunk_bytes)
     }
 
-    /// Loads a chunk of rows, as they were stored, not as they arrived. A whole machine at once would keep
-    /// one of the node's few threads from checkpoints and deliveries.
+    /// Loads the next chunk of rows into the new state machine, reading them back from the store. Loading
+    /// them all at once would keep one of the node's few blocking threads from checkpoints and deliveries.
     pub(super) fn load_step(&mut self) -> Result<Work, ReceiveError> {
         let (Some(install), Some((checkpoint, stage))) = (&self.install, self.stage.take()) else {
             return Ok(Work::ApplyEntries);
@@ -184,10 +186,11 @@ impl Incoming {
         Ok(work)
     }
 
-    /// The checked machine with its rows. The entries after it stay.
+    /// Takes the verified state machine and its rows. The spooled entries after it stay.
     pub(super) fn take_loaded(&mut self, committed: u64) -> Result<ReceivedSnapshot, ReceiveError> {
-        // It came from an earlier leader. This one may need this replica to commit that far, so waiting could
-        // last for ever. Its own checkpoint has nearly the same rows.
+        // The copy came from an earlier leader. The current one may need this replica to commit that far, so
+        // waiting could last forever. Its own checkpoint has nearly the same rows, so starting again is
+        // cheap.
         if self.stage.as_ref().is_some_and(|(checkpoint, _)| checkpoint.fields.index > committed) {
             return Err(ReceiveError::Malformed("the copy is ahead of this leader".to_owned()));
         }
@@ -201,7 +204,7 @@ impl Incoming {
         Ok(ReceivedSnapshot { install, fields: checkpoint.fields, row_count, machine: *machine })
     }
 
-    /// See [`Spool::next`].
+    /// The next spooled entries after `applied`, up to `committed`.
     pub(super) fn next_entries(
         &mut self,
         applied: u64,
@@ -210,7 +213,8 @@ impl Incoming {
         self.spool.as_mut().ok_or(ReceiveError::Order)?.next(applied, committed)
     }
 
-    /// A step has failed. Keeps the rows unless they may be the reason, or their space is needed.
+    /// Resets the state after a failed step. Keeps the rows, unless they may be the cause or their space is
+    /// needed.
     pub(super) fn recover_from(&mut self, error: &ReceiveError) {
         use phalanx_storage::Error::{DiskFull, Io, NoDescriptor};
         self.stage = None;
@@ -230,7 +234,7 @@ impl Incoming {
         self.install.is_none() && self.spool.as_ref().map(|spool| spool.end().index) <= applied
     }
 
-    /// Gives everything up. It becomes garbage.
+    /// Discards the copy. Its rows become garbage.
     pub(super) fn clear(&mut self) {
         self.stage = None;
         self.spool = None;

@@ -1,9 +1,10 @@
-//! Whether a message should wait for the items of other groups.
+//! Decides whether a multiplexed message should wait briefly for the items of other Raft groups, so that more
+//! of them share one message.
 
-/// The streams of the last message.
+/// Which streams had items in the previous message.
 ///
-/// Groups that were woken together have their items ready one after the other. Letting the tasks that are
-/// ready run first gathers these items in one message. It would only delay the items of a single group.
+/// Groups that were woken together have their items ready one after the other. Yielding to the ready tasks
+/// gathers these items in one message. If only one group is active, yielding would just add latency.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum LastStreams {
     #[default]
@@ -21,7 +22,8 @@ impl LastStreams {
         }
     }
 
-    /// Call it with the stream of the next message's first item, before the other items are taken.
+    /// Yields once if several groups seem to be active. Call it with the stream of the next message's first
+    /// item, before taking the other items.
     pub(super) async fn gather(self, first: u64) {
         if self != Self::None && self != Self::One(first) {
             tokio::task::yield_now().await;

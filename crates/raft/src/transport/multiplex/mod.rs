@@ -1,12 +1,12 @@
-//! The append streams of all groups between two nodes, in one call.
+//! Multiplexes the append streams of all Raft groups between two nodes on one gRPC call.
 //!
-//! Groups cut their entries together under load (see the server's pacer), and one sync of the follower's log
-//! makes all of them durable. So one message carries their appends, and one carries the answers.
+//! Under load, the server's pacer makes groups propose their entries at the same moments, and one sync of the
+//! follower's WAL makes all of them durable. So one message can carry their appends, and one their responses.
 //!
 //! Invariants:
-//! - The appends of one stream arrive in order, and so do its answers.
-//! - A replica that is slow or gone holds up no other: each stream has a [`Window`], so the receiver always
-//!   has room for what it reads.
+//! - The appends of one stream arrive in order, and so do its responses.
+//! - There is no head-of-line blocking by a slow or missing replica. Each stream has a flow-control
+//!   [`Window`], so the receiver always has room for what it reads.
 
 mod gather;
 pub(super) mod receiver;
@@ -18,15 +18,15 @@ use std::collections::VecDeque;
 
 pub(crate) use sender::Multiplexer;
 
-/// Most appends of one stream that are unanswered. Part of the protocol.
+/// The maximum number of unacknowledged appends on one stream. Part of the protocol.
 const WINDOW_APPENDS: usize = 64;
-/// A stream sends nothing while its unanswered appends have this many bytes in the bodies of their entries.
-/// Part of the protocol.
+/// A stream sends nothing while the entry bodies of its unacknowledged appends total this many bytes. Part of
+/// the protocol.
 const WINDOW_BYTES: usize = 4 * 1024 * 1024;
-/// Most items or answers in one message.
+/// The maximum number of items or responses in one message.
 const MESSAGE_ITEMS_MAX: usize = 1024;
 
-/// The sizes of the unanswered appends of one stream, oldest first.
+/// The flow-control window of one stream: the sizes of its unacknowledged appends, oldest first.
 #[derive(Default)]
 struct Window {
     sizes: VecDeque<usize>,
@@ -47,13 +47,13 @@ impl Window {
         self.bytes += bytes;
     }
 
-    /// The oldest append was answered.
+    /// Removes the oldest append, which has been acknowledged.
     fn release(&mut self) {
         self.bytes -= self.sizes.pop_front().unwrap_or(0);
     }
 }
 
-/// The bytes that an append takes of its window: those of its entries' bodies.
+/// How much of its window an append takes: the size of its entries' bodies.
 fn window_bytes(append: &phalanx_proto::raft::v1::Append) -> usize {
     append.entries.iter().map(|entry| entry.body.len()).sum()
 }

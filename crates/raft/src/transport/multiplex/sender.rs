@@ -1,4 +1,9 @@
-//! The leader's side: one call to a peer, and the append streams within it.
+//! The leader's side of the `Replicate` call: one gRPC call to a peer, which carries the append streams of
+//! all Raft groups.
+//!
+//! Each group opens a numbered stream within the call, and queues *items*: the opening of the stream, its
+//! appends, and its end. Small items of several groups are packed into one message. The peer's responses are
+//! routed back by stream number, and each stream limits its unacknowledged appends with a [`Window`].
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -17,17 +22,18 @@ use super::gather::LastStreams;
 use super::{MESSAGE_ITEMS_MAX, WINDOW_APPENDS, Window, window_bytes};
 use crate::runtime;
 
-/// A message takes no further item beyond this size, bytes. An append that is larger goes alone.
+/// The target size of a message, in bytes. A larger append is sent in a message of its own.
 pub(super) const MESSAGE_BYTES_TARGET: usize = 512 * 1024;
-/// Most appends larger than that which wait to be sent. Groups that catch up take turns.
+/// The maximum number of queued appends above [`MESSAGE_BYTES_TARGET`], so that groups that are catching up
+/// take turns.
 const LARGE_WAITING_MAX: usize = 2;
 
-type Answer = Result<v1::AppendResponse, Status>;
+type AppendResult = Result<v1::AppendResponse, Status>;
 
-/// A call that is being made, or its outcome. All streams that open meanwhile share it.
+/// An attempt to open the call, or its outcome. All streams that open meanwhile share the attempt.
 type Opening = futures::future::Shared<BoxFuture<'static, Result<Call, Status>>>;
 
-/// Makes the call to one peer when it is first needed, and again after it has ended.
+/// Opens the call to one peer when it is first needed, and reopens it after it has ended.
 pub(crate) struct Multiplexer {
     client: RaftClient,
     opening: Mutex<Option<Opening>>,
@@ -38,10 +44,10 @@ impl Multiplexer {
         Self { client, opening: Mutex::default() }
     }
 
-    /// The open call. If there is none, the peer has `timeout` to accept one.
+    /// Returns the open call. If there is none, opens one, which the peer must accept within `timeout`.
     ///
     /// # Errors
-    /// Those of making the call; `UNIMPLEMENTED` from a node that does not know it.
+    /// The errors of opening the call; `UNIMPLEMENTED` from an older node.
     pub(crate) fn call(&self, timeout: Duration) -> Opening {
         let mut current = self.opening.lock();
         let is_usable = |outcome: &Result<Call, Status>| {
@@ -62,7 +68,7 @@ impl Multiplexer {
     }
 }
 
-/// One call. It ends when it fails, or with its last clone.
+/// A handle to one call. The call ends when it fails, or when its last handle is dropped.
 #[derive(Clone)]
 pub(crate) struct Call {
     shared: Arc<Shared>,
@@ -71,7 +77,7 @@ pub(crate) struct Call {
 
 struct Shared {
     state: Mutex<State>,
-    /// Notified when an item waits.
+    /// Notified when an item is queued.
     ready: Notify,
     large_permits: Arc<Semaphore>,
     ended: CancellationToken,
@@ -79,11 +85,12 @@ struct Shared {
 
 #[derive(Default)]
 struct State {
+    /// The items of all streams that have not been sent yet.
     waiting: VecDeque<WaitingItem>,
-    /// Where the answers of each open stream go.
-    streams: BTreeMap<u64, mpsc::Sender<Answer>>,
+    /// The channel for the responses of each open stream.
+    streams: BTreeMap<u64, mpsc::Sender<AppendResult>>,
     next_stream: u64,
-    /// The last message was a large append.
+    /// Whether the last message was a large append.
     has_sent_large: bool,
 }
 
@@ -108,7 +115,7 @@ impl Call {
         Self { shared: Arc::new(shared), _end: end }
     }
 
-    /// The messages to the peer.
+    /// The stream of request messages to the peer.
     pub(super) fn requests(&self) -> impl Stream<Item = v1::ReplicateRequest> + Send + use<> {
         let state = (Arc::clone(&self.shared), LastStreams::default());
         let requests = stream::unfold(state, async |(shared, last)| {
@@ -120,7 +127,8 @@ impl Call {
         requests.take_until(self.shared.ended.clone().cancelled_owned())
     }
 
-    /// Starts the task that passes the peer's answers to their streams.
+    /// Spawns the task that routes the peer's responses to their streams. When the call fails, it fails all
+    /// streams.
     pub(super) fn read<R>(&self, mut responses: R)
     where
         R: Stream<Item = Result<v1::ReplicateResponse, Status>> + Send + Unpin + 'static,
@@ -130,7 +138,7 @@ impl Call {
             let failure = shared.ended.run_until_cancelled(async {
                 loop {
                     match responses.next().await {
-                        Some(Ok(response)) => shared.state.lock().pass_on(response),
+                        Some(Ok(response)) => shared.state.lock().dispatch(response),
                         Some(Err(status)) => return status,
                         None => return Status::unavailable("the peer ended the call"),
                     }
@@ -138,24 +146,25 @@ impl Call {
             });
             let Some(failure) = failure.await else { return };
             let mut state = shared.state.lock();
-            // Under the lock, so that no stream opens unnoticed afterwards.
+            // Cancel under the lock, so that a stream that opens concurrently cannot miss the end.
             shared.ended.cancel();
             state.waiting.clear();
-            for answers in std::mem::take(&mut state.streams).into_values() {
-                // A stream without room for this learns of the end by its closed channel.
-                let _ = answers.try_send(Err(failure.clone()));
+            for responses in std::mem::take(&mut state.streams).into_values() {
+                // If the channel is full, the stream learns of the end when the channel closes.
+                let _ = responses.try_send(Err(failure.clone()));
             }
         });
     }
 
-    /// Opens a stream that sends `appends`, and returns their answers. Appends are sent only while the
-    /// answers are polled. The answers end with the one to the last append, or with an error.
+    /// Opens a stream that sends `appends`, and returns their responses. Appends are sent only while the
+    /// responses are polled. The result ends after the response to the last append, or after an error.
     pub(crate) fn open(
         self,
         peer: v1::Peer,
         appends: impl Stream<Item = v1::Append> + Send + 'static,
-    ) -> BoxStream<'static, Answer> {
-        let (sender, answers) = mpsc::channel(WINDOW_APPENDS + 1);
+    ) -> BoxStream<'static, AppendResult> {
+        // Room for a full window of responses, plus the error that ends the call.
+        let (sender, responses) = mpsc::channel(WINDOW_APPENDS + 1);
         let id = {
             let mut state = self.shared.state.lock();
             state.next_stream += 1;
@@ -181,12 +190,12 @@ impl Call {
             }
         });
         let items = Some(items.boxed());
-        let open = AppendStream { call: self, id, items, answers, window: Window::default() };
+        let open = AppendStream { call: self, id, items, responses, window: Window::default() };
         stream::unfold(Some(open), async |open| {
             let mut open = open?;
-            let answer = open.next_answer().await?;
-            let open = answer.is_ok().then_some(open);
-            Some((answer, open))
+            let response = open.next_response().await?;
+            let open = response.is_ok().then_some(open);
+            Some((response, open))
         })
         .boxed()
     }
@@ -213,8 +222,9 @@ impl Shared {
 }
 
 impl State {
-    /// The items of the next message: a large append, or the small items that are next in their streams. The
-    /// two take turns, so a small append waits for at most one large one of another group.
+    /// Takes the items of the next message: one large append, or the small items that are next in their
+    /// streams. The two kinds alternate, so a small append waits for at most one large append of another
+    /// group.
     fn take_items(&mut self) -> Vec<v1::ReplicateItem> {
         let is_large_next = self.waiting.front().is_some_and(|next| next.bytes > MESSAGE_BYTES_TARGET);
         let mut items = if is_large_next && !self.has_sent_large { Vec::new() } else { self.take_small() };
@@ -225,12 +235,16 @@ impl State {
         items
     }
 
+    /// Takes all queued items that fit into one message. Once an item is skipped, so are the later items of
+    /// its stream, to keep them in order.
     fn take_small(&mut self) -> Vec<v1::ReplicateItem> {
-        let (mut items, mut bytes, mut passed_over) = (Vec::new(), 0, BTreeSet::new());
+        let mut items = Vec::new();
+        let mut bytes = 0;
+        let mut skipped_streams = BTreeSet::new();
         self.waiting.retain_mut(|next| {
             let fits = bytes + next.bytes <= MESSAGE_BYTES_TARGET && items.len() < MESSAGE_ITEMS_MAX;
-            if !fits || passed_over.contains(&next.item.stream) {
-                passed_over.insert(next.item.stream);
+            if !fits || skipped_streams.contains(&next.item.stream) {
+                skipped_streams.insert(next.item.stream);
                 return true;
             }
             bytes += next.bytes;
@@ -240,13 +254,15 @@ impl State {
         items
     }
 
-    fn pass_on(&mut self, response: v1::ReplicateResponse) {
-        for v1::ReplicateAnswer { stream, answer, code, why } in response.answers {
-            // A stream that was dropped needs no answer.
-            let Some(answers) = self.streams.get(&stream) else { continue };
+    /// Routes each response in a message to its stream.
+    fn dispatch(&mut self, message: v1::ReplicateResponse) {
+        for v1::ReplicateAnswer { stream, answer, code, why } in message.answers {
+            // A stream that was dropped needs no response.
+            let Some(responses) = self.streams.get(&stream) else { continue };
             let answer = answer.ok_or_else(|| Status::new(Code::from_i32(code), why));
-            if answers.try_send(answer).is_err() {
-                // There are more answers than appends. The stream must not go on after one that it missed.
+            if responses.try_send(answer).is_err() {
+                // The peer sent more responses than there were appends. Close the stream, which must not
+                // continue after a missed response.
                 self.streams.remove(&stream);
             }
         }
@@ -257,23 +273,24 @@ impl State {
 struct AppendStream {
     call: Call,
     id: u64,
-    /// `None` after the last append.
+    /// The appends still to be sent, or `None` after the last one.
     items: Option<BoxStream<'static, WaitingItem>>,
-    answers: mpsc::Receiver<Answer>,
+    responses: mpsc::Receiver<AppendResult>,
     window: Window,
 }
 
 impl AppendStream {
-    /// Sends appends until an answer comes. `None`: all appends were sent and answered.
-    async fn next_answer(&mut self) -> Option<Answer> {
+    /// Queues appends while the window has room, until a response arrives. Returns `None` once all appends
+    /// have been sent and acknowledged.
+    async fn next_response(&mut self) -> Option<AppendResult> {
         while self.items.is_some() || !self.window.is_empty() {
             let items = self.items.as_mut().filter(|_| self.window.has_room());
             let next_item = OptionFuture::from(items.map(|items| items.next()));
             tokio::select! {
                 biased;
-                answer = self.answers.recv() => {
+                response = self.responses.recv() => {
                     self.window.release();
-                    return Some(answer.unwrap_or_else(|| Err(Status::unavailable("the call has ended"))));
+                    return Some(response.unwrap_or_else(|| Err(Status::unavailable("the call has ended"))));
                 }
                 Some(item) = next_item => match item {
                     Some(item) => {
@@ -289,20 +306,20 @@ impl AppendStream {
 }
 
 impl Drop for AppendStream {
-    /// Takes back what was not sent yet, so that streams which are opened again and again while the peer
-    /// reads nothing leave nothing behind.
+    /// Removes the stream's unsent items, so that nothing accumulates if streams are reopened repeatedly
+    /// while the peer reads nothing. Tells the peer of the end only if the stream's opening was sent.
     fn drop(&mut self) {
-        let mut is_known_there = true;
+        let mut was_opened_on_peer = true;
         {
             let mut state = self.call.shared.state.lock();
             state.streams.remove(&self.id);
             state.waiting.retain(|waiting| {
                 let is_own = waiting.item.stream == self.id;
-                is_known_there &= !(is_own && waiting.item.peer.is_some());
+                was_opened_on_peer &= !(is_own && waiting.item.peer.is_some());
                 !is_own
             });
         }
-        if is_known_there {
+        if was_opened_on_peer {
             let end = v1::ReplicateItem { stream: self.id, end: true, ..Default::default() };
             self.call.shared.push(WaitingItem::without_append(end));
         }

@@ -9,7 +9,7 @@ use phalanx_proto::raft::v1;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
 
-use super::receiver::{self, Answers, Appends, STREAMS_MAX};
+use super::receiver::{self, AppendResponses, Appends, STREAMS_MAX};
 use super::sender::{Call, MESSAGE_BYTES_TARGET};
 use super::{WINDOW_APPENDS, WINDOW_BYTES};
 
@@ -32,7 +32,7 @@ fn matched(index: u64) -> v1::AppendResponse {
     v1::AppendResponse { result: Some(v1::append_response::Result::Matched(v1::Matched { log_id })) }
 }
 
-fn open_replica(peer: &v1::Peer, appends: Appends) -> Result<Answers, Status> {
+fn open_replica(peer: &v1::Peer, appends: Appends) -> Result<AppendResponses, Status> {
     match peer.group {
         GONE => Err(Status::not_found("the group is not open here")),
         STUCK => Ok(stream::pending().chain(appends).map(|_| Ok(matched(0))).boxed()),
@@ -58,7 +58,7 @@ impl Wire {
         };
         let (sent, answered) = (Arc::clone(&wire.requests), Arc::clone(&wire.responses));
         let requests = wire.call.requests().inspect(move |request| sent.lock().push(request.clone()));
-        let responses = receiver::answer(requests.map(Ok).boxed(), open_replica)
+        let responses = receiver::serve(requests.map(Ok).boxed(), open_replica)
             .inspect(move |response| answered.lock().push(response.clone()))
             .take_until(wire.cut.clone().cancelled_owned());
         wire.call.read(responses.map(Ok).boxed());
@@ -66,7 +66,7 @@ impl Wire {
     }
 
     /// A stream of `count` appends with the indexes from 1 on.
-    fn open(&self, group: u64, count: u64, bytes: usize) -> Answers {
+    fn open(&self, group: u64, count: u64, bytes: usize) -> AppendResponses {
         self.call.clone().open(peer(group), stream::iter(1..=count).map(move |index| append(index, bytes)))
     }
 
@@ -76,7 +76,7 @@ impl Wire {
     }
 }
 
-async fn assert_all_answered(answers: Answers, count: u64) {
+async fn assert_all_answered(answers: AppendResponses, count: u64) {
     let answers: Vec<_> = answers.map(Result::unwrap).collect().await;
     assert_eq!(answers, (1..=count).map(matched).collect::<Vec<_>>());
 }
@@ -196,7 +196,7 @@ async fn a_sender_that_exceeds_the_window_loses_its_stream() {
     let item = v1::ReplicateItem { stream: 9, append: Some(append(1, 10)), ..Default::default() };
     let items = std::iter::once(opening).chain(std::iter::repeat_n(item, WINDOW_APPENDS + 2)).collect();
     let requests = stream::iter([Ok(v1::ReplicateRequest { items })]);
-    let responses: Vec<_> = receiver::answer(requests, open_replica).collect().await;
+    let responses: Vec<_> = receiver::serve(requests, open_replica).collect().await;
     let answers: Vec<_> = responses.iter().flat_map(|response| &response.answers).collect();
     let [end] = answers.as_slice() else { panic!("{answers:?}") };
     assert_eq!((end.stream, Code::from_i32(end.code)), (9, Code::ResourceExhausted));
