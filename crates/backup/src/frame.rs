@@ -1,4 +1,5 @@
-//! The frames of a backup. They are stored, so fields are only added.
+//! The protobuf messages (*frames*) that make up a backup. They are a storage format, so fields are only
+//! added.
 
 use bytes::Bytes;
 
@@ -49,7 +50,8 @@ pub struct Begin {
 /// queues.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Group {
-    /// Its id; 0: the catalog, which comes first if all groups are from one moment, and otherwise last.
+    /// The Raft group's id. The catalog, group 0, comes first if all groups are from one moment, and
+    /// otherwise last.
     #[prost(uint64, tag = "1")]
     pub group: u64,
     /// Term of the entry.
@@ -69,7 +71,7 @@ pub struct Group {
 /// Rows in the order of their keys.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Rows {
-    /// At least one.
+    /// The rows; there is at least one.
     #[prost(message, repeated, tag = "1")]
     pub rows: Vec<Row>,
 }
@@ -88,10 +90,11 @@ pub struct Row {
 /// The end of a group's rows.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct GroupEnd {
-    /// Number of these rows.
+    /// The number of the group's rows.
     #[prost(uint64, tag = "1")]
     pub row_count: u64,
-    /// These are all rows of the group, not only those of some queues, so they result in the digest above.
+    /// Whether the backup has all rows of the group, not only those of some queues. Only then do they match
+    /// the group's digest.
     #[prost(bool, tag = "2")]
     pub is_complete: bool,
 }

@@ -20,7 +20,10 @@ pub fn sample() -> Vec<u8> {
         value: Bytes::from_static(value.as_bytes()),
     };
     let group = |group| {
-        let (term, index, machine_time_ms, digest) = (3, 41, 1_700_000_000_001, 7);
+        let term = 3;
+        let index = 41;
+        let machine_time_ms = 1_700_000_000_001;
+        let digest = 7;
         Frame::Group(Group { group, term, index, machine_time_ms, digest })
     };
     let cluster = Bytes::from_static(&[5; 16]);

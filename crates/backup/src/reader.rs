@@ -9,8 +9,8 @@ use crate::{FRAME_BYTES_MAX, MAGIC};
 /// Why the bytes are not a complete backup.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// They do not begin like a backup.
-    #[error("this is no backup of Phalanx")]
+    /// The input does not begin with a backup's magic bytes.
+    #[error("this is not a Phalanx backup")]
     NotABackup,
     /// The backup has another version of the format.
     #[error("the backup has format {found}, this program reads {}", MAGIC[7])]
@@ -30,7 +30,7 @@ pub enum Error {
     /// checksum can be compared only when the whole frame is there.
     #[error("the backup is cut after {at} bytes, or the length of a frame is damaged")]
     Truncated {
-        /// Number of bytes that there are.
+        /// The length of the input, in bytes.
         at: u64,
     },
 }
@@ -59,7 +59,8 @@ pub struct Reader {
 
 impl Default for Reader {
     fn default() -> Self {
-        let (buffer, place) = (BytesMut::new(), ReaderState::Magic);
+        let buffer = BytesMut::new();
+        let place = ReaderState::Magic;
         Self { buffer, crc: 0, offset: 0, state: place, group_rows: 0, all_rows: 0 }
     }
 }
@@ -81,12 +82,16 @@ impl Reader {
         let at = self.offset;
         let damaged = |why| Error::Damaged { at, why };
         if self.state == ReaderState::End {
-            return if self.buffer.is_empty() { Ok(None) } else { Err(damaged("bytes behind its end")) };
+            return if self.buffer.is_empty() {
+                Ok(None)
+            } else {
+                Err(damaged("there are bytes after its end"))
+            };
         }
         let Some(length) = self.buffer.first_chunk::<4>() else { return Ok(None) };
         let length = u32::from_le_bytes(*length) as usize;
         if length > FRAME_BYTES_MAX {
-            return Err(damaged("a frame of an absurd length"));
+            return Err(damaged("a frame is longer than the format allows"));
         }
         if self.buffer.len() < length + 8 {
             return Ok(None);

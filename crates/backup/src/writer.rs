@@ -9,8 +9,8 @@ use crate::{MAGIC, Row, Rows};
 /// Writes one backup, and counts its rows.
 #[derive(Debug, Default)]
 pub struct Writer {
-    /// Checksum over all bytes so far except the checksums themselves: a checksum over data and its own
-    /// checksum is a constant.
+    /// The running checksum over all bytes so far. It excludes the checksums themselves, because a CRC over
+    /// data and its own CRC is a constant.
     crc: u32,
     has_begun: bool,
     group_rows: u64,
@@ -33,20 +33,20 @@ impl Writer {
         bytes.freeze()
     }
 
-    /// Rows of the group that has begun.
+    /// Encodes rows of the current group.
     pub fn rows(&mut self, rows: Vec<Row>) -> Bytes {
         self.group_rows += rows.len() as u64;
         self.frame(Frame::Rows(Rows { rows }))
     }
 
-    /// The end of a group. `is_complete`: these were all rows of the group.
+    /// Encodes the end of the current group. `is_complete` says whether all of its rows were written.
     pub fn group_end(&mut self, is_complete: bool) -> Bytes {
         let rows = std::mem::take(&mut self.group_rows);
         self.all_rows += rows;
         self.frame(Frame::GroupEnd(GroupEnd { row_count: rows, is_complete }))
     }
 
-    /// The end of the backup.
+    /// Encodes the last frame of the backup.
     pub fn end(mut self) -> Bytes {
         let rows = self.all_rows;
         self.frame(Frame::End(End { row_count: rows }))

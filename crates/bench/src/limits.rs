@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// The load of this time is not counted, while connections, caches and elections settle.
+/// The warm-up time, which is not measured, while connections, caches and elections settle.
 pub const WARM_UP: Duration = Duration::from_secs(1);
 /// Size of a message body, bytes.
 pub const BODY_BYTES: usize = 256;
@@ -14,15 +14,16 @@ pub const STAMP_BYTES: usize = 16;
 pub const CLIENTS: usize = 4;
 /// Window of each producer and each consumer, messages.
 pub const WINDOW: usize = 256;
-/// Number of queues of W3.
+/// The number of queues in the many-queues workload (W3).
 pub const QUEUES: usize = 16;
-/// Window of W3, so that over all queues as many messages are in flight as in W2.
+/// The window in W3, chosen so that its queues together have as many messages in flight as the single queue
+/// of W2.
 pub const MANY_QUEUES_WINDOW: usize = CLIENTS * WINDOW / QUEUES;
 /// Pause of a producer that is ahead of its schedule.
 pub const SCHEDULE_PAUSE: Duration = Duration::from_millis(1);
-/// Shortest pause after a refusal, for a producer that keeps its window full.
+/// The minimum pause after a rejected send, for a producer that keeps its window full.
 pub const REFUSED_PAUSE: Duration = Duration::from_millis(5);
-/// Longest pause after a refusal, whatever delay the refusal asks for.
+/// The maximum pause after a rejected send, whatever retry delay the server asks for.
 pub const REFUSED_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Most messages of one producer in one run. This limits the memory of the checker to 32 MiB for each
@@ -35,8 +36,8 @@ pub const FLUSH_DEADLINE: Duration = Duration::from_secs(60);
 /// If no send is confirmed for this long after the time is over, the producers hang and the run fails.
 pub const HANG_DEADLINE: Duration = Duration::from_secs(120);
 const _: () = assert!(HANG_DEADLINE.as_secs() > FLUSH_DEADLINE.as_secs());
-/// If messages are missing and none arrives for this long, they are lost. Longer than any peer waits before
-/// it delivers again.
+/// Missing messages count as lost once none has arrived for this long. It is longer than the redelivery
+/// timeout of any system that is compared.
 pub const STALL_DEADLINE: Duration = Duration::from_secs(45);
 /// After a kill, consumers run until nothing has arrived for this long, so that duplicates are seen.
 pub const QUIET: Duration = Duration::from_secs(2);

@@ -1,5 +1,5 @@
-//! Reads an object in pieces, each with a request of its own. So it does not matter how long the whole
-//! download takes, nor how slowly the caller reads.
+//! Downloads an object in pieces, each with its own range request. So neither a long download nor a slow
+//! reader can cause a timeout.
 
 use std::io;
 use std::ops::Range;
@@ -41,7 +41,8 @@ async fn read_piece(
     e_tag: Option<String>,
     range: Range<u64>,
 ) -> object_store::Result<Bytes> {
-    let (store, path) = (&store, &path);
+    let store = &store;
+    let path = &path;
     retry_while_unavailable(|| {
         let range = Some(GetRange::Bounded(range.clone()));
         let options = GetOptions { range, if_match: e_tag.clone(), ..GetOptions::default() };

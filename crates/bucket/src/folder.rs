@@ -1,4 +1,4 @@
-//! The objects below one prefix.
+//! Lists and deletes the objects under one prefix of a bucket.
 
 use std::io;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ impl Folder {
     /// The name and the size in bytes of each object, without those of folders below.
     ///
     /// # Errors
-    /// When the store does not answer, or may not be listed.
+    /// When the store does not respond, or may not be listed.
     pub async fn list(&self) -> io::Result<Vec<(String, u64)>> {
         let objects = self.store.list_with_delimiter(Some(&self.path)).await?.objects.into_iter();
         Ok(objects.filter_map(|object| Some((object.location.filename()?.to_owned(), object.size))).collect())
@@ -38,7 +38,7 @@ impl Folder {
     /// Deletes an object that [`Self::list`] has named.
     ///
     /// # Errors
-    /// When the store does not answer, or refuses.
+    /// When the store does not respond, or rejects the request.
     pub async fn delete(&self, name: &str) -> io::Result<()> {
         let path: Path = self.path.parts().chain([name.into()]).collect();
         Ok(self.store.delete(&path).await?)

@@ -1,5 +1,5 @@
-//! HTTP for slow connections: a request has no time limit while it makes progress, and ends when the server
-//! goes silent.
+//! An HTTP client for slow connections: a request has no timeout while it makes progress, and fails when the
+//! server goes silent.
 
 use std::io;
 use std::pin::Pin;
@@ -11,7 +11,7 @@ use object_store::client::{
     ReqwestConnector,
 };
 
-/// A store that sends nothing for this long is asked again.
+/// A request is retried if the store sends nothing for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 /// Requests up to this size are sent quickly on any connection, bytes.
 const SMALL_BYTES_MAX: u64 = 64 * 1024;
@@ -21,9 +21,9 @@ const BYTES_PER_SECOND_MIN: u64 = 16 * 1024;
 /// Creates clients without a time limit for a whole request, whatever the options say.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SlowConnector {
-    /// See [`SILENCE_MAX`].
+    /// The idle timeout. Only tests change it from [`SILENCE_MAX`].
     pub(crate) silence_max: Duration,
-    /// See [`BYTES_PER_SECOND_MIN`].
+    /// The slowest supported upload rate. Only tests change it from [`BYTES_PER_SECOND_MIN`].
     pub(crate) bytes_per_second_min: u64,
 }
 
@@ -35,7 +35,8 @@ impl Default for SlowConnector {
 
 impl HttpConnector for SlowConnector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        let (connector, options) = (ReqwestConnector::default(), options.clone().with_timeout_disabled());
+        let connector = ReqwestConnector::default();
+        let options = options.clone().with_timeout_disabled();
         let reading = connector.connect(&options.clone().with_read_timeout(self.silence_max))?;
         let sending = connector.connect(&options.with_read_timeout_disabled())?;
         Ok(HttpClient::new(SlowClient { small_requests: reading, large_requests: sending, limits: *self }))
@@ -70,7 +71,8 @@ impl HttpService for SlowClient {
         Box::pin(async move {
             let answer = tokio::time::timeout(time_max, self.large_requests.execute(request)).await;
             answer.unwrap_or_else(|_| {
-                let text = format!("no answer to {bytes} bytes in {} s", time_max.as_secs());
+                let text =
+                    format!("no response to a request of {bytes} bytes within {} s", time_max.as_secs());
                 Err(HttpError::new(HttpErrorKind::Timeout, io::Error::new(io::ErrorKind::TimedOut, text)))
             })
         })

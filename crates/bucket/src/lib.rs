@@ -1,9 +1,11 @@
-//! Reads and writes objects in an S3 store. Each is written in parts, and exists only once all of them are
-//! stored.
+//! Reads and writes objects in an S3-compatible store. Each object is a multipart upload, and exists only
+//! once all its parts are stored.
 //!
-//! Address and credentials come from the usual variables (`AWS_ACCESS_KEY_ID`, `AWS_REGION`,
-//! `AWS_ENDPOINT_URL`, ...), or from the metadata of the machine. Invariants: nobody can read any part of an
-//! unfinished upload; the total time of an upload or a download is not limited.
+//! The endpoint and credentials come from the usual variables (`AWS_ACCESS_KEY_ID`, `AWS_REGION`,
+//! `AWS_ENDPOINT_URL`, ...), or from the instance metadata.
+//!
+//! Invariants: nobody can read any part of an unfinished upload. An upload or download has no overall
+//! timeout.
 
 #![deny(missing_docs)]
 
@@ -48,7 +50,7 @@ pub enum Error {
     Store(#[from] object_store::Error),
 }
 
-/// See the module.
+/// One object in an S3 store, which may not exist yet.
 #[derive(Clone, Debug)]
 pub struct Object {
     store: Arc<AmazonS3>,
@@ -63,9 +65,9 @@ struct TransferSizes {
     part_bytes: usize,
     /// Size of a piece, which is read with one request.
     piece_bytes: u64,
-    /// While the maximum of parts is being sent, the next one accepts up to 1 MiB this often, because a
-    /// cluster ends a backup whose reader accepts nothing for a minute. At this rate a part is full after ten
-    /// minutes, and so long the slowest connection has to send the others.
+    /// While the maximum number of parts is in flight, the next part still accepts up to 1 MiB at this
+    /// interval, because a cluster aborts a backup whose reader accepts nothing for a minute. At this rate a
+    /// part is full after ten minutes, which is how long the slowest connection has to send the others.
     trickle_interval: Duration,
 }
 
@@ -120,7 +122,7 @@ fn open(name: &str) -> Result<(Arc<AmazonS3>, Path), Error> {
     Ok((Arc::new(store), Path::parse(key).map_err(object_store::Error::from)?))
 }
 
-/// Repeats a request while the store is unavailable, each time with a new signature. A refusal by the store
+/// Retries a request while the store is unavailable, each time with a new signature. A rejection by the store
 /// is final.
 async fn retry_while_unavailable<T, F>(attempt: impl Fn() -> F) -> object_store::Result<T>
 where
@@ -130,7 +132,7 @@ where
     loop {
         left -= 1;
         match attempt().await {
-            // `Generic` stands for an unavailable store: refusals have variants of their own.
+            // `Generic` stands for an unavailable store: rejections have variants of their own.
             Err(object_store::Error::Generic { .. }) if left > 0 => {}
             outcome => return outcome,
         }

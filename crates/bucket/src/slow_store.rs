@@ -45,8 +45,9 @@ struct Store {
 
 impl Store {
     fn new(takes: Duration) -> Self {
-        let (object, parts, answers) =
-            (Mutex::default(), Mutex::default(), Semaphore::new(Semaphore::MAX_PERMITS));
+        let object = Mutex::default();
+        let parts = Mutex::default();
+        let answers = Semaphore::new(Semaphore::MAX_PERMITS);
         Self {
             object,
             parts,
@@ -92,8 +93,10 @@ impl Store {
 
     /// Two halves, the second one later or never.
     fn piece(&self, bytes: &Bytes) -> Body {
-        let (first, second) = (bytes.slice(..bytes.len() / 2), bytes.slice(bytes.len() / 2..));
-        let (takes, is_silent) = (self.answer_time, self.is_never_answered());
+        let first = bytes.slice(..bytes.len() / 2);
+        let second = bytes.slice(bytes.len() / 2..);
+        let takes = self.answer_time;
+        let is_silent = self.is_never_answered();
         let second = async move {
             if is_silent {
                 std::future::pending::<()>().await;

@@ -1,4 +1,5 @@
-//! Writes an object in parts. The caller may be as fast as a cluster while the connection is slow.
+//! Multipart upload of an object, with back-pressure: the caller may be as fast as a cluster while the
+//! connection is slow.
 //!
 //! Invariant: only [`Upload::finish`] creates the object, from everything that was written before.
 
@@ -129,7 +130,7 @@ impl AsyncWrite for PartWriter {
     }
 }
 
-/// Sends everything that is written, part by part, until the pipe ends. `None`: it failed.
+/// Uploads everything that is written, part by part, until the pipe closes. Returns `None` on failure.
 async fn send_all(
     target: Target,
     mut written: DuplexStream,
@@ -149,7 +150,8 @@ async fn send_parts(
     let mut sending = JoinSet::new();
     let mut sent = BTreeMap::new();
     let mut next = BytesMut::new();
-    let (mut number, mut has_ended) = (0, false);
+    let mut number = 0;
+    let mut has_ended = false;
     loop {
         let is_busy = sending.len() >= PARTS_IN_FLIGHT_MAX;
         // An object has at least one part.

@@ -1,7 +1,8 @@
-//! Actions: what a `copy` clause changes in its copy of a message.
+//! Actions: the `set` and `remove` statements of a `copy` clause, which change a subscription's copy of a
+//! message.
 //!
-//! No action refuses a message, since that would let one subscriber stop the publishers. A value that its
-//! target cannot hold leaves the target as it is.
+//! An action never rejects a message, since that would let one subscriber block the publishers. If a value
+//! does not fit its target, the target is left unchanged.
 
 use std::collections::BTreeMap;
 
@@ -12,25 +13,26 @@ use crate::operand::{Operand, Variable};
 use crate::value::{NumberKind, Value};
 use crate::{Attributes, FIELD_BYTES_MAX, Fields, TYPE_HEADER_PREFIX};
 
-/// How far actions may take a copy.
+/// The limits that a copy must respect after its actions.
 #[derive(Clone, Copy, Debug)]
 pub struct ActionLimits {
-    /// Its headers grow to at most this size, names included, bytes.
+    /// The maximum total size of the copy's headers, including their names, in bytes.
     pub headers_bytes: usize,
-    /// Its highest priority.
+    /// The highest priority that an action may set.
     pub priority: u32,
 }
 
-/// The headers and fields of a copy that a subscription gets. The rest is as in the original.
+/// The headers and fields of a subscription's copy of a message. Everything else is the same as in the
+/// original.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MessageCopy {
-    /// All its headers.
+    /// All headers of the copy.
     pub headers: BTreeMap<String, Bytes>,
-    /// All its fields.
+    /// All fields of the copy.
     pub fields: Fields,
-    /// How many actions it took.
+    /// The number of actions that were applied.
     pub action_count: usize,
-    /// An action could not calculate its value although its inputs are there, and has set null instead.
+    /// Whether an action failed to calculate its value although its inputs exist, and set null instead.
     pub has_failed: bool,
 }
 
@@ -54,7 +56,7 @@ impl Field {
 }
 
 impl MessageCopy {
-    /// Each action sees what those before it did.
+    /// Applies the actions in order. Each action sees the results of the earlier ones.
     pub(crate) fn new(
         original: &Attributes<'_>,
         actions: &[Action],
@@ -126,7 +128,7 @@ fn property_changes(
     let before = message.property(name);
     let type_before = before.and_then(|property| property.type_name).unwrap_or(STRING_TYPE);
     let (type_name, text): (&[u8], Bytes) = match (source, value) {
-        // Byte for byte, so that types which filters do not know survive.
+        // Copy the raw bytes, so that types which filters do not know are preserved.
         (Some(source), _) => (source.type_name.unwrap_or(STRING_TYPE), Bytes::copy_from_slice(source.text)),
         (None, None) => (b"null", Bytes::new()),
         (None, Some(value)) if matches!(action, Action::SetUuid(_)) => (b"uuid", value.into_header().into()),
@@ -136,7 +138,7 @@ fn property_changes(
     vec![(name.to_owned(), Some(text)), (type_header(name), Some(Bytes::copy_from_slice(type_name)))]
 }
 
-/// `None` if the field cannot hold the value. An unknown value clears it.
+/// Sets a field, or clears it if the value is unknown. Returns `None` if the field cannot hold the value.
 fn set_field(
     fields: &mut Fields,
     field: Field,
@@ -165,7 +167,7 @@ fn set_field(
     Some(())
 }
 
-/// In the form of version 4.
+/// Formats `id` as a version 4 UUID.
 fn uuid(id: u128) -> String {
     let hex = format!("{id:032x}");
     format!("{}-{}-4{}-8{}-{}", &hex[..8], &hex[8..12], &hex[13..16], &hex[17..20], &hex[20..])

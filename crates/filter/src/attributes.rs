@@ -1,4 +1,5 @@
-//! What conditions see of a message: its headers, their types, and its own fields.
+//! The view of a message that filters evaluate: its routing key, its headers with their types, and its
+//! fields.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -9,20 +10,22 @@ use crate::double::Double;
 use crate::value::{NumberKind, Value};
 use crate::{NAME_BYTES_MAX, Options};
 
-/// Has a line `TYPE NAME` for each header that is no string. A line feed in a name is the byte 0xFF.
+/// The header that gives the types of the others: one line `TYPE NAME` for each header that is not a string.
+/// A line feed in a name is encoded as the byte 0xFF.
 pub const TYPES_HEADER: &str = "phalanx-types";
-/// With the name of a header behind it: the type of that header, whatever [`TYPES_HEADER`] says.
+/// A header with this prefix before `NAME` gives the type of the header `NAME`. It overrides
+/// [`TYPES_HEADER`].
 pub const TYPE_HEADER_PREFIX: &str = "phalanx-type-";
-/// Has the properties whose names are too long for a header: the type, name and text of each, behind their
-/// lengths in four bytes, big-endian.
+/// The header that holds the properties whose names are too long for a header. It has the type, name and
+/// value of each, preceded by their lengths as big-endian 4-byte integers.
 const LONG_NAMES_HEADER: &str = "phalanx-typed-long-names";
-/// These three have the texts that are too long for their fields.
+/// This header and the next two hold values that are too long for their fields.
 pub(crate) const LONG_CORRELATION_ID_HEADER: &str = "phalanx-typed-long-correlation-id";
 const LONG_REPLY_TO_HEADER: &str = "phalanx-typed-long-reply-to";
 const LONG_CONTENT_TYPE_HEADER: &str = "phalanx-typed-long-content-type";
 
 /// Private headers that only describe a message. Bridges from SNS and SQS use these names for their own
-/// headers, which gateways store behind [`ESCAPE_PREFIX`].
+/// headers, which gateways store under names that begin with [`ESCAPE_PREFIX`].
 const BRIDGED_HEADERS: [&str; 6] =
     ["sns-message-id", "sns-subject", "sns-topic", "sqs-deduplication-id", "sqs-tenant", "sqs-trace"];
 const ESCAPE_PREFIX: &str = "sqs-attribute-";
@@ -36,11 +39,11 @@ pub struct Attributes<'a> {
     pub(crate) headers: &'a BTreeMap<String, Bytes>,
     pub(crate) fields: Fields,
     pub(crate) is_legacy: bool,
-    /// Sorted by folded name. Most filters never ask for them.
+    /// The typed headers, sorted by case-folded name. Built lazily, because most filters never use them.
     properties: OnceCell<Vec<Property<'a>>>,
 }
 
-/// The fields of a message. An empty text, and a time of 0, count as missing.
+/// The fields of a message. An empty string, and a time of 0, count as missing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Fields {
     /// The ordering key.
@@ -55,11 +58,11 @@ pub struct Fields {
     pub deduplication_id: Bytes,
     /// Higher ones are delivered first.
     pub priority: u32,
-    /// Its own time to live, ms.
+    /// The message's own time to live, in ms.
     pub ttl_ms: u64,
-    /// The time of day for which it is scheduled, ms.
+    /// The time of day for which the message is scheduled, in ms.
     pub deliver_at_ms: u64,
-    /// The time of day at which it was stored, ms.
+    /// The time of day at which the message was stored, in ms.
     pub sent_at_ms: u64,
     /// Its position in its queue or topic.
     pub sequence: u64,
@@ -98,13 +101,13 @@ pub(crate) const FIELD_NAMES: [(&str, Field); 12] = [
     ("body_bytes", Field::BodyBytes),
 ];
 
-/// Names a header, in any case unless it is exact.
+/// The name of a property in a filter. It matches headers case-insensitively, unless it is exact.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct PropertyName {
     pub(crate) written: String,
     folded: String,
     pub(crate) is_exact: bool,
-    /// Those of its filter.
+    /// The options of the filter that contains this name.
     options: Options,
 }
 
@@ -114,7 +117,7 @@ pub(crate) struct Property<'a> {
     folded: String,
     pub(crate) name: &'a str,
     pub(crate) text: &'a [u8],
-    /// `None`: the message says nothing about types.
+    /// The header's type, or `None` if the message has no type information.
     pub(crate) type_name: Option<&'a [u8]>,
 }
 
@@ -145,8 +148,8 @@ impl PropertyName {
     }
 }
 
-/// Only Latin, Greek and Cyrillic: Unicode still adds to other scripts, and replicas of different builds must
-/// agree.
+/// Folds the case of Latin, Greek and Cyrillic letters only. Unicode still adds mappings to other scripts,
+/// and replicas on different builds must agree.
 fn fold_case(name: &str) -> String {
     if name.is_ascii() {
         return name.to_ascii_lowercase();
@@ -161,14 +164,14 @@ impl<'a> Attributes<'a> {
         Self { key, headers, fields: Fields::default(), is_legacy: false, properties: OnceCell::new() }
     }
 
-    /// The same with the message's other fields.
+    /// Adds the message's other fields.
     #[must_use]
     pub fn with_fields(self, fields: Fields) -> Self {
         Self { fields, ..self }
     }
 
-    /// With `true`, filters see what those of older replicas do: 28 digits of a number, no long names, and no
-    /// escaped header under its own name.
+    /// With `true`, filters see only what they do on older replicas: 28 digits of a number, no long names,
+    /// and no escaped header under its own name.
     #[must_use]
     pub fn with_legacy_limits(self, is_legacy: bool) -> Self {
         Self { is_legacy, ..self }

@@ -1,8 +1,9 @@
-//! The exact order of numbers that have more digits than a `Decimal`, as very small and large doubles do.
+//! Compares numbers exactly when they have more digits than a `Decimal` holds, as very small and very large
+//! doubles do.
 
 use std::cmp::Ordering;
 
-/// Both are `[-]digits[.digits]` or `[-]inf`.
+/// Compares two numbers of the form `[-]digits[.digits]` or `[-]inf`.
 pub(crate) fn compare(left: &str, right: &str) -> Ordering {
     let is_negative = |number: &str| number.starts_with('-') && magnitude(number) != (0, "", "");
     match (is_negative(left), is_negative(right)) {

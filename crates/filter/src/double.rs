@@ -1,7 +1,8 @@
-//! The numbers of `use doubles`, which calculate as those of Java and C# do.
+//! The floating-point numbers of `use doubles`, whose arithmetic matches that of Java and C#.
 //!
-//! Replicas agree, because IEEE 754 defines each result of these five operators to the last bit. Only the
-//! bits of a NaN may differ, and no result shows them. Functions such as `powf` have no such guarantee.
+//! Replicas agree, because IEEE 754 defines every result of the five supported operators to the last bit.
+//! Only the bits of a NaN may differ, and no result exposes them. Functions such as `powf` have no such
+//! guarantee.
 
 use crate::value::{NUMBER_BYTES_MAX, Operator};
 

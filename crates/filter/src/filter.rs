@@ -1,4 +1,4 @@
-//! Expressions over a message, and their evaluation.
+//! [`Filter`]: a boolean expression over a message, and its evaluation.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -9,7 +9,8 @@ use crate::action::{Action, ActionLimits, MessageCopy};
 use crate::operand::{ValueTest, Variable};
 use crate::{Attributes, Options, ParseError, parser};
 
-/// Variables, each with some texts. In every matching message, one of the variables has one of its texts.
+/// Variables, each with a list of strings. In every matching message, at least one variable equals one of its
+/// strings. The index uses this to look filters up.
 pub(crate) type RequiredValues<'a> = Vec<(Variable, Vec<&'a str>)>;
 
 /// How two values are compared.
@@ -55,7 +56,7 @@ pub(crate) enum Expression {
     Constant(bool),
     Value(Box<ValueTest>),
     Exists(Variable),
-    /// The header equals one of the texts. With the flag: it equals none of them.
+    /// The header equals one of the strings, or, if the flag is set, none of them.
     In(String, BTreeSet<String>, bool),
     Prefix(String, String),
     Number(String, Comparison, Decimal),
@@ -77,13 +78,13 @@ pub struct Filter {
     pub(crate) options: Options,
 }
 
-/// What a filter makes of a message. With `copy` clauses, both can be true.
+/// The result of evaluating a filter on a message. With `copy` clauses, both fields can be true.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Outcome {
-    /// See [`Filter::matches`].
+    /// Whether the message matches, as [`Filter::matches`] reports it.
     pub matches: bool,
-    /// The filter has `use dead_letters`, and a condition depends on a test that cannot be evaluated although
-    /// its inputs are there: after a division by zero or an overflow, or with types that do not go together.
+    /// Whether the filter has `use dead_letters`, and a condition depends on a test that cannot be evaluated
+    /// although its inputs exist: because of a division by zero, an overflow, or incompatible types.
     pub has_failed: bool,
 }
 
@@ -104,19 +105,19 @@ impl Filter {
         parser::parse(text)
     }
 
-    /// Whether it goes beyond the basic language, or beyond its limits.
+    /// Whether the filter uses the extended language, or exceeds the limits of the basic one.
     #[must_use]
     pub fn is_extended(&self) -> bool {
         self.is_extended
     }
 
-    /// Whether it has a number that is too long for arithmetic.
+    /// Whether the filter has a number that is too long for arithmetic.
     #[must_use]
     pub fn has_long_number(&self) -> bool {
         self.has_long_number
     }
 
-    /// The options with which it begins.
+    /// The options at the beginning of the filter.
     #[must_use]
     pub fn options(&self) -> Options {
         self.options
@@ -134,7 +135,7 @@ impl Filter {
         self.conditions().any(|condition| condition.holds(attributes))
     }
 
-    /// As [`Self::matches`], and whether it has failed.
+    /// Like [`Self::matches`], but also reports whether the evaluation failed.
     #[must_use]
     pub fn evaluate(&self, attributes: &Attributes<'_>) -> Outcome {
         if !self.options.dead_letters {
@@ -148,8 +149,8 @@ impl Filter {
         outcome
     }
 
-    /// A copy for each condition that a message meets. That of the first condition is unchanged. `new_id`
-    /// supplies the bits of each `uuid()`.
+    /// A copy for each condition that a message meets. The copy for the first condition is unchanged.
+    /// `new_id` supplies the bits of each `uuid()`.
     pub fn copies<'a>(
         &'a self,
         original: &'a Attributes<'_>,
@@ -162,7 +163,7 @@ impl Filter {
         all.map(move |actions| MessageCopy::new(original, actions, limits, new_id))
     }
 
-    /// `None`: no such values are known.
+    /// The values that every matching message must have one of, or `None` if there is no such list.
     pub(crate) fn required_values(&self) -> Option<RequiredValues<'_>> {
         required_by_any(self.conditions())
     }
@@ -181,7 +182,8 @@ fn required_by_any<'a>(branches: impl Iterator<Item = &'a Expression>) -> Option
 }
 
 impl Expression {
-    /// [`Truth::True`] exactly if it [holds](Self::holds).
+    /// Evaluates the expression. The result is [`Truth::True`] exactly if the expression
+    /// [holds](Self::holds).
     fn truth(&self, message: &Attributes<'_>) -> Truth {
         match self {
             Self::Or(all) => all.iter().fold(Truth::False, |truth, part| match truth {

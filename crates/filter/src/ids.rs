@@ -1,4 +1,5 @@
-//! The ids that a filter asks for, so that its messages can be looked up instead of searched.
+//! Extracts the ids that a filter requires, so that matching messages can be looked up instead of scanned
+//! for.
 
 use crate::attributes::{Field, LONG_CORRELATION_ID_HEADER};
 use crate::filter::Expression;
@@ -6,10 +7,10 @@ use crate::operand::{Operand, ValueTest, Variable};
 use crate::value::Value;
 use crate::{Attributes, Filter};
 
-/// Has the id that a sender gave its message.
+/// The header with the id that the sender gave its message.
 pub const MESSAGE_ID_HEADER: &str = "phalanx-amqp-message-id";
 
-/// A text that identifies a message.
+/// The kind of string that identifies a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum IdKind {
     /// `@correlation_id`.
@@ -18,7 +19,7 @@ pub enum IdKind {
     Message,
 }
 
-/// See [`Filter::required_ids`].
+/// An id that a filter selects by. Returned by [`Filter::required_ids`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequiredId<'a> {
     /// A correlation id or message id.
@@ -42,7 +43,7 @@ impl Attributes<'_> {
 }
 
 impl Filter {
-    /// Every matching message has one of these ids. `None`: no such list is known.
+    /// A list of ids of which every matching message has one, or `None` if there is no such list.
     #[must_use]
     pub fn required_ids(&self) -> Option<Vec<RequiredId<'_>>> {
         required_by(&self.condition).filter(|_| !self.makes_copies())

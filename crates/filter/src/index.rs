@@ -7,15 +7,15 @@ use crate::operand::Variable;
 use crate::trie::Trie;
 use crate::{Attributes, Filter, Outcome, Pattern};
 
-/// Subscriptions by their conditions.
+/// An index of subscriptions by their conditions.
 ///
-/// A subscription is found in the cheapest possible way: by a text that its filter requires (`=` and
-/// `in`, alone, under `and`s, or in every branch of an `or`); else by its pattern; else it is checked for
-/// every message.
+/// Each subscription is found in the cheapest possible way. The first choice is a string that its filter
+/// requires (`=` and `in`, alone, under `and`s, or in every branch of an `or`). The second is its pattern.
+/// Otherwise it is checked against every message.
 #[derive(Debug)]
 pub struct Index<Id> {
     all: BTreeMap<Id, Conditions>,
-    /// Header or field → text → subscriptions that require it.
+    /// Header or field → required string → subscriptions.
     by_value: BTreeMap<Variable, BTreeMap<Vec<u8>, BTreeSet<Id>>>,
     by_pattern: Trie<Id>,
     /// Subscriptions that are checked for every message.
@@ -77,7 +77,8 @@ impl<Id: Copy + Ord> Index<Id> {
         self.all.is_empty()
     }
 
-    /// Adds a subscription, or replaces its conditions. Both must hold; one that is absent always does.
+    /// Adds a subscription, or replaces its conditions. A message must match both the pattern and the filter;
+    /// `None` matches everything.
     pub fn insert(&mut self, id: Id, pattern: Option<Pattern>, filter: Option<Filter>) {
         self.remove(id);
         let conditions = Conditions { pattern, filter };
@@ -138,7 +139,8 @@ impl<Id: Copy + Ord> Index<Id> {
         self.evaluate(attributes, found, &mut Vec::new());
     }
 
-    /// As [`Self::matching`], and fills `failed` with those whose filter [fails](Outcome::has_failed).
+    /// Like [`Self::matching`], but also fills `failed` with the subscriptions whose filter
+    /// [fails](Outcome::has_failed).
     pub fn evaluate(&self, attributes: &Attributes<'_>, found: &mut Vec<Id>, failed: &mut Vec<Id>) {
         found.clear();
         failed.clear();
@@ -146,7 +148,7 @@ impl<Id: Copy + Ord> Index<Id> {
             let Some(value) = variable.value(attributes) else { continue };
             match value.as_text() {
                 Some(text) => found.extend(values.get(text).into_iter().flatten()),
-                // Every comparison of this value with a text fails.
+                // Every comparison of this value with a string fails.
                 None if self.fallible_count > 0 => found.extend(values.values().flatten()),
                 None => {}
             }

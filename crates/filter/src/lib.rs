@@ -1,4 +1,4 @@
-//! The conditions of subscriptions: which messages of its topic a subscription takes.
+//! Subscription filters, which decide which messages of a topic a subscription receives.
 //!
 //! A [`Pattern`] is compared with the routing key, as in AMQP topic exchanges: words between dots, `*` for
 //! one word, `#` for any number of words. A [`Filter`] is an expression. The *basic* language tests headers:
@@ -90,23 +90,24 @@ pub use index::Index;
 pub use options::Options;
 pub use pattern::Pattern;
 
-/// Longest filter, bytes.
+/// The maximum length of a filter, in bytes.
 pub const FILTER_BYTES_MAX: usize = 256 * 1024;
-/// Most tests, arithmetic operators and actions of one filter.
+/// The maximum number of tests, arithmetic operators and actions in one filter.
 pub const TESTS_MAX: usize = 8_192;
-/// Longest basic filter, bytes.
+/// The maximum length of a filter in the basic language, in bytes.
 pub const BASIC_BYTES_MAX: usize = 4_096;
-/// Most tests of a basic filter.
+/// The maximum number of tests in a filter in the basic language.
 pub const BASIC_TESTS_MAX: usize = 64;
 /// Longest pattern of `like`, characters.
 pub const LIKE_CHARS_MAX: usize = 1_024;
 /// Most actions of one `copy` clause.
 pub const ACTIONS_MAX: usize = 128;
-/// Longest name of a header that an action changes, bytes. That of its type must fit a message, too.
+/// The maximum length of a header name that an action changes, in bytes. The name of its type header, which
+/// is longer, must also fit into a message.
 pub const NAME_BYTES_MAX: usize = 255 - TYPE_HEADER_PREFIX.len();
 /// Longest result of a concatenation, bytes.
 pub const CONCATENATION_BYTES_MAX: usize = 64 * 1024;
-/// Longest text that an action gives a field, bytes.
+/// The maximum length of a string that an action assigns to a field, in bytes.
 pub const FIELD_BYTES_MAX: usize = 1_024;
 /// Deepest nesting of parentheses and `not`.
 pub const NESTING_MAX: usize = 32;
@@ -115,7 +116,7 @@ pub const PATTERN_BYTES_MAX: usize = 255;
 /// Most words of a pattern.
 pub const WORDS_MAX: usize = 128;
 
-/// The text is not a valid pattern or expression.
+/// The input is not a valid pattern or expression.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("column {column}: {expected}")]
 pub struct ParseError {

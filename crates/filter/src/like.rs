@@ -1,5 +1,5 @@
-//! Patterns of `like`: `%` for any characters, `_` for one. Matching never backtracks, so its cost is linear
-//! in the text.
+//! SQL `like` patterns: `%` matches any characters, and `_` exactly one. Matching never backtracks, so its
+//! cost is linear in the length of the input.
 
 use std::collections::BTreeMap;
 
@@ -10,11 +10,11 @@ type Positions = [u64; LIKE_CHARS_MAX.div_ceil(64)];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LikePattern {
-    /// What stands before, between and behind the `%`s.
+    /// The parts of the pattern before, between and after its `%`s.
     segments: Vec<Segment>,
 }
 
-/// The texts before, between and behind the `_`s.
+/// The literal strings before, between and after a segment's `_`s.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Segment(Vec<String>);
 
@@ -46,7 +46,7 @@ impl LikePattern {
         }
     }
 
-    /// `None` if the text is not UTF-8.
+    /// Whether `text` matches the pattern, or `None` if it is not UTF-8.
     pub(crate) fn matches(&self, text: &[u8]) -> Option<bool> {
         let text = std::str::from_utf8(text).ok()?;
         let (first, others) = self.segments.split_first()?;
@@ -71,7 +71,7 @@ impl Segment {
         others.iter().try_rfold(rest, |rest, part| rest.strip_suffix(|_| true)?.strip_suffix(part))
     }
 
-    /// What follows its first match.
+    /// The rest of `text` after the segment's first match.
     fn skip_past<'a>(&self, text: &'a str) -> Option<&'a str> {
         // Most patterns do not match, and `contains` is the fastest way to learn that.
         let longest = self.0.iter().max_by_key(|part| part.len()).filter(|part| text.contains(*part))?;

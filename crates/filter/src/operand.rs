@@ -9,13 +9,13 @@ use crate::like::LikePattern;
 use crate::value::{NumberKind, Operator, Value};
 use crate::{Attributes, Options, digits};
 
-/// A number of up to so many bytes is read without rounding.
+/// A number of up to this many bytes is parsed without rounding.
 const EXACT_BYTES_MAX: usize = 28;
 
 /// A part of a message that has a value.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Variable {
-    /// A header with exactly this name, as a text.
+    /// The header with exactly this name, as a string.
     Header(String),
     Property(PropertyName),
     Field(Field),
@@ -23,7 +23,7 @@ pub(crate) enum Variable {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Operand {
-    /// `None` is `null`.
+    /// A constant, where `None` is `null`.
     Constant(Option<Value<'static>>),
     /// A constant that no `Decimal` can hold. It stands only on the right of a comparison.
     LongNumber(String),
@@ -34,7 +34,8 @@ pub(crate) enum Operand {
         options: Options,
     },
     Negative(Box<Operand>),
-    /// From left to right. It is flat, so that a long sum needs no deep stack.
+    /// A chain of operations, evaluated from left to right. It is flat, so that a long sum needs no deep
+    /// stack.
     Calculation(Box<Operand>, Vec<(Operator, Operand)>),
 }
 
@@ -43,7 +44,7 @@ pub(crate) enum Predicate {
     Compare(Comparison, Operand),
     In(Vec<Operand>),
     IsNull,
-    /// `compiled` is there if the pattern is a constant.
+    /// A `like` test. `compiled` is set if the pattern is a constant.
     Like {
         pattern: Operand,
         escape: Option<char>,
@@ -51,7 +52,7 @@ pub(crate) enum Predicate {
     },
 }
 
-/// If its result is unknown, it does not hold, also when it is negated.
+/// A test on an operand. If its result is unknown, the test is false even when it is negated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ValueTest {
     pub(crate) operand: Operand,
@@ -68,7 +69,7 @@ impl Variable {
         }
     }
 
-    /// A property also exists if it is null.
+    /// Whether the message has this variable. A property exists even if it is null.
     pub(crate) fn exists(&self, message: &Attributes<'_>) -> bool {
         match self {
             Self::Property(name) => message.property(name).is_some(),
@@ -117,7 +118,8 @@ impl Operand {
         }
     }
 
-    /// What `other` becomes beside this operand, if it is an integer and this is a `float`.
+    /// Java's numeric promotion: rounds `other` to a `float` if it is an integer and this operand is a
+    /// `float`.
     fn promote(&self, other: &Value<'_>, message: &Attributes<'_>) -> Option<Double> {
         match (self, other) {
             (Self::Negative(operand), _) => operand.promote(other, message),
@@ -149,12 +151,12 @@ impl Operand {
 }
 
 impl ValueTest {
-    /// `None` is unknown.
+    /// The result of the test, where `None` is SQL's unknown.
     pub(crate) fn truth(&self, message: &Attributes<'_>) -> Option<bool> {
         self.result(message).map(|result| result != self.is_negated)
     }
 
-    /// Whether one of its inputs is missing or null. If it is unknown without that, it has failed.
+    /// Whether any input is missing or null. A test whose result is unknown for any other reason has failed.
     pub(crate) fn has_null(&self, message: &Attributes<'_>) -> bool {
         let others: &[Operand] = match &self.predicate {
             Predicate::IsNull => &[],
@@ -201,8 +203,8 @@ impl ValueTest {
         }
     }
 
-    /// Compares `left`, the value of its own operand, with another. Rounding keeps the order of numbers, but
-    /// can make two equal. Then their digits decide.
+    /// Compares `left`, the value of this test's operand, with `other`. Rounding preserves the order of
+    /// numbers, but can make two of them equal. Their digits then decide.
     fn order(&self, left: &Value<'_>, other: &Operand, message: &Attributes<'_>) -> Option<Ordering> {
         let right = other.value(message)?;
         if left.is_double()
@@ -232,7 +234,7 @@ impl ValueTest {
         Some(order)
     }
 
-    /// A variable and the texts of which it must be one.
+    /// The variable that this test constrains, and the strings that it may equal.
     pub(crate) fn required_texts(&self) -> Option<(&Variable, Vec<&str>)> {
         let Operand::Variable(variable) = &self.operand else { return None };
         Some((variable, self.allowed_values()?.iter().map(Operand::constant_text).collect::<Option<_>>()?))

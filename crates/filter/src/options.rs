@@ -6,7 +6,7 @@ const DOUBLES: &str = "use doubles;";
 const FLOATS: &str = "use floats;";
 const DEAD_LETTERS: &str = "use dead_letters;";
 
-/// How a filter is evaluated. `Display` writes the text that stands before its expression.
+/// How a filter is evaluated. `Display` writes the `use` statements that precede its expression.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Options {
     /// Constants with a point, and properties of the types `float` and `double`, are IEEE 754 doubles.
@@ -19,7 +19,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// The options of a filter, and the text behind them.
+    /// Splits a filter into its options and the rest of its source.
     #[must_use]
     pub fn split(mut text: &str) -> (Self, &str) {
         let mut options = Self::default();

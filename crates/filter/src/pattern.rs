@@ -24,8 +24,8 @@ pub struct Pattern {
 }
 
 impl Pattern {
-    /// Parses a pattern. Every text that is not too long is valid: `*` and `#` inside longer words stand for
-    /// themselves.
+    /// Parses a pattern. Every string that is not too long is valid: `*` and `#` inside longer words stand
+    /// for themselves.
     ///
     /// # Errors
     /// If it is longer than [`PATTERN_BYTES_MAX`] or has more than [`WORDS_MAX`] words.

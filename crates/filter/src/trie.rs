@@ -1,7 +1,7 @@
-//! A trie of the patterns of many subscriptions, by their words.
+//! A trie of the routing-key patterns of many subscriptions, keyed by word.
 //!
-//! A key is looked up word by word, in all nodes at once that the words so far may lead to: the cost depends
-//! on the nodes that match, not on the number of patterns.
+//! A lookup follows all nodes that the key's words so far can lead to, as in an NFA. Its cost depends on the
+//! number of matching nodes, not on the number of patterns.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,7 +43,7 @@ impl<Id: Copy + Ord> Trie<Id> {
 
     /// Adds the ids of all patterns that match the key; one may come more than once.
     pub(crate) fn matching(&self, key: &str, found: &mut Vec<Id>) {
-        // By address, so that each node comes once although several paths may lead to it.
+        // Keyed by address, to deduplicate nodes that several paths lead to.
         let mut nodes: BTreeMap<usize, (&Self, bool)> = BTreeMap::new();
         self.add_node(false, &mut nodes);
         for word in key.split('.') {
@@ -68,8 +68,8 @@ impl<Id: Copy + Ord> Trie<Id> {
         }
     }
 
-    /// Adds this node, and the one behind a `#` that stands for no word. `behind_any`: this node itself is
-    /// behind a `#`, which may take further words.
+    /// Adds this node, and also its `#` child, because `#` may match no word. `behind_any` says that this
+    /// node itself follows a `#`, which may consume further words.
     fn add_node<'a>(&'a self, behind_any: bool, nodes: &mut BTreeMap<usize, (&'a Self, bool)>) {
         let address = std::ptr::from_ref(self).addr();
         if nodes.insert(address, (self, behind_any)).is_none()

@@ -10,13 +10,15 @@ use crate::CONCATENATION_BYTES_MAX;
 use crate::attributes::STRING_TYPE;
 use crate::double::Double;
 
-/// Longest text that is read as a number, bytes. Every double fits without an exponent.
+/// The maximum length of a string that is parsed as a number, in bytes. Every double fits without an
+/// exponent.
 pub(crate) const NUMBER_BYTES_MAX: usize = 400;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Value<'a> {
     Text(Cow<'a, [u8]>),
-    /// A header of a message without types. It is read as what it is compared with.
+    /// A header of a message without type information. It takes the type of the value that it is compared
+    /// with.
     Untyped(&'a [u8]),
     Boolean(bool),
     Number(Decimal, NumberKind),
@@ -84,8 +86,8 @@ fn integer_range(type_name: &[u8]) -> Option<RangeInclusive<Decimal>> {
     })
 }
 
-/// Rounds to 28 digits. What is too large becomes the largest number, so that it keeps its order with the
-/// rest.
+/// Parses a number, rounded to 28 digits. One that is too large saturates, so that it keeps its order with
+/// the others.
 fn read_number(text: &[u8]) -> Option<Decimal> {
     if text.len() > NUMBER_BYTES_MAX {
         return None;
@@ -103,7 +105,8 @@ fn read_boolean(text: &[u8]) -> Option<Value<'static>> {
 }
 
 impl<'a> Value<'a> {
-    /// A header that does not fit its type, or whose type is not known here, is a text.
+    /// The typed value of a header. One that does not parse as its type, or whose type is unknown, is a
+    /// string.
     pub(crate) fn of_header(text: &'a [u8], type_name: Option<&[u8]>) -> Option<Self> {
         let typed = match type_name {
             None => Some(Self::Untyped(text)),
@@ -170,7 +173,7 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// `None` if the types do not go together.
+    /// Compares two values. Returns `None` if their types are incompatible.
     pub(crate) fn compare(&self, other: &Value<'_>) -> Option<Ordering> {
         if self.is_double() || other.is_double() {
             return self.as_double()?.0.partial_cmp(&other.as_double()?.0);
@@ -188,9 +191,10 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// `None` if the types do not go together, after an overflow, and for a division by zero.
+    /// Applies an arithmetic operator. Returns `None` for incompatible types, an overflow, or a division by
+    /// zero.
     pub(crate) fn calculate(self, operator: Operator, other: &Value<'_>) -> Option<Self> {
-        // A property of a decimal type stays exact beside a double.
+        // A property of a decimal type stays exact when it is combined with a double.
         let has_decimal = self.is_decimal_fraction() || other.is_decimal_fraction();
         if (self.is_double() || other.is_double()) && !has_decimal {
             return Some(Self::Double(self.as_double()?.calculate(operator, other.as_double()?)));
@@ -225,7 +229,8 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// The type of a header that gets this value. It keeps the one that it had `before` if the value fits.
+    /// The type of a header that is assigned this value. The header keeps its type from `before` if the value
+    /// fits it.
     pub(crate) fn type_name<'t>(&self, before: &'t [u8]) -> &'t [u8] {
         use NumberKind::{Fraction, Integer, Timespan, Timestamp};
         let (number, kind) = match *self {

@@ -102,7 +102,7 @@ impl LocalCluster {
         Self::prepare_on(options.ports.reserve(options.nodes, options.client_ip, &[])?, options)
     }
 
-    /// The same with ports that are reserved already.
+    /// Like [`Self::prepare`], with ports that are already reserved.
     ///
     /// # Errors
     /// When files cannot be written.

@@ -1,8 +1,9 @@
-//! The directory of a local cluster: one that is kept, or one that goes however its owner ends.
+//! The data directory of a local cluster: either persistent, or temporary and removed however its owner
+//! exits.
 //!
-//! A killed process cannot clean up. So a shell, the janitor, reads a pipe that the owner and its nodes hold
-//! open, and removes the directory when the last of them is gone. If the janitor is killed too, the next
-//! temporary directory's owner removes what is left.
+//! A killed process cannot clean up. So a shell process, the *janitor*, reads from a pipe that the owner and
+//! its nodes hold open, and removes the directory once the last of them has exited. If the janitor is killed
+//! too, the next process that creates a temporary directory removes what is left.
 
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, PipeWriter};
@@ -21,7 +22,8 @@ const NAME_PREFIX: &str = "phalanx-tmp-";
 const NAME_DIGITS: usize = 16;
 /// Entries of the system's temporary directory that are searched for abandoned ones.
 const SWEPT_ENTRIES_MAX: usize = 50_000;
-/// Supervisors send these signals to a whole tree of processes. `command -p` does not depend on `PATH`.
+/// The janitor's script. It ignores the signals that supervisors send to a whole process tree. `command -p`
+/// does not depend on `PATH`.
 const JANITOR_SCRIPT: &str =
     r#"trap '' HUP INT QUIT TERM; while read -r line; do :; done; command -p rm -rf -- "$1""#;
 
@@ -41,7 +43,7 @@ struct Janitor {
 }
 
 impl DataDir {
-    /// Creates `kept` if needed, or without it a temporary directory.
+    /// Uses the directory `kept`, and creates it if necessary. With `None`, creates a temporary directory.
     ///
     /// # Errors
     /// It cannot be created, or another cluster uses it.
@@ -57,7 +59,8 @@ impl DataDir {
         &self.path
     }
 
-    /// For [`ClusterOptions::janitor_pipe`](crate::ClusterOptions::janitor_pipe).
+    /// The pipe that nodes must hold open, for
+    /// [`ClusterOptions::janitor_pipe`](crate::ClusterOptions::janitor_pipe).
     #[must_use]
     pub fn janitor_pipe(&self) -> Weak<PipeWriter> {
         self.janitor.as_ref().map_or_else(Weak::new, |janitor| Arc::downgrade(&janitor.pipe))
@@ -75,7 +78,8 @@ impl DataDir {
         let random = generate(&SystemRandom::new()).map_err(|_| io::Error::other("no random numbers"))?;
         let number = u64::from_le_bytes(random.expose());
         let path = parent.canonicalize()?.join(format!("{NAME_PREFIX}{number:0NAME_DIGITS$x}"));
-        // First, so that the directory never exists without it. An image may have no shell.
+        // Start the janitor first, so that the directory never exists without it. A container image may have
+        // no shell.
         let janitor = Janitor::spawn(&path).ok();
         DirBuilder::new().mode(0o700).create(&path)?;
         let lock = lock(&path)?;

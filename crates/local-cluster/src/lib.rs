@@ -57,7 +57,7 @@ pub enum Error {
         /// The cause.
         source: std::io::Error,
     },
-    /// The node's process ended by itself.
+    /// The node's process exited unexpectedly.
     #[error("node {node} ended ({status}); its log is {log}, and ends with: {last_line}")]
     Exited {
         /// Number of the node.
@@ -76,7 +76,7 @@ pub enum Error {
         node: u64,
         /// Time that was waited, seconds.
         seconds: u64,
-        /// Its last answer to the readiness check.
+        /// The node's last response to the readiness check.
         state: String,
         /// The node's log file.
         log: PathBuf,

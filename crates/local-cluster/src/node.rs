@@ -157,7 +157,7 @@ impl Node {
         log.map_err(|source| Error::File { path, source })
     }
 
-    /// Notes the process that runs it in the file `pid`, as a line.
+    /// Writes the node's process id to its file `pid`, as one line.
     ///
     /// # Errors
     /// When that cannot be written.
@@ -166,7 +166,7 @@ impl Node {
         fs::write(&path, format!("{pid}\n")).map_err(|source| Error::File { path, source })
     }
 
-    /// Removes that file if it is there: the number may become another program's.
+    /// Removes the file `pid` if it exists, because another program may get the same process id.
     pub fn remove_pid_file(&self) {
         let _ = fs::remove_file(self.dir.join("pid"));
     }
@@ -279,7 +279,7 @@ impl Node {
         }
     }
 
-    /// Exit status of its process, if that ended by itself.
+    /// The exit status of the node's process, if it has exited without being stopped.
     pub fn exited(&mut self) -> Option<ExitStatus> {
         self.child.as_mut().and_then(|child| child.try_wait().ok().flatten())
     }

@@ -1,11 +1,11 @@
-//! Chooses ports: consecutive ones, or free ones.
+//! Chooses the ports of a local cluster: consecutive ones, or free ones.
 //!
-//! Free ports are outside the range that the system uses for outgoing connections. Other nodes try to connect
-//! to a port before its node listens, and while that is down. With a port of that range, such a connection
-//! could connect to itself, and hold the port as long as it lives.
+//! Free ports are chosen outside the ephemeral range. Other nodes try to connect to a port before its node
+//! listens, and while it is down. With an ephemeral port, such a connection could connect to itself, and hold
+//! the port for as long as it lives.
 //!
-//! A TCP port looks free until its node listens, and while that is down. So a cluster holds the UDP port of
-//! the same number as a lock against other clusters, which the system releases however the process ends.
+//! A TCP port also looks free at those times. So a cluster holds the UDP port of the same number as a lock
+//! against other clusters. The system releases it however the process exits.
 
 use std::io::{Error as IoError, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, TcpListener, UdpSocket};

@@ -10,7 +10,7 @@ const REQUEST_DEADLINE: Duration = Duration::from_secs(2);
 /// Largest response that is read, bytes.
 const RESPONSE_BYTES_MAX: u64 = 64 * 1024;
 
-/// Returns `Ok` if the node at this admin port is ready, otherwise its answer.
+/// Returns `Ok` if the node at this admin port is ready, and otherwise its response.
 pub async fn check_ready(admin_port: u16) -> Result<(), String> {
     let answer = tokio::time::timeout(REQUEST_DEADLINE, ask(admin_port)).await;
     let answer = answer.map_err(|_| "no answer".to_owned())?.map_err(|error| error.to_string())?;

@@ -1,4 +1,4 @@
-//! Signs tokens (JWT), like the identity provider of a company.
+//! Signs JSON Web Tokens, as a stand-in for an identity provider.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -21,7 +21,8 @@ impl Signer {
     /// When the operating system has no random numbers.
     #[must_use]
     pub fn new(id: &str) -> Self {
-        let (algorithm, random) = (&ECDSA_P256_SHA256_FIXED_SIGNING, SystemRandom::new());
+        let algorithm = &ECDSA_P256_SHA256_FIXED_SIGNING;
+        let random = SystemRandom::new();
         let encoded = EcdsaKeyPair::generate_pkcs8(algorithm, &random).expect("random numbers");
         let key =
             EcdsaKeyPair::from_pkcs8(algorithm, encoded.as_ref(), &random).expect("a key as it was made");
@@ -38,7 +39,8 @@ impl Signer {
     #[must_use]
     pub fn keys(&self) -> String {
         let part = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
-        let (x, y) = (part(&self.public_key()[1..33]), part(&self.public_key()[33..]));
+        let x = part(&self.public_key()[1..33]);
+        let y = part(&self.public_key()[33..]);
         let key = json!({ "kty": "EC", "crv": "P-256", "use": "sig", "alg": "ES256", "kid": self.id, "x": x, "y": y });
         json!({ "keys": [key] }).to_string()
     }

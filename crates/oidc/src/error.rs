@@ -3,15 +3,15 @@
 use std::error::Error;
 use std::fmt;
 
-/// Longest text of an error, characters. It can quote a response of the issuer.
+/// The maximum length of an error message, in characters. A message can quote a response of the issuer.
 const TEXT_CHARS_MAX: usize = 600;
 
-/// The issuer cannot be reached, or its response cannot be used. The text is one line for people.
+/// The issuer cannot be reached, or its response cannot be used. The message is one human-readable line.
 #[derive(Clone, Debug)]
 pub struct IssuerError(String);
 
 impl IssuerError {
-    /// An error with this text.
+    /// Creates an error with this message.
     #[must_use]
     pub fn new(text: impl Into<String>) -> Self {
         let text: String = text.into();
@@ -19,7 +19,8 @@ impl IssuerError {
         Self(printable.take(TEXT_CHARS_MAX).collect())
     }
 
-    /// The texts of an error and of all its causes. The libraries name the actual reason only in the last.
+    /// Joins the messages of an error and all its causes. The libraries give the actual reason only in the
+    /// last cause.
     #[must_use]
     pub fn with_causes(error: &dyn Error) -> Self {
         let mut text = error.to_string();

@@ -25,7 +25,8 @@ pub struct IssuerClient {
 }
 
 impl IssuerClient {
-    /// Makes no call yet. `ca_pem` has the authorities to trust instead of those of the system.
+    /// Creates a client without contacting the issuer. `ca_pem` has the certificate authorities to trust
+    /// instead of the system's.
     ///
     /// # Errors
     /// The URL fails [`check_url`], or there is no authority to trust.
@@ -63,7 +64,7 @@ impl IssuerClient {
 
     async fn send(&self, request: HttpRequest) -> Result<HttpResponse, IssuerError> {
         let request = Request::try_from(request).map_err(failed)?;
-        // An issuer elsewhere must not direct requests to the plain ports of this machine.
+        // A remote issuer must not be able to direct requests to plaintext ports on this machine.
         check_scheme(request.url(), is_loopback(self.issuer.url()))?;
         let mut received = self.client.execute(request).await.map_err(failed)?;
         let mut response = HttpResponse::new(Vec::new());
@@ -95,7 +96,8 @@ impl<'c> AsyncHttpClient<'c> for IssuerClient {
 /// # Errors
 /// It is neither `https`, nor `http` on loopback.
 pub fn check_url(url: &str) -> Result<(), IssuerError> {
-    let parsed = Url::parse(url).map_err(|error| IssuerError::new(format!("{url:?} is no URL: {error}")))?;
+    let parsed =
+        Url::parse(url).map_err(|error| IssuerError::new(format!("{url:?} is not a valid URL: {error}")))?;
     check_scheme(&parsed, true)
 }
 

@@ -1,4 +1,5 @@
-//! What nodes, the console and the command line ask of an OpenID Connect issuer.
+//! The OpenID Connect client that nodes, the console and the command line share: discovery, signing keys and
+//! login flows.
 //!
 //! This crate knows nothing of access rules or clusters.
 

@@ -1,8 +1,8 @@
-//! The limit of file descriptors, and the wait for a free one.
+//! Raises the limit on file descriptors, and waits for a free descriptor when the process has run out.
 //!
-//! Many opens stand in the middle of a change, such as that of the directory which is synced after a rename.
-//! Their callers could neither undo the change nor repeat it, so the open itself is repeated (docs/adr/0050).
-//! To the rest of the node this looks like a slow disk.
+//! Many files are opened in the middle of a change, such as a directory that must be synced after a rename.
+//! The caller could neither undo the change nor retry it, so the open itself is retried (docs/adr/0050). To
+//! the rest of the node this looks like a slow disk.
 
 use std::io;
 use std::path::Path;
@@ -28,7 +28,7 @@ pub fn is_no_descriptor(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE))
 }
 
-/// Calls `open` until it does not fail for lack of a descriptor. Blocks the thread meanwhile.
+/// Retries `open` for as long as it fails for lack of a descriptor. Blocks the thread meanwhile.
 pub fn open_waiting<'a, T>(path: &'a Path, mut open: impl FnMut(&'a Path) -> io::Result<T>) -> io::Result<T> {
     let mut attempts = 0_u64;
     loop {

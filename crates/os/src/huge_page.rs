@@ -1,10 +1,11 @@
-//! Memory that can be physically contiguous, so that a disk gets one piece instead of hundreds.
+//! A buffer that can be backed by a huge page, so that a direct write reaches the disk as one contiguous
+//! piece instead of hundreds.
 
 use std::io;
 
 use memmap2::MmapMut;
 
-/// See [`System::huge_page`](crate::System::huge_page).
+/// A 2 MiB buffer for direct I/O, from [`System::huge_page`](crate::System::huge_page).
 pub struct HugePage(pub(crate) MmapMut);
 
 impl HugePage {
@@ -16,7 +17,7 @@ impl HugePage {
         MmapMut::map_anon(2 * Self::BYTES).map(Self)
     }
 
-    /// [`Self::BYTES`] at an address that is a multiple of that.
+    /// The buffer: [`Self::BYTES`] long, and aligned to that size.
     pub fn bytes(&mut self) -> &mut [u8] {
         let gap = self.0.as_ptr().addr().wrapping_neg() % Self::BYTES;
         &mut self.0[gap..][..Self::BYTES]

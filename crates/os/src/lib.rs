@@ -1,14 +1,15 @@
-//! All that differs between Linux and macOS. The rest of the product uses only what both have.
+//! Everything that differs between Linux and macOS. The rest of the product uses only what both have.
 //!
-//! [`System`] has two implementations: Linux's own calls, and a portable one for macOS. The portable one also
-//! runs on Linux, so that the same build tests both. This crate knows nothing of logs, queues or tokio.
+//! [`System`] has two implementations: one with Linux's own system calls, and a portable one for macOS. The
+//! portable one also runs on Linux, so that the same build tests both. This crate knows nothing of logs,
+//! queues or tokio.
 //!
-//! It also guards what the server and the gateways of a process share: its [`descriptors`], and with a
-//! [`LogLimit`] its diagnostic output.
+//! It also protects two resources that the server and the gateways of a process share: file [`descriptors`],
+//! and diagnostic output, which a [`LogLimit`] rate-limits.
 //!
-//! Syncs need nothing here. On macOS, `File::sync_data` and `File::sync_all` are `fcntl(F_FULLFSYNC)`, for
-//! directories too, and fail where a file system lacks it. Never call `fsync` itself: there it leaves the
-//! data in the drive's cache.
+//! Syncs need nothing from this crate. On macOS, `File::sync_data` and `File::sync_all` use
+//! `fcntl(F_FULLFSYNC)`, for directories too, and fail where a file system lacks it. Never call `fsync`
+//! directly: on macOS it leaves the data in the drive's cache.
 #![deny(missing_docs)]
 
 #[cfg(not(any(target_os = "linux", target_os = "macos")))]
@@ -47,13 +48,15 @@ pub trait System: Sync {
     /// Memory for large direct writes. It has ordinary pages if the system has no huge one to spare.
     fn huge_page(&self) -> io::Result<HugePage>;
 
-    /// Grows a file that ends at `end` by `bytes` of allocated blocks. `false`: that cannot be done here.
+    /// Grows a file of length `end` by `bytes` of allocated blocks. Returns false if that is not supported
+    /// here.
     fn allocate(&self, file: &File, end: u64, bytes: u64) -> io::Result<bool>;
 
-    /// As [`Self::allocate`], but the file keeps its length.
+    /// Like [`Self::allocate`], but the file keeps its length.
     fn allocate_beyond_end(&self, file: &File, end: u64, bytes: u64) -> io::Result<bool>;
 
-    /// Has later reads of the file come from the disk, where the system can. Unsynced data stays in memory.
+    /// Drops the file from the page cache if possible, so that later reads come from the disk. Unsynced data
+    /// stays in memory.
     fn drop_page_cache(&self, file: &File) -> io::Result<()>;
 
     /// Begins to read the bytes from `start` to `end` into the page cache, where the system can.
@@ -62,7 +65,8 @@ pub trait System: Sync {
     /// True when the disk or the file system says that it cannot read these bytes.
     fn is_unreadable(&self, error: &io::Error) -> bool;
 
-    /// What the barrier for sled has seen so far. `None`: there is no barrier, so sled is not safe.
+    /// The call counts of the replacement functions that make sled's writes durable (the *barrier*). `None`
+    /// if this system has no barrier, so that sled is not safe.
     fn sled_barrier(&self) -> Option<BarrierCounts>;
 
     /// Time since a fixed point, including the time that the computer slept, which `Instant` leaves out.
@@ -71,17 +75,18 @@ pub trait System: Sync {
     /// Raises this process's limit of open files as far as it can be used.
     fn raise_descriptor_limit(&self) -> io::Result<()>;
 
-    /// The lowest port that the system gives to outgoing connections, if it tells.
+    /// The lowest ephemeral port, if the system reports it.
     fn first_outgoing_port(&self) -> Option<u16>;
 
     /// Limits what the kernel keeps for a TCP peer that does not read, where the system can. Bytes in flight
     /// do not count, so a distant peer is not slowed down. Accepted sockets inherit it from their listener.
     fn limit_unsent(&self, socket: BorrowedFd<'_>, bytes: u32) -> io::Result<()>;
 
-    /// Looks at the writing end of a pipe after `pause`, or earlier if its reader ends.
+    /// The state of a pipe, seen from its writing end. Returns after `pause`, or earlier if the reader closes
+    /// it.
     fn pipe_state(&self, pipe: &File, pause: Duration) -> io::Result<PipeState>;
 
-    /// Where the figures of [`process`] are read; `None`: there are none.
+    /// The directory from which [`process`] reads its statistics, or `None` if there is none.
     fn proc_dir(&self) -> Option<&'static Path>;
 }
 
@@ -101,13 +106,13 @@ pub struct BarrierCounts {
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct PipeState {
-    /// Its other end is open.
+    /// Whether the reading end is still open.
     pub has_reader: bool,
     /// All that was written is known to have been read.
     pub is_drained: bool,
 }
 
-/// The system of this process. It never changes.
+/// The implementation for this process. It never changes.
 pub fn system() -> &'static dyn System {
     #[cfg(target_os = "linux")]
     if linux::is_chosen() {

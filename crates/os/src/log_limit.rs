@@ -1,9 +1,10 @@
-//! Limits log lines that strangers can cause, so that a flood of connections does not fill the disk.
+//! Rate-limits log lines that unauthenticated clients can cause, so that a flood of connections does not fill
+//! the disk.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Lines of one kind that may pass at once. The period has as many seconds.
+/// The default number of lines in one period, and also the period's length in seconds.
 const LINES_MAX: u64 = 60;
 
 /// Decides which lines of one kind are written: one a second on average.
@@ -20,24 +21,25 @@ struct Period {
 }
 
 impl LogLimit {
-    /// Lets 60 lines a minute pass, so that a burst names more than its first cause.
+    /// Allows 60 lines a minute, so that a burst logs more than its first cause.
     #[must_use]
     pub const fn new() -> Self {
         Self::with_burst(LINES_MAX)
     }
 
-    /// Lets `lines_max` lines pass in as many seconds.
+    /// Allows `lines_max` lines in each period of `lines_max` seconds.
     #[must_use]
     pub const fn with_burst(lines_max: u64) -> Self {
         Self { lines_max, period: Mutex::new(Period { start: None, event_count: 0 }) }
     }
 
-    /// Counts an event. `Some` if it gets a line, with the number of those before it that got none.
+    /// Counts an event. Returns `Some` if it should be logged, with the number of events that were suppressed
+    /// before it.
     pub fn admit(&self) -> Option<u64> {
         self.admit_at(Instant::now())
     }
 
-    /// As [`Self::admit`], by the caller's clock.
+    /// Like [`Self::admit`], with the caller's clock.
     pub fn admit_at(&self, now: Instant) -> Option<u64> {
         let mut period = self.period.lock().unwrap_or_else(PoisonError::into_inner);
         if period.start.is_some_and(|start| now < start + Duration::from_secs(self.lines_max)) {

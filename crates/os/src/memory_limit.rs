@@ -10,7 +10,7 @@ const LIMIT_FILES: [&str; 3] = ["memory.max", "memory.high", "memory.limit_in_by
 /// Version 1 writes "no limit" as a number above this, bytes.
 const UNLIMITED_BYTES: u64 = 1 << 62;
 
-/// The memory that this process may use, bytes. `None`: the system does not tell.
+/// The memory that this process may use, in bytes, or `None` if the system does not report it.
 #[must_use]
 pub fn memory_limit_bytes() -> Option<u64> {
     if cfg!(target_os = "macos") {

@@ -1,4 +1,5 @@
-//! The path for macOS. It uses only calls that Linux has, too, so that tests run every line of it.
+//! The implementation of [`System`] for macOS. It uses only calls that Linux has too, so that tests on Linux
+//! run every line of it.
 
 use std::fs::File;
 use std::io;

@@ -1,4 +1,5 @@
-//! Reads figures of processes from `/proc`. Unless [`has_figures`], no process is found.
+//! Reads the CPU time and memory of processes from `/proc`. Where [`has_figures`] is false, no process is
+//! found.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -20,7 +21,7 @@ pub struct CpuTicks {
 }
 
 impl CpuTicks {
-    /// Reads them.
+    /// Reads the machine's current tick counts.
     pub fn of_machine() -> Self {
         Self::parse(&read("stat").unwrap_or_default()).unwrap_or_default()
     }
@@ -35,7 +36,7 @@ impl CpuTicks {
     }
 }
 
-/// Whether this system tells the figures of processes.
+/// Whether this system has `/proc`, and so reports statistics of processes.
 pub fn has_figures() -> bool {
     system().proc_dir().is_some()
 }
@@ -98,7 +99,8 @@ pub fn descendants(roots: &[u32]) -> BTreeSet<u32> {
             children.entry(parent).or_default().push(pid);
         }
     }
-    let (mut found, mut open) = (BTreeSet::new(), roots.to_vec());
+    let mut found = BTreeSet::new();
+    let mut open = roots.to_vec();
     while let Some(pid) = open.pop() {
         if found.insert(pid) {
             open.extend(children.get(&pid).into_iter().flatten());

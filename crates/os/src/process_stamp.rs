@@ -1,5 +1,5 @@
-//! Tells this process from the other processes that its node has had. Gateways write the stamp into the ids
-//! of consumers, and the server tells it to its peers.
+//! A timestamp that distinguishes this process from its node's earlier and later processes. Gateways put it
+//! into consumer ids, and the server reports it to its peers.
 
 use std::sync::OnceLock;
 use std::time::SystemTime;
@@ -11,7 +11,8 @@ pub fn get_or_init() -> u64 {
     *STAMP_MS.get_or_init(|| SystemTime::UNIX_EPOCH.elapsed().map_or(0, |age| age.as_millis() as u64))
 }
 
-/// The stamp, or 0 while nothing carries it. This reads no clock, so a simulated node may call it.
+/// The stamp, or 0 if [`get_or_init`] has not been called. This reads no clock, so a simulated node may call
+/// it.
 pub fn get() -> u64 {
     STAMP_MS.get().copied().unwrap_or(0)
 }

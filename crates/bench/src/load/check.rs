@@ -22,7 +22,8 @@ struct BitSet(Vec<u64>);
 impl BitSet {
     /// Adds a number. Returns whether it was new.
     fn insert(&mut self, number: u64) -> bool {
-        let (word, bit) = ((number / 64) as usize, 1 << (number % 64));
+        let word = (number / 64) as usize;
+        let bit = 1 << (number % 64);
         if word >= self.0.len() {
             self.0.resize(word + 1, 0);
         }

@@ -1,4 +1,4 @@
-//! The task of a consumer.
+//! The task of one consumer: receives and acknowledges messages, and records each delivery and its latency.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,4 +1,4 @@
-//! A load: producers and consumers, and the results of their work.
+//! A load: runs producers and consumers against a target, and collects their latencies, counts and checks.
 
 pub mod check;
 mod consume;
@@ -25,7 +25,7 @@ use check::{ReceivedMessages, SentMessages, Violations};
 /// When producers stop.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum StopAfter {
-    /// After this time, which begins after the warm-up. Only sends that end within it count.
+    /// After this time, which begins after the warm-up. Only sends that complete within it are measured.
     Time(Duration),
     /// After this many messages in total, all of which count.
     Messages(u64),
@@ -110,9 +110,9 @@ pub struct LoadResult {
     pub sending: Duration,
     /// Time in which deliveries counted: the set time, or that from the beginning to the last delivery.
     pub consuming: Duration,
-    /// Sends that were refused.
+    /// Sends that were rejected.
     pub refused: u64,
-    /// Refused sends for which the system did not say when to try again.
+    /// Rejected sends for which the system gave no retry delay.
     pub refused_without_delay: u64,
     /// Sends with an unknown outcome.
     pub unknown: u64,
@@ -251,7 +251,8 @@ impl Load {
             producers.push(target.producer(&queues[index % queues.len()], plan.producer_window).await?);
         }
         let state = Arc::new(LoadState::new(plan));
-        let (mut producing, mut consuming) = (JoinSet::new(), JoinSet::new());
+        let mut producing = JoinSet::new();
+        let mut consuming = JoinSet::new();
         for consumer in consumers {
             consuming.spawn(consume::consume(state.clone(), consumer));
         }
@@ -335,11 +336,13 @@ impl Load {
             return;
         }
         let delivered = || self.state.delivered.load(Ordering::Relaxed);
-        let (mut before, mut since) = (delivered(), Instant::now());
+        let mut before = delivered();
+        let mut since = Instant::now();
         loop {
             let now = delivered();
             if now != before {
-                (before, since) = (now, Instant::now());
+                before = now;
+                since = Instant::now();
             }
             let patience = match (now >= confirmed, self.state.plan.await_duplicates) {
                 (true, false) => return,

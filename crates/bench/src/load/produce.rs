@@ -1,4 +1,4 @@
-//! The task of a producer.
+//! The task of one producer: sends messages as the plan says, and records the outcome and latency of each.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ pub(super) struct ProducerResult {
     pub(super) held_back: u64,
     pub(super) first_error: Option<String>,
     is_broken: bool,
-    /// Pause that a refusal has asked for.
+    /// The retry delay that a rejection has asked for.
     pause: Option<Duration>,
 }
 
@@ -47,7 +47,8 @@ impl<C: Future<Output = Result<(), SendError>> + Unpin> Future for PendingSend<C
     type Output = SendResult;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<SendResult> {
-        let (message, began) = (self.message, self.began);
+        let message = self.message;
+        let began = self.began;
         Pin::new(&mut self.confirmation).poll(cx).map(|result| SendResult {
             message,
             began,
@@ -78,7 +79,7 @@ pub(super) async fn produce<P: Producer>(
     while let Ok(Some(answer)) = tokio::time::timeout_at(deadline, pending.next()).await {
         result.record_result(&state, answer);
     }
-    // Sends without an answer have an unknown outcome.
+    // Sends without a response have an unknown outcome.
     result.unknown += pending.len() as u64;
     if !result.is_broken {
         producer.close().await?;
@@ -121,7 +122,8 @@ async fn send_at_rate<P: Producer>(
     pending: &mut PendingSends<P>,
     per_second: f64,
 ) {
-    let (begin, mut begun) = (Instant::now(), 0_u64);
+    let begin = Instant::now();
+    let mut begun = 0_u64;
     loop {
         let now = Instant::now();
         if result.is_broken || state.is_over(now) {
@@ -137,7 +139,7 @@ async fn send_at_rate<P: Producer>(
             begun += 1;
             result.send(state, producer, pending).await;
         }
-        // Takes the answers that have arrived, and those of the next moment.
+        // Collect the responses that have arrived, and those that arrive during a short pause.
         let pause = tokio::time::sleep(limits::SCHEDULE_PAUSE);
         tokio::pin!(pause);
         loop {

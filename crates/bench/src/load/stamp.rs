@@ -27,7 +27,8 @@ pub fn read(body: &[u8], bytes: usize) -> Option<(MessageId, Duration)> {
         return None;
     }
     let field = |from: usize| body.get(from..from + 8)?.try_into().ok().map(u64::from_be_bytes);
-    let (number, sent_us) = (field(0)?, field(8)?);
+    let number = field(0)?;
+    let sent_us = field(8)?;
     let message = number & ((1 << MESSAGE_BITS) - 1);
     Some((MessageId { producer: (number >> MESSAGE_BITS) as usize, message }, Duration::from_micros(sent_us)))
 }

@@ -1,4 +1,4 @@
-//! Message systems as their clients see them.
+//! Traits that abstract a message system's client, so that the same load can run against different systems.
 //!
 //! A confirmed message is as safe as the system makes it; for Phalanx, it is on disk on a majority. Each
 //! producer and each consumer has its own connection, as separate programs would.
@@ -95,6 +95,6 @@ pub trait Delivery: Send {
     /// of order.
     fn is_repeated(&self) -> bool;
 
-    /// Acknowledges this message alone, without waiting for an answer.
+    /// Acknowledges this message alone, without waiting for a response.
     fn ack(self) -> impl Future<Output = Result<(), Error>> + Send;
 }

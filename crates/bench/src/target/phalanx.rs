@@ -1,4 +1,4 @@
-//! Phalanx, through its Rust client.
+//! The load target for Phalanx, which uses its Rust client.
 
 use phalanx_client::{Client, Confirmation, Message, QueueSettings};
 
@@ -67,7 +67,7 @@ impl Target for Phalanx {
     }
 }
 
-/// See [`phalanx_client::Producer`].
+/// Adapts a [`phalanx_client::Producer`] to the load generator.
 #[derive(Debug)]
 pub struct PhalanxProducer(phalanx_client::Producer);
 
@@ -85,7 +85,7 @@ impl Producer for PhalanxProducer {
     }
 }
 
-/// See [`phalanx_client::Confirmation`].
+/// Adapts a [`phalanx_client::Confirmation`] to the load generator.
 #[derive(Debug)]
 pub struct PhalanxConfirmation(Confirmation);
 
@@ -134,7 +134,7 @@ impl Delivery for phalanx_client::Delivery {
     }
 
     async fn ack(self) -> Result<(), Error> {
-        // No need to wait for the answer: that is what the window is for.
+        // Do not wait for the response: the consumer's window already limits what is in flight.
         drop(phalanx_client::Delivery::ack(self));
         Ok(())
     }

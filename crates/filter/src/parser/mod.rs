@@ -22,7 +22,7 @@ use crate::{
     BASIC_BYTES_MAX, BASIC_TESTS_MAX, FILTER_BYTES_MAX, Filter, NESTING_MAX, Options, ParseError, TESTS_MAX,
 };
 
-/// What an expression has used of its limits, and of the language.
+/// How much of each limit the expression has used so far, and which language features.
 #[derive(Clone, Copy, Debug, Default)]
 struct Usage {
     nesting: usize,
@@ -95,7 +95,7 @@ fn limit_error(limit: &'static str) -> ErrMode<ContextError> {
     ErrMode::Cut(error)
 }
 
-/// A token and the white space behind it.
+/// Parses a token and the white space after it.
 fn spaced<'a, T>(
     inner: impl Parser<Input<'a>, T, ErrMode<ContextError>>,
 ) -> impl Parser<Input<'a>, T, ErrMode<ContextError>> {
@@ -131,7 +131,7 @@ fn count_test(input: &mut Input<'_>) -> ModalResult<()> {
     Ok(())
 }
 
-/// Whether a test goes on here, behind its first operand.
+/// Whether the input is at the operator of a test, which follows its first operand.
 fn is_at_operator(mut input: Input<'_>) -> bool {
     let word =
         take_while(1.., is_in_name).verify(|word| matches!(word, "in" | "not" | "prefix" | "like" | "is"));
@@ -286,7 +286,7 @@ fn number(input: &mut Input<'_>) -> ModalResult<Decimal> {
     spaced(literal.try_map(Decimal::from_str_exact)).parse_next(input)
 }
 
-/// A number that [`number`] refuses for its length.
+/// Parses a number that is too long for [`number`].
 fn long_number(input: &mut Input<'_>) -> ModalResult<String> {
     let literal = (opt('-'), digit1, opt(('.', digit1))).take();
     let literal = literal

@@ -27,7 +27,7 @@ fn sign(input: &mut Input<'_>, sign: char, expected: &'static str) -> ModalResul
     cut_err(spaced(sign)).void().context(expects(expected)).parse_next(input)
 }
 
-/// What follows a `;`.
+/// Parses a `copy` clause, after its `;`.
 pub(super) fn copy_clause(input: &mut Input<'_>) -> ModalResult<CopyClause> {
     input.state.is_extended = true;
     (keyword("copy"), keyword("if")).context(expects("`copy if`")).parse_next(input)?;
@@ -98,7 +98,7 @@ fn property_name(input: &mut Input<'_>) -> ModalResult<String> {
     Ok(parts.join("\""))
 }
 
-/// What follows the first operand of a test.
+/// Parses the rest of a test, after its first operand.
 pub(super) fn value_test(input: &mut Input<'_>, left: Operand) -> ModalResult<Expression> {
     input.state.is_extended = true;
     let test = |predicate, is_negated| {

@@ -22,13 +22,13 @@ pub struct PendingLogin {
 }
 
 impl PendingLogin {
-    /// Whether a browser that comes back with this query has begun this very login.
+    /// Whether the `state` in a redirect's query belongs to this login.
     #[must_use]
     pub fn is_answered_by(&self, query: &str) -> bool {
         parameter(query, "state").is_some_and(|state| state == self.state)
     }
 
-    /// Where the browser comes back to.
+    /// The URL to which the issuer redirects the browser.
     #[must_use]
     pub fn redirect_uri(&self) -> &str {
         &self.redirect_uri
@@ -36,7 +36,8 @@ impl PendingLogin {
 }
 
 impl LoginClient {
-    /// The address to send a browser to, and what [`Self::finish`] needs.
+    /// Starts an authorization code flow. Returns the URL to send the browser to, and the state that
+    /// [`Self::finish`] needs.
     ///
     /// # Errors
     /// The issuer is down.
@@ -64,8 +65,8 @@ impl LoginClient {
         Ok((address.into(), pending))
     }
 
-    /// Takes the query that the browser has come back with. Returns the tokens that the cluster may accept,
-    /// the likelier one first.
+    /// Completes the flow with the query of the browser's redirect. Returns the tokens that the cluster may
+    /// accept, the most likely first.
     ///
     /// # Errors
     /// See [`FlowError`].
@@ -91,8 +92,8 @@ impl LoginClient {
         self.verified(&client, &response, &Nonce::new(pending.nonce.clone()))
     }
 
-    /// Calls `show` with an address and a code, and waits until the person has entered the code there.
-    /// Returns what [`Self::finish`] does.
+    /// Runs the device flow: calls `show` with a URL and a code, and waits until the user has entered the
+    /// code there. Returns the same as [`Self::finish`].
     ///
     /// # Errors
     /// See [`FlowError`].

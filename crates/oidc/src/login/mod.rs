@@ -1,6 +1,6 @@
-//! How a person gets a token, renews it, and gives it back. The console and the command line share this.
+//! Obtains, refreshes and revokes a user's tokens. The console and the command line share this.
 //!
-//! Nothing here decides who somebody is: the cluster checks each token that comes out of a flow.
+//! Nothing here authenticates anybody: the cluster verifies each token that a flow returns.
 
 mod flows;
 mod tokens;
@@ -24,7 +24,8 @@ use crate::{IssuerClient, IssuerError, IssuerMetadata, check_url};
 pub use flows::PendingLogin;
 pub use tokens::{LoginTokens, unverified_claims};
 
-/// Error codes that say nothing about the person who logs in. Keycloak gives the last for a wrong secret.
+/// OAuth error codes that indicate a fault of the issuer or its configuration, not of the user. Keycloak
+/// returns the last one for a wrong client secret.
 const ISSUER_FAULTS: [&str; 4] =
     ["server_error", "temporarily_unavailable", "invalid_client", "unauthorized_client"];
 
@@ -41,7 +42,7 @@ pub struct LoginClient {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FlowError {
-    /// The issuer has said no, or its response is not valid. The person must log in again.
+    /// The issuer has denied the request, or its response is not valid. The user must log in again.
     Refused(String),
     /// The issuer is down, or the client is not set up right. A token stays valid until it expires.
     Unavailable(String),
@@ -50,13 +51,14 @@ pub enum FlowError {
 type DiscoveredClient =
     CoreClient<EndpointSet, EndpointNotSet, EndpointNotSet, EndpointNotSet, EndpointSet, EndpointMaybeSet>;
 
-/// The library does not tell the status of an error, and Dex calls a failure of its database
-/// `invalid_request`. That must not pass for a refusal.
+/// The HTTP transport for token requests. The library does not expose the status of an error, and Dex reports
+/// a failure of its database as `invalid_request`. That must not be mistaken for a denial.
 #[derive(Clone, Debug)]
 struct TokenTransport(IssuerClient);
 
 impl LoginClient {
-    /// A public client. Without `scopes`, it asks for those of a name, groups and a refresh token.
+    /// Creates a public client. Without `scopes`, it requests those for the user's name, groups and a refresh
+    /// token.
     ///
     /// # Errors
     /// The issuer's URL or the file of its CA is not valid.
@@ -87,7 +89,7 @@ impl LoginClient {
     /// Replaces the tokens with new ones. The caller must save them, even after an error.
     ///
     /// # Errors
-    /// After a refusal, the tokens are expired. After any other error, they are soon due again.
+    /// After a denial, the tokens are marked as expired. After any other error, the next refresh is due soon.
     pub async fn refresh(&self, tokens: &mut LoginTokens) -> Result<(), FlowError> {
         let outcome = self.exchange_refresh_token(tokens).await;
         match outcome {
@@ -98,10 +100,10 @@ impl LoginClient {
         outcome
     }
 
-    /// Makes the refresh token worthless (RFC 7009).
+    /// Revokes the refresh token (RFC 7009).
     ///
     /// # Errors
-    /// There is none, or the issuer does not revoke it.
+    /// There is no refresh token, or the issuer does not revoke it.
     pub async fn revoke(&self, tokens: &LoginTokens) -> Result<(), FlowError> {
         let metadata = self.http.0.discover().await?;
         let request = self.revocation(&metadata, &refresh_token_of(tokens)?)?;
@@ -124,7 +126,7 @@ impl LoginClient {
         tokens.renew(&response.map_err(token_error)?)
     }
 
-    /// The library would refuse an issuer on loopback, which has no TLS.
+    /// Builds the revocation request. The library would reject an issuer on loopback, which has no TLS.
     fn revocation(&self, metadata: &IssuerMetadata, token: &RefreshToken) -> Result<HttpRequest, FlowError> {
         let endpoint = metadata.additional_metadata().revocation_endpoint.as_ref();
         let endpoint = endpoint.ok_or_else(|| refused("the issuer offers no revocation"))?;
@@ -147,7 +149,7 @@ impl LoginClient {
         request.body(form.finish().into_bytes()).map_err(|error| unavailable(&error))
     }
 
-    /// Asks each time, so that the keys are those that the issuer signs with now.
+    /// Repeats discovery on each call, so that the keys are the issuer's current ones.
     async fn discover(&self) -> Result<(DiscoveredClient, IssuerMetadata), FlowError> {
         let metadata = self.http.0.discover().await?;
         let endpoint = metadata.token_endpoint().cloned();
@@ -162,7 +164,7 @@ impl LoginClient {
         Ok(text.map(|text| text.trim().to_owned()))
     }
 
-    /// The scopes beside `openid`, which the library adds.
+    /// The scopes to request in addition to `openid`, which the library adds.
     fn scopes(&self, metadata: &IssuerMetadata) -> Vec<Scope> {
         if !self.scopes.is_empty() {
             return self.scopes.iter().filter(|scope| *scope != "openid").cloned().map(Scope::new).collect();
@@ -212,7 +214,7 @@ impl From<IssuerError> for FlowError {
     }
 }
 
-/// The way to send a secret that the issuer lists first.
+/// The client authentication method that the issuer lists first.
 fn auth_type(metadata: &IssuerMetadata) -> AuthType {
     let mut listed = metadata.token_endpoint_auth_methods_supported().into_iter().flatten();
     let first = listed.find_map(|method| match method {

@@ -11,12 +11,14 @@ use serde_json::Value;
 
 use super::FlowError;
 
-/// Longest time between two refreshes, seconds. Dex's tokens last a day, and a lost group must count sooner.
+/// The maximum interval between two refreshes, in seconds. Dex's tokens last a day, and a user's removal from
+/// a group must take effect sooner.
 const REFRESH_INTERVAL_MAX_S: u64 = 5 * 60;
 /// Longest pause after a refresh that has failed, seconds.
 const RETRY_PAUSE_MAX_S: u64 = 30;
 
-/// What a login has given. It has no `Debug`, so that it cannot get into a log. The default has expired.
+/// The tokens from a login. It has no `Debug`, so that it cannot leak into a log. The default value is
+/// expired.
 #[derive(Clone, Default, Deserialize, Serialize)]
 pub struct LoginTokens {
     /// The token to show to the cluster.
@@ -24,9 +26,9 @@ pub struct LoginTokens {
     /// Whether that is the ID token, and not the access token.
     is_id_token: bool,
     pub(super) refresh_token: Option<String>,
-    /// Seconds since 1970.
+    /// When the token expires, in Unix seconds.
     expires_at_s: u64,
-    /// Seconds since 1970.
+    /// When the next refresh is due, in Unix seconds.
     refresh_at_s: u64,
 }
 
@@ -43,14 +45,14 @@ impl LoginTokens {
         self.is_renewable() && self.refresh_at_s <= now_s()
     }
 
-    /// Whether the token's time is over.
+    /// Whether the token has expired.
     #[must_use]
     pub fn is_expired(&self) -> bool {
         self.expires_at_s <= now_s()
     }
 
-    /// The access token, unless it is plainly not for a cluster, and the ID token. Each token that the
-    /// cluster rejects counts as a failed login.
+    /// The tokens to try: the access token, unless it is clearly not meant for a cluster, and the ID token.
+    /// Each token that the cluster rejects counts as a failed login.
     pub(super) fn candidates(response: &CoreTokenResponse, issuer: &str) -> Vec<Self> {
         let claims = unverified_claims(response.access_token().secret());
         // Unless told otherwise, Entra issues it for Microsoft Graph, and Keycloak for its account pages.
@@ -97,7 +99,7 @@ impl LoginTokens {
     }
 }
 
-/// What a token says of itself, which proves nothing. `null` if it is no JWT.
+/// The claims of a token, without verifying its signature. `null` if the token is not a JWT.
 #[must_use]
 pub fn unverified_claims(token: &str) -> Value {
     let payload = token.split('.').nth(1).and_then(|part| URL_SAFE_NO_PAD.decode(part).ok());

@@ -1,4 +1,4 @@
-//! Linux's own calls.
+//! The implementation of [`System`] that uses Linux-only system calls.
 
 mod sled_barrier;
 

@@ -43,8 +43,8 @@ pub extern "C" fn sync_file_range(
     _flags: libc::c_uint,
 ) -> libc::c_int {
     SYNCS.fetch_add(1, Ordering::AcqRel);
-    // SAFETY: `fdatasync` takes a file descriptor by value and touches no memory; a bad one is answered with
-    // an error.
+    // SAFETY: `fdatasync` takes a file descriptor by value and touches no memory; an invalid one gives an
+    // error.
     let result = unsafe { libc::fdatasync(fd) };
     if result != 0 {
         FAILURES.fetch_add(1, Ordering::AcqRel);
