@@ -1,4 +1,4 @@
-//! How annotations are written to files.
+//! The serialized form of annotations in files and JSON.
 
 use std::collections::BTreeMap;
 
@@ -8,16 +8,16 @@ use phalanx_client::Annotations;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Ending of the keys of values that are not text.
+/// Suffix of the keys whose values are Base64-encoded.
 const BASE64_SUFFIX: &str = "_base64";
 
-/// Annotations in JSON and in files. Text has its key; other bytes are Base64 under the key with
-/// `_base64` at its end.
+/// Annotations in JSON and in files. A UTF-8 value is written as a string. Any other value is Base64-encoded,
+/// and its key gets the suffix `_base64`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeclaredAnnotations(pub Annotations);
 
 impl DeclaredAnnotations {
-    /// The annotations of something that a cluster has; `None` if there are none.
+    /// Wraps the annotations of an existing resource; `None` if it has none.
     pub fn of(annotations: &Annotations) -> Option<Self> {
         (!annotations.is_empty()).then(|| Self(annotations.clone()))
     }
@@ -26,7 +26,7 @@ impl DeclaredAnnotations {
 impl Serialize for DeclaredAnnotations {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_map(self.0.iter().map(|(key, value)| match std::str::from_utf8(value) {
-            // A key that ends like that itself would be read as one of Base64.
+            // A key that itself has the suffix must be encoded too, or its value would be decoded on reading.
             Ok(text) if !key.ends_with(BASE64_SUFFIX) => (key.clone(), text.to_owned()),
             _ => (format!("{key}{BASE64_SUFFIX}"), STANDARD.encode(value)),
         }))

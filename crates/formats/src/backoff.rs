@@ -11,10 +11,10 @@ use crate::format::millis;
 use crate::parse::duration_ms;
 use crate::units::DurationArg;
 
-/// Longest delay of a back-off that sets no `max`, ms. The text form leaves it out.
+/// Maximum delay of a back-off that sets no `max`, in ms. The text form omits it.
 const MAX_DEFAULT_MS: u64 = 12 * 3_600_000;
 
-/// A [`Backoff`] that is read from text and written as text.
+/// A [`Backoff`] that can be parsed from and formatted as a string.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BackoffArg(pub Backoff);
 

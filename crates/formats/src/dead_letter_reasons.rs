@@ -6,14 +6,14 @@ use std::str::FromStr;
 use phalanx_client::DeadLetterReason;
 use serde::{Deserialize, Serialize};
 
-/// Reasons for dead letters, each once and in the order in which the cluster reports them. Empty: not set.
-/// The command line separates them by commas; files and JSON have a list.
+/// Reasons for dead letters, without duplicates and in the order in which the cluster reports them. Empty
+/// means not set. They are comma-separated on the command line, and a list in files and JSON.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(try_from = "Vec<String>", into = "Vec<String>")]
 pub struct ReasonsArg(pub Vec<DeadLetterReason>);
 
 impl ReasonsArg {
-    /// Files leave out the default.
+    /// Whether this is the default, which files omit.
     pub fn is_default(&self) -> bool {
         self.0.is_empty()
     }

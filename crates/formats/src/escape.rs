@@ -1,19 +1,19 @@
-//! Makes text that a client chose safe to show, in a terminal, a log or the console.
+//! Escapes client-supplied text, so that it is safe to show in a terminal, a log or the console.
 //!
-//! Backslashes stay as they are, so escaping twice changes nothing.
+//! Backslashes are not escaped, so escaping is idempotent.
 
 use std::fmt::Write as _;
 
-/// Whether a character can give a terminal orders, hide text or reorder it. Joiners are not among them,
-/// because emoji and several scripts need them.
+/// Whether a character can control a terminal, or hide or reorder text. Joiners are excluded, because emoji
+/// and several scripts need them.
 pub fn is_hidden(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{ad}' | '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{feff}')
         || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}')
 }
 
-/// Text in which hidden characters, and bytes that are no UTF-8, are escapes: `\u{1b}`, `\xff`. With
-/// `keeps_lines`, newlines and tabs stay.
+/// Replaces hidden characters and invalid UTF-8 with escapes such as `\u{1b}` and `\xff`. With `keeps_lines`,
+/// newlines and tabs are kept.
 pub fn escape(bytes: &[u8], keeps_lines: bool) -> String {
     replace_hidden(bytes, keeps_lines, |text, c| text.extend(c.escape_default()))
 }
@@ -35,7 +35,7 @@ pub fn escape_as_json(bytes: &[u8], keeps_lines: bool) -> String {
     })
 }
 
-/// Escapes a name or a field, which must not begin a line of its own.
+/// Escapes a name or a field, including newlines, so that it cannot forge a line of output.
 pub fn escape_line(text: &str) -> String {
     escape(text.as_bytes(), false)
 }

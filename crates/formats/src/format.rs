@@ -1,4 +1,4 @@
-//! Numbers and durations for people to read.
+//! Formats numbers and durations for humans.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ pub fn messages(count: u64) -> String {
     format!("{} message{}", thousands(count), if count == 1 { "" } else { "s" })
 }
 
-/// A duration for people: `950 ms`, `12.3 s`, `4 min 10 s`, `3 h 2 min`, `5 d 1 h`.
+/// A human-readable duration: `950 ms`, `12.3 s`, `4 min 10 s`, `3 h 2 min`, `5 d 1 h`.
 pub fn duration(ms: u64) -> String {
     match ms {
         0..1_000 => format!("{ms} ms"),

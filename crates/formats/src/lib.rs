@@ -1,7 +1,8 @@
-//! The values that people write, their text forms, and the table of [`settings`]. The command line, the
-//! console and the gateways share them, so what one of them accepts, all accept.
+//! Parsing and formatting of the values that users write, and the table of [`settings`]. The command line,
+//! the console and the gateways share this crate, so they all accept the same input.
 //!
-//! A node reads its [`document`] and [`escape`]s its log with the same code. This crate makes no calls.
+//! A node uses the same code to read its configuration [`document`] and to [`escape`] its log. This crate
+//! makes no network calls.
 
 pub mod annotations;
 pub mod backoff;

@@ -8,7 +8,7 @@ use serde::Deserialize;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum WhenFull {
-    /// Refuse new messages.
+    /// Reject new messages.
     #[default]
     Reject,
     /// Drop the oldest messages that are not in flight.
@@ -18,7 +18,7 @@ pub enum WhenFull {
 }
 
 impl WhenFull {
-    /// Files leave out the default.
+    /// Whether this is the default, which files omit.
     pub fn is_default(&self) -> bool {
         *self == Self::default()
     }

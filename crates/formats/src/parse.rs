@@ -9,16 +9,17 @@ use phalanx_client::Place;
 
 use crate::backoff::BackoffArg;
 
-/// Longest number in a duration of several parts, characters.
+/// Maximum length of one number in a duration of several parts, in characters.
 const PART_CHARS_MAX: usize = 9;
 
 thread_local! {
-    /// Set within [`with_warnings`]. clap and serde call parsers without a context that could carry it.
+    /// Collects warnings inside [`with_warnings`]. It is thread-local because clap and serde pass no context
+    /// to parsers.
     static WARNINGS: RefCell<Option<BTreeSet<String>>> = const { RefCell::new(None) };
 }
 
-/// Lets `read` accept the ambiguous spellings that released scripts may use, and returns a warning for each,
-/// which the caller must show. Everywhere else they are errors.
+/// Runs `read` while accepting the ambiguous spellings that existing scripts may use. Returns a warning for
+/// each, which the caller must show. Outside this function they are errors.
 pub fn with_warnings<T>(read: impl FnOnce() -> T) -> (T, BTreeSet<String>) {
     let outer = WARNINGS.replace(Some(BTreeSet::new()));
     let value = read();
@@ -164,7 +165,7 @@ pub fn backoff(text: &str) -> Result<Option<BackoffArg>, String> {
 pub fn unix_time(text: &str) -> Result<SystemTime, String> {
     let seconds = text.parse().map_err(|_| "expected seconds since 1970".to_owned())?;
     let time = SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds));
-    time.ok_or_else(|| "too far away".to_owned())
+    time.ok_or_else(|| "too far in the future".to_owned())
 }
 
 /// `M` means months to systemd and Grafana. Only after hours or before seconds is it clearly minutes.

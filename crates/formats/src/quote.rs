@@ -1,4 +1,4 @@
-//! Writes a string into a filter or into XML, so that it cannot be read as syntax.
+//! Quotes strings for filters and XML, so that they cannot be interpreted as syntax.
 
 /// A string literal of a filter: `it's` becomes `'it''s'`.
 #[must_use]

@@ -22,7 +22,7 @@ impl From<Duration> for DurationArg {
 pub struct SizeArg(pub u64);
 
 #[derive(Deserialize)]
-#[serde(untagged, expecting = "a number or a text such as \"30s\" or \"64KiB\"")]
+#[serde(untagged, expecting = "a number or a string such as \"30s\" or \"64KiB\"")]
 enum UnitValue {
     Number(u64),
     Fraction(f64),
@@ -33,7 +33,7 @@ impl UnitValue {
     fn text(self) -> String {
         match self {
             Self::Number(number) => number.to_string(),
-            // The point stays, so that a size of `1.000` is refused as it is in a text.
+            // Keep the decimal point, so that a size of `1.000` is rejected just as it is in a string.
             Self::Fraction(number) => format!("{number:?}"),
             Self::Text(text) => text,
         }

@@ -1,6 +1,7 @@
-//! Files that people write, in TOML, YAML or JSON.
+//! Reads and writes the files that users edit, in TOML, YAML or JSON.
 //!
-//! The content decides the format: standard input and mounted files have no telling name.
+//! The format is detected from the content, because standard input and mounted files have no useful
+//! extension.
 
 #[cfg(test)]
 mod tests;
@@ -22,7 +23,7 @@ pub enum Format {
 }
 
 impl Format {
-    /// Tells the format by what follows the opening comments. `None`: that fits no format, or nothing
+    /// Detects the format from what follows the leading comments. `None`: no format matches, or nothing
     /// follows.
     pub fn of(text: &str) -> Option<Self> {
         let start = skip_comments(text.trim_start_matches('\u{feff}'));
@@ -43,7 +44,7 @@ impl Format {
         }
     }
 
-    /// The text of a file that [`read`] reads back.
+    /// Serializes `value` in this format, so that [`read`] reads it back.
     pub fn write(self, value: &impl Serialize) -> Result<String, String> {
         match self {
             Self::Toml => toml::to_string(value).map_err(|error| error.to_string()),
@@ -97,10 +98,10 @@ fn read_json<T: DeserializeOwned>(text: &str) -> Result<T, String> {
 fn blank_json_comments(text: &str) -> Vec<u8> {
     let mut blanked = text.as_bytes().to_vec();
     if json_strip_comments::strip_slice(&mut blanked).is_err() {
-        // A slash begins no comment. The parser refuses it.
+        // A slash does not start a valid comment. The JSON parser reports the error.
         return text.into();
     }
-    // The line ends in block comments count for the line of an error.
+    // Restore the newlines inside block comments, so that errors have the right line number.
     for (offset, _) in text.match_indices('\n') {
         blanked[offset] = b'\n';
     }

@@ -1,26 +1,27 @@
-//! Reads YAML within limits: with aliases, a few lines can stand for billions of values.
+//! Reads YAML with resource limits, because a few lines of aliases can expand to billions of values.
 
 use std::borrow::Cow;
 
 use serde::de::DeserializeOwned;
 use serde_saphyr::{Budget, Error, MessageFormatter, Options, UserMessageFormatter};
 
-/// Most keys and values, with aliases expanded: room for 100,000 queues with a dozen settings each.
+/// Maximum number of keys and values, with aliases expanded: enough for 100,000 queues with a dozen settings
+/// each.
 const NODES_MAX: usize = 3_000_000;
-/// Most text in them, bytes.
+/// Maximum total size of those keys and values, in bytes.
 const TEXT_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// Deepest nesting. The annotations of a subscription are at 6.
+/// Maximum nesting depth. The annotations of a subscription are at depth 6.
 const DEPTH_MAX: usize = 16;
 
-/// Says what to write instead, for the mistakes that are common in our files.
+/// Formats common mistakes with advice on what to write instead.
 struct WithAdvice;
 
 impl MessageFormatter for WithAdvice {
     fn format_message<'a>(&self, error: &'a Error) -> Cow<'a, str> {
         Cow::Borrowed(match error {
-            Error::UnknownAnchor { .. } => "unknown anchor (a text that begins with * needs quotes)",
+            Error::UnknownAnchor { .. } => "unknown anchor (a string that begins with * needs quotes)",
             Error::NullIntoString { .. } => {
-                "missing value (an empty text, or one that begins with #, needs quotes)"
+                "missing value (an empty string, or one that begins with #, needs quotes)"
             }
             Error::Unexpected { expected: "sequence start", .. } => "expected a list (`- item`, or `[]`)",
             Error::Unexpected { expected: "mapping start", .. } => "expected `key: value`",

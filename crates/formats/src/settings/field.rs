@@ -1,4 +1,4 @@
-//! How a row of the table reaches its field in the structs of `phalanx-client`.
+//! Accessors that connect a row of the table to its field in the structs of `phalanx-client`.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ impl<S: Extensible> Copy for Field<S> {}
 
 /// The settings of a queue, of a subscription, or of a topic.
 pub trait SettingsType: Extensible + Default + 'static {
-    /// Whether they are those of a topic.
+    /// Whether this type holds the settings of a topic.
     const IS_TOPIC: bool = false;
 
     /// The field of a setting, if this type has it.

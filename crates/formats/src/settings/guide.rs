@@ -1,4 +1,4 @@
-//! Makes the tables of docs/reference/settings.md, and compares the page with them.
+//! Generates the tables of docs/reference/settings.md, and checks that the page is up to date.
 
 use std::fmt::Write as _;
 

@@ -1,8 +1,9 @@
 //! The settings of queues, subscriptions and topics, each described once, in [`SETTINGS`].
 //!
 //! Flags and their help, `queue info`, JSON output, the files of `phalanx apply`, the console's forms and
-//! docs/reference/settings.md are all made from that table.
+//! docs/reference/settings.md are all generated from that table.
 
+mod category;
 mod field;
 #[cfg(test)]
 mod guide;
@@ -12,6 +13,7 @@ mod tests;
 mod value;
 mod values;
 
+pub use category::Category;
 use field::Field;
 pub use field::SettingsType;
 pub use table::SETTINGS;
@@ -20,45 +22,47 @@ pub use values::SettingValues;
 
 use phalanx_client::{Extended, QueueSettings, SubscriptionSettings, TopicSettings};
 
-/// What people read for a value that [`Setting::is_unlimited`].
+/// The text that is shown for a value for which [`Setting::is_unlimited`] is true.
 pub const NO_LIMIT: &str = "no limit";
 
 /// A row of [`SETTINGS`].
 #[derive(Clone, Copy)]
 pub struct Setting {
-    /// Its name in files, in Rust and in Python.
+    /// Name of the setting in files, in Rust and in Python.
     pub key: &'static str,
-    /// The type of its values.
+    /// Type of the setting's values.
     pub kind: Kind,
-    /// Its flag on the command line, and its field in forms.
+    /// Long flag on the command line, and name of the field in the console's forms.
     pub flag: &'static str,
-    /// The key with dashes, if the flag is another word.
+    /// Alias of the flag: the key with dashes, if that differs from `flag`.
     pub alias: Option<&'static str>,
-    /// Its short flag.
+    /// Short flag on the command line.
     pub short: Option<char>,
-    /// Its name in the console.
+    /// Label in the console.
     pub label: &'static str,
-    /// Whether it is fixed at creation.
+    /// Heading under which `--help` lists the flag.
+    pub category: Category,
+    /// Whether the setting is fixed at creation.
     pub is_fixed: bool,
-    /// The feature level that it needs.
+    /// Feature level that the setting requires.
     pub level: u32,
-    /// What it does, for docs/reference/settings.md.
+    /// Description for docs/reference/settings.md.
     pub guide: &'static str,
     /// Smallest value other than 0, in the unit of its kind.
     pub min: Option<u64>,
     /// Largest value, in the unit of its kind.
     pub max: Option<u64>,
-    /// The value where it is not set, in the unit of its kind.
+    /// Value that applies if the setting is not set, in the unit of its kind.
     default: Option<u64>,
-    /// The default that it has instead, depending on other settings.
+    /// Default that replaces `default` when certain other settings are set.
     other_default: Option<OtherDefault>,
-    /// The word for its state where it is not set and has no default value.
+    /// Word that is shown if the setting is not set and has no default value.
     unset: &'static str,
-    /// The help of its flag. `{default}` and `{max}` are filled in.
+    /// Help text of the flag. `{default}` and `{max}` are filled in.
     help: &'static str,
     /// The help for topics, if it differs.
     topic_help: Option<&'static str>,
-    /// The line of `queue info`, if that has other words than the key and `unset`.
+    /// Wording in `queue info`, if it differs from the key and `unset`.
     info: Option<InfoWords>,
     queue: Option<Field<QueueSettings>>,
     subscription: Option<Field<SubscriptionSettings>>,
@@ -68,7 +72,7 @@ pub struct Setting {
 #[derive(Clone, Copy)]
 struct OtherDefault {
     value: u64,
-    /// The flag that causes it, for people.
+    /// The flag that activates this default, as the help names it.
     with_flag: &'static str,
     applies: fn(&SettingValues) -> bool,
 }
@@ -90,35 +94,35 @@ impl Setting {
         S::field(self).is_some()
     }
 
-    /// Its value; `None` if it is not set, or `S` does not have it.
+    /// The value of this setting in `settings`; `None` if it is not set, or `S` does not have it.
     pub fn get<S: SettingsType>(&self, settings: &Extended<S>) -> Option<Value> {
         (S::field(self)?.get)(settings, self.kind).and_then(Value::if_set)
     }
 
-    /// Sets it, or unsets it. Does nothing if `S` does not have it.
+    /// Sets or unsets this setting in `settings`. Does nothing if `S` does not have it.
     pub fn set<S: SettingsType>(&self, settings: &mut Extended<S>, value: Option<Value>) {
         if let Some(field) = S::field(self) {
             (field.set)(settings, value.and_then(Value::if_set));
         }
     }
 
-    /// Its name in the API and in JSON output, which count durations in milliseconds.
+    /// The name in the API and in JSON output, where durations are in milliseconds.
     pub fn api_name(&self) -> String {
         format!("{}{}", self.key, if self.kind == Kind::Span { "_ms" } else { "" })
     }
 
-    /// The value that it has beside `others` if it is not set.
+    /// The default value of this setting, given the `others` that are set.
     pub fn default_beside(&self, others: &SettingValues) -> Option<Value> {
         let other = self.other_default.filter(|other| (other.applies)(others));
         other.map(|other| other.value).or(self.default).map(|number| self.kind.number(number))
     }
 
-    /// The word for its state where it has no value: `none`, `never`, `false`, ...
+    /// The word that is shown if the setting has no value: `none`, `never`, `false`, ...
     pub fn unset_text(&self) -> &'static str {
         self.kind.zero_text().unwrap_or(self.unset)
     }
 
-    /// The text with which a flag switches it off; `None`: the flag can only give it its default.
+    /// The flag value that turns the setting off; `None`: the flag can only restore the default.
     pub fn off_text(&self) -> Option<&'static str> {
         match self.kind {
             Kind::Name(_) | Kind::Condition(_) => Some(""),
@@ -127,7 +131,7 @@ impl Setting {
         }
     }
 
-    /// The help of its flag in the commands for `S`.
+    /// The help text of the flag in the commands for `S`.
     pub fn help<S: SettingsType>(&self) -> String {
         let max = self.max.map(|max| self.kind.number(max).to_string()).unwrap_or_default();
         let help = self.topic_help.filter(|_| S::IS_TOPIC).unwrap_or(self.help);
@@ -143,7 +147,7 @@ impl Setting {
         }
     }
 
-    /// Its line in `queue info`: a label, and the value for people.
+    /// The setting's line in `queue info`: a label, and the human-readable value.
     pub fn info_line(&self, value: Option<&Value>) -> (String, String) {
         let label = self.info.map_or_else(|| self.key.replace('_', " "), |info| info.label.to_owned());
         let unset = match self.info {
@@ -159,7 +163,7 @@ impl Setting {
         (label, text)
     }
 
-    /// All defaults that it can have, such as `10s; 1s with --single-active`.
+    /// Describes all defaults of the setting, such as `10s; 1s with --single-active`.
     fn defaults_text(&self, text: fn(&Value) -> String) -> String {
         let text = |number| text(&self.kind.number(number));
         let usual = self.default.map_or_else(|| self.unset_text().to_owned(), text);

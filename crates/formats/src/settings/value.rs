@@ -1,4 +1,4 @@
-//! The types of settings, their values, and the forms in which people and programs write them.
+//! The types and values of settings, and how they are parsed and formatted.
 
 use std::fmt;
 
@@ -12,12 +12,12 @@ use crate::overflow::WhenFull;
 use crate::parse;
 use crate::units::{DurationArg, SizeArg};
 
-/// The type of a setting. The help for a queue's own flags has them in this order.
+/// The type of a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
-    /// A number of 64 bits.
+    /// A 64-bit number.
     Count,
-    /// A number of 32 bits, from 1.
+    /// A 32-bit number, at least 1.
     SmallCount,
     /// Bytes.
     Size,
@@ -25,11 +25,11 @@ pub enum Kind {
     Span,
     /// On or off.
     Switch,
-    /// The name of something; with its placeholder in help texts.
+    /// The name of a queue, topic or header. Holds the placeholder for help texts.
     Name(&'static str),
-    /// A condition on messages; with its placeholder in help texts. An empty one is met by all.
+    /// A condition on messages; an empty one matches all. Holds the placeholder for help texts.
     Condition(&'static str),
-    /// A back-off. Its limit is that of its delays, ms.
+    /// A back-off. The setting's limit applies to its delays, in ms.
     Backoff,
     /// Reasons for dead letters.
     Reasons,
@@ -37,10 +37,10 @@ pub enum Kind {
     Overflow,
 }
 
-/// The value of a setting. Its text and its serialized form are those of the files of `phalanx apply`.
+/// The value of a setting. It is displayed and serialized as in the files of `phalanx apply`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
-    /// Of [`Kind::Count`] and [`Kind::SmallCount`].
+    /// A value of [`Kind::Count`] or [`Kind::SmallCount`].
     Count(u64),
     /// Bytes.
     Size(u64),
@@ -48,7 +48,7 @@ pub enum Value {
     Span(u64),
     /// On or off.
     Switch(bool),
-    /// Of [`Kind::Name`] and [`Kind::Condition`].
+    /// A value of [`Kind::Name`] or [`Kind::Condition`].
     Text(String),
     /// A back-off.
     Backoff(BackoffArg),
@@ -59,7 +59,7 @@ pub enum Value {
 }
 
 impl Kind {
-    /// Reads what somebody typed into a form. `None`: not set.
+    /// Parses the input of a form field. `None`: not set.
     pub fn parse(self, text: &str) -> Result<Option<Value>, String> {
         let lower_case = text.to_lowercase();
         let value = match self {
@@ -80,7 +80,7 @@ impl Kind {
         Ok(value.if_set())
     }
 
-    /// The values that a form offers beside "not set"; empty: people type them.
+    /// The values that a form offers in addition to "not set". Empty: the value is typed in.
     pub fn choices(self) -> &'static [&'static str] {
         match self {
             Self::Switch => &["true"],
@@ -143,7 +143,7 @@ impl<'de> DeserializeSeed<'de> for Kind {
 }
 
 impl Value {
-    /// Its text in a form, which [`Kind::parse`] reads back.
+    /// The value as a form shows it, which [`Kind::parse`] reads back.
     pub fn form_text(&self) -> String {
         match self {
             Self::Count(count) => thousands(*count),
@@ -159,7 +159,7 @@ impl Value {
         }
     }
 
-    /// `None` for 0, off and empty, which the API cannot tell from "not set".
+    /// `None` for 0, off and empty, which the API cannot distinguish from "not set".
     pub(super) fn if_set(self) -> Option<Self> {
         let is_set = match &self {
             Self::Count(number) | Self::Size(number) | Self::Span(number) => *number != 0,

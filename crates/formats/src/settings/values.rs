@@ -1,4 +1,4 @@
-//! Settings apart from the type that holds them.
+//! Setting values by key, independent of the struct that holds them.
 
 use std::collections::BTreeMap;
 
@@ -6,17 +6,17 @@ use phalanx_client::Extended;
 
 use super::{SETTINGS, Setting, SettingsType, Value, settings_of};
 
-/// The settings that are set, of a queue, a subscription or a topic.
+/// The settings of a queue, subscription or topic that have a value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SettingValues(BTreeMap<&'static str, Value>);
 
 impl SettingValues {
-    /// Those that are set in `settings`.
+    /// Collects the settings that have a value in `settings`.
     pub fn of<S: SettingsType>(settings: &Extended<S>) -> Self {
         Self(settings_of::<S>().filter_map(|setting| Some((setting.key, setting.get(settings)?))).collect())
     }
 
-    /// As a type of the client library. Settings that it does not have are left out.
+    /// Converts to a type of the client library. Settings that `S` does not have are dropped.
     pub fn to<S: SettingsType>(&self) -> Extended<S> {
         let mut settings = Extended::default();
         for (setting, value) in self.iter() {
@@ -38,24 +38,25 @@ impl SettingValues {
         };
     }
 
-    /// Those that are set, in the order of the table.
+    /// The settings that have a value, in the order of the table.
     pub fn iter(&self) -> impl Iterator<Item = (&'static Setting, &Value)> {
         SETTINGS.iter().filter_map(|setting| Some((setting, self.get(setting.key)?)))
     }
 
-    /// Without those that have their default. The cluster reports the values in force.
+    /// Removes the settings that equal their default. The cluster reports effective values, defaults
+    /// included.
     #[must_use]
     pub fn without_defaults(&self) -> Self {
         let own = self.iter().filter(|(setting, value)| setting.default_beside(self).as_ref() != Some(value));
         Self(own.map(|(setting, value)| (setting.key, value.clone())).collect())
     }
 
-    /// All settings of `S` as `--output json` shows them, by their names there. `None` is `null`.
+    /// All settings of `S` with the names and values that `--output json` shows. `None` is `null`.
     pub fn json<S: SettingsType>(&self) -> impl Iterator<Item = (String, Option<Value>)> {
         settings_of::<S>().map(|setting| (setting.api_name(), setting.kind.json(self.get(setting.key))))
     }
 
-    /// A setting as text, which says so if it is the default.
+    /// Formats the value of a setting, and marks it if it is the default.
     pub fn text(&self, setting: &Setting) -> String {
         if let Some(value) = self.get(setting.key) {
             return value.to_string();
