@@ -1,4 +1,4 @@
-//! Sets `PHALANX_VERSION`: the version of the workspace, and behind a `+` what tells its builds apart.
+//! Sets `PHALANX_VERSION`: the version of the workspace, then a `+` and a suffix that identifies the build.
 //!
 //! | Build | Version |
 //! |---|---|
@@ -13,7 +13,7 @@ use std::env;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Names the build instead of its commit.
+/// Environment variable that names the build, in place of its commit.
 const BUILD_VARIABLE: &str = "PHALANX_BUILD";
 /// Folders of the workspace whose crates make up the binary.
 const PRODUCT_FOLDERS: [&str; 2] = ["crates", "gateways"];
@@ -22,7 +22,7 @@ fn main() {
     println!("cargo::rerun-if-env-changed={BUILD_VARIABLE}");
     let build = match env::var(BUILD_VARIABLE) {
         Ok(name) if !name.is_empty() => Some(name),
-        // With its commit, a test build would be compiled again after each one.
+        // If a test build contained its commit, every commit would force a rebuild.
         _ if env::var("PROFILE").as_deref() == Ok("debug") => Some("debug".to_owned()),
         _ => commit(),
     };
@@ -32,7 +32,7 @@ fn main() {
     println!("cargo::rustc-env=PHALANX_OPT_LEVEL={opt_level}");
 }
 
-/// The commit that is built. `None`: the sources are no checkout, or there is no git.
+/// The commit being built. `None`: the sources are not a git checkout, or git is not installed.
 fn commit() -> Option<String> {
     // Build scripts run in the folder of their crate.
     let root = Path::new("../..");

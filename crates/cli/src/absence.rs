@@ -1,7 +1,7 @@
-//! Says at once that no node listens, while the client would retry in silence.
+//! Reports early that no node is listening, where the client would otherwise retry silently.
 //!
 //! A node binds its ports before it reads its disk or elects a leader. So if all addresses refuse
-//! connections, no node runs there.
+//! connections, no node is running there.
 
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use tonic::transport::Uri;
 use crate::context::ClusterConnection;
 use crate::terminal::output::{Failure, is_attended, note};
 
-/// Pause before the first probe. Most clusters have responded by then, and get no further connection.
+/// Delay before the first probe. Most clusters have responded by then, and so get no extra connection.
 const PROBE_DELAY: Duration = Duration::from_millis(200);
 /// Further time for a node to bind its port, as in `phalanx dev & phalanx queue list`.
 const START_GRACE: Duration = Duration::from_millis(800);
@@ -22,15 +22,16 @@ const START_GRACE: Duration = Duration::from_millis(800);
 /// What a command does while no node listens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WhenAbsent {
-    /// No cluster was named, so there probably is none. But a cron job on a node must ride out its restart.
+    /// No cluster was specified, so there probably is none: fail if a user is watching. A cron job on a node
+    /// must ride out a restart instead.
     FailIfAttended,
     /// The cluster may be restarting.
     NoteAndWait,
-    /// The user has said how long to wait.
+    /// The user has specified how long to wait.
     Wait,
 }
 
-/// Runs beside the first call of a command. It resolves only if the command is to give up.
+/// Runs concurrently with the first call of a command. Resolves only if the command should give up.
 pub async fn watch(destination: &ClusterConnection) -> Failure {
     sleep(PROBE_DELAY).await;
     if destination.when_absent != WhenAbsent::Wait
@@ -50,7 +51,7 @@ pub async fn watch(destination: &ClusterConnection) -> Failure {
     pending().await
 }
 
-/// Why none of the servers is there; `None` if one may be.
+/// Why none of the servers is reachable; `None` if one may be.
 async fn reason(servers: &[String]) -> Option<&'static str> {
     let reasons = join_all(servers.iter().map(|server| probe(server))).await;
     reasons.into_iter().reduce(Option::and).flatten()

@@ -9,14 +9,14 @@ use phalanx_formats::parse::header;
 
 use crate::terminal::output::thousands;
 
-/// Most bytes of a value that tables show.
+/// Maximum size of a value that tables show, in bytes.
 const SHOWN_BYTES_MAX: usize = 100;
 
 /// The flag `--annotation`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct AnnotationArgs {
-    /// Keep this value for other programs, under a key of their choice; may be repeated. Phalanx does not
-    /// read it. An empty value removes the key.
+    /// Attach metadata for other programs to read; may be repeated. Phalanx stores it without interpreting
+    /// it. An empty value removes the key.
     #[arg(long = "annotation", value_name = "KEY=VALUE", value_parser = annotation)]
     annotations: Vec<(String, String)>,
 }
@@ -26,7 +26,7 @@ fn annotation(text: &str) -> Result<(String, String), String> {
 }
 
 impl AnnotationArgs {
-    /// The annotations of something new.
+    /// The annotations for a resource that is being created.
     pub fn for_new(&self) -> Annotations {
         self.applied_to(&Annotations::new()).unwrap_or_default()
     }
@@ -45,7 +45,7 @@ impl AnnotationArgs {
     }
 }
 
-/// A line for each annotation, for people.
+/// One human-readable line for each annotation.
 pub fn describe(annotations: &Annotations) -> Vec<String> {
     let describe_one = |(key, value): (&String, &bytes::Bytes)| {
         let key = escape_line(key);

@@ -10,6 +10,7 @@ mod dev;
 mod every_option;
 #[cfg(test)]
 mod golden;
+mod help;
 mod import;
 mod login;
 mod message;
@@ -41,6 +42,7 @@ pub use cluster::{
     TopArgs, TopOrder,
 };
 pub use dev::{DevArgs, Preset, url_host};
+pub use help::with_command_headings;
 pub use import::ImportCommand;
 pub use login::LoginArgs;
 pub use message::{ConsumeArgs, ReceiveArgs, ReplyArgs, RequestArgs, SendArgs, SubscribeArgs};
@@ -59,11 +61,15 @@ pub use schedule::{ScheduleArgs, ScheduleCommand};
 pub use stats::{BooksArgs, CheckQueuesArgs, NamespaceCommand, QueueStatsArgs};
 pub use topic::{ReadArgs, StandaloneArgs, SubscriptionCommand, TopicCommand};
 
-const EXIT_STATUS_HELP: &str = "Exit status: 0 done, 1 failed, 2 wrong command line, 3 outcome unknown; `check` has those of monitoring plugins.";
+/// Maximum width of help texts, in columns.
+const HELP_WIDTH_MAX: usize = 100;
+const EXIT_STATUS_HELP: &str = "Exit status: 0 success, 1 failure, 2 usage error, 3 outcome unknown. \
+    `check` uses the exit statuses of monitoring plugins.";
 
-/// A replicated message queue: nothing acknowledged is ever lost, order is exact.
+/// Replicated message queue for RabbitMQ, SQS, SNS, Kafka, Pub/Sub, Service Bus, AMQP 1.0 and IBM MQ.
 #[derive(Debug, Parser)]
-#[command(name = "phalanx", version = crate::VERSION, max_term_width = 100, after_help = EXIT_STATUS_HELP)]
+#[command(name = "phalanx", version = crate::VERSION, max_term_width = HELP_WIDTH_MAX)]
+#[command(after_help = EXIT_STATUS_HELP)]
 pub struct Cli {
     /// The command to run.
     #[command(subcommand)]
@@ -75,74 +81,74 @@ pub struct Cli {
 
 /// Options that all commands share.
 #[derive(Clone, Debug, Args)]
+#[command(next_help_heading = help::GLOBAL_OPTIONS)]
 pub struct CommonArgs {
-    /// Nodes to connect to, as HOST:PORT, comma-separated; one reachable node is enough. Default:
-    /// PHALANX_SERVERS, the context, or the three nodes of `phalanx dev` on this machine.
+    /// Nodes to connect to, as a comma-separated list of HOST:PORT. One reachable node is enough. Default:
+    /// PHALANX_SERVERS, then the context, then the three nodes of `phalanx dev` on this machine.
     #[arg(long, short = 's', global = true, value_delimiter = ',')]
     pub servers: Option<Vec<String>>,
-    /// Use the cluster saved under this name by `phalanx context add`. Default: PHALANX_CONTEXT, or the
-    /// context chosen by `phalanx context use`.
+    /// Connect to the cluster that `phalanx context add` saved under this name. Default: PHALANX_CONTEXT,
+    /// then the context selected with `phalanx context use`.
     #[arg(long, global = true, value_name = "NAME")]
     pub context: Option<String>,
-    /// Connect over TLS, and trust certificates that this CA has signed: a PEM file. Default: PHALANX_CA, or
-    /// the context's.
+    /// Connect over TLS, and verify the nodes against the CA certificate in this PEM file. Default:
+    /// PHALANX_CA, then the context.
     #[arg(long, global = true, value_name = "FILE")]
     pub ca: Option<PathBuf>,
-    /// Your client certificate, for a cluster that requires one: a PEM file. Default: PHALANX_CERTIFICATE, or
-    /// the context's.
+    /// Client certificate (PEM file), for a cluster that requires one. Default: PHALANX_CERTIFICATE, then the
+    /// context.
     #[arg(long, global = true, value_name = "FILE")]
     pub certificate: Option<PathBuf>,
-    /// The private key of your client certificate: a PEM file. Default: PHALANX_KEY, or the context's.
+    /// Private key of the client certificate (PEM file). Default: PHALANX_KEY, then the context.
     #[arg(long, global = true, value_name = "FILE")]
     pub key: Option<PathBuf>,
-    /// Your user name, for a cluster that requires a login. Default: PHALANX_USER, or the context's.
+    /// User name to authenticate with. Default: PHALANX_USER, then the context.
     #[arg(long, global = true, value_name = "NAME")]
     pub user: Option<String>,
-    /// File that contains your password. Default: PHALANX_PASSWORD, PHALANX_PASSWORD_FILE, or the context's.
+    /// File that contains the user's password. Default: PHALANX_PASSWORD_FILE, then PHALANX_PASSWORD, then
+    /// the context.
     #[arg(long, global = true, value_name = "FILE")]
     pub password_file: Option<PathBuf>,
-    /// File that contains a signed token (JWT) to log in with, for a cluster that trusts its issuer. Default:
-    /// PHALANX_TOKEN_FILE, or the context's.
+    /// Authenticate with the signed token (JWT) in this file. The cluster must trust its issuer. Default:
+    /// PHALANX_TOKEN_FILE, then the context.
     #[arg(long, global = true, value_name = "FILE", conflicts_with_all = ["user", "password_file"])]
     pub token_file: Option<PathBuf>,
-    /// Namespace of the queues and topics. Default: PHALANX_NAMESPACE, the context's, or `default`.
+    /// Namespace of the queues and topics. Default: PHALANX_NAMESPACE, then the context, then `default`.
     #[arg(long, short = 'N', global = true)]
     pub namespace: Option<String>,
-    /// Format of the results.
+    /// Output format.
     #[arg(long, short = 'o', global = true, value_enum, default_value_t = OutputFormat::Table)]
     pub output: OutputFormat,
-    /// Give up on a request after this long, such as 30s [default: the context's, or 15s].
+    /// Timeout of each request, such as 30s. Default: the context, then 15s.
     #[arg(long, global = true, value_name = "DURATION", value_parser = seconds_in(1..=86_400))]
     pub timeout: Option<u64>,
 }
 
-/// All commands, in the order in which the help lists them.
+/// All commands. `help.rs` assigns each of them to a heading of `phalanx --help`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// See it work: start three nodes, send 100,000 messages, and kill the leader halfway.
+    /// Demonstrate a failover: start three nodes, send 100,000 messages, kill the leader halfway.
     Demo(DemoArgs),
-    /// Run a cluster with all gateways on this machine, for development and tests.
+    /// Run a local cluster with all gateways, for development and tests.
     Dev(DevArgs),
-    /// Run one node.
+    /// Run one node of a cluster.
     Server(ServerArgs),
-    /// Create, list, inspect, change and delete queues; browse, move and delete their messages.
+    /// Manage queues; browse, move and delete their messages.
     #[command(subcommand, alias = "queues")]
     Queue(QueueCommand),
-    /// Create, list, inspect, change and delete topics, which deliver each message to all matching
-    /// subscriptions.
+    /// Manage topics, which deliver each message to all matching subscriptions.
     #[command(subcommand, alias = "topics")]
     Topic(TopicCommand),
-    /// Create, list, change and delete the subscriptions of topics; replay messages.
+    /// Manage the subscriptions of topics; replay messages.
     #[command(subcommand, alias = "subscriptions")]
     Subscription(SubscriptionCommand),
-    /// Create, list, inspect, change and delete bindings, which forward messages from a topic to a queue or
-    /// another topic.
+    /// Manage bindings, which forward messages from a topic to a queue or another topic.
     #[command(subcommand, alias = "bindings")]
     Binding(BindingCommand),
-    /// Send messages to queues at the times of a cron expression.
+    /// Manage schedules, which send messages to a queue according to a cron expression.
     #[command(subcommand, alias = "schedules")]
     Schedule(ScheduleCommand),
-    /// Apply settings to all queues whose names match a pattern.
+    /// Manage policies, which apply settings to all queues whose names match a pattern.
     #[command(subcommand, alias = "policies")]
     Policy(PolicyCommand),
     /// Read, change and watch records: small values that programs share through the cluster.
@@ -154,26 +160,26 @@ pub enum Command {
     /// Show consumer groups with their members and lag; reset their offsets.
     #[command(subcommand, aliases = ["groups", "consumer-group", "consumer-groups"])]
     Group(GroupCommand),
-    /// Show exchanges with their bindings, and where a routing key would go.
+    /// Show exchanges with their bindings; test how a routing key is routed.
     #[command(subcommand, alias = "exchanges")]
     Exchange(ExchangeCommand),
-    /// Show and close the connections to gateways.
+    /// Show and close client connections to the gateways.
     #[command(subcommand, alias = "connections")]
     Connection(ConnectionCommand),
-    /// Show and close the channels of those connections.
+    /// Show and close the channels of client connections.
     #[command(subcommand, alias = "channels")]
     Channel(ConnectionCommand),
     /// Show message sessions with their state and lock.
     #[command(subcommand, alias = "sessions")]
     Session(ViewCommand),
-    /// Show and change anything that the clients of a gateway made.
+    /// Show and change any object that clients created through a gateway.
     #[command(subcommand, alias = "objects")]
     Object(ObjectCommand),
-    /// Find anything by its name, URL or ARN, or a message by its id or text, in all protocols and
+    /// Find an object by name, URL or ARN, or a message by id or content, across all protocols and
     /// namespaces.
     #[command(visible_alias = "search")]
     Find(FindArgs),
-    /// Show where messages went: acknowledged, still here, or ended unread, and why.
+    /// Account for all messages: how many were acknowledged, are still stored, or ended unread, and why.
     Books(BooksArgs),
     /// Send messages to a queue, or publish them to a topic.
     #[command(visible_aliases = ["publish", "produce"])]
@@ -186,57 +192,55 @@ pub enum Command {
     Subscribe(SubscribeArgs),
     /// Send a request to a queue, and print the reply.
     Request(RequestArgs),
-    /// Answer the requests of a queue with the output of a command.
+    /// Serve the requests in a queue: run a command for each, and reply with its output.
     Reply(ReplyArgs),
-    /// Create and change queues, topics and the objects of all protocols as a file declares them.
+    /// Create and update queues, topics and the objects of all protocols from a file.
     Apply(ApplyArgs),
-    /// Print the definitions of a namespace, or of all, as a file for `apply`.
+    /// Print the definitions of one or all namespaces as a file for `apply`.
     Export(ExportArgs),
-    /// Take over the set-up of another system.
+    /// Import the definitions of RabbitMQ or IBM MQ.
     #[command(subcommand)]
     Import(ImportCommand),
-    /// Move a running RabbitMQ, Kafka or SQS in, with its messages. Needs the program phalanx-migrate.
+    /// Migrate from a running RabbitMQ, Kafka or SQS, including its messages. Requires phalanx-migrate.
     Migrate {
-        /// `rabbitmq`, `kafka` or `sqs`, and its options: see `phalanx migrate rabbitmq --help`.
+        /// `rabbitmq`, `kafka` or `sqs`, followed by its options: see `phalanx migrate rabbitmq --help`.
         #[arg(value_name = "SOURCE", trailing_var_arg = true, allow_hyphen_values = true)]
         words: Vec<std::ffi::OsString>,
     },
-    /// Back up the whole cluster while it runs, and restore it into another one.
+    /// Back up a running cluster, and restore the backup into another cluster.
     #[command(subcommand)]
     Backup(BackupCommand),
     /// Inspect the cluster; drain, replace and remove nodes; move leaders and queues; upgrade.
     #[command(subcommand)]
     Cluster(ClusterCommand),
-    /// Show the health of the cluster: the same as `cluster status`.
+    /// Show the health of the cluster; short for `cluster status`.
     Status(StatusArgs),
     /// Manage access: users, roles, passwords, permissions, quotas and access keys.
     #[command(subcommand)]
     Access(AccessCommand),
-    /// Show who changed what, and who was refused: the newest entries of the audit log of all nodes.
+    /// Show the newest audit log entries of all nodes: who changed what, and who was denied.
     Audit(AuditArgs),
-    /// Check a cluster or a queue for a monitoring system. Exit status: 0 ok, 1 warning, 2 critical, 3
-    /// unknown.
+    /// Run a health check for a monitoring system. Exit status: 0 ok, 1 warning, 2 critical, 3 unknown.
     Check(CheckArgs),
     /// Watch message rates, leaders, queue depths and replication lag.
     Top(TopArgs),
-    /// Open the web console: what is wrong, messages, dead letters, nodes. It runs on this machine, with your
-    /// identity.
+    /// Serve the web console on this machine, with your credentials: problems, messages, dead letters, nodes.
     Console(ConsoleArgs),
     /// Measure the throughput and latency of a cluster.
     Bench(BenchArgs),
     /// Create a CA and certificates for TLS.
     Cert(CertArgs),
-    /// Save clusters under names, and choose the one to use.
+    /// Save connection settings as named contexts, and select one.
     #[command(subcommand, alias = "contexts")]
     Context(ContextCommand),
     /// Log in to the cluster of a context with single sign-on.
     Login(LoginArgs),
-    /// End that login, and delete its tokens.
+    /// Log out of a context, and delete its tokens.
     Logout,
-    /// Print a completion script for a shell.
+    /// Print a shell completion script.
     #[command(alias = "completion")]
     Completions {
-        /// Shell that the script is for.
+        /// Shell to generate the script for.
         shell: clap_complete::Shell,
     },
     /// Write manual pages to a directory, one for each command.

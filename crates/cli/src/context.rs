@@ -1,4 +1,5 @@
-//! Finds the cluster that a command talks to, from the command line, the environment and the saved contexts.
+//! Determines which cluster a command connects to, from the command line, the environment and the saved
+//! contexts.
 //!
 //! The first of these wins: `--servers`, `--context`, `PHALANX_SERVERS`, `PHALANX_CONTEXT`, the context in
 //! use, the cluster of `phalanx dev`. For namespace, timeout, certificates and login: the option, the
@@ -108,7 +109,7 @@ impl Login {
         *self == Self::default()
     }
 
-    /// Whether there are credentials. They win over those of `phalanx login`.
+    /// Whether credentials are configured. They take precedence over those of `phalanx login`.
     pub fn names_caller(&self) -> bool {
         self.user.is_some() || self.token_file.is_some()
     }
@@ -190,7 +191,7 @@ impl TlsFiles {
         let Some(ca) = &self.ca else {
             let has_own = self.certificate.is_some() || self.key.is_some();
             return if has_own {
-                Err(Failure::usage("--certificate and --key are used together with --ca"))
+                Err(Failure::usage("--certificate and --key require --ca"))
             } else {
                 Ok(None)
             };
@@ -201,7 +202,7 @@ impl TlsFiles {
                 Ok(Some(config.identity(Identity::from_pem(read(certificate)?, read(key)?))))
             }
             (None, None) => Ok(Some(config)),
-            _ => Err(Failure::usage("--certificate and --key go together")),
+            _ => Err(Failure::usage("--certificate and --key must be given together")),
         }
     }
 }

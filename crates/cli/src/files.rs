@@ -76,7 +76,8 @@ pub fn create_dir(dir: &Path, mode: u32) -> Result<(), Failure> {
     DirBuilder::new().recursive(true).mode(mode).create(dir).map_err(|error| path_error(dir, &error))
 }
 
-/// Makes all that this process creates from now on private. Only the umask reaches the files of sled.
+/// Makes all files that this process creates from now on private. The umask is the only way to control the
+/// files of sled.
 pub fn restrict_umask() {
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
 }

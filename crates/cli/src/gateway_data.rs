@@ -1,5 +1,5 @@
-//! What gateways keep in queues, topics and records. Their clients depend on it, so commands destroy it only
-//! with `--force`.
+//! Protects the data that gateways keep in queues, topics and records. Their clients depend on it, so
+//! commands delete it only with `--force`.
 
 use std::time::Duration;
 
@@ -13,24 +13,24 @@ use serde::Serialize;
 use crate::resources::{DELETED_PREFIX, Resource, kind_path};
 use crate::terminal::output::{Failure, Outcome, note};
 
-/// After this wait for a shard, the catalog is searched instead.
+/// Timeout for asking a shard, after which the catalog is searched instead.
 const SHARD_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Begins the names of the queues that transactions make for themselves.
 const OUTBOX_PREFIX: &str = "~outbox.";
 
-/// Who makes and deletes a native thing. It is known without a running gateway.
+/// Who creates and deletes a native resource. This is known without a running gateway.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Ownership {
-    /// People do, and files declare it natively.
+    /// Users manage the resource, and files declare it natively.
     Native,
-    /// It is an object that files declare in the section of this protocol.
+    /// The resource is an object that files declare in the section of this protocol.
     Defined(&'static str),
-    /// It means nothing without an object of this protocol.
+    /// The resource is part of an object of this protocol, and meaningless without it.
     Part(&'static str),
-    /// A gateway keeps it for itself.
+    /// The resource is internal state of a gateway.
     Internal,
-    /// It ends with a connection.
+    /// The resource ends with a connection.
     Transient,
 }
 
@@ -77,13 +77,13 @@ impl OwnerJson {
         Some(Self { protocol: protocol.name, kind, name, part })
     }
 
-    /// The line of `queue info` that leads to it.
+    /// The line of `queue info` that points to the object.
     pub fn hint(&self) -> String {
         let kind = kind_path(self.protocol, self.kind);
         format!("`phalanx object info {kind} {}` shows it as its clients see it", escape_line(&self.name))
     }
 
-    /// For the row of what has `native_name`.
+    /// Describes the object in the table row of `native_name`.
     pub fn text(&self, native_name: &str) -> String {
         let kind = kind_path(self.protocol, self.kind);
         match &self.part {
@@ -99,7 +99,7 @@ pub fn is_internal(name: &str) -> bool {
     name.starts_with(RESERVED_PREFIX)
 }
 
-/// Whether lists show it only with `--internal`, or while it is in trouble.
+/// Whether lists show a resource only with `--internal`, or while it is in trouble.
 pub fn is_hidden(stored: &Stored, annotations: &Annotations) -> bool {
     is_internal(stored.name())
         || stored.name().starts_with(DELETED_PREFIX)
@@ -107,24 +107,24 @@ pub fn is_hidden(stored: &Stored, annotations: &Annotations) -> bool {
         || PROTOCOLS.owner_of(stored, annotations).is_some_and(|(_, owner)| owner.role == Role::Internal)
 }
 
-/// What a query for statistics lists only while it is in trouble.
+/// The name prefix of the queues that a statistics query lists only while they are in trouble.
 pub fn internal_prefix(shows_internal: bool) -> String {
     if shows_internal { "" } else { RESERVED_PREFIX }.to_owned()
 }
 
-/// Refuses to destroy the state of a gateway. `noun` says what has this name.
+/// Fails if `name` holds the state of a gateway, unless `is_forced`. `noun` is the kind of resource.
 pub fn check_not_internal(noun: &str, name: &str, is_forced: bool) -> Outcome {
     if is_forced || !is_internal(name) {
         return Ok(());
     }
     Err(Failure::new(format!(
         "{noun} {name} belongs to a gateway, whose clients may lose committed offsets, topics, exchanges or \
-         dead letters: add --force to go on"
+         dead letters: add --force to continue"
     )))
 }
 
-/// Refuses to take one part out of something that clients of a gateway made. `--yes` with the
-/// name of a part is no accident, so `is_confirmed` makes that a warning.
+/// Fails if `stored` is only a part of a gateway's object. `--yes` together with the name of a part is
+/// deliberate, so `is_confirmed` turns the error into a warning.
 pub async fn check_not_part(admin: &Admin, stored: &Stored, is_forced: bool, is_confirmed: bool) -> Outcome {
     if is_forced {
         return Ok(());
@@ -132,9 +132,9 @@ pub async fn check_not_part(admin: &Admin, stored: &Stored, is_forced: bool, is_
     let name = stored.name();
     let annotations = match annotations_of(admin, stored).await {
         Ok(annotations) => annotations,
-        // The deletion reports that in its own words.
+        // The deletion itself reports these errors.
         Err(Error::QueueNotFound { .. } | Error::QueueGone { .. } | Error::Invalid { .. }) => return Ok(()),
-        // Deleting needs no right to observe, unless the name looks like that of a part.
+        // Deleting needs no permission to observe, unless the name looks like that of a part.
         Err(Error::Denied { .. }) if is_confirmed || !name.contains(PART_MARK) => return Ok(()),
         Err(error) => return Err(error.into()),
     };
@@ -155,13 +155,13 @@ pub async fn check_not_part(admin: &Admin, stored: &Stored, is_forced: bool, is_
             kind_path(protocol.name, kind),
         ),
         Role::Internal => format!("{name} belongs to a gateway, that of {}:", protocol.system),
-        // The nodes refuse to delete a queue of dead letters that is in use.
+        // The nodes themselves reject the deletion of a dead-letter queue that is in use.
         Role::Whole | Role::Transient | Role::DeadLetters => return Ok(()),
     };
-    Err(Failure::new(format!("{why} add --force to go on")))
+    Err(Failure::new(format!("{why} add --force to continue")))
 }
 
-/// Deleting must work while the shard has no leader.
+/// Reads the annotations, from the catalog if necessary: deleting must work while the shard has no leader.
 async fn annotations_of(admin: &Admin, stored: &Stored) -> Result<Annotations, Error> {
     let name = stored.name();
     let listed = if let Stored::Topic(_) = stored {

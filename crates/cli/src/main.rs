@@ -1,7 +1,7 @@
-//! The binary `phalanx`: server, development cluster, administration, messaging and benchmarks.
+//! The `phalanx` binary: server, development cluster, administration, messaging and benchmarks.
 //!
-//! Results go to standard output, everything else to standard error. Exit status: 0 done, 1 failed, 2 wrong
-//! command line, 3 outcome unknown. `check` uses the statuses of monitoring plugins instead.
+//! Results go to standard output, everything else to standard error. Exit status: 0 success, 1 failure, 2
+//! usage error, 3 outcome unknown. `check` uses the exit statuses of monitoring plugins instead.
 #![deny(clippy::print_stderr)]
 
 mod absence;
@@ -20,7 +20,7 @@ mod usage;
 
 use std::process::ExitCode;
 
-use clap::{CommandFactory as _, Parser as _};
+use clap::CommandFactory as _;
 
 use crate::args::{Cli, ClusterCommand, Command};
 use crate::terminal::output::{self, EXIT_FAILED, Failure, Outcome};
@@ -32,13 +32,13 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// The version with what tells its builds apart; see `build.rs`.
 const VERSION: &str = env!("PHALANX_VERSION");
-/// tokio reads its number of worker threads from this variable.
+/// The version, with a suffix that identifies the build; see `build.rs`.
 const WORKERS_VARIABLE: &str = "TOKIO_WORKER_THREADS";
 /// Each worker costs memory, and a test suite may start a `dev` for each core.
 const DEV_WORKERS_MAX: usize = 2;
 
 fn main() -> ExitCode {
-    let cli = match usage::showing_warnings(Cli::try_parse) {
+    let cli = match usage::showing_warnings(usage::parse_command_line) {
         Ok(cli) => cli,
         Err(error) => return usage::report(&error),
     };

@@ -1,4 +1,4 @@
-//! The kinds of objects that a command is about, in whichever protocols have them.
+//! Resolves the kinds of objects that a command refers to, across all protocols that have them.
 
 use futures::stream::{self, StreamExt as _};
 use phalanx_client::Client;
@@ -27,12 +27,12 @@ pub struct Listing {
     pub gaps: Vec<String>,
     /// Whether a kind has more objects than were asked for.
     pub has_more: bool,
-    /// Why not one kind was listed: the gateways are off, or the caller may not ask them.
+    /// Why no kind at all could be listed: the gateways are off, or the caller lacks permission.
     pub refusal: Option<ObjectError>,
 }
 
 impl Kinds {
-    /// All of which `is_wanted` is true.
+    /// All kinds for which `is_wanted` is true.
     pub fn matching(is_wanted: impl Fn(&Kind) -> bool) -> Self {
         Self(PROTOCOLS.kinds().filter(|(_, kind)| is_wanted(kind)).collect())
     }
@@ -50,7 +50,9 @@ impl Kinds {
         }
         if kinds.0.is_empty() {
             let of = protocol.map(|name| format!(" of {name}")).unwrap_or_default();
-            return Err(Failure::usage(format!("{text} is no kind{of} (`phalanx object kinds` lists them)")));
+            return Err(Failure::usage(format!(
+                "{text} is not a kind{of} (`phalanx object kinds` lists them)"
+            )));
         }
         Ok(kinds)
     }
@@ -63,11 +65,11 @@ impl Kinds {
             kind.name.clone_into(&mut query.kind);
             (protocol, objects.list_all(protocol.name, &query, count_max).await)
         });
-        let mut answers = stream::iter(lists).buffered(CONCURRENT_LISTS_MAX);
+        let mut responses = stream::iter(lists).buffered(CONCURRENT_LISTS_MAX);
         let mut listing = Listing::default();
         let mut refusals = Vec::new();
-        while let Some((protocol, answer)) = answers.next().await {
-            match answer {
+        while let Some((protocol, response)) = responses.next().await {
+            match response {
                 Ok(page) => {
                     listing.objects.extend(page.objects);
                     listing.gaps.extend(page.gaps);
@@ -80,7 +82,7 @@ impl Kinds {
         listing.gaps.sort();
         listing.gaps.dedup();
         if refusals.len() == self.0.len() {
-            listing.refusal = refusals.into_iter().max_by_key(weight);
+            listing.refusal = refusals.into_iter().max_by_key(informativeness);
         }
         listing
     }
@@ -108,11 +110,11 @@ impl Kinds {
         match &ids[..] {
             [] => Err(errors
                 .into_iter()
-                .max_by_key(weight)
+                .max_by_key(informativeness)
                 .unwrap_or_else(|| ObjectError::NotFound(name.to_owned()))),
             [id] => objects.describe(id).await,
             _ => Err(ObjectError::Conflict(format!(
-                "{name} fits {}: name one of them, with its kind, to `phalanx object`",
+                "{name} matches {}: pass one of them, with its kind, to `phalanx object`",
                 listed(ids.iter().map(title))
             ))),
         }
@@ -128,7 +130,7 @@ pub fn is_called(kind: &Kind, word: &str) -> bool {
     })
 }
 
-/// What to search for. Of a URL that is its path, since clients know a node by many names.
+/// The text to search for. For a URL that is its path, because clients know a node by many host names.
 pub fn search_text(text: &str) -> &str {
     let text = text.trim();
     let path = text.split_once("://").and_then(|(_, rest)| rest.split_once('/'));
@@ -141,19 +143,19 @@ pub fn title(id: &ObjectId) -> String {
     format!("{} {}", kind_path(&id.protocol, &id.kind), mask_url(&id.name))
 }
 
-/// The failure of a question.
+/// Converts the error of a read-only request.
 pub fn failure(error: ObjectError) -> Failure {
     Failure::new(error.to_string())
 }
 
-/// The failure of a change, which may have been made if the answer was lost.
+/// Converts the error of a change, whose outcome is unknown if the response was lost.
 pub fn change_failure(error: ObjectError) -> Failure {
     let exit_code = if matches!(error, ObjectError::Unavailable(_)) { EXIT_UNKNOWN } else { EXIT_FAILED };
     Failure { exit_code, ..failure(error) }
 }
 
-/// Of several protocols' errors, the heaviest tells most.
-fn weight(error: &ObjectError) -> u8 {
+/// Ranks errors by how informative they are, to choose among those of several protocols.
+fn informativeness(error: &ObjectError) -> u8 {
     match error {
         ObjectError::NotServed(_) => 0,
         ObjectError::Invalid(_) => 1,
@@ -162,8 +164,8 @@ fn weight(error: &ObjectError) -> u8 {
     }
 }
 
-/// A plain name must never lead into another namespace: the command may delete what it finds. Only the names
-/// of connections are unique in a cluster.
+/// Whether `text` is an alias of `object`. A plain name must never resolve to another namespace, because the
+/// command may delete what it finds. Only the names of connections are unique across a cluster.
 fn is_known_as(object: &Object, text: &str, namespace: &str) -> bool {
     let id = &object.id;
     let kind = PROTOCOLS.named(&id.protocol).and_then(|protocol| protocol.kind(&id.kind));

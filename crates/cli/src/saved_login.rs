@@ -1,8 +1,8 @@
-//! The tokens that `phalanx login` has saved for a context, and their renewal.
+//! Stores and refreshes the tokens that `phalanx login` has obtained for a context.
 //!
-//! They are not in the file of the contexts, which people share and older releases must still read.
-//! Invariants: a token is handed out only for the addresses and the CA that the context had at the login. A
-//! refresh token is used only under the lock, because an issuer may take a second use for a theft.
+//! They are kept out of the contexts file, which users share and older releases must still be able to read.
+//! Invariants: a token is only sent to the addresses and CA that the context had at login. A refresh token is
+//! only used under the lock, because an issuer may treat a second use as theft.
 
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, ErrorKind};
@@ -23,7 +23,7 @@ use crate::files::{self, path_error};
 use crate::terminal::output::{Failure, note};
 
 const LOGIN_FILE: &str = "login.json";
-/// How often a running command looks whether its token is due.
+/// Interval at which a running command checks whether its token needs a refresh.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Held while this process refreshes a token.
@@ -42,7 +42,7 @@ pub struct LoginFolder {
 /// The content of `login.json`.
 #[derive(Deserialize, Serialize)]
 pub struct SavedLogin {
-    /// They outlast a logout, so that the next login needs no options.
+    /// The issuer options. They outlast a logout, so that the next login needs none.
     pub options: IssuerOptions,
     /// `None` after a logout.
     pub tokens: Option<LoginTokens>,
@@ -207,7 +207,7 @@ pub fn finish_refresh() {
     std::mem::forget(REFRESHING.lock());
 }
 
-/// Asks on a thread of its own, because the caller may be a task that cannot await.
+/// Refreshes the tokens on a separate thread, because the caller may be a task that cannot await.
 fn refresh(options: &IssuerOptions, tokens: &mut LoginTokens) -> io::Result<Result<(), FlowError>> {
     let ask = move || -> io::Result<Result<(), FlowError>> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

@@ -1,14 +1,25 @@
-//! Reports a wrong command line as one line with a hint, and warns of ambiguous values.
+//! Parses the command line. Reports a usage error as one line with a hint, and warns about ambiguous values.
 
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
-use clap::{Arg, CommandFactory as _};
+use clap::{Arg, CommandFactory as _, Parser as _};
 use phalanx_formats::parse;
 
-use crate::args::Cli;
+use crate::args::{Cli, with_command_headings};
 use crate::command::cluster::check::EXIT_CHECK_UNKNOWN;
 use crate::terminal::output::{self, EXIT_USAGE};
+
+/// Parses the arguments of this process. As in clap, a request for help is returned as an error.
+pub fn parse_command_line() -> Result<Cli, clap::Error> {
+    Cli::try_parse().map_err(|error| match error.kind() {
+        // Laying out the command list copies all commands, so it is done only when help is printed.
+        ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
+            with_command_headings(Cli::command()).try_get_matches().err().unwrap_or(error)
+        }
+        _ => error,
+    })
+}
 
 /// Prints what clap reports. Help and version are results; everything else is one line on standard error.
 pub fn report(error: &clap::Error) -> ExitCode {
@@ -22,12 +33,12 @@ pub fn report(error: &clap::Error) -> ExitCode {
         }
         _ => output::note(&format!("phalanx: {}", one_line(&error.render().to_string()))),
     }
-    // A monitoring system must not take a wrong command line for a broken cluster.
+    // A monitoring system must not mistake a usage error for a broken cluster.
     let words = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
     ExitCode::from(if is_check(words) { EXIT_CHECK_UNKNOWN } else { EXIT_USAGE })
 }
 
-/// Reads flags or a file, and warns of each ambiguous value.
+/// Runs `read`, which parses flags or a file, and prints a warning for each ambiguous value.
 pub fn showing_warnings<T>(read: impl FnOnce() -> T) -> T {
     let (value, warnings) = parse::with_warnings(read);
     for warning in warnings {
@@ -82,8 +93,6 @@ fn one_line(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser as _;
-
     use super::*;
 
     #[track_caller]

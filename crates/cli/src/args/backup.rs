@@ -7,39 +7,44 @@ use clap::Subcommand;
 /// Commands of `phalanx backup`.
 #[derive(Debug, Subcommand)]
 pub enum BackupCommand {
-    /// Save the whole cluster to a file: messages, settings, positions of subscriptions, deduplication ids,
+    /// Back up the whole cluster to a file: messages, settings, subscription positions, deduplication ids,
     /// policies and access rules.
     ///
-    /// The cluster keeps serving. The backup has all of it as it was at one moment. Only its owner can read
-    /// the file.
+    /// The cluster stays available. The backup is a consistent snapshot of one point in time. The file is
+    /// readable only by its owner.
     Create {
-        /// File to write, which appears once it is complete; s3://BUCKET/KEY for an object in S3; - for
-        /// standard output. In a folder, such as s3://BUCKET/PREFIX/, it is named by time and cluster.
+        /// File to write; it appears only once it is complete. Use s3://BUCKET/KEY for an object in S3, or -
+        /// for standard output. If you give a folder, such as s3://BUCKET/PREFIX/, the file is named after
+        /// the time and the cluster.
         file: PathBuf,
-        /// Then delete this cluster's oldest backups in the folder, until this many are left.
+        /// Keep only this many backups of this cluster in the folder: the oldest are deleted once the new one
+        /// is complete.
         #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
         keep: Option<u32>,
-        /// Leave out users with the hashes of their passwords, roles, rules and quotas.
+        /// Exclude users (with their password hashes), roles, rules and quotas.
         #[arg(long)]
         without_access: bool,
     },
-    /// List the backups that `create` has named in a folder, the oldest first. Needs no cluster.
+    /// List the backups that `create` has written to a folder, oldest first. Works without a cluster.
     #[command(visible_alias = "ls")]
     List {
         /// A directory, or s3://BUCKET/PREFIX/.
         folder: PathBuf,
     },
-    /// Read a backup to its end, and check that it can be restored. Needs no cluster.
+    /// Read a whole backup, and check that it can be restored. Works without a cluster.
     Verify {
-        /// File to read; s3://BUCKET/KEY for an object in S3; - for standard input; a folder for its newest.
+        /// File to read; s3://BUCKET/KEY for an object in S3; - for standard input; or a folder, to use its
+        /// newest backup.
         file: PathBuf,
     },
-    /// Restore a backup into a cluster without queues. The numbers of nodes and shards may differ.
+    /// Restore a backup into a cluster that has no queues. The cluster may have a different number of nodes
+    /// and shards.
     Restore {
-        /// File to read; s3://BUCKET/KEY for an object in S3; - for standard input; a folder for its newest.
+        /// File to read; s3://BUCKET/KEY for an object in S3; - for standard input; or a folder, to use its
+        /// newest backup.
         file: PathBuf,
-        /// Leave out the backup's users, roles, rules and quotas, so that its passwords and keys open
-        /// nothing.
+        /// Do not restore users, roles, rules and quotas, so that the passwords and keys in the backup grant
+        /// no access.
         #[arg(long)]
         without_access: bool,
     },

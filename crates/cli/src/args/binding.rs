@@ -11,12 +11,12 @@ use crate::annotations::AnnotationArgs;
 /// Conditions that `binding create` and `binding update` take.
 #[derive(Clone, Debug, Default, Args)]
 pub struct ConditionArgs {
-    /// Forward only messages whose routing key matches: words between dots, * for one word, # for any number;
-    /// '' for any key.
+    /// Forward only messages whose routing key matches this pattern of dot-separated words: * matches one
+    /// word, # any number of words. '' matches every key.
     #[arg(long, short = 'p', value_name = "PATTERN")]
     pub pattern: Option<String>,
-    /// Forward only messages whose headers match, such as "region = 'eu' and amount >= 10.5"; '' for any
-    /// message.
+    /// Forward only messages whose headers match this filter, such as "region = 'eu' and amount >= 10.5". ''
+    /// matches every message.
     #[arg(long, short = 'f', value_name = "EXPRESSION")]
     pub filter: Option<String>,
 }
@@ -28,13 +28,14 @@ pub enum BindingCommand {
     Create {
         /// The topic.
         topic: String,
-        /// Name of the binding. No subscription of the topic may have the same name.
+        /// Name of the binding. It must differ from the names of the topic's subscriptions.
         name: String,
         /// Queue or topic that receives the messages.
         #[arg(long, value_name = "TARGET")]
         to: String,
-        /// Start from this position instead.
-        #[arg(long, value_name = "PLACE", value_parser = place, help = format!("Start from this position instead: {PLACE_HELP}"))]
+        /// Position in the topic to start from.
+        #[arg(long, value_name = "PLACE", value_parser = place)]
+        #[arg(help = format!("Position in the topic to start from: {PLACE_HELP}"))]
         from: Option<Place>,
         #[command(flatten)]
         conditions: ConditionArgs,
@@ -47,7 +48,7 @@ pub enum BindingCommand {
         /// The topic.
         topic: String,
     },
-    /// Show what a binding forwards, and its backlog. The figures are exact.
+    /// Show what a binding forwards, and its backlog. The counts are exact.
     #[command(visible_aliases = ["show", "describe"])]
     Info {
         /// The topic.
@@ -66,7 +67,7 @@ pub enum BindingCommand {
         #[command(flatten)]
         annotations: AnnotationArgs,
     },
-    /// Delete a binding and its backlog. Messages that it has forwarded stay where they are.
+    /// Delete a binding and its backlog. Messages that it has already forwarded are not affected.
     #[command(visible_aliases = ["rm", "remove"])]
     Delete {
         /// The topic.

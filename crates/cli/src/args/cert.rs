@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 /// Arguments of `phalanx cert`.
 #[derive(Debug, Args)]
 pub struct CertArgs {
-    /// Directory of the certificate files. Keep `ca.key` where neither nodes nor users can read it.
+    /// Directory for the certificate files. Keep `ca.key` where neither nodes nor users can read it.
     #[arg(long, global = true, default_value = "certificates", value_name = "DIR")]
     pub dir: PathBuf,
     /// Validity in days [default: 3650 for a CA or a revocation list, 365 for others].
@@ -23,8 +23,8 @@ pub struct CertArgs {
 pub enum CertCommand {
     /// Create a CA, which signs the other certificates: `ca.pem` and `ca.key`.
     Ca,
-    /// Create the certificate of a node: `NAME.pem` and `NAME.key`. Existing files are replaced, and a
-    /// running node picks up the new ones.
+    /// Create a node certificate: `NAME.pem` and `NAME.key`. Existing files are replaced, and a running node
+    /// reloads them.
     Node {
         /// Base name of the files.
         name: String,
@@ -33,13 +33,13 @@ pub enum CertCommand {
         #[arg(long, value_delimiter = ',', value_name = "HOST")]
         hosts: Vec<String>,
     },
-    /// Create the certificate of a user or program: `NAME.pem` and `NAME.key`.
+    /// Create a client certificate for a user or program: `NAME.pem` and `NAME.key`.
     Client {
         /// Name of the user or program.
         name: String,
     },
-    /// Add certificates to the revocation list `crl.pem`, which nodes read as `tls.crl`. Without any, create
-    /// or renew the list.
+    /// Add certificates to the revocation list `crl.pem`, which nodes read as `tls.crl`. Without arguments,
+    /// create or renew the list.
     Revoke {
         /// The name of a certificate in the directory, or the path of its file.
         #[arg(value_name = "CERTIFICATE")]

@@ -1,11 +1,12 @@
-//! Parses every option of every command, since clap finds some mistakes only when it reads a value.
+//! Parses every option of every command, because clap detects some definition errors only when it parses a
+//! value.
 
 use clap::error::ErrorKind;
 use clap::{Arg, Command, CommandFactory as _, FromArgMatches as _, Parser as _};
 
 use super::{Cli, TopicCommand};
 
-/// Each parser of values takes one of these.
+/// Sample values. Every value parser accepts at least one of them.
 const SAMPLES: [&str; 10] =
     ["1", "16", "1h", "a=b", "none", "send", "expired", "earliest", "127.0.0.1", "123456789012"];
 
@@ -25,7 +26,7 @@ fn words(argument: &Arg) -> Vec<String> {
     vec![flag.map_or(value.clone(), |flag| format!("{flag}={value}"))]
 }
 
-/// `false`: something is missing, or does not go with the rest.
+/// Whether `line` parses. `false`: a required argument is missing, or arguments conflict.
 fn parses(root: &mut Command, line: &[String]) -> bool {
     let parsed = root.try_get_matches_from_mut(line).and_then(|matches| Cli::from_arg_matches(&matches));
     let Err(error) = parsed else { return true };
@@ -88,7 +89,7 @@ fn every_option_of_every_command_parses_alone_and_with_the_global_ones() {
     check(&mut Cli::command(), &root, &["phalanx".to_owned()], &globals);
 }
 
-/// With the same type, nothing panics: each silently gets the value of the other.
+/// If the two options have the same type, clap does not panic: each silently gets the other's value.
 #[test]
 fn no_option_has_the_id_of_a_global_one() {
     let root = Cli::command();

@@ -1,8 +1,8 @@
-//! Commands and options only get additions, so that scripts go on working.
+//! Commands and options are only ever added, so that existing scripts keep working.
 //!
-//! `tests/golden/command-line.txt` lists them. After an addition: `PHALANX_GOLDEN=add cargo test -p
-//! phalanx-cli golden`, which adds lines and never drops one. The flag of a setting needs no line if it
-//! is made of the setting's name in the API: the golden file of the API keeps that name.
+//! `tests/golden/command-line.txt` lists them. After an addition, run `PHALANX_GOLDEN=add cargo test -p
+//! phalanx-cli golden`, which adds lines and never drops one. The flag of a setting needs no line if it is
+//! derived from the setting's API name, because the API's golden file protects that name.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

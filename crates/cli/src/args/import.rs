@@ -8,21 +8,21 @@ use clap::Subcommand;
 #[derive(Debug, Subcommand)]
 pub enum ImportCommand {
     /// Create the virtual hosts, exchanges, queues, bindings, policies, users and permissions of a RabbitMQ
-    /// cluster. Fails if something was left out, and says what.
+    /// cluster. Fails if an item could not be imported, and lists those items.
     Rabbitmq {
         /// The JSON that `rabbitmqctl export_definitions` writes. Default: standard input.
         file: Option<PathBuf>,
-        /// Put everything into this virtual host, and leave out users and permissions.
+        /// Import everything into this virtual host, and skip users and permissions.
         #[arg(long, value_name = "NAME")]
         vhost: Option<String>,
     },
-    /// Create the local queues, aliases, topics and subscriptions of an IBM MQ queue manager. Fails if
-    /// something was left out, and says what.
+    /// Create the local queues, aliases, topics and subscriptions of an IBM MQ queue manager. Fails if an
+    /// item could not be imported, and lists those items.
     #[command(alias = "ibmmq")]
     IbmMq {
         /// The MQSC that `dmpmqcfg` writes, or a script for `runmqsc`. Default: standard input.
         file: Option<PathBuf>,
-        /// Only show what would be done.
+        /// Show what would be imported, without changing anything.
         #[arg(long)]
         dry_run: bool,
     },

@@ -7,25 +7,26 @@ use clap::Args;
 /// Options of `phalanx login`. The context remembers the first five.
 #[derive(Debug, Args)]
 pub struct LoginArgs {
-    /// The OpenID Connect issuer that the cluster trusts. Needed only the first time.
+    /// OpenID Connect issuer that the cluster trusts. Required only for the first login.
     #[arg(long, value_name = "URL")]
     pub issuer: Option<String>,
-    /// The command line's client at the issuer, a public one. Needed only the first time.
+    /// Id of the public OAuth client that is registered for the command line at the issuer. Required only for
+    /// the first login.
     #[arg(long, value_name = "ID")]
     pub client_id: Option<String>,
-    /// Scopes to ask for, comma-separated [default: those for a name, groups and a refresh token].
+    /// Scopes to request, comma-separated [default: the scopes for a name, groups and a refresh token].
     #[arg(long = "scope", value_name = "SCOPE", value_delimiter = ',')]
     pub scopes: Option<Vec<String>>,
-    /// The CA that has signed the issuer's certificate, if this machine does not trust it: a PEM file.
+    /// CA certificate (PEM file) to verify the issuer with, if this machine does not already trust it.
     #[arg(long, value_name = "FILE")]
     pub issuer_ca: Option<PathBuf>,
-    /// The browser comes back to this port of localhost [default: any free one].
+    /// Port on localhost that the browser is redirected to [default: any free port].
     #[arg(long, conflicts_with = "no_browser")]
     pub port: Option<u16>,
-    /// Print a code to enter in a browser on any other machine.
+    /// Log in from another device: print a code to enter in a browser there.
     #[arg(long, visible_alias = "device")]
     pub no_browser: bool,
-    /// Only keep the token fresh while this process is the parent. `phalanx migrate` uses it.
+    /// Do not log in; keep refreshing the token while PID is the parent process. Used by `phalanx migrate`.
     #[arg(long, hide = true, value_name = "PID")]
     pub refresh_for: Option<u32>,
 }

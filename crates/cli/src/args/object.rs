@@ -1,4 +1,4 @@
-//! Arguments of the commands for what the clients of gateways made.
+//! Arguments of the commands for objects that clients created through a gateway.
 
 use clap::{Args, Subcommand};
 use phalanx_formats::parse::header;
@@ -6,41 +6,41 @@ use phalanx_formats::parse::header;
 /// Which objects to list.
 #[derive(Debug, Args)]
 pub struct ObjectListArgs {
-    /// Only those with this in their name, URL or ARN, in any case.
+    /// List only objects whose name, URL or ARN contains this text (case-insensitive).
     pub search: Option<String>,
-    /// Those of all namespaces that you may see.
+    /// List the objects of all namespaces that you may see.
     #[arg(long, short = 'A')]
     pub all_namespaces: bool,
-    /// Only those of this gateway.
+    /// List only the objects of this gateway.
     #[arg(long, value_name = "NAME")]
     pub protocol: Option<String>,
-    /// Only those that need attention.
+    /// List only objects that need attention.
     #[arg(long)]
     pub in_trouble: bool,
-    /// Only those that use this queue or subscription.
+    /// List only objects that use this queue or subscription.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["topic", "all_namespaces"])]
     pub queue: Option<String>,
-    /// Only those that use this topic, or stand under it.
+    /// List only objects that use this topic or belong to it.
     #[arg(long, value_name = "NAME", conflicts_with = "all_namespaces")]
     pub topic: Option<String>,
 }
 
-/// One object.
+/// Identifies one object.
 #[derive(Debug, Args)]
 pub struct ObjectNameArgs {
-    /// Its name, URL or ARN.
+    /// Name, URL or ARN of the object.
     pub name: String,
-    /// Its gateway, if several have one of this name.
+    /// Gateway of the object, if several gateways have one with this name.
     #[arg(long, value_name = "NAME")]
     pub protocol: Option<String>,
 }
 
-/// An object that is changed after a preview.
+/// Identifies an object to change. The change is previewed first.
 #[derive(Debug, Args)]
 pub struct ObjectChangeArgs {
     #[command(flatten)]
     pub object: ObjectNameArgs,
-    /// Show what would happen, and change nothing.
+    /// Show what would happen, without changing anything.
     #[arg(long)]
     pub dry_run: bool,
     /// Do not ask for confirmation.
@@ -51,10 +51,10 @@ pub struct ObjectChangeArgs {
 /// The commands that each kind of object has.
 #[derive(Debug, Subcommand)]
 pub enum ViewCommand {
-    /// List them, with their figures.
+    /// List the objects, with their statistics.
     #[command(visible_alias = "ls")]
     List(ObjectListArgs),
-    /// Show all about one.
+    /// Show the details of one object.
     #[command(visible_aliases = ["show", "describe"])]
     Info(ObjectNameArgs),
 }
@@ -64,18 +64,19 @@ pub enum ViewCommand {
 pub enum GroupCommand {
     #[command(flatten)]
     View(ViewCommand),
-    /// Move the offsets of a group that has no members, after a preview.
+    /// Reset the offsets of a group that has no members. Shows a preview first.
     #[command(visible_aliases = ["seek", "reset-offsets"])]
     Reset {
         #[command(flatten)]
         change: ObjectChangeArgs,
-        /// earliest, latest, how long ago (such as 1h), a date, an offset, or a shift (such as -100).
+        /// Where to move the offsets: earliest, latest, how long ago (such as 1h), a date, an offset, or a
+        /// shift (such as -100).
         #[arg(long, value_name = "PLACE", allow_hyphen_values = true)]
         to: String,
-        /// Only in this topic.
+        /// Reset only the offsets in this topic.
         #[arg(long, value_name = "NAME")]
         topic: Option<String>,
-        /// Only in these partitions, comma-separated.
+        /// Reset only these partitions, comma-separated.
         #[arg(long, visible_alias = "partitions", value_name = "N")]
         partition: Vec<String>,
     },
@@ -89,7 +90,7 @@ pub enum GroupCommand {
 pub enum ExchangeCommand {
     #[command(flatten)]
     View(ViewCommand),
-    /// Show where a message would go, and why not elsewhere. Nothing is sent.
+    /// Show where a message would be routed, and why the other bindings do not match. Nothing is sent.
     Route {
         #[command(flatten)]
         object: ObjectNameArgs,
@@ -109,12 +110,12 @@ pub enum ExchangeCommand {
 pub enum ConnectionCommand {
     #[command(flatten)]
     View(ViewCommand),
-    /// Close one. Its client may connect again.
+    /// Close a connection or channel. Its client may reconnect.
     #[command(visible_alias = "kill")]
     Close {
         #[command(flatten)]
         change: ObjectChangeArgs,
-        /// What to tell the client, if its protocol can.
+        /// Reason to send to the client, if its protocol supports that.
         #[arg(long, value_name = "TEXT")]
         reason: Option<String>,
     },
@@ -125,38 +126,38 @@ pub enum ConnectionCommand {
 pub enum ObjectCommand {
     /// List the kinds of objects of all protocols.
     Kinds,
-    /// List the objects of a kind, with their figures.
+    /// List the objects of a kind, with their statistics.
     #[command(visible_alias = "ls")]
     List {
-        /// KIND or PROTOCOL.KIND.
+        /// Kind of the objects, as KIND or PROTOCOL.KIND; see `object kinds`.
         kind: String,
         #[command(flatten)]
         list: ObjectListArgs,
     },
-    /// Show all about an object, and its actions.
+    /// Show the details of an object, and the actions that it offers.
     #[command(visible_aliases = ["show", "describe"])]
     Info {
-        /// KIND or PROTOCOL.KIND.
+        /// Kind of the object, as KIND or PROTOCOL.KIND; see `object kinds`.
         kind: String,
         #[command(flatten)]
         object: ObjectNameArgs,
     },
-    /// Run an action of an object. A change is previewed first.
+    /// Run an action on an object. Changes are previewed first.
     Run {
-        /// KIND or PROTOCOL.KIND.
+        /// Kind of the object, as KIND or PROTOCOL.KIND; see `object kinds`.
         kind: String,
         #[command(flatten)]
         change: ObjectChangeArgs,
         /// One of the actions that `object info` shows.
         action: String,
-        /// Its inputs.
+        /// Inputs of the action.
         #[arg(value_name = "KEY=VALUE", value_parser = header)]
         inputs: Vec<(String, String)>,
     },
     /// Delete an object with all its parts and messages.
     #[command(visible_aliases = ["rm", "remove"])]
     Delete {
-        /// KIND or PROTOCOL.KIND.
+        /// Kind of the object, as KIND or PROTOCOL.KIND; see `object kinds`.
         kind: String,
         #[command(flatten)]
         change: ObjectChangeArgs,
@@ -166,23 +167,24 @@ pub enum ObjectCommand {
 /// Arguments of `find`.
 #[derive(Debug, Args)]
 pub struct FindArgs {
-    /// A part of a name, in any case; or a URL or ARN. With --message: a message id, or a part of a body,
-    /// header or key.
+    /// Text to find: part of a name (case-insensitive), a URL or an ARN. With --message: a message id, or
+    /// part of a body, header or key.
     pub text: String,
-    /// Find messages in all queues, subscriptions and logs. Exit status: 0 found, 1 not there, 3 not in what
-    /// could be searched.
-    #[arg(long, short = 'm', conflicts_with = "internal")]
+    /// Search messages instead of objects, in all queues, subscriptions and logs. Exit status: 0 found, 1 not
+    /// found, 3 not found but the search was incomplete.
+    #[arg(long, short = 'm', conflicts_with = "internal", help_heading = "Message search")]
     pub message: bool,
-    /// Search only the queues and topics with this in their names.
-    #[arg(long, value_name = "NAME", requires = "message")]
+    /// Search only the queues and topics whose names contain this text.
+    #[arg(long, value_name = "NAME", requires = "message", help_heading = "Message search")]
     pub within: Option<String>,
-    /// Stop after looking at this many messages [default: 1000000].
-    #[arg(long, value_name = "N", requires = "message")]
+    /// Stop after examining this many messages [default: 1000000].
+    #[arg(long, value_name = "N", requires = "message", help_heading = "Message search")]
     pub messages_max: Option<u64>,
     /// Stop after this long [default: 30s].
+    #[arg(help_heading = "Message search")]
     #[arg(long, value_name = "DURATION", requires = "message", value_parser = super::seconds_in(1..=86_400))]
     pub time_max: Option<u64>,
-    /// Also find what gateways keep for themselves.
+    /// Include the internal queues and topics of gateways.
     #[arg(long)]
     pub internal: bool,
 }
@@ -193,10 +195,10 @@ pub struct ExportArgs {
     /// Export all namespaces that you may see.
     #[arg(long, short = 'A')]
     pub all_namespaces: bool,
-    /// If a gateway or a shard does not answer, print the rest instead of failing.
+    /// If a gateway or a shard does not respond, export the rest instead of failing.
     #[arg(long)]
     pub partial: bool,
-    /// Write the tokens and passwords in the URLs of push endpoints, instead of `****`.
+    /// Include the tokens and passwords in the URLs of push endpoints, instead of masking them with `****`.
     #[arg(long)]
     pub with_secrets: bool,
 }

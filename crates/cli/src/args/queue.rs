@@ -13,14 +13,14 @@ use crate::annotations::AnnotationArgs;
 /// Commands of `phalanx queue`.
 #[derive(Debug, Subcommand)]
 pub enum QueueCommand {
-    /// Create a queue. If one with the same settings exists, nothing changes.
+    /// Create a queue. Does nothing if it already exists with the same settings.
     Create {
         /// Name of the queue.
         name: String,
-        /// Put it on the same shard as this queue or topic, so that one transaction can cover both.
+        /// Put the queue on the same shard as this queue or topic, so that one transaction can cover both.
         #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
         colocate_with: String,
-        /// Delete it when this other queue is deleted or expires.
+        /// Delete the new queue automatically when this other queue is deleted or expires.
         #[arg(long, value_name = "QUEUE", conflicts_with = "colocate_with")]
         owner: Option<String>,
         #[command(flatten)]
@@ -31,24 +31,24 @@ pub enum QueueCommand {
     /// List the queues of the namespace.
     #[command(visible_alias = "ls")]
     List {
-        /// Also list what gateways keep for themselves.
+        /// Include the internal queues of gateways.
         #[arg(long, visible_alias = "all")]
         internal: bool,
     },
-    /// List queues and subscriptions with their condition, depth and rates; find those in trouble.
+    /// List queues and subscriptions with their condition, depth and rates, to find those in trouble.
     Stats(QueueStatsArgs),
     /// Show depth, rates and consumers over the last hour.
     History {
         /// Name of the queue. Default: all queues of the namespace together.
         name: Option<String>,
     },
-    /// Show settings, depth and consumers. The figures are exact.
+    /// Show a queue's settings, depth and consumers. The counts are exact.
     #[command(visible_aliases = ["show", "describe"])]
     Info {
         /// Name of the queue.
         name: String,
     },
-    /// Change some settings.
+    /// Change settings. Those that you do not specify keep their values.
     Update {
         /// Name of the queue.
         name: String,
@@ -65,73 +65,76 @@ pub enum QueueCommand {
         /// Do not ask for confirmation.
         #[arg(long, short = 'y')]
         yes: bool,
-        /// Also if it belongs to a gateway.
+        /// Delete the queue even if it belongs to a gateway.
         #[arg(long)]
         force: bool,
     },
-    /// Show messages without taking them: order, delivery counts and leases stay as they are.
+    /// Show messages without consuming them. Order, delivery counts and leases are not affected.
     Peek(PeekArgs),
-    /// Print all messages, or a selection, as JSON lines or CSV, without taking them.
+    /// Print all or selected messages as JSON lines or CSV, without consuming them.
     Export(MessageExportArgs),
     /// Count the dead letters in a queue or subscription, by source and reason.
     DeadLetters {
         /// The queue.
         name: String,
         #[command(flatten)]
-        which: SelectionArgs,
+        selection: SelectionArgs,
     },
-    /// Delete messages that are not in flight, by sequence or by selection. This also cancels delayed
+    /// Delete messages by sequence or by selection, except those in flight. This also cancels delayed
     /// messages.
     DeleteMessages {
         #[command(flatten)]
-        sift: SelectionJobArgs,
-        /// Only parked messages, such as those that have used up their deliveries.
-        #[arg(long)]
+        job: SelectionJobArgs,
+        /// Select only parked messages, such as those that have reached the delivery limit.
+        #[arg(long, help_heading = "Selection")]
         parked: bool,
-        /// All messages that are not in flight.
-        #[arg(long)]
+        /// Delete all messages that are not in flight.
+        #[arg(long, help_heading = "Selection")]
         all: bool,
         /// Do not ask for confirmation.
         #[arg(long, short = 'y')]
         yes: bool,
     },
-    /// Deliver parked messages again, with a fresh delivery count: all, by sequence, or by selection.
-    /// Deferred messages of Service Bus stay, unless their sequences are given.
+    /// Make parked messages deliverable again, with their delivery count reset: all of them, or by sequence
+    /// or selection. Deferred Service Bus messages are skipped unless you give their sequences.
     Redrive {
         #[command(flatten)]
-        sift: SelectionJobArgs,
-        /// Also deferred messages of Service Bus. Their programs will not find them by sequence.
-        #[arg(long)]
+        job: SelectionJobArgs,
+        /// Also redrive deferred Service Bus messages. Their applications can then no longer receive them by
+        /// sequence.
+        #[arg(long, help_heading = "Selection")]
         include_deferred: bool,
     },
-    /// Free messages in flight, as if their leases had run out: for example after their worker has died.
+    /// Return messages in flight to the queue as if their leases had expired, for example after their worker
+    /// has died.
     EndLease {
         #[command(flatten)]
-        sift: SelectionJobArgs,
-        /// All messages in flight.
-        #[arg(long)]
+        job: SelectionJobArgs,
+        /// End the leases of all messages in flight.
+        #[arg(long, help_heading = "Selection")]
         all: bool,
     },
-    /// Move messages that are not in flight to another queue, or dead letters back to where they came from:
-    /// all, by sequence, or by selection.
+    /// Move messages to another queue, or dead letters back to their source: all of them, or by sequence or
+    /// selection. Messages in flight are skipped.
     Move {
         #[command(flatten)]
-        sift: SelectionJobArgs,
+        job: SelectionJobArgs,
         /// Queue, topic or subscription to move the messages to.
         #[arg(long, value_name = "NAME", required_unless_present = "back")]
         to: Option<String>,
-        /// Return each message to the queue that it came from as a dead letter.
+        /// Return each dead letter to the queue that it came from.
         #[arg(long, conflicts_with = "to")]
         back: bool,
-        /// Only parked messages, such as those that have used up their deliveries.
-        #[arg(long)]
+        /// Select only parked messages, such as those that have reached the delivery limit.
+        #[arg(long, help_heading = "Selection")]
         parked: bool,
     },
-    /// Remove a message that is not in flight and send one with another body, both or neither: for example to
-    /// correct a dead letter. Without --to, it goes back as with `queue move --back`.
+    /// Atomically remove a message and send a copy with a new body, for example to correct a dead letter. The
+    /// message must not be in flight. Without --to, a dead letter returns to its source, as with `queue move
+    /// --back`.
     Replace(ReplaceArgs),
-    /// Copy messages to another queue, which may be in another cluster. The originals stay, and consumers do
-    /// not notice.
+    /// Copy messages to another queue, optionally in another cluster. The originals and their consumers are
+    /// not affected.
     Copy(CopyArgs),
     /// List ordering groups with their backlog, age and consumer.
     Groups(GroupsArgs),
@@ -139,18 +142,18 @@ pub enum QueueCommand {
     GroupKeys {
         /// Name of the queue.
         name: String,
-        /// Most keys to show.
+        /// Maximum number of keys to show.
         #[arg(long, short = 'n', default_value_t = 1_000)]
         count: usize,
     },
-    /// Show the state of an ordering group, and who has a hold on it.
+    /// Show the state of an ordering group, and which consumer holds it.
     GroupState {
         /// Name of the queue.
         name: String,
         /// The ordering key.
         group: String,
     },
-    /// Cancel delayed messages that are not due yet. Fails if one of them is due or gone.
+    /// Cancel delayed messages that are not due yet. Fails if one of them is already due or no longer exists.
     Cancel {
         /// Name of the queue, or of a topic with --keep-scheduled.
         name: String,
@@ -167,16 +170,16 @@ pub enum QueueCommand {
     Purge {
         /// Name of the queue.
         name: String,
-        /// Leave the messages that are in flight, or on their way to another queue.
+        /// Keep the messages that are in flight or being moved to another queue.
         #[arg(long)]
         keep_in_flight: bool,
-        /// Accept messages again whose deduplication ids the queue has seen.
+        /// Also clear the deduplication ids, so that the queue accepts messages with those ids again.
         #[arg(long)]
         forget_deduplication_ids: bool,
         /// Do not ask for confirmation.
         #[arg(long, short = 'y')]
         yes: bool,
-        /// Also if it belongs to a gateway.
+        /// Purge the queue even if it belongs to a gateway.
         #[arg(long)]
         force: bool,
     },
@@ -185,52 +188,58 @@ pub enum QueueCommand {
 /// Options that select messages by their content.
 #[derive(Clone, Debug, Default, Args)]
 pub struct SelectionArgs {
-    /// Only messages with this ordering key.
+    /// Select messages with this ordering key.
+    #[arg(help_heading = "Selection")]
     #[arg(long, short = 'g', value_name = "KEY", default_value = "", hide_default_value = true)]
     pub group: String,
-    /// Only messages whose headers or properties match, such as "region = 'eu' and message_id = 'm-3'".
+    /// Select messages whose headers or properties match this filter, such as "region = 'eu' and message_id =
+    /// 'm-3'".
+    #[arg(help_heading = "Selection")]
     #[arg(long, short = 'f', value_name = "EXPRESSION", default_value = "", hide_default_value = true)]
     pub filter: String,
-    /// Only dead letters with this reason, as `queue dead-letters` shows it.
-    #[arg(long, value_name = "REASON")]
+    /// Select dead letters with this reason, as shown by `queue dead-letters`.
+    #[arg(long, value_name = "REASON", help_heading = "Selection")]
     pub reason: Option<String>,
-    /// Only messages whose body begins with this text.
+    /// Select messages whose body begins with this text.
+    #[arg(help_heading = "Selection")]
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     pub body_prefix: String,
-    /// Only messages whose body contains this text.
+    /// Select messages whose body contains this text.
+    #[arg(help_heading = "Selection")]
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     pub body_contains: String,
-    /// Only messages in this state.
-    #[arg(long, value_enum)]
+    /// Select messages in this state.
+    #[arg(long, value_enum, help_heading = "Selection")]
     pub state: Option<StateArg>,
-    /// Only messages sent at least this long ago, such as 15m.
-    #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
+    /// Select messages that were sent at least this long ago, such as 15m.
+    #[arg(long, value_name = "DURATION", value_parser = duration_ms, help_heading = "Selection")]
     pub older: Option<u64>,
-    /// Only messages sent at most this long ago.
-    #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
+    /// Select messages that were sent at most this long ago.
+    #[arg(long, value_name = "DURATION", value_parser = duration_ms, help_heading = "Selection")]
     pub newer: Option<u64>,
 }
 
 /// States that messages are selected by.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum StateArg {
-    /// Waits for a consumer, or for earlier messages of its group.
+    /// Waiting for a consumer, or for earlier messages of its ordering group.
     Ready,
-    /// Waits for a time.
+    /// Not due yet.
     Delayed,
     /// In flight.
     Leased,
-    /// Waits until it is redriven.
+    /// Set aside until it is redriven.
     Parked,
 }
 
 /// Formats in which messages are exported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum MessageFormatArg {
-    /// A JSON object on each line, which `send --json` reads.
+    /// One JSON object per line, in the format that `send --json` reads.
     #[value(alias = "json", alias = "ndjson")]
     Jsonl,
-    /// For spreadsheets. What they would take for a formula or a number begins with an apostrophe.
+    /// For spreadsheets. Values that could be mistaken for a formula or a number are prefixed with an
+    /// apostrophe.
     Csv,
 }
 
@@ -243,8 +252,8 @@ pub struct MessageExportArgs {
     #[arg(value_name = "SEQUENCE")]
     pub sequences: Vec<u64>,
     #[command(flatten)]
-    pub which: SelectionArgs,
-    /// Format of the output.
+    pub selection: SelectionArgs,
+    /// Export format.
     #[arg(long, value_enum, ignore_case = true, default_value = "jsonl")]
     pub format: MessageFormatArg,
 }
@@ -255,53 +264,55 @@ pub struct MessageExportArgs {
 pub struct LogSearchArgs {
     /// The topic.
     pub name: String,
-    /// Only messages whose headers or properties match, such as "region = 'eu' and offset >= 100".
-    #[arg(long, short = 'f', value_name = "EXPRESSION")]
+    /// Select messages whose headers or properties match this filter, such as "region = 'eu' and offset >=
+    /// 100".
+    #[arg(long, short = 'f', value_name = "EXPRESSION", help_heading = "Selection")]
     pub filter: Option<String>,
-    /// Only messages whose body contains this text, also if it is compressed.
-    #[arg(long, value_name = "TEXT")]
+    /// Select messages whose body contains this text. Compressed bodies are searched too.
+    #[arg(long, value_name = "TEXT", help_heading = "Selection")]
     pub body_contains: Option<String>,
-    /// Only records with this key, or messages with this ordering key.
-    #[arg(id = "record_key", long = "key", value_name = "KEY")]
+    /// Select records with this key, or messages with this ordering key.
+    #[arg(id = "record_key", long = "key", value_name = "KEY", help_heading = "Selection")]
     pub key: Option<String>,
-    /// Most messages to show. Default: all.
-    #[arg(long, short = 'n')]
+    /// Maximum number of messages to show. Default: all.
+    #[arg(long, short = 'n', help_heading = "Output")]
     pub count: Option<usize>,
-    /// Show headers and properties, too.
-    #[arg(long)]
+    /// Also show headers and properties.
+    #[arg(long, help_heading = "Output")]
     pub headers: bool,
-    /// Export them in this format.
-    #[arg(long, value_enum, ignore_case = true)]
+    /// Export the messages in this format.
+    #[arg(long, value_enum, ignore_case = true, help_heading = "Output")]
     pub format: Option<MessageFormatArg>,
 }
 
-/// The global `--key` under another name, for a command that has a `--key` of its own. clap takes an option
-/// with the id of a global one for that one.
+/// The global `--key` under another name, for a command that has a `--key` of its own. This works because
+/// clap treats an option with the id of a global option as that global option.
 fn tls_key() -> clap::Arg {
     clap::Arg::new("key")
         .long("tls-key")
         .value_name("FILE")
         .value_parser(clap::value_parser!(std::path::PathBuf))
-        .help("The private key of your client certificate: the same as --key before the command")
+        .help("Private key of the client certificate (PEM file): the same as --key before the command")
+        .help_heading(super::help::GLOBAL_OPTIONS)
 }
 
 /// Arguments of `queue replace`.
 #[derive(Debug, Args)]
 pub struct ReplaceArgs {
-    /// The queue that has the message.
+    /// Queue that contains the message.
     #[arg(value_name = "QUEUE")]
     pub name: String,
     /// Sequence of the message, as `queue peek` shows it.
     pub sequence: u64,
-    /// Queue, topic or subscription to send the new message to. Default: where a dead letter came from, and
-    /// otherwise the same queue.
+    /// Queue, topic or subscription to send the new message to. Default: the source of a dead letter, or the
+    /// same queue for any other message.
     #[arg(long, value_name = "TARGET")]
     pub to: Option<String>,
     /// Body of the new message.
     pub body: String,
 }
 
-/// Arguments of `queue delete-messages`, `redrive` and `move`.
+/// Arguments of `queue delete-messages`, `redrive`, `end-lease` and `move`.
 #[derive(Clone, Debug, Args)]
 pub struct SelectionJobArgs {
     /// The queue.
@@ -310,8 +321,8 @@ pub struct SelectionJobArgs {
     #[arg(value_name = "SEQUENCE")]
     pub sequences: Vec<u64>,
     #[command(flatten)]
-    pub which: SelectionArgs,
-    /// Say what would be done and what would be refused, and change nothing.
+    pub selection: SelectionArgs,
+    /// Show what would be done and what would fail, without changing anything.
     #[arg(long)]
     pub dry_run: bool,
     /// Process at most this many messages per second.
@@ -326,22 +337,23 @@ pub struct CopyArgs {
     pub source: String,
     /// Queue or topic to copy to.
     pub target: String,
-    /// Start at this sequence, such as the one that an interrupted copy names. Default: the oldest message.
+    /// Start at this sequence, for example to resume an interrupted copy. Default: the oldest message.
+    #[arg(help_heading = "Selection")]
     #[arg(long, value_name = "SEQUENCE", default_value_t = 0, hide_default_value = true)]
     pub from: u64,
     #[command(flatten)]
-    pub which: SelectionArgs,
-    /// Only parked messages, such as those that have used up their deliveries.
-    #[arg(long)]
+    pub selection: SelectionArgs,
+    /// Select only parked messages, such as those that have reached the delivery limit.
+    #[arg(long, help_heading = "Selection")]
     pub parked: bool,
-    /// The target is in the cluster saved under this name by `phalanx context add`.
-    #[arg(long, value_name = "NAME", conflicts_with = "to_servers")]
+    /// Copy to the cluster that `phalanx context add` saved under this name.
+    #[arg(long, value_name = "NAME", conflicts_with = "to_servers", help_heading = "Target")]
     pub to_context: Option<String>,
-    /// The target is in the cluster of these nodes, comma-separated.
-    #[arg(long, value_name = "SERVERS", value_delimiter = ',')]
+    /// Copy to the cluster with these nodes, comma-separated.
+    #[arg(long, value_name = "SERVERS", value_delimiter = ',', help_heading = "Target")]
     pub to_servers: Option<Vec<String>>,
-    /// The target is in this namespace.
-    #[arg(long, value_name = "NAMESPACE")]
+    /// Copy to this namespace.
+    #[arg(long, value_name = "NAMESPACE", help_heading = "Target")]
     pub to_namespace: Option<String>,
 }
 
@@ -350,38 +362,41 @@ pub struct CopyArgs {
 pub struct PeekArgs {
     /// The queue.
     pub name: String,
-    /// Most messages to show.
+    /// Maximum number of messages to show.
     #[arg(long, short = 'n', default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     pub count: u64,
     /// Start at this sequence. Default: the oldest message, or the newest with --newest-first.
+    #[arg(help_heading = "Selection")]
     #[arg(long, value_name = "SEQUENCE", default_value_t = 0, hide_default_value = true)]
     pub from: u64,
     #[command(flatten)]
-    pub which: SelectionArgs,
-    /// Only the message with this sequence; may be repeated.
-    #[arg(long, value_name = "SEQUENCE")]
+    pub selection: SelectionArgs,
+    /// Select the message with this sequence; may be repeated.
+    #[arg(long, value_name = "SEQUENCE", help_heading = "Selection")]
     pub sequence: Vec<u64>,
-    /// Only delayed messages, the next due first.
+    /// Select only delayed messages, in the order in which they become due.
+    #[arg(help_heading = "Selection")]
     #[arg(long, conflicts_with_all = [
         "from", "group", "parked", "filter", "body_prefix", "body_contains", "state", "older", "newer",
         "sequence", "newest_first", "reason",
     ])]
     pub delayed: bool,
-    /// Only parked messages, such as those that have used up their deliveries.
-    #[arg(long)]
+    /// Select only parked messages, such as those that have reached the delivery limit.
+    #[arg(long, help_heading = "Selection")]
     pub parked: bool,
-    /// Begin with the newest message, and go on to older ones.
+    /// Show the newest messages first.
     #[arg(long)]
     pub newest_first: bool,
-    /// Show only this much of each body, such as 1KiB; 0 for none.
+    /// Truncate each body to this size, such as 1KiB; 0 hides the bodies.
+    #[arg(help_heading = "Output")]
     #[arg(long, value_name = "BYTES", value_parser = super::bytes_in(0..=u32::MAX))]
     pub body_bytes: Option<u32>,
-    /// Show headers and the other fields of a message, too.
-    #[arg(long)]
+    /// Also show headers and the other message fields.
+    #[arg(long, help_heading = "Output")]
     pub headers: bool,
-    /// Show the last 16 unsuccessful deliveries of each message: the consumer, how long it had the message,
-    /// and why it came back.
-    #[arg(long)]
+    /// Show the last 16 unsuccessful deliveries of each message: the consumer, how long it held the message,
+    /// and why the message was returned.
+    #[arg(long, help_heading = "Output")]
     pub history: bool,
 }
 
@@ -401,14 +416,14 @@ pub enum GroupOrder {
 pub struct GroupsArgs {
     /// The queue.
     pub name: String,
-    /// Most groups to show.
+    /// Maximum number of groups to show.
     #[arg(long, short = 'n', default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub count: u32,
-    /// Order of the groups.
+    /// Sort order of the groups.
     #[arg(long, value_enum, default_value_t = GroupOrder::Backlog)]
     pub sort: GroupOrder,
-    /// Oldest first, found by the cluster: quicker than --sort age if there are many groups. Shows at most
-    /// 1,000.
+    /// Show the oldest groups first, sorted by the cluster. Faster than --sort age if there are many groups,
+    /// but shows at most 1,000.
     #[arg(long, conflicts_with = "sort")]
     pub oldest: bool,
 }
@@ -419,11 +434,11 @@ pub struct ApplyArgs {
     /// File to read (TOML, YAML or JSON); `-` for standard input.
     #[arg(long, short = 'f', value_name = "FILE")]
     pub file: PathBuf,
-    /// Show what would change or be refused, and change nothing.
+    /// Show what would change and what would fail, without changing anything.
     #[arg(long)]
     pub dry_run: bool,
-    /// Delete what the file does not name, with its messages. Policies, schedules and the objects of a
-    /// protocol are deleted only if the file has their section, or names it in `covers`.
+    /// Delete everything that is not in the file, including its messages. Policies, schedules and the objects
+    /// of a protocol are deleted only if the file has their section, or lists it in `covers`.
     #[arg(long)]
     pub prune: bool,
     /// Do not ask for confirmation before deleting.

@@ -1,5 +1,5 @@
-//! Arguments of `phalanx record ...`. The key of a record has an id of its own, because `key` is that of the
-//! option `--key`.
+//! Arguments of `phalanx record ...`. The record key has the clap id `record_key`, because the global option
+//! `--key` already has the id `key`.
 
 use std::path::PathBuf;
 
@@ -10,7 +10,7 @@ use clap::{Args, Subcommand};
 pub struct RecordSelectionArgs {
     /// Kind of the records. Default: all kinds.
     pub kind: Option<String>,
-    /// Only records whose keys begin like this.
+    /// Select only records whose keys have this prefix.
     #[arg(long, value_name = "TEXT", requires = "kind")]
     pub prefix: Option<String>,
 }
@@ -18,7 +18,7 @@ pub struct RecordSelectionArgs {
 /// Arguments of `record put`.
 #[derive(Debug, Args)]
 pub struct RecordPutArgs {
-    /// Kind of the record: a word that the programs which use it agree on.
+    /// Kind of the record: a name that the programs which share it agree on.
     pub kind: String,
     /// Key of the record.
     #[arg(id = "record_key", value_name = "KEY")]
@@ -28,7 +28,8 @@ pub struct RecordPutArgs {
     /// Read the value from a file.
     #[arg(long, short = 'f', value_name = "FILE", conflicts_with = "value")]
     pub file: Option<PathBuf>,
-    /// Only if the record has this version; 0: only if there is no such record.
+    /// Write only if the record has this version (compare-and-set); 0 writes only if the record does not
+    /// exist.
     #[arg(long, value_name = "VERSION")]
     pub if_version: Option<u64>,
 }
@@ -38,7 +39,7 @@ pub struct RecordPutArgs {
 pub struct RecordWatchArgs {
     #[command(flatten)]
     pub selection: RecordSelectionArgs,
-    /// Only print changes after this version. Default: first print all records.
+    /// Print only changes after this version. Default: print all existing records first.
     #[arg(long, value_name = "VERSION", default_value_t = 0, hide_default_value = true)]
     pub after: u64,
     /// Stop after this many changes.
@@ -67,16 +68,16 @@ pub enum RecordCommand {
         /// Key of the record.
         #[arg(id = "record_key", value_name = "KEY")]
         key: String,
-        /// Only if the record has this version.
+        /// Delete only if the record has this version.
         #[arg(long, value_name = "VERSION")]
         if_version: Option<u64>,
-        /// Also if it belongs to a gateway.
+        /// Delete the record even if it belongs to a gateway.
         #[arg(long)]
         force: bool,
     },
     /// List records with their versions and sizes.
     #[command(visible_alias = "ls")]
     List(RecordSelectionArgs),
-    /// Print records, and then each change as it is made, until Ctrl-C.
+    /// Print the records, and then each change as it happens, until Ctrl-C.
     Watch(RecordWatchArgs),
 }

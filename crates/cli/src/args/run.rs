@@ -7,7 +7,7 @@ use clap::{Args, ValueEnum};
 /// Arguments of `demo`.
 #[derive(Debug, Args)]
 pub struct DemoArgs {
-    /// Messages to send.
+    /// Number of messages to send.
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u64).range(1..=100_000_000))]
     pub messages: u64,
     /// Keep the nodes' data and logs in this directory instead of a temporary one.
@@ -18,10 +18,10 @@ pub struct DemoArgs {
 /// Arguments of `console`.
 #[derive(Debug, Args)]
 pub struct ConsoleArgs {
-    /// Port, or address on loopback, to serve it on [default: 7720, or a free port if that is taken].
+    /// Port or loopback address to listen on [default: 7720, or a free port if that is taken].
     #[arg(long, value_name = "ADDRESS")]
     pub listen: Option<String>,
-    /// Name of the cluster at the top of each page [default: that of the context, or the first server].
+    /// Cluster name to show at the top of each page [default: the name of the context, or the first server].
     #[arg(long)]
     pub name: Option<String>,
 }
@@ -38,8 +38,8 @@ pub struct ServerArgs {
     /// Allow unencrypted connections on addresses other than loopback.
     #[arg(long)]
     pub insecure: bool,
-    /// If this node is empty, join the cluster of these nodes instead of founding one: their peer addresses,
-    /// comma-separated.
+    /// Join an existing cluster instead of creating a new one, if this node has no data yet. Takes the peer
+    /// addresses of its nodes, comma-separated.
     #[arg(long, value_name = "HOST:PORT")]
     pub join: Option<String>,
     /// Stop when standard input closes, so that the node does not outlive the program that started it.
@@ -54,12 +54,11 @@ pub struct ServerArgs {
 /// Workloads of `bench`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Workload {
-    /// One producer with one send in flight: latency.
+    /// Latency: one producer with one send in flight.
     W1,
-    /// Four producers with windows of 256, four consumers with windows of 256, one ack per message:
-    /// throughput.
+    /// Throughput: four producers and four consumers, each with a window of 256, and one ack per message.
     W2,
-    /// 16 queues, each with a producer and a consumer with windows of 64: throughput of all shards.
+    /// Throughput of all shards: 16 queues, each with a producer and a consumer that have windows of 64.
     W3,
 }
 
@@ -72,25 +71,30 @@ pub struct BenchArgs {
     /// Duration of each workload, such as 30s.
     #[arg(long, default_value_t = 10, visible_alias = "duration", value_parser = super::seconds_in(1..=3600))]
     pub seconds: u64,
-    /// Size of a message body, such as 1KiB. The first 16 bytes hold its number and the time of the send.
+    /// Size of a message body, such as 1KiB. The first 16 bytes hold the message's number and send time.
+    #[arg(help_heading = "Load")]
     #[arg(long, default_value_t = 256, value_parser = super::bytes_in(16..=1_048_576))]
     pub size: u32,
     /// Start three nodes for the run, instead of using a running cluster.
     #[arg(long)]
     pub spawn: bool,
-    /// Producers of W2.
+    /// Number of producers in W2.
+    #[arg(help_heading = "Load")]
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=64))]
     pub producers: u32,
-    /// Consumers of W2; 0 to leave the messages in the queue.
+    /// Number of consumers in W2; 0 leaves the messages in the queue.
+    #[arg(help_heading = "Load")]
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(0..=64))]
     pub consumers: u32,
-    /// Window of each producer and each consumer of W2, in messages.
+    /// Window of each producer and each consumer in W2, in messages.
+    #[arg(help_heading = "Load")]
     #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..=16_384))]
     pub window: u32,
-    /// Queues of W3.
+    /// Number of queues in W3.
+    #[arg(help_heading = "Load")]
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=1_024))]
     pub queues: u32,
-    /// Use partitioned queues with this many parts. Their messages have no order to check.
-    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=64))]
+    /// Use partitioned queues with this many parts. Message order is then not checked.
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=64), help_heading = "Load")]
     pub parts: Option<u32>,
 }

@@ -12,23 +12,27 @@ pub struct ScheduleArgs {
     pub name: String,
     /// Body of each message.
     pub body: String,
-    /// When to send: minute, hour, day, month and weekday, such as "30 9 * * MON-FRI". With six fields, the
-    /// first is the second.
+    /// When to send, as a cron expression: minute, hour, day, month and weekday, such as "30 9 * * MON-FRI".
+    /// With six fields, the first one is seconds.
     #[arg(long, short = 'c', value_name = "EXPRESSION")]
     pub cron: String,
     /// Time zone of the expression, such as Europe/Berlin.
     #[arg(long, short = 'z', value_name = "ZONE", default_value = "UTC")]
     pub time_zone: String,
     /// Ordering key of the messages.
+    #[arg(help_heading = "Message fields")]
     #[arg(long, short = 'g', value_name = "KEY", default_value = "", hide_default_value = true)]
     pub group: String,
-    /// Header as NAME=VALUE; may be repeated.
+    /// Add a header; may be repeated.
+    #[arg(help_heading = "Message fields")]
     #[arg(long, short = 'H', value_name = "NAME=VALUE", value_parser = header)]
     pub header: Vec<(String, String)>,
     /// Content type, such as application/json.
+    #[arg(help_heading = "Message fields")]
     #[arg(long, value_name = "TYPE", default_value = "", hide_default_value = true)]
     pub content_type: String,
-    /// Priority of the messages, 0 to 255. Higher ones are delivered first.
+    /// Priority of the messages, from 0 to 255. Higher priorities are delivered first.
+    #[arg(help_heading = "Message fields")]
     #[arg(long, short = 'p', value_name = "0..255", default_value_t = 0, hide_default_value = true, value_parser = clap::value_parser!(u32).range(0..=255))]
     pub priority: u32,
 }
@@ -36,15 +40,15 @@ pub struct ScheduleArgs {
 /// Commands of `phalanx schedule`.
 #[derive(Debug, Subcommand)]
 pub enum ScheduleCommand {
-    /// Create a schedule, which sends a message to a queue again and again.
+    /// Create a schedule, which sends a message to a queue at recurring times.
     Create(ScheduleArgs),
-    /// List the schedules of a queue, with the last and the next time of each.
+    /// List the schedules of a queue, with the last and next run of each.
     #[command(visible_alias = "ls")]
     List {
         /// The queue.
         queue: String,
     },
-    /// Stop a schedule until it is resumed.
+    /// Pause a schedule until it is resumed.
     Pause {
         /// The queue.
         queue: String,

@@ -1,10 +1,10 @@
-//! Flags for the settings of queues, subscriptions and topics, made from the table of settings.
+//! Flags for the settings of queues, subscriptions and topics, generated from the table of settings.
 
 use std::marker::PhantomData;
 
 use clap::builder::{EnumValueParser, TypedValueParser as _, ValueParser};
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches, value_parser};
-use phalanx_client::{Extended, QueueSettings, SubscriptionSettings, TopicSettings};
+use phalanx_client::Extended;
 use phalanx_formats::overflow::WhenFull;
 use phalanx_formats::parse;
 use phalanx_formats::settings::{Kind, Setting, SettingsType, Value, settings_of};
@@ -16,31 +16,8 @@ pub struct SettingsArgs<S> {
     of: PhantomData<S>,
 }
 
-/// A type of settings that has flags.
-pub trait HasFlags: SettingsType {
-    /// Where a flag stands in the help. Those of equal rank have the order of the table.
-    fn help_rank(setting: &Setting) -> impl Ord;
-}
-
-impl HasFlags for QueueSettings {
-    fn help_rank(setting: &Setting) -> impl Ord {
-        // The flags that subscriptions have, too, come first.
-        (!setting.is_of::<SubscriptionSettings>()).then_some(setting.kind)
-    }
-}
-
-impl HasFlags for SubscriptionSettings {
-    fn help_rank(setting: &Setting) -> impl Ord {
-        setting.is_of::<QueueSettings>()
-    }
-}
-
-impl HasFlags for TopicSettings {
-    fn help_rank(_: &Setting) -> impl Ord {}
-}
-
 impl<S: SettingsType> SettingsArgs<S> {
-    /// The settings after the change. Those without a flag stay as they are.
+    /// Returns `settings` with the given flags applied. Settings without a flag keep their values.
     pub fn applied_to(&self, mut settings: Extended<S>) -> Extended<S> {
         for (setting, value) in &self.given {
             setting.set(&mut settings, value.clone());
@@ -49,10 +26,11 @@ impl<S: SettingsType> SettingsArgs<S> {
     }
 }
 
-impl<S: HasFlags> Args for SettingsArgs<S> {
+impl<S: SettingsType> Args for SettingsArgs<S> {
     fn augment_args(command: Command) -> Command {
         let mut settings: Vec<&'static Setting> = settings_of::<S>().collect();
-        settings.sort_by(|one, other| S::help_rank(one).cmp(&S::help_rank(other)));
+        // clap lists headings in the order in which they first appear.
+        settings.sort_by_key(|setting| setting.category);
         command.args(settings.into_iter().map(|setting| flag(setting).help(setting.help::<S>())))
     }
 
@@ -98,6 +76,6 @@ fn flag(setting: &Setting) -> Arg {
         }
     };
     let flag = Arg::new(setting.key).long(setting.flag).aliases(setting.alias).short(setting.short);
-    let flag = flag.value_name(value_name).value_parser(parser);
+    let flag = flag.value_name(value_name).value_parser(parser).help_heading(setting.category.title());
     if setting.kind == Kind::Switch { flag.num_args(0..=1).default_missing_value("true") } else { flag }
 }

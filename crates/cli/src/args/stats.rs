@@ -6,12 +6,13 @@ use phalanx_client::{EndReason, QueueFilter, QueueOrder, QueueStatsQuery};
 /// Which queues a command is about.
 #[derive(Debug, Args)]
 pub struct QueueNameArgs {
-    /// Only queues with this in their names, in any case; with `*`, the whole name, such as 'orders*'.
+    /// Select queues whose names contain this text (case-insensitive). With `*`, the whole name must match,
+    /// such as 'orders*'.
     pub name: Option<String>,
-    /// Only queues that this pattern of a policy matches, such as 'orders.#'.
+    /// Select queues whose names match this policy pattern, such as 'orders.#'.
     #[arg(long)]
     pub pattern: Option<String>,
-    /// Also the queues that gateways keep for themselves, even if they are well.
+    /// Include the internal queues of gateways, even if they are healthy.
     #[arg(long)]
     pub internal: bool,
 }
@@ -21,7 +22,7 @@ pub struct QueueNameArgs {
 pub struct CheckQueuesArgs {
     #[command(flatten)]
     pub names: QueueNameArgs,
-    /// Do not warn of messages that are discarded for these reasons, such as expired,over_limit.
+    /// Do not warn about messages that are discarded for these reasons, such as expired,over_limit.
     #[arg(long, value_name = "REASONS", value_delimiter = ',', value_parser = discard_reason)]
     pub expected_discards: Vec<EndReason>,
 }
@@ -29,10 +30,10 @@ pub struct CheckQueuesArgs {
 /// Arguments of `books`.
 #[derive(Debug, Args)]
 pub struct BooksArgs {
-    /// A queue, subscription, topic, consumer group or exchange; or a queue or topic that was deleted within
-    /// the last day. Default: a list of the namespace, the most discards first.
+    /// A queue, subscription, topic, consumer group or exchange, or a queue or topic that was deleted within
+    /// the last day. Default: list the whole namespace, most discards first.
     pub name: Option<String>,
-    /// Most rows of the list, at most 1000.
+    /// Maximum number of rows to list, at most 1000.
     #[arg(long, value_name = "N", default_value_t = 100, conflicts_with = "name")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub count: u32,
@@ -43,38 +44,39 @@ pub struct BooksArgs {
 pub struct QueueStatsArgs {
     #[command(flatten)]
     pub names: QueueNameArgs,
-    /// Only queues of this kind.
+    /// Show only the queues in this category.
     #[arg(long, value_enum, value_name = "KIND")]
     pub only: Option<FilterArg>,
-    /// Order of the queues. Names rise; all other orders begin with the largest or worst.
+    /// Sort order of the queues. Names are ascending; all other orders begin with the largest or worst.
+    #[arg(help_heading = "Sorting and paging")]
     #[arg(long, visible_alias = "order", value_enum, value_name = "ORDER", default_value_t = OrderArg::Name)]
     pub sort: OrderArg,
-    /// Turn the order around.
-    #[arg(long)]
+    /// Reverse the sort order.
+    #[arg(long, help_heading = "Sorting and paging")]
     pub reverse: bool,
-    /// Most queues to show, at most 1000.
-    #[arg(long, value_name = "N", default_value_t = 100)]
+    /// Maximum number of queues to show, at most 1000.
+    #[arg(long, value_name = "N", default_value_t = 100, help_heading = "Sorting and paging")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub count: u32,
-    /// Leave out this many queues at the beginning.
-    #[arg(long, value_name = "N", default_value_t = 0)]
+    /// Skip this many queues, to page through a long list.
+    #[arg(long, value_name = "N", default_value_t = 0, help_heading = "Sorting and paging")]
     pub skip: u32,
 }
 
 /// Values of `queue stats --only`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum FilterArg {
-    /// Their condition is not `well`.
+    /// Queues whose condition is not `well`.
     InTrouble,
-    /// Messages wait, and nobody takes them.
+    /// Queues with waiting messages and no consumer.
     NoConsumer,
-    /// They have parked messages.
+    /// Queues with parked messages.
     Parked,
-    /// They are 80 % full, and refuse sends when they are full.
+    /// Queues that are at least 80 % full, and reject sends when full.
     NearlyFull,
-    /// They take the dead letters of others.
+    /// Queues that receive the dead letters of other queues.
     DeadLetters,
-    /// They have schedules.
+    /// Queues with schedules.
     Scheduled,
 }
 
@@ -99,20 +101,20 @@ pub enum OrderArg {
     Acked,
     /// Number of consumers.
     Consumers,
-    /// How full they are.
+    /// How full the queue is.
     Fullness,
 }
 
 /// Commands of `phalanx namespace`.
 #[derive(Debug, Subcommand)]
 pub enum NamespaceCommand {
-    /// List the namespaces that have a queue or topic which you may see.
+    /// List the namespaces that contain a queue or topic that you may see.
     #[command(visible_alias = "ls")]
     List,
 }
 
 impl QueueNameArgs {
-    /// A query for these queues.
+    /// The statistics query that selects these queues.
     pub fn query(&self) -> QueueStatsQuery {
         let mut query = QueueStatsQuery::default();
         query.name = self.name.clone().unwrap_or_default();
@@ -123,10 +125,12 @@ impl QueueNameArgs {
 }
 
 impl QueueStatsArgs {
-    /// The query for the page that is asked for.
+    /// The statistics query for the requested page.
     pub fn query(&self) -> QueueStatsQuery {
         let mut query = self.names.query();
-        (query.reverse, query.offset, query.limit) = (self.reverse, self.skip, self.count);
+        query.reverse = self.reverse;
+        query.offset = self.skip;
+        query.limit = self.count;
         query.filter = match self.only {
             None => QueueFilter::All,
             Some(FilterArg::InTrouble) => QueueFilter::InTrouble,

@@ -16,37 +16,39 @@ pub(super) const PLACE_HELP: &str =
 pub struct ReadArgs {
     /// The topic.
     pub name: String,
-    /// Sequence to start at; 0 for the oldest message that is kept.
-    #[arg(long, value_name = "SEQUENCE", default_value_t = 0)]
+    /// Sequence to start at; 0 for the oldest retained message.
+    #[arg(long, value_name = "SEQUENCE", default_value_t = 0, help_heading = "Start position")]
     pub from: u64,
-    /// Offset to start at, in each partition. Prints the offset and the time of each record.
+    /// Offset to start at, in each partition. Also prints the offset and timestamp of each record.
+    #[arg(help_heading = "Start position")]
     #[arg(long, value_name = "OFFSET", value_parser = count, conflicts_with = "from")]
     pub offset: Option<u64>,
-    /// Start at the first record of this time or later: how long ago (such as 15m), or unix:SECONDS.
+    /// Start at the first record at or after this time: how long ago (such as 15m), or unix:SECONDS.
+    #[arg(help_heading = "Start position")]
     #[arg(long, value_name = "TIME", value_parser = past_time_ms, conflicts_with_all = ["from", "offset"])]
     pub since: Option<u64>,
-    /// Most messages to print.
+    /// Maximum number of messages to print.
     #[arg(long, short = 'n', value_name = "N")]
     pub count: Option<u64>,
-    /// Then wait for new messages, and print them as they are published.
+    /// Keep waiting at the end of the log, and print new messages as they are published.
     #[arg(long, short = 'F')]
     pub follow: bool,
     /// Print JSON lines: the same as --output json.
-    #[arg(long)]
+    #[arg(long, help_heading = "Output")]
     pub json: bool,
-    /// Print headers and the other fields of a message, too. JSON always has them.
-    #[arg(long)]
+    /// Also print headers and the other message fields. JSON output always includes them.
+    #[arg(long, help_heading = "Output")]
     pub headers: bool,
 }
 
 /// Commands of `phalanx topic`.
 #[derive(Debug, Subcommand)]
 pub enum TopicCommand {
-    /// Create a topic. If one with the same settings exists, nothing changes.
+    /// Create a topic. Does nothing if it already exists with the same settings.
     Create {
         /// Name of the topic.
         name: String,
-        /// Put it on the same shard as this queue or topic, so that one transaction can cover both.
+        /// Put the topic on the same shard as this queue or topic, so that one transaction can cover both.
         #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
         colocate_with: String,
         #[command(flatten)]
@@ -57,17 +59,17 @@ pub enum TopicCommand {
     /// List the topics of the namespace.
     #[command(visible_alias = "ls")]
     List {
-        /// Also list what gateways keep for themselves, and each partition.
+        /// Include the internal topics of gateways, and list each partition.
         #[arg(long, visible_alias = "all")]
         internal: bool,
     },
-    /// Show settings, subscriptions and stored messages. The figures are exact.
+    /// Show a topic's settings, subscriptions and stored messages. The counts are exact.
     #[command(visible_aliases = ["show", "describe"])]
     Info {
         /// Name of the topic.
         name: String,
     },
-    /// Change some settings.
+    /// Change settings. Those that you do not specify keep their values.
     Update {
         /// Name of the topic.
         name: String,
@@ -78,9 +80,9 @@ pub enum TopicCommand {
     },
     /// Read the log of a topic without settling messages.
     Read(ReadArgs),
-    /// Search or export the log of a topic, with all its partitions.
+    /// Search or export the log of a topic, across all its partitions.
     Search(super::LogSearchArgs),
-    /// Publish a record or message of the log again, at its end. All its readers get the copy.
+    /// Publish a copy of a record or message at the end of the log. All readers of the topic get the copy.
     Resend {
         /// Name of the topic.
         name: String,
@@ -90,25 +92,26 @@ pub enum TopicCommand {
         #[arg(long, value_name = "N")]
         partition: Option<usize>,
     },
-    /// Show at which offsets the log of a topic begins and ends. Offsets count records, from 0.
+    /// Show the first and end offsets of a topic's log. Offsets count records, starting at 0.
     Offsets {
         /// Name of the topic.
         name: String,
-        /// Also find the first message of this time or later: how long ago (such as 15m), or unix:SECONDS.
+        /// Also find the first message at or after this time: how long ago (such as 15m), or unix:SECONDS.
         #[arg(long, value_name = "TIME", value_parser = past_time_ms)]
         since: Option<u64>,
     },
-    /// Drop the retained records before an offset. Subscriptions keep what they have not settled.
+    /// Delete the retained records before an offset. Subscriptions keep the messages that they have not
+    /// settled.
     Trim {
         /// Name of the topic.
         name: String,
-        /// The offset at which the log is to begin.
+        /// New first offset of the log.
         #[arg(long, value_name = "OFFSET")]
         before: u64,
         /// Do not ask for confirmation.
         #[arg(long, short = 'y')]
         yes: bool,
-        /// Also if it belongs to a gateway.
+        /// Trim the topic even if it belongs to a gateway.
         #[arg(long)]
         force: bool,
     },
@@ -119,11 +122,11 @@ pub enum TopicCommand {
         /// The ordering key.
         #[arg(value_name = "KEY")]
         group: String,
-        /// Print headers and the other fields of the message, too. JSON always has them.
+        /// Also print headers and the other message fields. JSON output always includes them.
         #[arg(long)]
         headers: bool,
     },
-    /// Delete a topic with its subscriptions, bindings and messages. Standalone subscriptions stay.
+    /// Delete a topic with its subscriptions, bindings and messages. Standalone subscriptions are kept.
     #[command(visible_aliases = ["rm", "remove"])]
     Delete {
         /// Name of the topic.
@@ -131,7 +134,8 @@ pub enum TopicCommand {
         /// Do not ask for confirmation.
         #[arg(long, short = 'y')]
         yes: bool,
-        /// Also if it belongs to a gateway, is a partition of Kafka, or is the log of a deleted topic.
+        /// Delete the topic even if it belongs to a gateway, is a Kafka partition, or is the remaining log of
+        /// a deleted topic.
         #[arg(long)]
         force: bool,
     },
@@ -140,13 +144,16 @@ pub enum TopicCommand {
 /// Arguments of `subscription create` for a standalone subscription.
 #[derive(Clone, Debug, Args)]
 pub struct StandaloneArgs {
-    /// Call it /NAME, and let it outlive the topic. Other commands then take '' as its topic.
-    #[arg(long)]
+    /// Create a standalone subscription, which outlives its topic. Its queue is called /NAME, and other
+    /// commands take '' as its topic.
+    #[arg(long, help_heading = "Standalone subscriptions")]
     pub standalone: bool,
-    /// Namespace of the topic, if that is another one.
+    /// Namespace of the topic, if it differs from that of the subscription.
+    #[arg(help_heading = "Standalone subscriptions")]
     #[arg(long, value_name = "NAMESPACE", requires = "standalone")]
     pub topic_namespace: Option<String>,
-    /// Begin with exactly the messages that this subscription of the topic has not settled.
+    /// Start with exactly the messages that this other subscription of the topic has not settled.
+    #[arg(help_heading = "Standalone subscriptions")]
     #[arg(long, value_name = "QUEUE", requires = "standalone", conflicts_with = "from")]
     pub backlog_of: Option<String>,
 }
@@ -154,14 +161,16 @@ pub struct StandaloneArgs {
 /// Commands of `phalanx subscription`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum SubscriptionCommand {
-    /// Create a subscription to the messages published from now on. As a queue it is called TOPIC/NAME.
+    /// Create a subscription to the messages published from now on. Queue commands refer to it as TOPIC/NAME.
     Create {
         /// The topic.
         topic: String,
         /// Name of the subscription.
         name: String,
-        /// Start from this position instead, or from the first message after it that is kept.
-        #[arg(long, value_name = "PLACE", value_parser = place, help = format!("Start from this position instead: {PLACE_HELP}"))]
+        /// Position in the topic to start from. If that message is gone, start from the next one that is
+        /// retained.
+        #[arg(long, value_name = "PLACE", value_parser = place)]
+        #[arg(help = format!("Position in the topic to start from: {PLACE_HELP}"))]
         from: Option<Place>,
         #[command(flatten)]
         standalone: StandaloneArgs,
@@ -170,8 +179,8 @@ pub enum SubscriptionCommand {
         #[command(flatten)]
         annotations: AnnotationArgs,
     },
-    /// Move a subscription to another position in the log of its topic. The messages that wait in it are
-    /// replaced by those from there on.
+    /// Move a subscription to another position in its topic's log, to replay or skip messages. Its backlog is
+    /// replaced by the messages from that position on.
     Seek {
         /// The topic; '' for a standalone subscription.
         topic: String,
@@ -181,11 +190,12 @@ pub enum SubscriptionCommand {
         #[arg(value_parser = place, help = format!("Position to move to: {PLACE_HELP}"))]
         #[arg(required_unless_present = "backlog_of")]
         place: Option<Place>,
-        /// Instead, take exactly the messages that this subscription of the topic has not settled.
+        /// Instead of a position, take exactly the messages that this other subscription of the topic has not
+        /// settled.
         #[arg(long, value_name = "QUEUE", conflicts_with = "place")]
         backlog_of: Option<String>,
     },
-    /// Give the current position of a subscription a name, to seek back to it later.
+    /// Save the current position of a subscription under a name, to seek back to it later.
     Mark {
         /// The topic; '' for a standalone subscription.
         topic: String,
@@ -200,10 +210,10 @@ pub enum SubscriptionCommand {
     /// List the subscriptions of a topic.
     #[command(visible_alias = "ls")]
     List {
-        /// The topic. Without one: the standalone subscriptions of the namespace.
+        /// The topic. If omitted, list the standalone subscriptions of the namespace.
         topic: Option<String>,
     },
-    /// Change some settings. A new pattern or filter applies to messages published from now on.
+    /// Change settings. A new pattern or filter applies to messages published from now on.
     Update {
         /// The topic; '' for a standalone subscription.
         topic: String,
@@ -214,7 +224,7 @@ pub enum SubscriptionCommand {
         #[command(flatten)]
         annotations: AnnotationArgs,
     },
-    /// Delete a subscription and the messages that wait in it.
+    /// Delete a subscription and its backlog.
     #[command(visible_aliases = ["rm", "remove"])]
     Delete {
         /// The topic; '' for a standalone subscription.
@@ -224,7 +234,7 @@ pub enum SubscriptionCommand {
         /// Do not ask for confirmation.
         #[arg(long, short = 'y')]
         yes: bool,
-        /// Delete it even if a gateway keeps it for itself.
+        /// Delete the subscription even if it belongs to a gateway.
         #[arg(long)]
         force: bool,
     },

@@ -18,7 +18,7 @@ use crate::terminal::output::{self, Failure, Outcome, show, table, thousands};
 
 /// Results of one workload.
 #[derive(Serialize)]
-struct Figures {
+struct WorkloadResult {
     workload: &'static str,
     seconds: f64,
     body_bytes: usize,
@@ -35,9 +35,9 @@ struct Figures {
     node_cpu_seconds_per_million: Option<f64>,
     /// Peak resident memory of all nodes, MB; only with `--spawn`.
     node_peak_mb: Option<u64>,
-    /// Sends that were refused, or have an unknown outcome.
+    /// Number of sends that were rejected, or have an unknown outcome.
     failed: u64,
-    /// Error message of the first of them.
+    /// Error message of the first failed send.
     first_error: Option<String>,
     #[serde(flatten)]
     verdict: Violations,
@@ -74,7 +74,7 @@ pub async fn run(args: BenchArgs, common: &CommonArgs) -> Outcome {
     warn_if_unoptimised();
     present(&results, common.output)?;
     match results.iter().find(|figures| figures.verdict != Violations::default()) {
-        Some(Figures { workload, verdict, .. }) => Err(Failure::new(format!(
+        Some(WorkloadResult { workload, verdict, .. }) => Err(Failure::new(format!(
             "{workload}: {} confirmed messages were lost, {} were delivered twice, {} out of order, {} were never sent",
             verdict.lost, verdict.duplicated, verdict.out_of_order, verdict.foreign
         ))),
@@ -87,13 +87,15 @@ async fn measure(
     workload: Workload,
     args: &BenchArgs,
     pids: Option<Vec<u32>>,
-) -> Result<Figures, Failure> {
+) -> Result<WorkloadResult, Failure> {
     let span = StopAfter::Time(Duration::from_secs(args.seconds));
     let (name, queue_count, plan) = match workload {
         Workload::W1 => ("W1", 1, LoadPlan::one_send(span)),
         Workload::W2 => {
-            let (producers, consumers) = (args.producers as usize, args.consumers as usize);
-            let (producer_window, consumer_window) = (args.window as usize, args.window as usize);
+            let producers = args.producers as usize;
+            let consumers = args.consumers as usize;
+            let producer_window = args.window as usize;
+            let consumer_window = args.window as usize;
             let full = LoadPlan::full(span);
             ("W2", 1, LoadPlan { producers, producer_window, consumers, consumer_window, ..full })
         }
@@ -122,7 +124,7 @@ async fn measure(
     }
     let mut figures = figures(name, &plan, args, &loaded?, usage);
     if args.parts.is_some() {
-        // Only ordering groups have an order there, and these messages have none.
+        // A partitioned queue only orders messages within an ordering group, and these messages have none.
         figures.verdict.out_of_order = 0;
     }
     Ok(figures)
@@ -134,11 +136,11 @@ fn figures(
     args: &BenchArgs,
     loaded: &Loaded,
     usage: Option<ResourceUsage>,
-) -> Figures {
+) -> WorkloadResult {
     let sends = Quantiles::of(&loaded.send_latencies).unwrap_or_default();
     let end_to_end = Quantiles::of(&loaded.end_to_end_latencies);
     let million = 1e6 / loaded.confirmed.max(1) as f64;
-    Figures {
+    WorkloadResult {
         workload,
         seconds: args.seconds as f64,
         body_bytes: plan.body_bytes,
@@ -158,10 +160,10 @@ fn figures(
     }
 }
 
-fn present(results: &[Figures], output: OutputFormat) -> Outcome {
+fn present(results: &[WorkloadResult], output: OutputFormat) -> Outcome {
     show(output, &results, || {
         let ms = |value: Option<f64>| value.map_or_else(|| "-".to_owned(), |value| format!("{value:.2}"));
-        let row = |figures: &Figures| {
+        let row = |figures: &WorkloadResult| {
             vec![
                 figures.workload.to_owned(),
                 thousands(figures.sent_per_second),

@@ -17,7 +17,7 @@ use super::{connect, object};
 use crate::args::{BooksArgs, CommonArgs, OutputFormat};
 use crate::terminal::output::{Failure, Outcome, duration, millis, note, show, table, thousands};
 
-/// The bar of all accepted messages, characters.
+/// Width of the bar that stands for all accepted messages, in characters.
 const BAR_WIDTH: f64 = 20.0;
 const SECTIONS: [Section; 5] =
     [Section::Queues, Section::Topics, Section::Subscriptions, Section::ConsumerGroups, Section::Routing];
@@ -38,7 +38,7 @@ pub async fn run(args: BooksArgs, common: &CommonArgs) -> Outcome {
 }
 
 async fn read(client: &Client, name: &str) -> Result<ObjectBooks, Failure> {
-    // People type the name that lists have shown them.
+    // Accept the display name that lists show.
     let name = if name == shown_name(UNROUTED_TOPIC) { UNROUTED_TOPIC } else { name };
     let native = ObjectBooks::of_name(&client.admin(), name).await;
     // A gateway's object may have the name of something that was deleted.
@@ -83,7 +83,7 @@ async fn list(client: &Client, count: u32, output: OutputFormat) -> Outcome {
     fail_if_partial(!page.missing_shards.is_empty())
 }
 
-/// A script must not take a part of the counts for all of them.
+/// Fails if counts are missing, so that a script cannot mistake them for complete.
 fn fail_if_partial(is_partial: bool) -> Outcome {
     if is_partial {
         return Err(Failure::new(

@@ -10,8 +10,8 @@ use crate::terminal::output::Outcome;
 /// Runs `phalanx consume`.
 pub async fn run(args: ConsumeArgs, common: &CommonArgs) -> Outcome {
     let client = connect(common).await?;
-    // A command takes one message at a time. Further ones would wait here, while other consumers could
-    // process them.
+    // A command handles one message at a time. Prefetched messages would wait here, although other consumers
+    // could process them.
     let window = if args.exec.is_some() { 1 } else { args.window };
     let window =
         args.count.map_or(window, |count| window.min(u32::try_from(count.max(1)).unwrap_or(u32::MAX)));

@@ -32,7 +32,9 @@ pub fn run(command: ContextCommand, common: &CommonArgs) -> Outcome {
         ContextCommand::List => return list(&contexts, common),
         ContextCommand::Add { name } => {
             let servers = common.servers.clone().ok_or_else(|| {
-                Failure::usage(format!("name the cluster: phalanx context add {name} --servers HOST:PORT"))
+                Failure::usage(format!(
+                    "--servers is required: phalanx context add {name} --servers HOST:PORT"
+                ))
             })?;
             // Paths must be absolute, because a context is used from any directory.
             let make_absolute = |path: &Option<PathBuf>| path.as_ref().map(std::path::absolute).transpose();
@@ -46,7 +48,8 @@ pub fn run(command: ContextCommand, common: &CommonArgs) -> Outcome {
                 password_file: make_absolute(&common.password_file)?,
                 token_file: make_absolute(&common.token_file)?,
             };
-            let (namespace, timeout) = (common.namespace.clone(), common.timeout);
+            let namespace = common.namespace.clone();
+            let timeout = common.timeout;
             let context = Context { servers, namespace, timeout, tls, login };
             contexts.contexts.insert(name.clone(), context);
             format!("context {name} is saved; `phalanx context use {name}` selects it")

@@ -92,7 +92,7 @@ pub async fn start_cluster(data: &DataDir) -> Result<LocalCluster, Failure> {
     Ok(LocalCluster::start(&options).await?)
 }
 
-/// Says so if this binary is unoptimised, so that nobody takes its rates for those of a release.
+/// Warns if this binary is unoptimised, so that nobody mistakes its rates for those of a release build.
 pub fn warn_if_unoptimised() {
     if env!("PHALANX_OPT_LEVEL") == "0" {
         output::note("this build is not optimised, so its rates mean little: measure a build with --release");
@@ -191,7 +191,8 @@ fn present(report: &Report, output: OutputFormat) -> Outcome {
     })?;
     if report.lost > 0 || report.out_of_order > 0 || !report.replicas_agree {
         return Err(Failure::new(
-            "a promise was broken: please report this with the nodes' logs (--data DIR keeps them)",
+            "a delivery guarantee was violated: please report this with the nodes' logs (--data DIR keeps \
+             them)",
         ));
     }
     Ok(())

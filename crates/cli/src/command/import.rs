@@ -1,4 +1,4 @@
-//! `phalanx import`: takes over the set-up of another system.
+//! `phalanx import`: imports the definitions of RabbitMQ or IBM MQ.
 
 use std::path::Path;
 
@@ -10,7 +10,7 @@ use crate::command::connect;
 use crate::files;
 use crate::terminal::output::{Failure, Outcome, note, show, thousands};
 
-/// Largest file, bytes: room for as many queues and bindings as a cluster may have.
+/// Maximum file size, in bytes: enough for as many queues and bindings as a cluster may have.
 pub const FILE_BYTES_MAX: u64 = 128 << 20;
 
 /// Runs `phalanx import ...`.
@@ -24,7 +24,7 @@ pub async fn run(command: ImportCommand, common: &CommonArgs) -> Outcome {
     require_complete(failed_count).map_err(Failure::new)
 }
 
-/// An import fails if any item has.
+/// Fails the import if any item has failed.
 pub fn require_complete(failed_count: usize) -> Result<(), String> {
     match failed_count {
         0 => Ok(()),

@@ -103,7 +103,7 @@ fn needs_context() -> Failure {
     )
 }
 
-/// The given options, and for the others those of the last login at the same issuer.
+/// The given options, completed with those of the last login at the same issuer.
 fn options_of(args: LoginArgs, last: Option<IssuerOptions>) -> Result<IssuerOptions, Failure> {
     let last = last.filter(|last| args.issuer.as_ref().is_none_or(|issuer| *issuer == last.issuer));
     let last = last.unwrap_or_default();
@@ -120,17 +120,17 @@ fn options_of(args: LoginArgs, last: Option<IssuerOptions>) -> Result<IssuerOpti
     Ok(options)
 }
 
-/// The issuer sends the browser back to a port on loopback (RFC 8252).
+/// Logs in through a browser, which the issuer redirects back to a loopback port (RFC 8252).
 async fn in_browser(client: &LoginClient, port: u16) -> Result<Vec<LoginTokens>, Failure> {
     let binder = Binder::of_process()?;
     let bound = binder.bind(SocketAddr::from((Ipv4Addr::LOCALHOST, port))).await;
     let listener = bound.map_err(|error| Failure::new(format!("--port {port}: {error}")))?;
-    // Entra and Dex allow any port under this name.
+    // Entra and Dex allow any port for the host `localhost`.
     let redirect_uri =
         format!("http://localhost:{}", listener.address.rsplit(':').next().unwrap_or_default());
     let (address, pending) = client.begin(&redirect_uri).await?;
 
-    let (sender, mut answers) = mpsc::channel::<String>(1);
+    let (sender, mut callbacks) = mpsc::channel::<String>(1);
     let expected = pending.clone();
     let service = move |request: Request<Bytes>| {
         let query = request.uri().query().unwrap_or_default();
@@ -141,7 +141,7 @@ async fn in_browser(client: &LoginClient, port: u16) -> Result<Vec<LoginTokens>,
         };
         std::future::ready(response.map(ResponseBody::from))
     };
-    // The state is the proof.
+    // The OAuth `state` parameter authenticates the request.
     let guard = Guard::new(Surface::Pages, Login::Required, |why| page(StatusCode::FORBIDDEN, why.reason()));
     let stop = CancellationToken::new();
     let server =
@@ -150,11 +150,13 @@ async fn in_browser(client: &LoginClient, port: u16) -> Result<Vec<LoginTokens>,
     note("Log in at this address. If this machine has no browser, use --no-browser.");
     note(&address);
     open_browser(&address);
-    let answer = tokio::time::timeout(BROWSER_DEADLINE, answers.recv()).await;
+    let callback = tokio::time::timeout(BROWSER_DEADLINE, callbacks.recv()).await;
     stop.cancel();
     drop(tokio::time::timeout(LAST_PAGE_DEADLINE, server).await);
-    let query =
-        answer.ok().flatten().ok_or_else(|| Failure::new("no browser has come back from the issuer"))?;
+    let query = callback
+        .ok()
+        .flatten()
+        .ok_or_else(|| Failure::new("timed out waiting for the login in the browser"))?;
     Ok(client.finish(&pending, &query).await?)
 }
 
@@ -165,14 +167,14 @@ fn page(status: StatusCode, text: &'static str) -> Response<Bytes> {
     response
 }
 
-/// If this fails, the person opens the printed address.
+/// Opens a browser. Errors are ignored, because the user can open the printed address.
 fn open_browser(address: &str) {
     let usual = if std::env::consts::OS == "macos" { "open" } else { "xdg-open" };
     let mut command = Command::new(std::env::var_os("BROWSER").unwrap_or_else(|| usual.into()));
     drop(command.arg(address).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn());
 }
 
-/// The token that the cluster accepts, and whom it takes the caller for.
+/// The first of the tokens that the cluster accepts, and the identity that it assigns to the caller.
 async fn first_accepted(
     destination: &ClusterConnection,
     candidates: Vec<LoginTokens>,

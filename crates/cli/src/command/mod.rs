@@ -1,4 +1,4 @@
-//! The commands: a file or a folder for each.
+//! The implementations of the commands, in one file or folder each.
 
 pub mod apply;
 pub mod bench;
@@ -61,8 +61,8 @@ pub async fn connect_to(destination: ClusterConnection) -> Result<Client, Failur
     })
 }
 
-/// A client gives up connecting after ten seconds, but a job may have a longer `--timeout` for a cluster that
-/// is starting. The outer error is about the options.
+/// Retries connecting until `--timeout`. The client gives up after ten seconds, but a job may allow more for
+/// a cluster that is starting. The outer error is for invalid options.
 async fn keep_connecting(destination: &ClusterConnection) -> Result<Result<Client, Error>, Failure> {
     let begin = Instant::now();
     let mut outcome = client_builder(destination)?.connect().await;
@@ -91,8 +91,7 @@ pub fn client_builder(destination: &ClusterConnection) -> Result<ClientBuilder, 
     }
     Ok(match destination.login.read()? {
         Some(Credentials::Password(user, password)) => builder.user(user, password),
-        // If the file cannot be read at the moment, the token is empty, and the cluster answers that it is
-        // wrong.
+        // If the file cannot be read at the moment, the token is empty, and the cluster rejects it.
         Some(Credentials::Token(file)) => builder.token(move || read_secret(&file).unwrap_or_default()),
         None => match destination.saved_login.clone() {
             Some(folder) if folder.activate()? => builder.token(move || folder.token()),

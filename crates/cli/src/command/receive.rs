@@ -14,7 +14,7 @@ use crate::terminal::messages::message_output::{self, MessageOutput};
 use crate::terminal::messages::print;
 use crate::terminal::output::{self, Failure, Outcome};
 
-/// While a slow reader reads, leases are extended after this part of their time.
+/// Number of times per lease period that leases are extended while a slow reader reads.
 const EXTENSIONS_PER_LEASE: u32 = 3;
 
 /// Runs `phalanx receive`.
@@ -49,7 +49,7 @@ pub async fn run(args: ReceiveArgs, common: &CommonArgs) -> Outcome {
     let renew = async {
         loop {
             tokio::time::sleep(hold.lease_left / EXTENSIONS_PER_LEASE).await;
-            // If the hold is lost, the receive or the settles say so.
+            // If the hold is lost, the receive or the settle calls report that.
             let _ = client.renew_hold(&args.queue, receiver.id()).await;
         }
     };
@@ -93,7 +93,8 @@ async fn receive(client: &Client, receiver: &Receiver, args: &ReceiveArgs, commo
         return Ok(());
     }
     let (settle, done) = chosen_settle(args);
-    // One by one, the first nack would end the leases of the later messages of its group.
+    // If messages were settled one by one, the first nack would end the leases of the later messages of its
+    // group.
     let is_atomic = args.keep.is_some() || args.nack || !header_changes(args).is_empty();
     let mut printer = MessagePrinter {
         output: MessageOutput::open()?,
@@ -101,17 +102,18 @@ async fn receive(client: &Client, receiver: &Receiver, args: &ReceiveArgs, commo
         untaken: deliveries.into(),
         settle: (!is_atomic).then_some(settle),
         taken: Vec::new(),
-        answers: Vec::new(),
+        settlements: Vec::new(),
     };
     printer.output.write(texts);
     let printed = printer.run().await;
-    let MessagePrinter { untaken, taken, answers, .. } = printer;
+    let MessagePrinter { untaken, taken, settlements, .. } = printer;
     if is_atomic && printed.is_ok() {
         return settle_together(client, receiver.id(), args, taken).await;
     }
     // In reverse order, because returning a message ends the leases of later messages of its group.
     join_all(taken.into_iter().chain(untaken).rev().map(Delivery::release)).await;
-    let (count, settled) = (answers.len() as u64, all_settled(answers, done).await);
+    let count = settlements.len() as u64;
+    let settled = all_settled(settlements, done).await;
     printed.map_err(|failure| {
         let fate = message_output::describe_fate(count, done, args.auto_ack);
         Failure { message: format!("{} ({fate})", failure.message), ..failure }
@@ -175,7 +177,7 @@ struct MessagePrinter {
     /// How to settle a message that the reader has; `None`: it is collected in `taken`.
     settle: Option<Settle>,
     taken: Vec<Delivery>,
-    answers: Vec<Settlement>,
+    settlements: Vec<Settlement>,
 }
 
 impl MessagePrinter {
@@ -190,7 +192,7 @@ impl MessagePrinter {
                     has_begun = true;
                     for delivery in self.untaken.drain(..taken?.min(self.untaken.len())) {
                         match &self.settle {
-                            Some(settle) => self.answers.push(settle(delivery)),
+                            Some(settle) => self.settlements.push(settle(delivery)),
                             None => self.taken.push(delivery),
                         }
                     }
@@ -209,8 +211,8 @@ impl MessagePrinter {
 
 type Settle = Box<dyn Fn(Delivery) -> Settlement + Send + Sync>;
 
-async fn all_settled(answers: Vec<Settlement>, done: &str) -> Outcome {
-    match join_all(answers).await.into_iter().find_map(Result::err) {
+async fn all_settled(settlements: Vec<Settlement>, done: &str) -> Outcome {
+    match join_all(settlements).await.into_iter().find_map(Result::err) {
         None => Ok(()),
         Some(error) => {
             let failure = Failure::from(error);

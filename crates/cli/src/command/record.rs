@@ -60,11 +60,12 @@ fn read_value(path: Option<&Path>) -> Result<Vec<u8>, Failure> {
         Some(path) => Box::new(File::open(path).map_err(failed)?),
         None => Box::new(io::stdin()),
     };
-    let (mut value, most) = (Vec::new(), limits::RECORD_VALUE_BYTES_MAX as u64);
+    let mut value = Vec::new();
+    let most = limits::RECORD_VALUE_BYTES_MAX as u64;
     from.take(most + 1).read_to_end(&mut value).map_err(failed)?;
     if value.len() as u64 > most {
         return Err(Failure::new(format!(
-            "{name} has more than {} bytes, which no record may",
+            "{name} has more than {} bytes, the limit for a record",
             thousands(most)
         )));
     }
@@ -106,7 +107,8 @@ async fn list(records: &Records, selection: RecordSelectionArgs, output: OutputF
 
 async fn watch(records: &Records, args: RecordWatchArgs, output: OutputFormat) -> Outcome {
     let RecordSelectionArgs { kind, prefix } = args.selection;
-    let (kind, prefix) = (kind.unwrap_or_default(), prefix.unwrap_or_default());
+    let kind = kind.unwrap_or_default();
+    let prefix = prefix.unwrap_or_default();
     let mut changes = records.watch_after(&kind, &prefix, args.after);
     let mut left = args.count.unwrap_or(u64::MAX);
     while left > 0 {
@@ -122,7 +124,7 @@ async fn watch(records: &Records, args: RecordWatchArgs, output: OutputFormat) -
     Ok(())
 }
 
-/// A change as a line for people; `None`: there is nothing to say.
+/// A change as a human-readable line; `None` if there is nothing to print.
 fn change_line(change: &RecordChange) -> Option<String> {
     match change {
         RecordChange::Put(Record { kind, key, value, version, .. }) => {

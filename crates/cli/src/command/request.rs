@@ -1,4 +1,5 @@
-//! `phalanx request` sends a request and prints its reply, `phalanx reply` answers requests with a command.
+//! `phalanx request` sends a request and prints its reply. `phalanx reply` serves requests by running a
+//! command.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -31,7 +32,7 @@ pub async fn request(args: RequestArgs, common: &CommonArgs) -> Outcome {
         message = message.header(name, value);
     }
     let client = connect(common).await?;
-    // A requester of its own, so that its reply queue is deleted when the command ends.
+    // Use a dedicated requester, so that its reply queue is deleted when the command ends.
     let requester = client.requester().await?;
     let reply = requester.request(&args.queue, message, Duration::from_millis(args.wait)).await;
     let reply = reply.map_err(with_create_hint("queue", &args.queue));
@@ -68,7 +69,7 @@ pub async fn reply(args: ReplyArgs, common: &CommonArgs) -> Outcome {
     };
     let handler = |request: Arc<Delivery>| {
         let worker = Arc::clone(&worker);
-        async move { worker.answer(&request).await }
+        async move { worker.handle(&request).await }
     };
     let served = client.serve(&args.queue, args.concurrency as usize, stop, handler).await;
     served.map_err(with_create_hint("queue", &args.queue))?;
@@ -81,7 +82,7 @@ pub async fn reply(args: ReplyArgs, common: &CommonArgs) -> Outcome {
     Ok(())
 }
 
-/// Answers requests with the output of a command.
+/// Replies to requests with the output of a command.
 struct ReplyWorker {
     command: String,
     /// Stop after this many replies.
@@ -89,12 +90,12 @@ struct ReplyWorker {
     reply_count: AtomicU64,
     finished: Notify,
     stop_signals: Mutex<StopSignals>,
-    /// Why the command cannot answer any request.
+    /// Why the command cannot handle any request.
     failure: OnceLock<String>,
 }
 
 impl ReplyWorker {
-    async fn answer(&self, request: &Delivery) -> Result<Message, Nack> {
+    async fn handle(&self, request: &Delivery) -> Result<Message, Nack> {
         let body = self.run(request).await?;
         if Some(self.reply_count.fetch_add(1, Ordering::Relaxed) + 1) == self.count {
             self.finished.notify_one();

@@ -16,7 +16,7 @@ use crate::terminal::output::{Failure, Outcome, messages, note, show, thousands}
 
 /// Runs `phalanx send`.
 pub async fn run(args: SendArgs, common: &CommonArgs) -> Outcome {
-    // Earlier releases took such a send, so it is not refused.
+    // Earlier releases accepted such a send, so it only gets a warning.
     if is_internal(&args.queue) {
         note("phalanx: the target belongs to a gateway, which may not understand your message");
     }
@@ -39,7 +39,7 @@ pub async fn run(args: SendArgs, common: &CommonArgs) -> Outcome {
         Err(error) => return Err(explain(&client, &args.queue, error).await),
     };
     let Sent { sequence, duplicate, matched } =
-        sent.first().copied().ok_or_else(|| Failure::new("the answer was empty"))?;
+        sent.first().copied().ok_or_else(|| Failure::new("the response was empty"))?;
     let json = serde_json::json!({ "sequence": sequence, "duplicate": duplicate, "matched": matched });
     show(common.output, &json, || match (duplicate, matched) {
         (true, _) => format!("already there as sequence {sequence}: its deduplication id was seen before"),
@@ -49,7 +49,7 @@ pub async fn run(args: SendArgs, common: &CommonArgs) -> Outcome {
     })
 }
 
-/// The name may be that of an object which only its gateway can send to.
+/// Adds a hint to a failed send. The name may be that of an object which only its gateway can send to.
 async fn explain(client: &Client, name: &str, error: Error) -> Failure {
     let sections = [Section::Queues, Section::Topics, Section::Routing];
     let Ok(Some(detail)) = object::instead_of_native(client, &sections, name, &error).await else {
@@ -86,8 +86,7 @@ fn message(args: &SendArgs, body: Vec<u8>) -> Message {
     }
 }
 
-/// Sends a stream of messages. It ends at the first one that is refused, and no message after that one is
-/// stored.
+/// Sends a stream of messages. It stops at the first one that is rejected, and no later message is stored.
 async fn stream(args: &SendArgs, common: &CommonArgs) -> Outcome {
     let client = connect(common).await?;
     let opened = StreamSend::open(&client, &args.queue, args.mandatory).await;

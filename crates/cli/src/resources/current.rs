@@ -1,4 +1,4 @@
-//! Reads the native things that a namespace has.
+//! Reads the current native resources of a namespace.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,14 +18,14 @@ const SNAPSHOT_PREFIX: &str = "snapshot:";
 /// Topics whose subscriptions and bindings are read at the same time.
 const CONCURRENT_READS_MAX: usize = 16;
 
-/// What is known of a namespace beside what a file can say.
+/// What is known about a namespace in addition to what a file can express.
 #[derive(Clone, Debug, Default)]
 pub struct Observed {
     /// The version of each resource that has one.
     pub versions: BTreeMap<(ResourceKind, String), u64>,
     /// The bindings whose target was deleted.
     pub deleted_targets: BTreeSet<String>,
-    /// What only its gateway may delete.
+    /// The resources that only their gateway may delete.
     pub of_gateways: BTreeSet<String>,
     /// What an export leaves out, and pruning therefore keeps.
     pub unexported: BTreeSet<(ResourceKind, String)>,
@@ -37,15 +37,16 @@ impl ResourceFile {
     /// Reads the queues, topics, subscriptions and bindings of a namespace, except the temporary ones.
     ///
     /// # Errors
-    /// When the cluster does not answer.
+    /// The cluster does not respond.
     pub async fn of(client: &Client, policies: Vec<DeclaredPolicy>) -> Result<(Self, Observed), Error> {
         let admin = client.admin();
         let mut file = Self { namespace: Some(client.namespace().to_owned()), policies, ..Self::default() };
         let mut observed = Observed::default();
         for queue in admin.extended().list_queues().await? {
-            // Other queues name the lasting queues of gateways as their dead-letter targets.
+            // Keep the permanent internal queues of gateways, because other queues use them as dead-letter
+            // targets.
             let is_transit = is_internal(&queue.name) && queue.settings.expires.is_none();
-            if stays(&queue.name) && queue.owner.is_empty() || is_transit {
+            if is_permanent(&queue.name) && queue.owner.is_empty() || is_transit {
                 observed.versions.insert((ResourceKind::Queue, queue.name.clone()), queue.version);
                 let mut declared = DeclaredQueue::of(&queue);
                 file.policies.iter().for_each(|policy| policy.keep_overrides(&queue, &mut declared));
@@ -70,13 +71,14 @@ impl ResourceFile {
             observed.temporary.extend(of_topic.temporary);
         }
         let standalone = match admin.list_standalone_subscriptions(None).await {
-            // An older node takes this for a call about a topic without a name.
+            // An older node treats this as a call about a topic with an empty name.
             Err(Error::Invalid { .. } | Error::Denied { .. }) => Vec::new(),
             listed => listed?,
         };
         for one in standalone {
-            let (name, queue) = (&one.subscription.name, one.subscription.queue.clone());
-            if stays(name) && !name.starts_with(SNAPSHOT_PREFIX) {
+            let name = &one.subscription.name;
+            let queue = one.subscription.queue.clone();
+            if is_permanent(name) && !name.starts_with(SNAPSHOT_PREFIX) {
                 observed.versions.insert((ResourceKind::Subscription, queue), one.subscription.version);
                 file.standalone.push(DeclaredStandalone::of(one));
             } else {
@@ -87,7 +89,7 @@ impl ResourceFile {
     }
 }
 
-fn stays(name: &str) -> bool {
+fn is_permanent(name: &str) -> bool {
     !name.starts_with(TEMPORARY_PREFIX)
 }
 
@@ -96,7 +98,7 @@ async fn read_topic(admin: &Admin, topic: &Extended<Topic>) -> Result<(DeclaredT
     let mut observed = Observed::default();
     observed.versions.insert((ResourceKind::Topic, topic.name.clone()), topic.version);
     for one in admin.extended().list_subscriptions(&topic.name).await? {
-        if stays(&one.name) {
+        if is_permanent(&one.name) {
             observed.versions.insert((ResourceKind::Subscription, one.queue.clone()), one.version);
             declared.subscriptions.push(DeclaredQueue::of_subscription(&one));
         } else {

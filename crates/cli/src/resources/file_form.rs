@@ -1,4 +1,4 @@
-//! How queues, subscriptions, topics and policies are read and written: a key for each setting.
+//! Serialization of queues, subscriptions, topics and policies, with one key per setting.
 //!
 //! This is what serde would derive for a struct with a field for each row of the table of settings.
 
@@ -25,7 +25,7 @@ pub(super) const PATTERN: &str = "pattern";
 pub(super) const PRECEDENCE: &str = "precedence";
 const EXTERNAL: &str = "external";
 
-/// Keys of queues and subscriptions. The plan refuses one that only the other of the two has.
+/// Keys of queues and subscriptions. The plan rejects a key that belongs only to the other of the two.
 static QUEUE_KEYS: LazyLock<Vec<&str>> = LazyLock::new(|| {
     let settings =
         SETTINGS.iter().filter(|one| one.is_of::<QueueSettings>() || one.is_of::<SubscriptionSettings>());
@@ -53,10 +53,10 @@ static POLICY_KEYS: LazyLock<Vec<&str>> = LazyLock::new(|| {
     [NAME, PATTERN, PRECEDENCE].into_iter().chain(settings).collect()
 });
 
-/// Reads a table that may have these keys. A topic, a source and a precedence are all that any table has.
+/// Deserializes a table that may have these keys. Any table fits into a topic, a source and a precedence.
 struct TableOf(&'static [&'static str]);
 
-/// Reads one of these keys. It is refused here, so that the error points at it.
+/// Deserializes one of these keys. An unknown key is rejected here, so that the error points at it.
 pub(super) struct KeyOf(pub(super) &'static [&'static str]);
 
 impl<'de> Deserialize<'de> for DeclaredQueue {
@@ -82,7 +82,7 @@ impl<'de> Deserialize<'de> for DeclaredPolicy {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let (DeclaredTopic { name, mut settings, .. }, _, precedence) =
             from.deserialize_map(TableOf(&POLICY_KEYS))?;
-        // It was read like the setting of subscriptions.
+        // The policy's pattern was read as the subscription setting of the same name.
         let Some(Value::Text(pattern)) = settings.get(PATTERN).cloned() else {
             return Err(D::Error::missing_field(PATTERN));
         };

@@ -1,7 +1,7 @@
-//! The files of `phalanx apply`: what they declare, and the steps that lead there.
+//! The files of `phalanx apply`: what they declare, and the steps that make a cluster match them.
 //!
-//! A file fully describes what it names: a setting that it leaves out has its default, unless the setting is
-//! newer than the file. Annotations that it leaves out stay, since other programs may have set them.
+//! A file fully describes each resource that it names: an omitted setting is reset to its default, unless the
+//! setting is newer than the file. Omitted annotations are kept, because other programs may have set them.
 
 mod current;
 mod file_form;
@@ -45,23 +45,25 @@ pub const TEMPORARY_PREFIX: char = '~';
 /// A file for `phalanx apply`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct ResourceFile {
-    /// Namespace of all that it declares. `--namespace` takes precedence.
+    /// Namespace of everything in the file. `--namespace` takes precedence.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub namespace: Option<String>,
-    /// The sections that it describes completely, even if it has nothing in them: [`POLICY`], [`SCHEDULE`],
-    /// a protocol, or one of its kinds. Older files could name none of these, and must not prune them.
+    /// The sections that the file describes completely, even if they are empty: [`POLICY`], [`SCHEDULE`], a
+    /// protocol, or one of its kinds. Older files could contain none of these, and must not prune them.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub covers: BTreeSet<String>,
-    /// It knows the settings up to this feature level. Later ones stay as they are.
+    /// The feature level up to which the file knows the settings. Newer settings keep their values.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub known_level: Option<u32>,
-    /// `known_level` follows from its keys. It may know more, and have lost the only line that showed it.
+    /// Whether `known_level` was inferred from the file's keys. The file may then know more, and have lost
+    /// the only line that showed it.
     #[serde(skip)]
     pub is_level_inferred: bool,
-    /// It has the key `covers` or `namespaces`, as every export does.
+    /// Whether the file has the key `covers` or `namespaces`, as every export does.
     #[serde(skip)]
     pub is_export: bool,
-    /// It has other sections, but none for queues, topics or subscriptions, and so must not prune those.
+    /// Whether the file has other sections, but none for queues, topics or subscriptions. It then must not
+    /// prune those.
     #[serde(skip)]
     pub spares_stored: bool,
     /// The queues.
@@ -79,16 +81,16 @@ pub struct ResourceFile {
     /// The schedules.
     #[serde(rename = "schedule", skip_serializing_if = "Vec::is_empty")]
     pub schedules: Vec<DeclaredSchedule>,
-    /// What gateways define.
+    /// The objects of gateways.
     #[serde(flatten)]
     pub objects: DeclaredObjects,
-    /// In place of all the above: a file for each of several namespaces.
+    /// One file for each of several namespaces, instead of all the fields above.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub namespaces: Vec<ResourceFile>,
 }
 
 impl ResourceFile {
-    /// Whether it declares nothing of its own, like the file that a failed `export >` leaves.
+    /// Whether the file declares nothing of its own, like the empty file that a failed `export >` leaves.
     pub fn is_empty(&self) -> bool {
         self.queues.is_empty()
             && self.topics.is_empty()
@@ -98,7 +100,7 @@ impl ResourceFile {
             && !self.has_objects()
     }
 
-    /// Whether it declares something that only a running gateway can make.
+    /// Whether the file declares something that only a running gateway can create.
     pub fn has_objects(&self) -> bool {
         self.objects.values().flat_map(|kinds| kinds.values()).any(|objects| !objects.is_empty())
     }

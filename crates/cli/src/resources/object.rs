@@ -8,13 +8,13 @@ use serde::{Deserialize, Serialize};
 
 use super::ResourceFile;
 
-/// By protocol, and by kind.
+/// The declared objects, by protocol and then by kind.
 pub type DeclaredObjects = BTreeMap<&'static str, BTreeMap<String, Vec<DeclaredObject>>>;
 
 /// An object as a file declares it.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub struct DeclaredObject {
-    /// As its clients call it.
+    /// Name of the object, as its clients know it.
     pub name: String,
     /// Its settings.
     #[serde(flatten)]
@@ -27,7 +27,7 @@ pub fn kind_path(protocol: &str, kind: &str) -> String {
 }
 
 impl ResourceFile {
-    /// Its objects of one protocol, in the order in which their kinds are created.
+    /// The file's objects of one protocol, in the order in which their kinds are created.
     pub fn definitions(&self, protocol: &Protocol) -> Vec<Definition> {
         let mut definitions = Vec::new();
         for kind in protocol.kinds {
@@ -41,7 +41,7 @@ impl ResourceFile {
         definitions
     }
 
-    /// Whether it names all objects of this kind that shall exist.
+    /// Whether the file lists all objects of this kind that should exist.
     pub fn covers_kind(&self, protocol: &str, kind: &str) -> bool {
         self.covers.contains(protocol) || self.covers.contains(&kind_path(protocol, kind))
     }

@@ -13,7 +13,7 @@ use super::{ResourceFile, SECTIONS_LEVEL};
 /// A table of native settings, with the keys that lead to it.
 type OverlayTable<'a> = (Vec<&'a str>, &'a Spec);
 
-/// The settings of each table of native ones. The gateway refuses the values that are left out here.
+/// Parses each table of native settings. Invalid values are skipped here, and rejected by the gateway.
 pub fn overlay_settings(spec: &Spec) -> Vec<SettingValues> {
     let mut all = Vec::new();
     for (_, table) in tables(spec) {
@@ -26,7 +26,7 @@ pub fn overlay_settings(spec: &Spec) -> Vec<SettingValues> {
     all
 }
 
-/// The feature level of its newest native setting.
+/// The highest feature level among the native settings of `spec`.
 pub(super) fn overlay_level(spec: &Spec) -> Option<u32> {
     tables(spec).into_iter().flat_map(|(_, table)| entries(table)).map(|(setting, _)| setting.level).max()
 }

@@ -1,4 +1,4 @@
-//! The steps from the native things that a namespace has to those that a file declares.
+//! Plans the steps from the current native resources of a namespace to those that a file declares.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,18 +41,20 @@ impl ResourceChange {
     /// The resource that the step changes.
     pub fn resource(&self) -> &Resource {
         match self {
-            Self::Create(thing) | Self::Update { wanted: thing, .. } | Self::Delete(thing) => thing,
+            Self::Create(resource) | Self::Update { wanted: resource, .. } | Self::Delete(resource) => {
+                resource
+            }
         }
     }
 
     /// The same step, but without a dead-letter target.
     pub fn without_dead_letter(self) -> Self {
         match self {
-            Self::Create(thing) => Self::Create(thing.without_dead_letter()),
+            Self::Create(resource) => Self::Create(resource.without_dead_letter()),
             Self::Update { wanted, if_version, differences } => {
                 Self::Update { wanted: wanted.without_dead_letter(), if_version, differences }
             }
-            Self::Delete(thing) => Self::Delete(thing),
+            Self::Delete(resource) => Self::Delete(resource),
         }
     }
 
@@ -98,9 +100,9 @@ pub fn plan(
     observed: &Observed,
     prune: bool,
 ) -> Result<Plan, String> {
-    let key = |thing: &Resource| (thing.kind(), thing.name());
+    let key = |resource: &Resource| (resource.kind(), resource.name());
     let mut known: BTreeMap<(ResourceKind, String), Resource> =
-        current.resources().into_iter().map(|thing| (key(&thing), thing)).collect();
+        current.resources().into_iter().map(|resource| (key(&resource), resource)).collect();
     let mut seen = BTreeSet::new();
     let mut plan = Plan::default();
     for mut wanted in file.resources() {
@@ -116,18 +118,18 @@ pub fn plan(
             let noun = kind.noun();
             return Err(format!("{noun} {name:?}: {setting} is not a setting of a {noun}"));
         }
-        let Some(thing) = known.remove(&(kind, name.clone())) else {
+        let Some(resource) = known.remove(&(kind, name.clone())) else {
             plan.steps.push(ResourceChange::Create(wanted));
             continue;
         };
         if kind == ResourceKind::Binding && observed.deleted_targets.contains(&name) {
             // A new queue of that name is a different queue, which only a new binding can feed.
-            plan.steps.push(ResourceChange::Delete(thing));
+            plan.steps.push(ResourceChange::Delete(resource));
             plan.steps.push(ResourceChange::Create(wanted));
             continue;
         }
-        let mut differences = thing.differences(&wanted);
-        differences.extend(annotation_difference(&thing, &wanted));
+        let mut differences = resource.differences(&wanted);
+        differences.extend(annotation_difference(&resource, &wanted));
         let fixed = differences.iter().find(|difference| kind.is_fixed(difference.setting));
         if let Some(Difference { setting, .. }) = fixed {
             let noun = kind.noun();
@@ -146,10 +148,11 @@ pub fn plan(
         known.remove(&(ResourceKind::Topic, topic.name.clone()));
     }
     if file.spares_stored {
-        known.retain(|_, thing| matches!(thing, Resource::Policy(_) | Resource::Schedule(_)));
+        known.retain(|_, resource| matches!(resource, Resource::Policy(_) | Resource::Schedule(_)));
     }
-    let of_gateways = known
-        .extract_if(.., |(_, name), thing| thing.stored().is_some() && observed.of_gateways.contains(name));
+    let of_gateways = known.extract_if(.., |(_, name), resource| {
+        resource.stored().is_some() && observed.of_gateways.contains(name)
+    });
     plan.of_gateways.extend(of_gateways.map(|((_, name), _)| name));
     known.retain(|id, _| !observed.unexported.contains(id));
     if prune {
@@ -162,12 +165,14 @@ pub fn plan(
 
 /// The annotations that change. Those of a resource for which the file names none stay as they are.
 fn annotation_difference(current: &Resource, wanted: &Resource) -> Option<Difference> {
-    let (current, wanted) = (current.annotations().unwrap_or_default(), wanted.annotations()?);
+    let current = current.annotations().unwrap_or_default();
+    let wanted = wanted.annotations()?;
     let changed = |from: &Annotations, to: &Annotations| {
         let changed = from.iter().filter(|(key, value)| to.get(*key) != Some(value));
         let changed = changed.map(|(key, value)| (key.clone(), value.clone())).collect();
         serde_json::to_string(&DeclaredAnnotations(changed)).unwrap_or_default()
     };
-    let (from, to) = (changed(&current, &wanted), changed(&wanted, &current));
+    let from = changed(&current, &wanted);
+    let to = changed(&wanted, &current);
     (current != wanted).then_some(Difference { setting: "annotations", from, to })
 }

@@ -16,14 +16,14 @@ pub struct DeclaredPolicy {
     pub name: String,
     /// Pattern for the names of its queues.
     pub pattern: String,
-    /// The higher one wins.
+    /// Precedence of the policy; the higher one wins.
     pub precedence: u32,
     /// The settings that it sets.
     pub settings: SettingValues,
 }
 
 impl DeclaredPolicy {
-    /// Reads those of a namespace.
+    /// Reads the policies of a namespace.
     pub async fn read_all(admin: &Admin) -> Result<Vec<Self>, Error> {
         let declared = |policy: &Extended<Policy>| Self {
             name: policy.name.clone(),
@@ -34,7 +34,7 @@ impl DeclaredPolicy {
         Ok(admin.extended().policies().await?.iter().map(declared).collect())
     }
 
-    /// Creates or replaces it.
+    /// Creates or replaces the policy.
     pub async fn put(&self, admin: &Admin) -> Result<(), Error> {
         let Self { name, pattern, precedence, settings } = self.clone();
         let policy =

@@ -15,9 +15,9 @@ pub struct DeclaredQueue {
     pub name: String,
     /// The settings that it sets.
     pub settings: SettingValues,
-    /// What programs keep with it. Left out: whatever it has.
+    /// Metadata of other programs. `None` keeps the existing annotations.
     pub annotations: Option<DeclaredAnnotations>,
-    /// Of a queue: the queue or topic on whose shard it is created.
+    /// For a queue: the queue or topic on whose shard it is created.
     pub colocate_with: Option<String>,
 }
 
@@ -33,9 +33,9 @@ pub struct DeclaredStandalone {
 /// The topic of a standalone subscription.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeclaredSource {
-    /// Its name; empty: it was deleted.
+    /// Name of the topic; empty if it was deleted.
     pub topic: String,
-    /// Its namespace; empty: that of the subscription.
+    /// Namespace of the topic; empty if it is that of the subscription.
     pub namespace: String,
 }
 
@@ -50,7 +50,7 @@ impl DeclaredStandalone {
 }
 
 impl DeclaredSource {
-    /// Leaves its namespace out if it is this one.
+    /// Clears the topic's namespace if it equals `namespace`.
     pub fn make_relative_to(&mut self, namespace: &str) {
         if self.namespace == namespace {
             self.namespace.clear();
@@ -91,7 +91,7 @@ impl DeclaredQueue {
         dead_letter_of(&self.settings)
     }
 
-    /// Removes that target.
+    /// Removes the dead-letter target.
     pub fn unset_dead_letter(&mut self) {
         self.settings.set(DEAD_LETTER, None);
     }

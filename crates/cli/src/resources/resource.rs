@@ -1,4 +1,4 @@
-//! One native thing of a file, whatever its kind.
+//! A native resource of any kind.
 
 use phalanx_client::{Annotations, QueueSettings, SubscriptionSettings};
 use phalanx_formats::settings::{SETTINGS, Setting, Value};
@@ -118,7 +118,7 @@ impl Resource {
         }
     }
 
-    /// Declared annotations; `None`: whatever it has.
+    /// The declared annotations; `None` keeps the existing ones.
     pub fn annotations(&self) -> Option<Annotations> {
         let declared = match self {
             Self::Queue(one) | Self::Subscription(_, one) | Self::Standalone(_, one) => {
@@ -131,7 +131,7 @@ impl Resource {
         declared.map(|DeclaredAnnotations(annotations)| annotations.clone())
     }
 
-    /// What gateways call it. Only these share one set of names.
+    /// The resource as gateways refer to it. Only these kinds share one set of names.
     pub fn stored(&self) -> Option<Stored> {
         match self.kind() {
             ResourceKind::Queue => Some(Stored::Queue(self.name())),
@@ -142,7 +142,7 @@ impl Resource {
     }
 
     /// The queue or topic on whose shard it is created.
-    pub fn neighbour(&self) -> Option<&str> {
+    pub fn colocation_target(&self) -> Option<&str> {
         match self {
             Self::Queue(queue) => queue.colocate_with.as_deref(),
             Self::Topic(topic) => topic.colocate_with.as_deref(),
@@ -160,7 +160,7 @@ impl Resource {
             _ => Vec::new(),
         };
         names.extend(self.dead_letter());
-        names.extend(self.neighbour());
+        names.extend(self.colocation_target());
         names
     }
 

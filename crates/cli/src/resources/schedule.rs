@@ -23,20 +23,20 @@ pub struct DeclaredSchedule {
     pub queue: String,
     /// Its name within that queue.
     pub name: String,
-    /// When it sends.
+    /// Cron expression that says when to send.
     pub cron: String,
-    /// Empty: UTC.
+    /// Time zone of the expression; empty for UTC.
     #[serde(default)]
     pub time_zone: String,
     #[serde(default)]
     paused: bool,
-    /// In the form of `send --json`.
+    /// The message, in the format of `send --json`.
     #[serde(deserialize_with = "read_message", serialize_with = "write_message")]
     pub message: Message,
 }
 
 impl DeclaredSchedule {
-    /// Reads those of a namespace. They are kept with their queues, so every shard must answer.
+    /// Reads the schedules of a namespace. They are stored with their queues, so every shard must respond.
     pub async fn read_all(admin: &Admin) -> Result<Vec<Self>, ObjectError> {
         let mut query = QueueStatsQuery::default();
         query.filter = QueueFilter::Scheduled;
@@ -60,7 +60,7 @@ impl DeclaredSchedule {
         }
     }
 
-    /// Creates or replaces it.
+    /// Creates or replaces the schedule.
     pub async fn put(&self, admin: &Admin) -> Result<(), Error> {
         let Self { queue, name, cron, time_zone, paused, message } = self.clone();
         admin.put_schedule(&queue, Schedule { name, cron, time_zone, message }).await?;

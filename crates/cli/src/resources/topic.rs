@@ -14,11 +14,12 @@ pub struct DeclaredTopic {
     pub name: String,
     /// The settings that it sets.
     pub settings: SettingValues,
-    /// What programs keep with it. Left out: whatever it has.
+    /// Metadata of other programs. `None` keeps the existing annotations.
     pub annotations: Option<DeclaredAnnotations>,
     /// The queue or topic on whose shard it is created.
     pub colocate_with: Option<String>,
-    /// A gateway or somebody else makes it. The file declares only its subscriptions and bindings.
+    /// Whether a gateway or someone else creates the topic. The file then declares only its subscriptions and
+    /// bindings.
     pub is_external: bool,
     /// Its subscriptions.
     pub subscriptions: Vec<DeclaredQueue>,
@@ -40,7 +41,7 @@ pub struct DeclaredBinding {
     /// Condition on headers; empty: any.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub filter: String,
-    /// What programs keep with it. Left out: whatever it has.
+    /// Metadata of other programs. `None` keeps the existing annotations.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub annotations: Option<DeclaredAnnotations>,
 }

@@ -1,4 +1,5 @@
-//! Keeps the settings that a file cannot have meant to reset, because it is older than they are (ADR 0052).
+//! Preserves the settings that a file cannot have meant to reset, because they are newer than the file (ADR
+//! 0052).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -58,7 +59,7 @@ fn level_of(kind: ResourceKind, setting: &Setting) -> u32 {
     if kind == ResourceKind::Topic && setting.key == "expires" { SECTIONS_LEVEL } else { setting.level }
 }
 
-/// Whether a setting makes messages end sooner beside `others`.
+/// Whether a setting, combined with `others`, makes messages get discarded sooner.
 fn discards(setting: &Setting, others: &SettingValues) -> bool {
     match setting.key {
         "count_all_deliveries"
@@ -75,14 +76,14 @@ fn discards(setting: &Setting, others: &SettingValues) -> bool {
     }
 }
 
-/// Files declare the queues of SQS as native ones, and they may have no annotation.
+/// Whether a queue belongs to SQS. Files declare those as native queues, and they may have no annotation.
 fn is_of_sqs(name: &str, settings: &SettingValues) -> bool {
     name.ends_with(".fifo") || settings.to::<QueueSettings>().to_wire().fair_by == "sqs-tenant"
 }
 
 impl ResourceFile {
-    /// Has an export say its level, so that it still knows a setting whose line somebody removes. Released
-    /// command lines refuse the key, so only an export gets it that they cannot read anyway.
+    /// Makes an export declare its level, so that removing a setting's line later resets that setting.
+    /// Released command lines reject the key, so it is only written to exports that they cannot read anyway.
     pub fn declare_level(&mut self) {
         let all = self.settings_mut();
         let level = all.values().flat_map(|settings| settings.iter()).map(|(setting, _)| setting.level).max();
@@ -92,8 +93,9 @@ impl ResourceFile {
         self.known_level = level.filter(|level| *level > SECTIONS_LEVEL);
     }
 
-    /// Takes from `current` what this file cannot say. `exported` is what an export has of `current`. Returns
-    /// the keys of the settings that stay because the file does not know them, with their levels.
+    /// Copies from `current` the settings that this file cannot express. `exported` is what an export would
+    /// contain of `current`. Returns the keys and levels of the settings that are kept because the file does
+    /// not know them.
     pub fn keep_unknown(
         &mut self,
         mut current: Self,

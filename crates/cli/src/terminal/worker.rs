@@ -97,7 +97,8 @@ pub async fn run_command(
         child.stdout(Stdio::piped());
     }
     let mut child = child.spawn()?;
-    let (stdin, mut stdout) = (child.stdin.take(), child.stdout.take());
+    let stdin = child.stdin.take();
+    let mut stdout = child.stdout.take();
     let mut printed = Vec::new();
     let feed = async {
         if let Some(mut stdin) = stdin {

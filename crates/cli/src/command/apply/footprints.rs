@@ -1,4 +1,4 @@
-//! Asks gateways which queues and topics they are about to make, and finds names that two steps need.
+//! Asks the gateways which queues and topics they would create, and detects names that two steps both need.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,17 +7,17 @@ use phalanx_gateway::objects::{ObjectError, Objects, Stored};
 use phalanx_host::PROTOCOLS;
 
 use super::namespace_plan::NamespacePlan;
-use super::object_steps::{CONCURRENT_QUESTIONS_MAX, ObjectStep};
+use super::object_steps::{CONCURRENT_REQUESTS_MAX, ObjectStep};
 use super::refusals::refused;
 use crate::object_kinds::title;
 use crate::resources::{Resource, ResourceChange};
 use crate::terminal::output::{Failure, Outcome, note};
 
-/// What has a native name when a step runs.
+/// The resource or object that holds a native name at the time a step runs.
 struct NameHolder {
     stored: Stored,
     title: String,
-    /// The gateway whose annotations a native resource has. That gateway takes it for its own.
+    /// The gateway whose annotations a native resource has. That gateway treats the resource as its own.
     marked_by: Option<&'static str>,
 }
 
@@ -27,16 +27,16 @@ pub(super) async fn read(plan: &mut NamespacePlan) -> Outcome {
     let mut steps: Vec<&mut ObjectStep> =
         plan.objects.iter_mut().filter(|step| !step.is_deletion()).collect();
     let mut older = BTreeSet::new();
-    for some in steps.chunks_mut(CONCURRENT_QUESTIONS_MAX) {
-        let mut questions = Vec::new();
-        for step in some.iter() {
-            questions.push(objects.footprint(&step.id.protocol, &step.id.namespace, &step.definition));
+    for batch in steps.chunks_mut(CONCURRENT_REQUESTS_MAX) {
+        let mut requests = Vec::new();
+        for step in batch.iter() {
+            requests.push(objects.footprint(&step.id.protocol, &step.id.namespace, &step.definition));
         }
-        let answers = join_all(questions).await;
-        for (step, answer) in some.iter_mut().zip(answers) {
-            match answer {
+        let responses = join_all(requests).await;
+        for (step, response) in batch.iter_mut().zip(responses) {
+            match response {
                 Ok(footprint) => step.footprint = Some(footprint),
-                // The definition has passed its dry run, so it is the question that the gateway cannot read.
+                // The definition has passed its dry run, so the gateway must be too old to know this request.
                 Err(ObjectError::Invalid(_)) => _ = older.insert(step.id.protocol.clone()),
                 Err(why) => {
                     return Err(Failure::new(format!("{}: {why} (nothing was changed)", title(&step.id))));
@@ -50,7 +50,7 @@ pub(super) async fn read(plan: &mut NamespacePlan) -> Outcome {
     Ok(())
 }
 
-/// Goes through the steps in the order of the real run. Returns why some would find their name taken.
+/// Simulates the steps in the order of the real run, and returns an error for each whose name would be taken.
 pub(super) fn clashes(plan: &NamespacePlan) -> Vec<String> {
     let stages = plan.stages();
     let mut holders = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! `phalanx apply`: makes namespaces as a file declares them.
+//! `phalanx apply`: reconciles namespaces with a file of definitions.
 
 mod footprints;
 mod namespace_plan;
@@ -43,7 +43,7 @@ pub async fn apply(args: ApplyArgs, common: &CommonArgs) -> Outcome {
     if file.parts().iter().zip(&plans).any(|(part, plan)| part.is_empty() && plan.deletion_count() > 0) {
         return Err(file_error(&args.file, DECLARES_NOTHING));
     }
-    refusals::foresee(&mut plans).await?;
+    refusals::predict(&mut plans).await?;
     if !args.dry_run {
         check_refusals(&plans).map_err(in_file)?;
         if let deletions @ 1.. = plans.iter().map(NamespacePlan::deletion_count).sum::<usize>()
@@ -64,7 +64,7 @@ pub async fn apply(args: ApplyArgs, common: &CommonArgs) -> Outcome {
 /// Creates and updates what a file declares. Deletes nothing, and prints no result.
 pub async fn apply_file(client: &Client, file: &ResourceFile, namespace: Option<&String>) -> Outcome {
     let mut plans = plan(client, file, namespace, false).await?;
-    refusals::foresee(&mut plans).await?;
+    refusals::predict(&mut plans).await?;
     check_refusals(&plans)?;
     run(client, &plans).await
 }
@@ -78,10 +78,10 @@ pub fn read(path: &Path, common: &CommonArgs) -> Result<ResourceFile, Failure> {
     if common.namespace.is_some() && !file.namespaces.is_empty() {
         return Err(Failure::usage("the file has a list of namespaces, so --namespace cannot be given"));
     }
-    // The types above have dropped the keys that switch a setting off.
+    // Parse the file again, untyped: the types above have dropped the keys that turn a setting off.
     let mut level = document::read::<serde_json::Value>(&text).map_or(1, |keys| level_of_keys(&keys));
     if document::Format::of(&text) == Some(document::Format::Yaml) {
-        // No earlier release could read it.
+        // No earlier release could read YAML.
         level = level.max(SECTIONS_LEVEL);
     }
     file.is_level_inferred = file.known_level.is_none();
@@ -129,16 +129,17 @@ async fn run(client: &Client, plans: &[NamespacePlan]) -> Outcome {
     let count: usize = plans.iter().map(|plan| plan.native.steps.len() + plan.objects.len()).sum();
     let bar = progress::bar(Some(count as u64), "done");
     let outcome = Box::pin(run_stages(&Objects::new(client.clone()), plans, &bar)).await;
-    let (done, steps) = (bar.position(), bar.length().unwrap_or_default());
+    let done = bar.position();
+    let steps = bar.length().unwrap_or_default();
     bar.finish_and_clear();
     outcome.map_err(|Failure { message, exit_code, .. }| {
-        let message = format!("{message} ({done} of {steps} steps were done; apply again to go on)");
+        let message = format!("{message} ({done} of {steps} steps were done; apply again to continue)");
         Failure { exit_code, ..Failure::new(message) }
     })
 }
 
-/// Native things and objects refer to each other, also across namespaces. Nothing is pruned until all that
-/// is declared exists.
+/// Runs the steps in stages, because native resources and gateway objects refer to each other, also across
+/// namespaces. Nothing is pruned until everything that is declared exists.
 async fn run_stages(objects: &Objects, plans: &[NamespacePlan], bar: &ProgressBar) -> Outcome {
     let stages: Vec<_> = plans.iter().map(|plan| (plan.client.admin(), plan.stages())).collect();
     let (removals, changes): (Vec<_>, Vec<_>) =
@@ -149,7 +150,7 @@ async fn run_stages(objects: &Objects, plans: &[NamespacePlan], bar: &ProgressBa
     let mut waiting = object_steps::run_possible(objects, changes, bar).await?;
     for (admin, steps) in &stages {
         if let Err(failure) = native_steps::run(admin, &steps.late, bar).await {
-            // An object that could not be made is the likelier cause.
+            // An object that could not be created is the likelier cause, so report that first.
             object_steps::run_all(objects, std::mem::take(&mut waiting), bar).await?;
             return Err(failure);
         }

@@ -1,4 +1,4 @@
-//! All that `apply` will do in one namespace: native steps, and those of gateways.
+//! The plan of `apply` for one namespace: the steps for native resources, and those for gateway objects.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use phalanx_gateway::Protocol;
 use phalanx_gateway::objects::{Change, Definition, ObjectError, ObjectId, Objects, Section};
 use phalanx_host::PROTOCOLS;
 
-use super::object_steps::{CONCURRENT_QUESTIONS_MAX, ObjectStep};
+use super::object_steps::{CONCURRENT_REQUESTS_MAX, ObjectStep};
 use crate::command::export;
 use crate::gateway_data::Ownership;
 use crate::object_kinds::{self, title};
@@ -21,21 +21,21 @@ use crate::terminal::output::{Failure, Outcome, note};
 
 pub(super) struct NamespacePlan {
     pub(super) client: Client,
-    /// Its counts and lists of names include the objects.
+    /// The native plan. Its counts and lists of names include the gateway objects.
     pub(super) native: Plan,
     pub(super) objects: Vec<ObjectStep>,
-    /// Why steps cannot be done.
+    /// Errors that the steps would run into.
     pub(super) refusals: Vec<String>,
     /// The queues and topics that exist, or that native steps create.
     pub(super) known: BTreeSet<String>,
-    /// The native things that exist, except the bindings whose target was deleted.
+    /// The native resources that exist, except for bindings whose target was deleted.
     pub(super) existing: Vec<Resource>,
 }
 
 /// The native steps, by when they run.
 pub(super) struct Stages {
     pub(super) early: Vec<ResourceChange>,
-    /// They need something that a gateway or another namespace may bring.
+    /// Steps that depend on something which a gateway or another namespace may create.
     pub(super) late: Vec<ResourceChange>,
     pub(super) pruned: Vec<ResourceChange>,
 }
@@ -66,11 +66,11 @@ impl NamespacePlan {
         }
         observed.of_gateways.extend(of_objects.iter().cloned());
         let mut native = plan(file, &current, &observed, prune).map_err(Failure::new)?;
-        // An empty file prunes nothing at all, and its refusal is one line.
+        // An empty file prunes nothing at all, and fails with a single line.
         if prune && file.spares_stored && !file.is_empty() {
             note("native queues and topics are not pruned: the file has no section queue or topic");
         }
-        // They are counted with their objects.
+        // These resources are counted with the objects that they belong to.
         native.of_gateways.retain(|name| !of_objects.contains(name));
 
         let declared = file.resources();
@@ -90,8 +90,9 @@ impl NamespacePlan {
         Ok(plan)
     }
 
-    /// The catalog gives a queue a new version when its target appears or its policy changes. Where this plan
-    /// causes that, the queue's update would take it for a concurrent change, and stop the run half way.
+    /// Drops version checks that this plan itself would break. The catalog gives a queue a new version when
+    /// its target is created or its policy changes. The queue's update would mistake that for a concurrent
+    /// change, and abort the run halfway.
     fn waive_outdated_versions(&mut self) {
         let moves_target = |step: &&ResourceChange| match step {
             ResourceChange::Create(_) => true,
@@ -151,7 +152,8 @@ impl NamespacePlan {
         Stages { early, late, pruned }
     }
 
-    /// Asks the gateway what it would do. Returns those of `current` that the file does not declare.
+    /// Plans the declared objects with a dry run on their gateway. Returns the definitions in `current` that
+    /// the file does not declare.
     async fn add_declared(
         &mut self,
         protocol: &Protocol,
@@ -176,17 +178,17 @@ impl NamespacePlan {
         let dry_runs = differing.into_iter().map(|(id, definition)| async move {
             (objects.apply(&id.protocol, &id.namespace, &definition, true).await, id, definition)
         });
-        let mut answers = stream::iter(dry_runs).buffered(CONCURRENT_QUESTIONS_MAX);
+        let mut responses = stream::iter(dry_runs).buffered(CONCURRENT_REQUESTS_MAX);
         let mut aliased_kinds = BTreeSet::new();
-        while let Some((answer, id, definition)) = answers.next().await {
-            if matches!(answer, Ok(Change::Unchanged | Change::Updated(_))) && !specs.contains_key(&id) {
+        while let Some((response, id, definition)) = responses.next().await {
+            if matches!(response, Ok(Change::Unchanged | Change::Updated(_))) && !specs.contains_key(&id) {
                 aliased_kinds.insert(id.kind.clone());
             }
-            self.add_answer(id, definition, answer)?;
+            self.add_dry_run_result(id, definition, response)?;
         }
         current.retain(|one| !declared.contains(&self.id(protocol, one)));
-        // The gateway knows a declared object under another name, such as in another case. That may be any of
-        // these, so none is safe to prune.
+        // The gateway knows a declared object under another name, for example in another case. It could be
+        // any object of that kind, so none is safe to prune.
         for other in current.extract_if(.., |other| aliased_kinds.contains(&other.kind)) {
             let other = title(&self.id(protocol, &other));
             if prune {
@@ -197,13 +199,13 @@ impl NamespacePlan {
         Ok(current)
     }
 
-    fn add_answer(
+    fn add_dry_run_result(
         &mut self,
         id: ObjectId,
         definition: Definition,
-        answer: Result<Change, ObjectError>,
+        response: Result<Change, ObjectError>,
     ) -> Outcome {
-        match answer {
+        match response {
             Ok(Change::Unchanged) => self.native.unchanged += 1,
             Ok(change) => self.objects.push(ObjectStep { id, definition, change, footprint: None }),
             Err(ObjectError::NotServed(why) | ObjectError::Unavailable(why)) => {
@@ -238,8 +240,8 @@ impl NamespacePlan {
     }
 }
 
-/// The file with the settings and secrets that it cannot have. Also fills in [`Observed::unexported`].
-/// `defined` is what the objects of gateways consist of.
+/// Returns `file` completed with the settings and secrets that it cannot contain. Also fills in
+/// [`Observed::unexported`]. `defined` has the native names that gateway objects consist of.
 fn completed(
     file: &ResourceFile,
     current: &ResourceFile,
@@ -284,7 +286,8 @@ fn adoptable_names(protocol: &Protocol, file: &ResourceFile) -> Vec<String> {
         .collect()
 }
 
-/// Pruning asks even the gateways that the file does not cover, to spare what is theirs.
+/// The current definitions of a protocol. Pruning queries even the gateways that the file does not cover, so
+/// that it can spare their resources.
 async fn current_definitions(
     client: &Client,
     protocol: &Protocol,

@@ -1,4 +1,4 @@
-//! Runs the steps for queues, topics and the other native things.
+//! Runs the steps for queues, topics and the other native resources.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -11,7 +11,7 @@ use phalanx_client::{Admin, Error, SubscriptionStart, TopicName};
 use crate::resources::{Resource, ResourceChange};
 use crate::terminal::output::{Failure, Outcome};
 
-/// Steps of one kind that run at the same time. The cluster puts many of them into one entry of its log.
+/// Maximum number of concurrent steps of one kind. The cluster batches many of them into one log entry.
 const CONCURRENT_STEPS_MAX: usize = 256;
 
 /// Runs the steps in order. Steps that do not depend on each other run at the same time.
@@ -24,7 +24,7 @@ pub(super) async fn run(admin: &Admin, steps: &[ResourceChange], bar: &ProgressB
         let mut left = similar_steps.to_vec();
         while !left.is_empty() {
             let is_there = |name: Option<&str>| name.is_none_or(|name| !missing.contains(name));
-            let has_shard = |step: &mut ResourceChange| is_there(step.resource().neighbour());
+            let has_shard = |step: &mut ResourceChange| is_there(step.resource().colocation_target());
             let is_ready =
                 |step: &mut ResourceChange| has_shard(step) && is_there(step.resource().dead_letter());
             let mut ready: Vec<_> = left.extract_if(.., is_ready).collect();
@@ -37,7 +37,8 @@ pub(super) async fn run(admin: &Admin, steps: &[ResourceChange], bar: &ProgressB
                 }
             }
             if ready.is_empty() {
-                // Each waits for the shard of another one, which the cluster refuses in its own words.
+                // Each step waits for another one's shard. Run them anyway, so that the cluster reports the
+                // error.
                 ready = std::mem::take(&mut left);
             }
             run_concurrently(admin, &ready, bar).await?;
@@ -56,9 +57,9 @@ async fn run_concurrently(admin: &Admin, steps: &[ResourceChange], bar: &Progres
     let has_failed = Cell::new(false);
     let startable = steps.iter().take_while(|_| !has_failed.get());
     let outcomes = startable.map(|step| async move { (step, run_step(admin, step).await) });
-    let mut under_way = pin!(stream::iter(outcomes).buffer_unordered(CONCURRENT_STEPS_MAX));
+    let mut running = pin!(stream::iter(outcomes).buffer_unordered(CONCURRENT_STEPS_MAX));
     let mut failures = Vec::new();
-    while let Some((step, outcome)) = under_way.next().await {
+    while let Some((step, outcome)) = running.next().await {
         match outcome {
             Ok(()) => bar.inc(1),
             Err(error) => {
@@ -77,10 +78,10 @@ async fn run_concurrently(admin: &Admin, steps: &[ResourceChange], bar: &Progres
 
 async fn run_step(admin: &Admin, step: &ResourceChange) -> Result<(), Error> {
     match step {
-        ResourceChange::Create(thing) => create(admin, thing).await,
+        ResourceChange::Create(declared) => create(admin, declared).await,
         ResourceChange::Update { wanted, if_version, .. } => update(admin, wanted, *if_version).await,
-        ResourceChange::Delete(thing) => match delete(admin, thing).await {
-            // It went with its queue or with the object of a gateway, in an earlier step.
+        ResourceChange::Delete(declared) => match delete(admin, declared).await {
+            // An earlier step has already deleted it, together with its queue or gateway object.
             Err(Error::QueueNotFound { .. }) => Ok(()),
             outcome => outcome,
         },
@@ -89,16 +90,16 @@ async fn run_step(admin: &Admin, step: &ResourceChange) -> Result<(), Error> {
 
 async fn create(admin: &Admin, wanted: &Resource) -> Result<(), Error> {
     let annotations = wanted.annotations().unwrap_or_default();
-    let neighbour = wanted.neighbour().unwrap_or_default();
+    let colocation_target = wanted.colocation_target().unwrap_or_default();
     match wanted {
         Resource::Queue(queue) => admin
             .extended()
-            .create_queue(&queue.name, neighbour, queue.settings.to(), annotations)
+            .create_queue(&queue.name, colocation_target, queue.settings.to(), annotations)
             .await
             .map(drop),
         Resource::Topic(topic) => admin
             .extended()
-            .create_topic(&topic.name, neighbour, topic.settings.to(), annotations)
+            .create_topic(&topic.name, colocation_target, topic.settings.to(), annotations)
             .await
             .map(drop),
         Resource::Subscription(topic, one) => {

@@ -1,4 +1,4 @@
-//! Has gateways create, update and delete their objects.
+//! Runs the steps that create, update and delete gateway objects.
 
 use std::cell::Cell;
 
@@ -9,8 +9,8 @@ use phalanx_gateway::objects::{Change, Definition, Footprint, ObjectError, Objec
 use crate::object_kinds::{change_failure, title};
 use crate::terminal::output::{Failure, Outcome};
 
-/// Questions that gateways get at the same time.
-pub(super) const CONCURRENT_QUESTIONS_MAX: usize = 32;
+/// Maximum number of concurrent requests to gateways.
+pub(super) const CONCURRENT_REQUESTS_MAX: usize = 32;
 
 /// A change of one object.
 pub(super) struct ObjectStep {
@@ -34,7 +34,7 @@ impl ObjectStep {
                 .map(drop);
         }
         match objects.remove(&self.id).await {
-            // It went with its parent.
+            // The object was already deleted together with its parent.
             Err(ObjectError::NotFound(_)) => Ok(()),
             outcome => outcome,
         }
@@ -54,14 +54,14 @@ pub(super) async fn run_all(objects: &Objects, steps: Vec<&ObjectStep>, bar: &Pr
     Ok(())
 }
 
-/// Returns the steps that are still refused when all others are done. Only a gateway knows what a definition
-/// refers to, so a refused one is tried again as long as others succeed.
+/// Runs as many steps as possible, and returns those that are still rejected. Only a gateway knows what a
+/// definition refers to, so a rejected step is retried as long as other steps succeed.
 pub(super) async fn run_possible<'a>(
     objects: &Objects,
     mut steps: Vec<&'a ObjectStep>,
     bar: &ProgressBar,
 ) -> Result<Vec<&'a ObjectStep>, Failure> {
-    let mut concurrency = CONCURRENT_QUESTIONS_MAX;
+    let mut concurrency = CONCURRENT_REQUESTS_MAX;
     loop {
         let mut refused = Vec::new();
         for of_kind in steps.chunk_by(|step, next| step.id.kind == next.id.kind) {
@@ -70,7 +70,8 @@ pub(super) async fn run_possible<'a>(
         if refused.len() == steps.len() {
             return Ok(refused);
         }
-        // One by one, and in both directions, a chain of references takes at most two more rounds.
+        // Retry one at a time and in alternating directions, so that a chain of references takes at most two
+        // more rounds.
         concurrency = 1;
         steps = refused;
         steps.reverse();
@@ -86,10 +87,10 @@ async fn run_once<'a>(
     let has_failed = Cell::new(false);
     let startable = steps.iter().take_while(|_| !has_failed.get());
     let runs = startable.map(|&step| async move { (step, step.run(objects).await) });
-    let mut under_way = stream::iter(runs).buffered(concurrency);
+    let mut running = stream::iter(runs).buffered(concurrency);
     let mut refused = Vec::new();
     let mut failures = Vec::new();
-    while let Some((step, outcome)) = under_way.next().await {
+    while let Some((step, outcome)) = running.next().await {
         match outcome {
             Ok(()) => bar.inc(1),
             Err(ObjectError::NotFound(_) | ObjectError::Conflict(_) | ObjectError::Invalid(_)) => {

@@ -1,4 +1,4 @@
-//! Checks the references that no catalog of one namespace can judge.
+//! Checks the references that the catalog of a single namespace cannot validate.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,19 +11,19 @@ use super::refusals::{missing, refused};
 use crate::object_kinds::title;
 use crate::resources::{Resource, ResourceChange};
 
-/// Follows the name of an SNS topic in that of its native one.
+/// Suffix that turns the name of an SNS topic into the name of its native topic.
 const SNS_TOPIC_SUFFIX: &str = ".topic";
 
-/// Why steps of `plan`, which is one of `plans`, would be refused.
+/// The reference errors of `plan`, which is one of `plans`.
 pub(super) async fn refusals(plan: &NamespacePlan, plans: &[NamespacePlan]) -> Vec<String> {
     let mut refusals = of_objects(plan).await;
     for refusal in of_footprints(plan, plans).await {
-        // A plain name is also a prerequisite, for the sake of older gateways.
+        // A plain name is also listed as a prerequisite, for older gateways, so avoid reporting it twice.
         if !refusals.contains(&refusal) {
             refusals.push(refusal);
         }
     }
-    refusals.extend(of_neighbours(plan));
+    refusals.extend(of_colocation_cycles(plan));
     for step in &plan.native.steps {
         let ResourceChange::Create(Resource::Standalone(source, _)) = step else { continue };
         let may_bring = |other: &NamespacePlan| {
@@ -106,20 +106,20 @@ fn may_be_native(plan: &NamespacePlan, name: &str) -> bool {
         .any(|native| plan.known.contains(native))
 }
 
-/// Finds new queues and topics of which each waits for the shard of the next.
-fn of_neighbours(plan: &NamespacePlan) -> Option<String> {
+/// Detects a cycle of `colocate_with` among new queues and topics.
+fn of_colocation_cycles(plan: &NamespacePlan) -> Option<String> {
     let created = plan.native.steps.iter().filter(|step| matches!(step, ResourceChange::Create(_)));
     let mut waiting: BTreeMap<String, &str> = created
         .map(ResourceChange::resource)
-        .filter_map(|one| Some((one.name(), one.neighbour()?)))
+        .filter_map(|one| Some((one.name(), one.colocation_target()?)))
         .collect();
     while let Some((first, mut next)) = waiting.pop_first() {
         let mut chain = BTreeSet::from([first]);
-        while let Some((name, neighbour)) = waiting.remove_entry(next) {
+        while let Some((name, colocation_target)) = waiting.remove_entry(next) {
             chain.insert(name);
-            next = neighbour;
+            next = colocation_target;
         }
-        // One that names itself is refused already.
+        // A resource that names itself is reported by another check.
         if chain.len() > 1 && chain.contains(next) {
             return Some(format!("colocate_with leads from {next:?} back to it: leave it out there"));
         }

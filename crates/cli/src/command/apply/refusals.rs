@@ -1,4 +1,5 @@
-//! What the cluster would refuse of a plan. Gateways have checked their definitions already.
+//! Predicts which steps of a plan the cluster would reject. The gateways have already validated their
+//! definitions.
 
 use std::collections::BTreeSet;
 
@@ -14,11 +15,11 @@ use crate::object_kinds::title;
 use crate::resources::{DEAD_LETTER, Resource, ResourceChange, overlay_settings};
 use crate::terminal::output::Outcome;
 
-/// Questions of one check of access.
+/// Maximum number of questions in one access check.
 const QUESTIONS_MAX: usize = 1_000;
 
-/// Adds to the refusals of each plan.
-pub(super) async fn foresee(plans: &mut [NamespacePlan]) -> Outcome {
+/// Adds the predicted errors to the refusals of each plan.
+pub(super) async fn predict(plans: &mut [NamespacePlan]) -> Outcome {
     for plan in plans.iter_mut() {
         Box::pin(footprints::read(plan)).await?;
         let clashes = footprints::clashes(plan);
@@ -32,9 +33,11 @@ pub(super) async fn foresee(plans: &mut [NamespacePlan]) -> Outcome {
         plan.refusals.extend(of_references);
         let rows = plan.objects.iter().flat_map(|step| &step.footprint).flat_map(|one| &one.rows);
         let planned: BTreeSet<String> = rows.map(|row| row.stored.name().to_owned()).collect();
-        let untold = plan.objects.iter().filter(|step| !step.is_deletion() && step.footprint.is_none());
-        let new_words: BTreeSet<String> = untold.flat_map(|step| words(&step.id.name)).collect();
-        // An older gateway does not tell the names that it will use, but derives them from the object's.
+        let without_footprint =
+            plan.objects.iter().filter(|step| !step.is_deletion() && step.footprint.is_none());
+        let new_words: BTreeSet<String> = without_footprint.flat_map(|step| words(&step.id.name)).collect();
+        // An older gateway does not report the names that it will use, but it derives them from the object's
+        // name.
         let may_exist = |name: &str| {
             plan.known.contains(name)
                 || planned.contains(name)
@@ -51,7 +54,7 @@ pub(super) async fn foresee(plans: &mut [NamespacePlan]) -> Outcome {
             plan.refusals
                 .extend(bad_overlay(step, &may_exist).map(|why| format!("{}: {why}", title(&step.id))));
         }
-        foresee_denials(plan).await?;
+        predict_denials(plan).await?;
         let has_rows = !plan.native.steps.is_empty() || !planned.is_empty();
         if plan.refusals.is_empty() && has_rows {
             let refusals = Box::pin(rehearsal::refusals(plan)).await?;
@@ -111,9 +114,10 @@ fn bad_settings(resource: &Resource, namespace: &str) -> Refusal {
     }
 }
 
-/// A gateway writes native settings after their object, so its dry run does not try them.
+/// Validates an object's native settings. A gateway writes them after the object, so its dry run does not
+/// cover them.
 fn bad_overlay(step: &ObjectStep, may_exist: &dyn Fn(&str) -> bool) -> Refusal {
-    // A target that was deleted may stay.
+    // An unchanged reference to a deleted target is allowed.
     let is_target_new = match &step.change {
         Change::Updated(keys) => keys.iter().any(|key| key.ends_with(DEAD_LETTER)),
         _ => true,
@@ -123,7 +127,7 @@ fn bad_overlay(step: &ObjectStep, may_exist: &dyn Fn(&str) -> bool) -> Refusal {
         if is_target_new && !queue.dead_letter.is_empty() && !may_exist(&queue.dead_letter) {
             return Some(missing(&queue.dead_letter));
         }
-        // Only the gateway knows the values that it gives these.
+        // Only the gateway knows the values that it gives these settings, so use ones that always pass.
         queue.body_bytes_max = queue.body_bytes_max.max(1);
         let topic = v1::TopicSettings {
             compact: true,
@@ -137,7 +141,7 @@ fn bad_overlay(step: &ObjectStep, may_exist: &dyn Fn(&str) -> bool) -> Refusal {
 fn bad_reference(step: &ResourceChange, may_exist: &dyn Fn(&str) -> bool) -> Refusal {
     let resource = step.resource();
     let references = match step {
-        // A target that was deleted may stay.
+        // An unchanged reference to a deleted target is allowed.
         ResourceChange::Update { differences, .. } => {
             let is_new = |target: &&str| differences.iter().any(|difference| difference.to == *target);
             resource.dead_letter().filter(is_new).into_iter().collect()
@@ -150,7 +154,7 @@ fn bad_reference(step: &ResourceChange, may_exist: &dyn Fn(&str) -> bool) -> Ref
     references.into_iter().find(|name| !may_exist(name)).map(missing)
 }
 
-async fn foresee_denials(plan: &mut NamespacePlan) -> Outcome {
+async fn predict_denials(plan: &mut NamespacePlan) -> Outcome {
     let admin = plan.client.admin();
     let mut needed = Vec::new();
     for step in &plan.native.steps {
@@ -171,17 +175,17 @@ async fn foresee_denials(plan: &mut NamespacePlan) -> Outcome {
             }
         }
     }
-    for some in needed.chunks(QUESTIONS_MAX) {
-        let questions: Vec<_> = some.iter().map(|(_, question)| question.clone()).collect();
+    for batch in needed.chunks(QUESTIONS_MAX) {
+        let questions: Vec<_> = batch.iter().map(|(_, question)| question.clone()).collect();
         let check = match admin.check_access(None, &questions).await {
-            // An older node, or a name that is refused anyway.
+            // The node is older, or a name is invalid, which is already reported.
             Err(error) if error.is_unsupported() || !plan.refusals.is_empty() => continue,
             check => check?,
         };
         for ((resource, question), decision) in
-            some.iter().zip(&check.decisions).filter(|(_, one)| !one.is_allowed)
+            batch.iter().zip(&check.decisions).filter(|(_, one)| !one.is_allowed)
         {
-            // Who manages a topic also manages its subscriptions, unless a rule denies that.
+            // Permission to manage a topic includes its subscriptions, unless a rule denies that.
             if let Resource::Subscription(topic, _) = resource
                 && question.action == AccessAction::Manage
                 && decision.rule.is_none()
@@ -200,7 +204,7 @@ async fn foresee_denials(plan: &mut NamespacePlan) -> Outcome {
     }
     let objects = Objects::new(plan.client.clone());
     for step in plan.objects.iter().filter(|step| step.is_deletion()) {
-        // Other refusals may end with the steps before.
+        // Only a denial counts here: earlier steps may remove the cause of other errors.
         if let Err(ObjectError::Denied(why)) = objects.act(&step.id, "delete", &Inputs::new(), true).await {
             plan.refusals.push(format!("{}: {why}", title(&step.id)));
         }

@@ -1,4 +1,4 @@
-//! Runs the steps on a copy of the namespace, with the code of the cluster's catalog.
+//! Simulates the steps on a copy of the namespace, using the same code as the cluster's catalog.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ use super::refusals::refused;
 use crate::object_kinds::title;
 use crate::resources::{DEAD_LETTER, DeclaredPolicy, DeclaredQueue, Resource, ResourceChange};
 
-/// Why the catalog would refuse steps.
+/// The errors with which the catalog would reject steps.
 pub(super) async fn refusals(plan: &NamespacePlan) -> Result<Vec<String>, Error> {
     let mut rehearsal = copy_of_namespace(plan).await?;
     let stages = plan.stages();
@@ -61,8 +61,8 @@ fn try_native(rehearsal: &mut Rehearsal, stage: &[ResourceChange]) -> Vec<String
     let mut refusals = Vec::new();
     for similar_steps in stage.chunk_by(ResourceChange::can_run_with) {
         let mut steps: Vec<&ResourceChange> = similar_steps.iter().collect();
-        steps.sort_by_key(|step| step.resource().neighbour().is_some());
-        // They may refer to each other, so those that do are tried again when all exist.
+        steps.sort_by_key(|step| step.resource().colocation_target().is_some());
+        // Steps may refer to each other, so those with references are retried once all resources exist.
         steps.retain(|step| {
             let resource = step.resource();
             try_step(rehearsal, step).is_some()
@@ -79,7 +79,7 @@ fn try_native(rehearsal: &mut Rehearsal, stage: &[ResourceChange]) -> Vec<String
 async fn copy_of_namespace(plan: &NamespacePlan) -> Result<Rehearsal, Error> {
     let admin = plan.client.admin();
     let namespace = plan.client.namespace();
-    // A read that is denied would show in the audit log.
+    // Check the permissions first, because a denied read would show up in the audit log.
     let questions = [
         AccessQuestion::new(AccessAction::Observe, "", ""),
         AccessQuestion::new(AccessAction::Browse, namespace, ""),
@@ -91,7 +91,7 @@ async fn copy_of_namespace(plan: &NamespacePlan) -> Result<Rehearsal, Error> {
     };
     let [sees_level, sees_policies, sees_quotas] =
         [0, 1, 2].map(|index: usize| decisions.get(index).is_some_and(|one| one.is_allowed));
-    // The steps need none of these reads, so a node that refuses one only makes the check smaller.
+    // The steps need none of these reads, so a failed read only makes the check less complete.
     let level = if sees_level { admin.status().await.map_or(0, |status| status.feature_level) } else { 0 };
     let policies = if sees_policies { DeclaredPolicy::read_all(&admin).await.ok() } else { None };
     // A policy may give new queues the `bytes_max` with which they fit the quota.
@@ -116,7 +116,7 @@ fn try_step(rehearsal: &mut Rehearsal, step: &ResourceChange) -> Refusal {
     match step {
         ResourceChange::Delete(Resource::Policy(policy)) => rehearsal.delete_policy(&policy.name),
         ResourceChange::Delete(_) => None,
-        // A target that was deleted may stay, whatever has its name now.
+        // An unchanged reference to a deleted target is allowed, whatever has that name now.
         ResourceChange::Update { wanted, differences, .. }
             if differences.iter().all(|one| one.setting != DEAD_LETTER) =>
         {
@@ -129,7 +129,7 @@ fn try_step(rehearsal: &mut Rehearsal, step: &ResourceChange) -> Refusal {
 fn put(rehearsal: &mut Rehearsal, resource: &Resource) -> Refusal {
     let annotations =
         resource.annotations().map(|all| v1::Annotations { entries: all.into_iter().collect() });
-    let colocate_with = resource.neighbour().unwrap_or_default().to_owned();
+    let colocate_with = resource.colocation_target().unwrap_or_default().to_owned();
     match resource {
         Resource::Queue(one) => rehearsal.queue(v1::CreateQueueRequest {
             name: one.name.clone(),

@@ -1,4 +1,4 @@
-//! A plan as text and as JSON.
+//! Formats a plan as text and as JSON.
 
 use std::fmt::Write as _;
 
@@ -30,7 +30,7 @@ pub(super) fn text(plans: &[NamespacePlan]) -> String {
     plans.iter().map(headed).collect::<Vec<_>>().join("\n\n")
 }
 
-/// Has a list of namespaces if the file has one.
+/// The plans as JSON: a list of namespaces if the file has one, or else a single plan.
 pub(super) fn json(plans: &[NamespacePlan], file: &ResourceFile, is_dry_run: bool) -> Value {
     let json_of = |plan: &NamespacePlan| {
         json!({

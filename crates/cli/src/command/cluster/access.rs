@@ -16,7 +16,7 @@ use crate::command::connect;
 use crate::context::{ClusterConnection, read_secret};
 use crate::terminal::output::{self, Failure, Outcome, print_json, show, table_of_lists};
 
-/// Attempts to change an entry while others change it, too.
+/// Maximum number of attempts to update an entry that others are changing concurrently.
 const ATTEMPTS_MAX: u32 = 8;
 pub(super) const ROLE: &str = "role:";
 
@@ -99,7 +99,7 @@ pub async fn run(command: AccessCommand, common: &CommonArgs) -> Outcome {
     let client = connect(common).await?;
     let may_revoke = match &command {
         AccessCommand::Apply(args) => !args.dry_run,
-        // A role may bring a denial.
+        // Granting a role can also revoke access, because the role may contain a deny rule.
         AccessCommand::Delete { .. }
         | AccessCommand::Deny(_)
         | AccessCommand::Revoke(_)
@@ -120,7 +120,7 @@ async fn run_connected(admin: Admin, command: AccessCommand, common: &CommonArgs
         output::restrict_redirected_output();
     }
     let (name, password, mut change): (_, _, AccessChange) = match command {
-        // Handled above, because it needs no right.
+        // Handled by the caller, because it needs no permission.
         AccessCommand::Check(_) => return Ok(()),
         AccessCommand::Apply(args) => return access_apply::run(&admin, &args, common).await,
         AccessCommand::Export => return access_export::run(&admin, common).await,
@@ -194,7 +194,7 @@ async fn servicebus_key(admin: &Admin, name: &str, host: &str, common: &CommonAr
     show(common.output, &json!({ "name": name, "connection_string": text }), || text.clone())
 }
 
-/// Applies a change to the current entry, and starts over if somebody else has changed it meanwhile.
+/// Applies a change to the current entry, and retries if someone else has changed it in the meantime.
 async fn update(
     admin: &Admin,
     name: &str,
@@ -211,7 +211,7 @@ async fn update(
             outcome => return Ok(outcome.map(|()| access)?),
         }
     }
-    Err(Failure::new(format!("{name} is being changed by others at the same time: try again")))
+    Err(Failure::new(format!("{name} is being changed concurrently: try again")))
 }
 
 pub(super) fn role_name(role: &str) -> String {
@@ -228,7 +228,8 @@ pub(super) fn actions_of(args: &[ActionArg]) -> Vec<AccessAction> {
         ActionArg::Observe => action == AccessAction::Observe,
         ActionArg::Cluster => action == AccessAction::Cluster,
         ActionArg::Subscribe => action == AccessAction::Subscribe,
-        // The others imply `subscribe`. Without it, older nodes and clients can read the rule.
+        // The other actions imply `subscribe`. Leaving it out keeps the rule readable for older nodes and
+        // clients.
         ActionArg::All => !matches!(action, AccessAction::Cluster | AccessAction::Subscribe),
     };
     AccessAction::ALL
@@ -250,11 +251,9 @@ pub(super) fn rules_for(
     queues: &str,
     namespace: Option<String>,
 ) -> Vec<AccessRule> {
-    // The nodes cannot warn of this, since the stored rule has lost the name.
+    // The nodes cannot warn about this, because the stored rule does not contain the name.
     if actions.contains(&ActionArg::Cluster) && queues != "*" {
-        output::note(&format!(
-            "warning: `cluster` is about the whole cluster, and not only about {queues:?}"
-        ));
+        output::note(&format!("warning: `cluster` applies to the whole cluster, not only to {queues:?}"));
     }
     let (with_cluster, with_queues): (Vec<_>, _) =
         actions_of(actions).into_iter().partition(|action| *action == AccessAction::Cluster);
@@ -290,7 +289,7 @@ fn build_addition(deny: bool, args: &RuleArgs, common: &CommonArgs) -> Result<Ac
 fn build_limits(args: LimitArgs) -> AccessChange {
     Box::new(move |access| {
         let quota = &mut access.quota;
-        for (limit, said) in [
+        for (limit, given) in [
             (&mut quota.connections, args.connections),
             (&mut quota.calls, args.calls),
             (&mut quota.bytes_per_second, args.rate),
@@ -298,7 +297,7 @@ fn build_limits(args: LimitArgs) -> AccessChange {
             (&mut quota.queues, args.queues),
             (&mut quota.bytes, args.bytes),
         ] {
-            *limit = said.unwrap_or(*limit);
+            *limit = given.unwrap_or(*limit);
         }
     })
 }
@@ -328,7 +327,7 @@ pub(super) fn warn_if_weak(name: &str, password: Option<&str>) {
     }
 }
 
-/// Says which rules of the chosen entries do not have the effect that they read as.
+/// Warns about the rules of the chosen entries that do not have the effect that they appear to have.
 pub(super) async fn warn_of_rules(admin: &Admin, is_chosen: impl Fn(&str) -> bool) {
     if admin.check_access(None, &[]).await.is_ok_and(|check| !check.is_enforced) {
         output::note("warning: no rule has an effect until the nodes have `access.enabled = true`");
@@ -343,7 +342,7 @@ pub(super) async fn warn_of_rules(admin: &Admin, is_chosen: impl Fn(&str) -> boo
         Err(Error::Denied { .. }) => output::note(
             "warning: you may no longer change rules; another administrator can, or user:administrator",
         ),
-        // The change is made, so the command must not fail.
+        // The change has been made, so the command must not fail.
         Err(error) => output::note(&format!("warning: the rules could not be checked: {error}")),
     }
 }

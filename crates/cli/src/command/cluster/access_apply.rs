@@ -1,6 +1,6 @@
-//! `phalanx access apply`: makes users, roles and quotas as a file declares them.
+//! `phalanx access apply`: reconciles users, roles and quotas with a file.
 //!
-//! Each entry is replaced in one step, so a caller never lacks a permission that it has before and after.
+//! Each entry is replaced atomically, so a caller never loses a permission that it has both before and after.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,7 +43,7 @@ pub(super) async fn run(admin: &Admin, args: &AccessApplyArgs, common: &CommonAr
                 None => admin.delete_access(&step.name).await,
             };
             outcome.map_err(Failure::from).map_err(|failure| {
-                let progress = format!("{done} of {} steps were done; apply again to go on", steps.len());
+                let progress = format!("{done} of {} steps were done; apply again to continue", steps.len());
                 Failure { message: format!("{}: {} ({progress})", step.name, failure.message), ..failure }
             })?;
         }
@@ -80,7 +80,7 @@ fn plan(declared: Vec<DeclaredAccess>, known: Vec<Access>, prune: bool) -> Resul
         let change = match before {
             None => "create",
             Some(before) if before != wanted.access => "update",
-            // Only the cluster can compare passwords. The same one ends no session.
+            // Only the cluster can compare passwords. Setting the same password again ends no session.
             Some(_) if wanted.password.is_some() => "set password",
             Some(_) => continue,
         };
@@ -89,7 +89,7 @@ fn plan(declared: Vec<DeclaredAccess>, known: Vec<Access>, prune: bool) -> Resul
     if prune {
         steps.extend(known.into_keys().map(|name| Step { name, change: "delete", wanted: None }));
     }
-    // A role must exist for as long as somebody has it.
+    // Create roles first and delete them last, because a role must exist as long as it is granted to anyone.
     steps.sort_by_key(|step| match (step.name.starts_with(ROLE), &step.wanted) {
         (true, Some(_)) => 0,
         (false, _) => 1,

@@ -1,4 +1,4 @@
-//! `phalanx access check`: who calls, what a caller may do, and which rule decides.
+//! `phalanx access check`: shows the caller's identity, whether an action is allowed, and which rule decides.
 
 use phalanx_client::{AccessAction, AccessDecision, AccessQuestion};
 use serde::Serialize;
@@ -10,10 +10,10 @@ use crate::command::client_builder;
 use crate::context::ClusterConnection;
 use crate::terminal::output::{EXIT_FAILED, Failure, Outcome, note, show};
 
-/// The answer, as `--output json` shows it.
+/// The result, as `--output json` shows it.
 #[derive(Serialize)]
 struct CheckJson {
-    /// Empty without access control.
+    /// The authenticated identity; empty without access control.
     subject: String,
     enforced: bool,
     decisions: Vec<DecisionJson>,
@@ -29,10 +29,10 @@ struct DecisionJson {
     rule: Option<RuleJson>,
     /// The user or role that has the rule.
     entry: Option<String>,
-    /// Only a permission of RabbitMQ allows it.
+    /// Whether only a RabbitMQ permission allows the action.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     by_permission: bool,
-    /// Where clients will meet another answer.
+    /// Cases in which clients will get a different decision.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     remarks: Vec<String>,
 }
@@ -40,7 +40,7 @@ struct DecisionJson {
 /// Runs `phalanx access check`.
 pub async fn run(args: AccessCheckArgs, common: &CommonArgs) -> Outcome {
     let destination = ClusterConnection::of(common)?;
-    // Connecting first would refuse a caller who has no right in the namespace.
+    // `connect` would reject a caller who has no permission in the namespace.
     let admin = client_builder(&destination)?.build()?.admin();
     let queue = args.queue.unwrap_or_default();
     let actions = args.actions.map(|actions| actions_of(&actions.0)).unwrap_or_default();

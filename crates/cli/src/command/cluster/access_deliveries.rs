@@ -1,4 +1,5 @@
-//! Names the deliveries that go on although their author may no longer read the messages (ADR 0089).
+//! Warns about deliveries that continue although the user who set them up may no longer read the messages
+//! (ADR 0089).
 
 use std::time::Duration;
 
@@ -10,18 +11,18 @@ use phalanx_gateway::relay::REVOKED_AUTHOR_FIELD;
 use crate::object_kinds::{Kinds, title};
 use crate::terminal::output::note;
 
-/// Subscriptions of one protocol that are searched.
+/// Maximum number of subscriptions that are searched in one protocol.
 const OBJECTS_MAX: usize = 100_000;
 const GATEWAYS_WAIT: Duration = Duration::from_secs(10);
 const INCOMPLETE: &str = "warning: not all subscriptions were searched for revoked authors";
 
-/// Only warns, because the change of the rules is made.
+/// Prints warnings and never fails, because the rules have already been changed.
 pub(super) async fn warn_of_deliveries(client: &Client) {
     let kinds = Kinds::matching(|kind| kind.section == Section::Subscriptions);
     let query = Query::new("");
     let listing = Box::pin(kinds.list(client, &query, OBJECTS_MAX));
     let Ok(listing) = tokio::time::timeout(GATEWAYS_WAIT, listing).await else {
-        return note(&format!("{INCOMPLETE}: the gateways have not answered in time"));
+        return note(&format!("{INCOMPLETE}: the gateways did not respond in time"));
     };
     for object in &listing.objects {
         if let Some(Value::Text(author)) = object.field(REVOKED_AUTHOR_FIELD) {
@@ -42,7 +43,8 @@ pub(super) async fn warn_of_deliveries(client: &Client) {
     }
 }
 
-/// `cluster` is enough to change rules, and lists silently leave out what their caller may not see.
+/// Whether the caller cannot see all objects. `cluster` is enough to change rules, but lists silently omit
+/// what their caller may not observe.
 async fn lacks_observe(client: &Client) -> bool {
     // Only a rule for all names covers this one.
     let questions = [AccessQuestion::new(AccessAction::Observe, client.namespace(), "-")];

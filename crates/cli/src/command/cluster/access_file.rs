@@ -16,7 +16,7 @@ use crate::context::read_secret;
 use crate::files;
 use crate::terminal::output::Failure;
 
-/// An entry as it shall be.
+/// The desired state of an entry.
 pub(super) struct DeclaredAccess {
     pub(super) access: Access,
     /// `None` leaves the password as it is.
@@ -51,12 +51,12 @@ struct RuleForm {
     literal: Option<LiteralForm>,
 }
 
-/// A rule as the API has it: a `*` is a letter, and `cluster` gets no rule of its own. The permissions and
-/// the tag `administrator` of RabbitMQ need both.
+/// A rule exactly as the API has it: `*` is a literal character, and `cluster` gets no separate rule.
+/// RabbitMQ's permissions and its tag `administrator` need both.
 #[derive(Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 struct LiteralForm {
-    /// Empty: all.
+    /// Namespace of the rule; empty for all.
     namespace: String,
     name: String,
     is_prefix: bool,
@@ -89,9 +89,9 @@ struct LimitsForm {
 /// Reads the file and its passwords. `namespace` is that of rules which name none.
 pub(super) fn read(path: &Path, namespace: &str) -> Result<Vec<DeclaredAccess>, Failure> {
     let text = files::read_text(Some(path).filter(|path| path.as_os_str() != "-"))?;
-    // An export that is cut off may have lost its denials.
+    // A truncated export may have lost its deny rules.
     check_complete(&text).map_err(|why| file_error(path, &why))?;
-    // It would be read as TOML, whose error says nothing useful.
+    // A JSON array would be detected as TOML, with an unhelpful error.
     if serde_json::from_str::<Vec<BTreeMap<String, serde_json::Value>>>(&text).is_ok() {
         return Err(file_error(path, "this is a list, as `access list` prints it: use `access export`"));
     }
@@ -146,7 +146,7 @@ impl EntryForm {
 }
 
 impl RuleForm {
-    /// The usual form if that reads back as this rule, or else the literal one.
+    /// Converts a rule to the usual form if that reads back as the same rule, or else to the literal form.
     fn of(mut rule: AccessRule) -> Result<Self, String> {
         rule.actions.sort();
         let actions = ActionsForm::List(rule.actions.iter().map(|one| name_of(*one).to_owned()).collect());
@@ -176,7 +176,7 @@ impl RuleForm {
         let (deny, actions) = match (self.allow, self.deny) {
             (Some(actions), None) => (false, actions),
             (None, Some(actions)) => (true, actions),
-            _ => return Err("a rule has either `allow` or `deny`".to_owned()),
+            _ => return Err("a rule needs exactly one of `allow` and `deny`".to_owned()),
         };
         let actions = match actions {
             ActionsForm::Text(text) => text,
@@ -184,7 +184,7 @@ impl RuleForm {
         };
         if let Some(LiteralForm { namespace, name, is_prefix }) = self.literal {
             if self.queues.is_some() || self.namespace.is_some() {
-                return Err("a rule with `literal` has neither `queues` nor `namespace`".to_owned());
+                return Err("a rule with `literal` cannot also have `queues` or `namespace`".to_owned());
             }
             return Ok(vec![AccessRule {
                 deny,

@@ -45,8 +45,10 @@ impl From<AuditEntry> for EntryJson {
 /// Runs `phalanx audit`.
 pub async fn run(args: AuditArgs, common: &CommonArgs) -> Outcome {
     let admin = connect(common).await?.admin();
-    let (mut found, mut query) = (AuditJson::default(), AuditQuery::default());
-    (query.name, query.subject) = (args.name.unwrap_or_default(), args.by.unwrap_or_default());
+    let mut found = AuditJson::default();
+    let mut query = AuditQuery::default();
+    query.name = args.name.unwrap_or_default();
+    query.subject = args.by.unwrap_or_default();
     query.limit = args.count;
     while query.limit > 0 {
         let page = admin.read_audit(&query).await?;

@@ -23,7 +23,7 @@ use crate::terminal::output::{self, Failure, Outcome, pairs, show, thousands};
 
 /// Size of the chunks in which a file is read, bytes.
 const CHUNK_BYTES: usize = 64 * 1024;
-/// Attempts to create a backup, because it fails when a node stops.
+/// Maximum number of attempts to create a backup, which fails whenever a node stops.
 const ATTEMPTS: u32 = 3;
 /// Extension of an incomplete file.
 const PARTIAL: &str = "partial";
@@ -91,7 +91,7 @@ async fn create_in(
 ) -> Outcome {
     let admin = connect(common).await?.admin();
     let cluster = admin.status().await?.cluster_id;
-    let cluster = cluster.ok_or_else(|| Failure::new("the cluster is not founded yet"))?.to_string();
+    let cluster = cluster.ok_or_else(|| Failure::new("the cluster has not been formed yet"))?.to_string();
     let file = folder.next_file(&cluster);
     create(&admin, &file, options, common).await?;
     match keep {
@@ -103,7 +103,7 @@ async fn create_in(
 async fn create(admin: &Admin, file: &Path, options: BackupOptions, common: &CommonArgs) -> Outcome {
     if is_stdio(file) {
         let Some(mut out) = output::binary_stdout() else {
-            return Err(Failure::usage("a backup is binary: send standard output to a file or a program"));
+            return Err(Failure::usage("a backup is binary: redirect standard output to a file or a pipe"));
         };
         output::restrict_redirected_output();
         let chunks = admin.create_backup_with(options).await?.map_err(Failure::from);
@@ -136,7 +136,8 @@ async fn sync_dir(file: &Path) -> io::Result<()> {
     fs::File::open(dir).await?.sync_all().await
 }
 
-/// Creates a file that only its owner can read. One that is left over may be open to others, or a link.
+/// Creates a file that only its owner can read. A leftover file is removed first, because it may be readable
+/// by others, or be a link.
 async fn create_private(file: &Path) -> io::Result<fs::File> {
     match fs::remove_file(file).await {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -159,7 +160,7 @@ pub async fn to_file(
     let made = match written.await {
         Ok(made) => made,
         Err(failure) => {
-            // The rest is no backup. If it cannot be removed, its name says that it is partial.
+            // A partial file is not a backup. If it cannot be removed, its extension marks it as partial.
             let _ = fs::remove_file(&partial).await;
             return Err(failure);
         }
@@ -195,7 +196,8 @@ async fn write_backup(
     to: &mut (impl AsyncWrite + Unpin),
 ) -> Result<Created, Failure> {
     let mut chunks = std::pin::pin!(chunks);
-    let (mut reader, mut rows) = (Reader::default(), 0);
+    let mut reader = Reader::default();
+    let mut rows = 0;
     let bar = progress::bar(None, "bytes saved:");
     let damaged = |error: phalanx_backup::Error| Failure::new(format!("the backup arrived damaged: {error}"));
     while let Some(chunk) = chunks.next().await {

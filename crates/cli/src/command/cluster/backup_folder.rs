@@ -1,7 +1,7 @@
-//! A folder or an S3 prefix with a series of backups, each named by its time and its cluster.
+//! A directory or S3 prefix that holds a series of backups, each named after its time and its cluster.
 //!
-//! After a disaster, an empty new cluster may back itself up before anybody has restored it. Invariant: its
-//! backups never displace those of another cluster, neither as the newest one nor by `--keep`.
+//! After a disaster, an empty new cluster may back itself up before anyone has restored into it. Invariant:
+//! its backups never displace those of another cluster, neither as "the newest" nor through `--keep`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -18,7 +18,7 @@ use crate::terminal::output::{Failure, Outcome, note, show, table, thousands};
 /// The time in a name, with `0` for each digit. Names sort by it.
 const TIME_SHAPE: &str = "00000000T000000Z";
 
-/// See the module.
+/// A directory or S3 prefix that holds backups.
 pub(super) struct BackupFolder {
     path: PathBuf,
     /// `None` for a directory.
@@ -47,7 +47,7 @@ impl BackupFolder {
         Ok(Self { path, bucket: bucket.map_err(|error| Failure::new(format!("{name}: {error}")))? })
     }
 
-    /// Where a backup of this cluster goes that begins now.
+    /// The path for a backup of this cluster that starts now.
     pub(super) fn next_file(&self, cluster: &str) -> PathBuf {
         let now = OffsetDateTime::now_utc();
         let date = format!("{:04}{:02}{:02}", now.year(), u8::from(now.month()), now.day());
@@ -98,7 +98,7 @@ impl BackupFolder {
         show(common.output, &backups, || table(&["name", "bytes"], backups.iter().map(row).collect()))
     }
 
-    /// The oldest is first.
+    /// Lists the backups, oldest first.
     async fn backups(&self) -> Result<Vec<StoredBackup>, Failure> {
         let files = match &self.bucket {
             Some(bucket) => bucket.list().await,
@@ -122,7 +122,7 @@ fn list_directory(path: &Path) -> io::Result<Vec<(String, u64)>> {
     Ok(files)
 }
 
-/// `None` unless [`BackupFolder::next_file`] makes such names.
+/// The cluster id in a file name; `None` unless the name has the form of [`BackupFolder::next_file`].
 fn cluster_in(name: &str) -> Option<&str> {
     let (time, cluster) = name.strip_suffix(".phx")?.split_once('-')?;
     (time.replace(|letter: char| letter.is_ascii_digit(), "0") == TIME_SHAPE).then_some(cluster)

@@ -65,7 +65,7 @@ pub async fn run(args: CheckArgs, common: &CommonArgs) -> Outcome {
     let finding = match run_check(args, common).await {
         Ok(finding) => finding,
         Err(failure) => {
-            // An unreachable cluster is critical. A wrong command line says nothing about the cluster.
+            // An unreachable cluster is critical. A usage error says nothing about the cluster.
             let level =
                 if failure.exit_code == output::EXIT_USAGE { Severity::Unknown } else { Severity::Critical };
             let mut finding = Finding::new(String::new(), Vec::new());
@@ -91,7 +91,7 @@ async fn run_check(args: CheckArgs, common: &CommonArgs) -> Result<Finding, Fail
                 Err(error @ Error::QueueNotFound { .. }) => return Err(Failure::new(error.to_string())),
                 Err(error) => return Err(error.into()),
             };
-            // The status follows only from the limits that the caller has named.
+            // Discards are only a note: the status depends only on the thresholds that the caller has given.
             if let Ok(books) = admin.books(&args.name).await
                 && books.discarded > 0
             {
@@ -125,7 +125,8 @@ async fn check_region(lag_warning: Option<u64>, common: &CommonArgs) -> Result<F
 
 fn check_cluster(cluster: &ClusterView, lag_warning: u64) -> Finding {
     let groups = cluster.groups();
-    let (nodes, lost) = (cluster.status.nodes.len(), cluster.lost_nodes());
+    let nodes = cluster.status.nodes.len();
+    let lost = cluster.lost_nodes();
     let led = groups.iter().filter(|group| group.leader_node.is_some()).count();
     let lag = groups.iter().map(|group| group.lag).max().unwrap_or(0);
     let reached = nodes - lost.len();
@@ -152,7 +153,8 @@ fn note_clock_step(cluster: &ClusterView, now: SystemTime, finding: &mut Finding
     let Some((at, by_ms)) = last else { return };
     let since = now.duration_since(at).unwrap_or_default();
     if since < CLOCK_STEP_REPORTED {
-        let (by, direction) = (duration(by_ms.unsigned_abs()), if by_ms > 0 { "forwards" } else { "back" });
+        let by = duration(by_ms.unsigned_abs());
+        let direction = if by_ms > 0 { "forwards" } else { "back" };
         finding
             .notes
             .push(format!("the clocks were set {direction} by {by}, {} ago", duration(millis(since))));
@@ -252,8 +254,10 @@ mod tests {
     #[test]
     fn a_disk_is_a_warning_when_little_is_free_for_its_size() {
         let told = |free_mib: u64, size_mib: u64| {
-            let (mut status, mut resources) = (view(1, [true; 3], vec![]), NodeResources::default());
-            (resources.disk_free_bytes, resources.disk_bytes) = (Some(free_mib << 20), Some(size_mib << 20));
+            let mut status = view(1, [true; 3], vec![]);
+            let mut resources = NodeResources::default();
+            resources.disk_free_bytes = Some(free_mib << 20);
+            resources.disk_bytes = Some(size_mib << 20);
             status.resources = Some(resources);
             check_cluster(
                 &cluster_view(vec![status, view(2, [true; 3], vec![]), view(3, [true; 3], vec![])]),

@@ -1,6 +1,6 @@
 //! The part of `phalanx check queues` that finds failing bindings, forwarding and schedules.
 //!
-//! A full target is left out, because it is in trouble itself.
+//! A full target is not reported here, because it is reported as a queue in trouble.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,11 +12,11 @@ use phalanx_proto::queue_stats::QueueSelector;
 
 const CONCURRENT_READS_MAX: usize = 16;
 const PAGE_ROWS: u32 = 1_000;
-/// Each topic costs two reads, and monitors commonly wait for 10 s.
-const SEARCH_WAIT: Duration = Duration::from_secs(5);
+/// Time limit of the search. Each topic costs two reads, and monitoring systems commonly time out after 10 s.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
-pub(super) struct BackgroundSurvey {
+pub(super) struct BackgroundReport {
     /// What fails and why, as clauses.
     pub(super) problems: Vec<String>,
     /// Why the search has ended early.
@@ -31,15 +31,18 @@ struct BackgroundSearch<'a> {
     problems: Vec<String>,
 }
 
-pub(super) async fn survey_background(admin: &Admin, selector: &QueueSelector<'_>) -> BackgroundSurvey {
+pub(super) async fn find_background_problems(
+    admin: &Admin,
+    selector: &QueueSelector<'_>,
+) -> BackgroundReport {
     let is_chosen = |name: &str| selector.selects_name(name);
     let mut search =
         BackgroundSearch { admin, is_chosen: &is_chosen, targets: BTreeMap::new(), problems: Vec::new() };
-    let gap = match tokio::time::timeout(SEARCH_WAIT, Box::pin(search.check_all())).await {
+    let gap = match tokio::time::timeout(SEARCH_TIMEOUT, Box::pin(search.check_all())).await {
         Ok(outcome) => outcome.err().map(|error| error.to_string()),
-        Err(_) => Some(format!("that takes more than {} s", SEARCH_WAIT.as_secs())),
+        Err(_) => Some(format!("that takes more than {} s", SEARCH_TIMEOUT.as_secs())),
     };
-    BackgroundSurvey { problems: search.problems, gap }
+    BackgroundReport { problems: search.problems, gap }
 }
 
 impl BackgroundSearch<'_> {
@@ -60,7 +63,7 @@ impl BackgroundSearch<'_> {
     async fn check_topics(&mut self) -> Result<(), Error> {
         let admin = self.admin;
         let mut topics = or_empty(admin.list_topics().await)?;
-        // Partitions are many and seldom bound, so they must not use up the time.
+        // Check partitions last: they are numerous and rarely have bindings, and must not use up the time.
         topics.sort_by_key(|topic| topic.name.contains(PART_MARK));
         let reads = stream::iter(topics).map(|topic| async move {
             tokio::join!(admin.list_bindings(&topic.name), admin.extended().list_subscriptions(&topic.name))
@@ -113,7 +116,7 @@ impl BackgroundSearch<'_> {
                     continue;
                 }
                 for one in or_empty(self.admin.schedules(&queue.name).await)? {
-                    // The count never falls, so alone it would warn permanently.
+                    // The count never decreases, so on its own it would warn permanently.
                     let still_fails = queue.condition == QueueCondition::NearlyFull || one.last.is_none();
                     if one.skipped_total > 0 && still_fails && !one.paused {
                         self.problems.push(format!(

@@ -7,17 +7,17 @@ use phalanx_operator::books::{DiscardSurvey, discard_reasons, is_alarming, shown
 use super::check::Finding;
 use super::verdict::Severity;
 
-/// Queues and topics that the line names. Further ones are counted.
+/// Maximum number of queues and topics that the output names. Further ones are only counted.
 const NAMED_MAX: usize = 5;
 
-/// Warns of those that are alarming, unless their reason is `expected`. The others are notes.
+/// Adds a warning for alarming discards, unless their reason is `expected`, and a note for the others.
 pub(super) fn add_discards(finding: &mut Finding, discards: &DiscardSurvey, expected: &[EndReason]) {
     let warns = |end: &EndCount| is_alarming(end) && !expected.contains(&end.reason);
     let mut rows: Vec<&Books> = discards.rows.iter().map(|(_, books)| books).collect();
     rows.sort_by_key(|books| !books.ends.iter().any(warns));
     for books in rows.iter().take(NAMED_MAX) {
         let text = format!("{} has discarded messages: {}", shown_name(&books.name), discard_reasons(books));
-        // A bar would begin the performance data.
+        // In plugin output, `|` would start the performance data.
         let text = escape_line(&text).replace('|', "\\x7c");
         if books.ends.iter().any(warns) {
             finding.add(Severity::Warning, text);

@@ -14,20 +14,20 @@ use phalanx_proto::queue_stats::QueueSelector;
 use phalanx_proto::v1::ListQueueStatsRequest;
 
 use super::check::Finding;
-use super::check_background::{BackgroundSurvey, survey_background};
+use super::check_background::{BackgroundReport, find_background_problems};
 use super::check_discards::add_discards;
 use super::verdict::Severity;
 use crate::args::CheckQueuesArgs;
 use crate::object_kinds::{Kinds, Listing, title};
 use crate::terminal::output::thousands;
 
-/// Problems that the line names. Further ones are counted.
+/// Maximum number of problems that the output names. Further ones are only counted.
 const NAMED_MAX: usize = 5;
-/// Objects of one kind that are checked.
+/// Maximum number of objects of one kind that are checked.
 const OBJECTS_MAX: usize = 100_000;
-/// Queues that have numbers while a node is too old to list them.
+/// Number of queues for which statistics are estimated while a node is too old to list them.
 const ESTIMATED_QUEUES_MAX: u64 = 500;
-/// Where objects can be in trouble, in addition to consumer groups and the surveyed kinds.
+/// Sections whose objects can have problems, in addition to consumer groups and the kinds with `is_surveyed`.
 const SECTIONS: [Section; 3] = [Section::Queues, Section::Topics, Section::Subscriptions];
 /// How long the check of the cluster waits for gateways.
 const GATEWAYS_WAIT: Duration = Duration::from_secs(2);
@@ -43,7 +43,8 @@ pub(super) async fn check_queues(client: &Client, args: &CheckQueuesArgs) -> Res
             list(client, &SECTIONS, true),
         )
     } else {
-        // It is critical anyway, and gateways would wait for those shards longer than a monitor does.
+        // The result is critical anyway, and gateways would wait for those shards longer than a monitoring
+        // system does.
         Default::default()
     };
     for queue in page.queues.iter_mut().filter(|queue| !queue.is_dead_letter_target) {
@@ -58,23 +59,23 @@ pub(super) async fn check_queues(client: &Client, args: &CheckQueuesArgs) -> Res
     let request = ListQueueStatsRequest { name: query.name, pattern: query.pattern, ..Default::default() };
     let selector = QueueSelector::new(&request).map_err(|(_, message)| Error::Invalid { message })?;
     objects.retain(|object| selector.selects_name(&object.id.name));
-    let mut survey = HealthReport::default();
-    survey.add_queues(client.namespace(), &page);
-    survey.add_objects(objects);
-    survey.gaps = [groups.gaps, others.gaps].concat();
+    let mut report = HealthReport::default();
+    report.add_queues(client.namespace(), &page);
+    report.add_objects(objects);
+    report.gaps = [groups.gaps, others.gaps].concat();
     if page.is_estimate && page.totals.queues > ESTIMATED_QUEUES_MAX {
-        survey.gaps.push(format!("nodes of an older version show only {ESTIMATED_QUEUES_MAX} queues"));
+        report.gaps.push(format!("nodes of an older version show only {ESTIMATED_QUEUES_MAX} queues"));
     }
-    let survey = survey.ranked();
+    let report = report.ranked();
     let discards = read_discards(client, &selector).await;
     let discarded: u64 = discards.rows.iter().map(|(_, books)| books.discarded).sum();
 
     let background = if page.missing_shards.is_empty() {
-        survey_background(&client.admin(), &selector).await
+        find_background_problems(&client.admin(), &selector).await
     } else {
-        BackgroundSurvey::default()
+        BackgroundReport::default()
     };
-    let in_trouble = (survey.problems.len() + background.problems.len()) as u64 + survey.omitted;
+    let in_trouble = (report.problems.len() + background.problems.len()) as u64 + report.omitted;
     let mut metrics = vec![
         ("in_trouble", in_trouble),
         ("queues", page.totals.queues),
@@ -88,7 +89,7 @@ pub(super) async fn check_queues(client: &Client, args: &CheckQueuesArgs) -> Res
     for shard in &page.missing_shards {
         finding.add(Severity::Critical, format!("no answer for the queues of shard {shard}"));
     }
-    add_warnings(&mut finding, &survey, background, in_trouble);
+    add_warnings(&mut finding, &report, background, in_trouble);
     add_discards(&mut finding, &discards, &args.expected_discards);
     if args.names.name.is_some() || args.names.pattern.is_some() {
         finding.note("only the chosen names were checked".to_owned());
@@ -96,17 +97,17 @@ pub(super) async fn check_queues(client: &Client, args: &CheckQueuesArgs) -> Res
     Ok(finding)
 }
 
-fn add_warnings(finding: &mut Finding, survey: &HealthReport, background: BackgroundSurvey, in_trouble: u64) {
+fn add_warnings(finding: &mut Finding, report: &HealthReport, background: BackgroundReport, in_trouble: u64) {
     // Failing background work ranks as stalled.
-    let worse_count = survey.problems.partition_point(|one| one.rank >= Rank::Stalled);
-    let mut texts = survey.problems.iter().map(|one| text(&one.subject));
+    let worse_count = report.problems.partition_point(|one| one.rank >= Rank::Stalled);
+    let mut texts = report.problems.iter().map(|one| text(&one.subject));
     let mut warnings: Vec<_> = texts.by_ref().take(worse_count).collect();
     warnings.extend(background.problems.into_iter().chain(texts));
     warnings.truncate(NAMED_MAX);
     if let more @ 1.. = in_trouble - warnings.len() as u64 {
         warnings.push(format!("{} more in trouble", thousands(more)));
     }
-    warnings.extend(survey.gaps.first().map(|gap| format!("not all could be checked: {gap}")));
+    warnings.extend(report.gaps.first().map(|gap| format!("not all could be checked: {gap}")));
     for warning in warnings {
         finding.add(Severity::Warning, for_monitors(&warning));
     }
@@ -117,13 +118,13 @@ fn add_warnings(finding: &mut Finding, survey: &HealthReport, background: Backgr
     }
 }
 
-/// A bar would begin the performance data.
+/// Escapes text for plugin output, in which `|` would start the performance data.
 fn for_monitors(text: &str) -> String {
     escape_line(text).replace('|', "\\x7c")
 }
 
-/// Names the first object, of any namespace, whose deliveries fail. The status stays that of the cluster,
-/// because scripts wait for it between the restarts of nodes.
+/// Adds a note about the first object, in any namespace, whose deliveries fail. It does not change the
+/// status, because scripts wait for that status between node restarts.
 pub(super) async fn note_stalled_objects(client: &Client, finding: &mut Finding) {
     let kinds = Kinds::matching(|kind| SECTIONS.contains(&kind.section) || kind.is_surveyed);
     let query = Query::new("").with_only_trouble(true);
@@ -145,7 +146,7 @@ async fn read_discards(client: &Client, selector: &QueueSelector<'_>) -> Discard
     let page = discards_of_last_day(&client.admin()).await;
     let mut discards = DiscardSurvey::default();
     discards.add(client.namespace(), page);
-    // People name a topic, not its partitions.
+    // Users specify a topic, not its partitions.
     discards.rows.retain(|(_, books)| {
         let whole = books.name.rsplit_once(PART_MARK).map(|(whole, _)| whole);
         selector.selects_name(&books.name) || whole.is_some_and(|whole| selector.selects_name(whole))
@@ -163,7 +164,7 @@ async fn list(client: &Client, sections: &[Section], only_trouble: bool) -> List
     listing
 }
 
-/// `None` unless that of each group is known.
+/// The total lag of all groups; `None` unless the lag of each is known.
 fn total_lag(groups: &Listing) -> Option<u64> {
     let lag = |group: &Object| match group.field("lag") {
         Some(Value::Count(lag)) => Some(*lag),

@@ -10,7 +10,7 @@ use super::report_progress;
 use crate::args::CommonArgs;
 use crate::terminal::output::{Outcome, show};
 
-/// As often as the catalog hears of the progress.
+/// Interval between progress reports; the catalog is updated equally often.
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) async fn move_queue(admin: &Admin, name: &str, shard: u64, common: &CommonArgs) -> Outcome {
@@ -21,7 +21,7 @@ pub(super) async fn move_queue(admin: &Admin, name: &str, shard: u64, common: &C
     show(common.output, &json!({ "moved": name, "shard": shard }), || format!("{name} is on shard {shard}"))
 }
 
-/// Says on standard error how far the move is. The move itself reports what fails.
+/// Reports the progress of the move on standard error. Errors are left to the move itself.
 async fn report_move(admin: &Admin) -> Infallible {
     let mut last_note = String::new();
     loop {
@@ -46,7 +46,7 @@ pub(super) async fn switch(
     })
 }
 
-/// Its part of `cluster status`.
+/// The balancer's part of `cluster status`.
 pub(super) fn to_json(balance: &QueueBalance) -> Value {
     let loads: Vec<_> =
         balance.loads.iter().map(|(shard, load)| json!({ "shard": shard, "load": load })).collect();

@@ -1,4 +1,4 @@
-//! What the nodes use of their machines, and since when some are silent, for `phalanx cluster status`.
+//! The resource usage of nodes, and how long unreachable ones have been silent, for `phalanx cluster status`.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -10,10 +10,10 @@ use serde::Serialize;
 use crate::terminal::messages::print::unix_ms;
 use crate::terminal::output::{duration, millis, table, thousands};
 
-/// The numbers of the nodes that have reported some.
+/// The resource usage of each node that has reported it.
 pub(super) type ResourcesByNode = BTreeMap<u64, NodeResources>;
 
-/// The numbers of a node, as `--output json` shows them.
+/// The resource usage of a node, as `--output json` shows it.
 #[derive(Serialize)]
 pub(super) struct ResourcesJson {
     disk_free_bytes: Option<u64>,
@@ -45,7 +45,7 @@ impl From<&NodeResources> for ResourcesJson {
     }
 }
 
-/// A node that is silent or too old has no numbers.
+/// Collects the resource usage. A node that is silent or too old reports none.
 pub(super) fn collect(cluster: &ClusterView) -> ResourcesByNode {
     cluster.reports.iter().filter_map(|(node, report)| Some((*node, report.status.resources?))).collect()
 }

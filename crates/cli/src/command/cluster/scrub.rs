@@ -15,7 +15,7 @@ use crate::terminal::output::{Failure, Outcome, duration, note, show, table, tho
 #[derive(Serialize)]
 struct ScrubJson {
     nodes: Vec<NodeJson>,
-    /// Nodes that do not answer, or run a version without a scrubber.
+    /// Nodes that do not respond, or run a version without a scrubber.
     silent_nodes: Vec<u64>,
 }
 
@@ -60,9 +60,10 @@ pub(super) async fn run(admin: &Admin, start: bool, wait: bool, common: &CommonA
         cluster = ClusterView::take(admin).await?;
         let mut last_note = String::new();
         while wait
-            && let Some(obstacle) = awaited.iter().find_map(|(node, pass)| obstacle(&cluster, *node, *pass))
+            && let Some(pending_work) =
+                awaited.iter().find_map(|(node, pass)| pending_work(&cluster, *node, *pass))
         {
-            report_progress(&mut last_note, obstacle);
+            report_progress(&mut last_note, pending_work);
             tokio::time::sleep(POLL_PAUSE).await;
             cluster = ClusterView::take(admin).await?;
         }
@@ -72,19 +73,20 @@ pub(super) async fn run(admin: &Admin, start: bool, wait: bool, common: &CommonA
         note(&format!("node {node} does not answer, or runs an older version"));
     }
     show(common.output, &json, || text(&json))?;
-    let is_sound = json.nodes.iter().all(|node| node.pending == 0 && node.unreadable_count == 0);
-    if is_sound && json.silent_nodes.is_empty() { Ok(()) } else { Err(Failure::silent(1)) }
+    let is_healthy = json.nodes.iter().all(|node| node.pending == 0 && node.unreadable_count == 0);
+    if is_healthy && json.silent_nodes.is_empty() { Ok(()) } else { Err(Failure::silent(1)) }
 }
 
 fn statuses(cluster: &ClusterView) -> impl Iterator<Item = (u64, &ScrubStatus)> {
     cluster.reports.iter().filter_map(|(node, report)| Some((*node, report.scrub.as_ref()?)))
 }
 
-/// What a node is still busy with; `None` when more waiting would not help.
-fn obstacle(cluster: &ClusterView, node: u64, pass: u64) -> Option<String> {
+/// What a node is still working on; `None` if waiting longer would not help.
+fn pending_work(cluster: &ClusterView, node: u64, pass: u64) -> Option<String> {
     let NodeReport { scrub, conditions, .. } = cluster.reports.get(&node)?;
     let scrub = scrub.as_ref()?;
-    // A node that has started again since has read everything at its start, and counts from 0.
+    // A node that has restarted in the meantime has read everything at startup, and counts passes from 0
+    // again.
     let has_restarted = scrub.passes + u64::from(scrub.is_running) + 1 < pass;
     if scrub.passes < pass && !has_restarted {
         return Some(format!(

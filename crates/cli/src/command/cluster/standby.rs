@@ -17,12 +17,12 @@ use crate::terminal::messages::partitions::time_text;
 use crate::terminal::messages::print::unix_ms;
 use crate::terminal::output::{Failure, Outcome, duration, millis, show, table};
 
-/// A client that does not wait for a node that serves.
+/// Builds a client without waiting for a serving node, which a standby region does not have.
 fn admin(common: &CommonArgs) -> Result<Admin, Failure> {
     Ok(client_builder(&ClusterConnection::of(common)?)?.build()?.admin())
 }
 
-/// What the server says of itself as a standby. Never returns if it is none.
+/// The server's status as a standby. Never returns if the server is not a standby.
 async fn own_status(admin: &Admin) -> Standbys {
     match admin.standbys().await {
         Ok(standbys) if standbys.is_standby => standbys,
@@ -31,7 +31,7 @@ async fn own_status(admin: &Admin) -> Standbys {
 }
 
 /// Checks a standby region. Never returns unless all servers are standbys: otherwise the first region is
-/// meant, and a standby must not answer for it while it is down.
+/// meant, and a standby must not be reported in its place while it is down.
 pub(super) async fn check_own_region(common: &CommonArgs) -> Result<Finding, Failure> {
     let mut connection = ClusterConnection::of(common)?;
     let mut standbys = Standbys::default();
@@ -45,7 +45,8 @@ pub(super) async fn check_own_region(common: &CommonArgs) -> Result<Finding, Fai
 fn check_region(standbys: &Standbys) -> Finding {
     let lags: Vec<_> = standbys.nodes.iter().filter_map(|node| node.lag).collect();
     let lag_ms = lags.iter().max().map_or(0, |lag| millis(*lag));
-    let (nodes, whole) = (standbys.nodes.len(), lags.len());
+    let nodes = standbys.nodes.len();
+    let whole = lags.len();
     let summary = format!("standby region: {whole} of {nodes} nodes, {} behind", duration(lag_ms));
     let metrics = vec![("nodes", nodes as u64), ("nodes_reached", whole as u64), ("lag_ms", lag_ms)];
     let mut finding = Finding::new(summary, metrics);
@@ -63,13 +64,13 @@ fn check_region(standbys: &Standbys) -> Finding {
     finding
 }
 
-/// Shows the status of a standby. Never returns if the server is none.
+/// Shows the status of a standby. Never returns if the server is not a standby.
 pub(super) async fn show_own_status(wait: bool, common: &CommonArgs) -> Outcome {
     let admin = admin(common)?;
     let mut last_note = String::new();
     let standbys = loop {
         let standbys = own_status(&admin).await;
-        let why = awaited(standbys.nodes.iter().map(|node| (node.node, node.lag)));
+        let why = wait_reason(standbys.nodes.iter().map(|node| (node.node, node.lag)));
         let Some(why) = why.filter(|_| wait) else { break standbys };
         report_progress(&mut last_note, why);
         tokio::time::sleep(POLL_PAUSE).await;
@@ -89,7 +90,7 @@ fn own_text(standbys: &Standbys) -> String {
 }
 
 /// What `--wait` waits for, given the id and the lag of each standby.
-fn awaited(lags: impl IntoIterator<Item = (u64, Option<Duration>)>) -> Option<String> {
+fn wait_reason(lags: impl IntoIterator<Item = (u64, Option<Duration>)>) -> Option<String> {
     let (node, _) = lags.into_iter().find(|(_, lag)| lag.is_none())?;
     Some(format!("standby {node} does not answer, or has no whole copy yet"))
 }
@@ -102,7 +103,7 @@ pub(super) fn nodes_json(standbys: &Standbys) -> Vec<Value> {
     standbys.nodes.iter().map(node).collect()
 }
 
-/// Empty without standbys.
+/// The table of standbys; empty if there are none.
 pub(super) fn nodes_text(standbys: &Standbys) -> String {
     if standbys.nodes.is_empty() {
         return String::new();
@@ -200,8 +201,8 @@ mod tests {
 
     #[test]
     fn status_waits_for_a_standby_without_a_copy() {
-        assert!(awaited([(1, Some(Duration::ZERO)), (2, None)]).unwrap().starts_with("standby 2 "));
-        assert_eq!(awaited([(1, Some(Duration::ZERO))]), None);
+        assert!(wait_reason([(1, Some(Duration::ZERO)), (2, None)]).unwrap().starts_with("standby 2 "));
+        assert_eq!(wait_reason([(1, Some(Duration::ZERO))]), None);
     }
 
     #[test]

@@ -1,4 +1,5 @@
-//! `phalanx cluster status`: the verdict, and the nodes, placements and replicas as one node sees them.
+//! `phalanx cluster status`: the cluster's health, and its nodes, placements and replicas as one node sees
+//! them.
 
 use phalanx_client::{
     Admin, ClusterStatus, ConditionKind, CriticalDomain, GroupStatus, NodeStatus, Placement,
@@ -17,10 +18,10 @@ use crate::terminal::output::{Failure, Outcome, show, table, thousands};
 /// The cluster, as `--output json` shows it.
 #[derive(Serialize)]
 pub(super) struct StatusJson {
-    /// Of the whole cluster, as `phalanx check` has it.
+    /// Health of the whole cluster, as `phalanx check` reports it.
     health: Verdict,
     cluster_id: Option<String>,
-    /// The node that answered. The rest is the cluster from its point of view.
+    /// The node that responded. The other fields are the cluster from its point of view.
     node: u64,
     version: String,
     nodes: Vec<NodeJson>,
@@ -56,7 +57,7 @@ struct NodeJson {
     version: String,
     silent_since_ms: Option<u64>,
     repair_at_ms: Option<u64>,
-    /// As that node reports them.
+    /// Resource usage, as that node reports it.
     resources: Option<ResourcesJson>,
 }
 
@@ -83,11 +84,11 @@ struct GroupJson {
     state: String,
 }
 
-/// Prints the status. Fails after that if some group is not served: health checks of containers rely on it.
+/// Prints the status, and then fails if a Raft group is unavailable. Container health checks rely on that.
 pub(super) async fn run(admin: &Admin, wait: bool, common: &CommonArgs) -> Outcome {
     let mut cluster = ClusterView::take(admin).await?;
     let mut last_note = String::new();
-    while let Some(why) = awaited(&cluster).filter(|_| wait) {
+    while let Some(why) = wait_reason(&cluster).filter(|_| wait) {
         report_progress(&mut last_note, why);
         tokio::time::sleep(POLL_PAUSE).await;
         cluster = ClusterView::take(admin).await?;
@@ -105,9 +106,9 @@ pub(super) async fn run(admin: &Admin, wait: bool, common: &CommonArgs) -> Outco
 }
 
 /// What `--wait` waits for; `None` when the next node may stop.
-fn awaited(cluster: &ClusterView) -> Option<String> {
+fn wait_reason(cluster: &ClusterView) -> Option<String> {
     let trouble = || cluster.troubles().iter().find(|trouble| trouble.delays_restart()).map(one_line);
-    // The node that answers may not have noticed yet that a voter is gone.
+    // The responding node may not have noticed yet that a voter is gone.
     let silent = || {
         let node = cluster.groups().into_iter().find_map(|group| group.silent.first().copied())?;
         Some(format!("node {node} does not answer"))
@@ -115,14 +116,15 @@ fn awaited(cluster: &ClusterView) -> Option<String> {
     pending_change(&cluster.status).or_else(trouble).or_else(silent)
 }
 
-/// The status of the node that answered, with only those leaders that a quorum confirms.
+/// The status of the responding node, with only those leaders that a quorum confirms.
 fn confirmed_status(cluster: &ClusterView) -> ClusterStatus {
-    let (mut status, groups) = (cluster.status.clone(), cluster.groups());
+    let mut status = cluster.status.clone();
+    let groups = cluster.groups();
     let leader = |group: u64| groups.iter().find(|view| view.group == group)?.leader_node;
     for placement in &mut status.placements {
         placement.leader_node = leader(placement.group);
     }
-    // A follower takes a moment to miss its leader, and one of an older node never does.
+    // A follower takes a moment to notice that its leader is gone, and one on an older node never does.
     for row in status.groups.iter_mut().filter(|row| row.leader_node.is_some() && leader(row.group).is_none())
     {
         row.leader_node = None;
@@ -169,7 +171,8 @@ fn placements(status: &ClusterStatus) -> String {
 }
 
 fn text(cluster: &ClusterView) -> String {
-    let (status, resources) = (&confirmed_status(cluster), &resources::collect(cluster));
+    let status = &confirmed_status(cluster);
+    let resources = &resources::collect(cluster);
     let node = |node: &NodeStatus| {
         let leads = status.placements.iter().filter(|group| group.leader_node == Some(node.node)).count();
         vec![
@@ -235,7 +238,8 @@ fn text(cluster: &ClusterView) -> String {
 }
 
 pub(super) fn json(cluster: &ClusterView) -> StatusJson {
-    let (status, resources) = (confirmed_status(cluster), resources::collect(cluster));
+    let status = confirmed_status(cluster);
+    let resources = resources::collect(cluster);
     let node = |node: &NodeStatus| NodeJson {
         node: node.node,
         client_address: node.client_address.clone(),

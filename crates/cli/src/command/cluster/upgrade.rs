@@ -66,18 +66,18 @@ struct UpgradedObjectJson {
 pub(super) async fn run(dry_run: bool, yes: bool, common: &CommonArgs) -> Outcome {
     let client = connect(common).await?;
     let mut json = match UpgradeJson::preview(&client, dry_run).await {
-        // Scripts may have the right to upgrade and no other. The node makes its own checks.
+        // A script may have permission to upgrade, and no other. The node makes its own checks.
         Err(failure) if !dry_run => UpgradeJson { gaps: vec![failure.message], ..UpgradeJson::default() },
         preview => preview?,
     };
     let mut lines = json.lines();
-    // Nodes of this version refuse it, too, but all of them may be older.
+    // Nodes of this version reject the upgrade too, but all nodes may be older.
     if json.objects.iter().any(|object| object.blocking) {
         json.feature_level = json.previous_level.unwrap_or_default();
         show(common.output, &json, || lines.join("\n"))?;
         return Err(Failure::new(
-            "nothing was changed, because older nodes would delete or refuse records: first give all nodes \
-             this version",
+            "nothing was changed, because older nodes would delete or refuse records: first upgrade all \
+             nodes to this version",
         ));
     }
     if dry_run {
@@ -207,7 +207,8 @@ impl UpgradeJson {
     }
 }
 
-/// The three releases that do not report it differ in what else they report.
+/// The newest feature level that a node supports. Three releases do not report it, and are recognized by what
+/// else they report.
 fn newest_level_of(report: &NodeReport) -> u32 {
     match report.newest_level {
         Some(level) => level,

@@ -1,4 +1,4 @@
-//! A verdict with its problems, as `check`, `cluster status` and `top` print it.
+//! A health verdict with its problems, as `check`, `cluster status` and `top` print it.
 
 use phalanx_operator::cluster::{ClusterTrouble, ClusterView};
 use serde::Serialize;
@@ -15,7 +15,7 @@ pub enum Severity {
 }
 
 impl Severity {
-    /// Its name for people.
+    /// The name that is printed.
     pub fn name(self) -> &'static str {
         match self {
             Self::Ok => "OK",
@@ -26,7 +26,7 @@ impl Severity {
     }
 }
 
-/// Problems, the worst first, and the severity of that one.
+/// A list of problems, the worst first, and the highest severity among them.
 #[derive(Debug, Default, Serialize)]
 pub struct Verdict {
     pub status: Severity,
@@ -85,7 +85,7 @@ impl Verdict {
     }
 }
 
-/// The text of a trouble, which may quote errors and names. A bar would begin the performance data of
+/// A problem as one safe line. It may quote errors and names, and `|` would start the performance data of
 /// `check`.
 pub fn one_line(trouble: &ClusterTrouble) -> String {
     trouble.to_string().replace(|character: char| character.is_control() || character == '|', " ")

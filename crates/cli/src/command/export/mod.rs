@@ -21,15 +21,16 @@ use namespace::NamespaceExport;
 pub use native::trim;
 pub use secrets::{unmask_native, unmask_objects};
 
-/// TOML that is cut off is mostly still valid, but lacks queues and settings. These two lines reveal that.
+/// A truncated TOML file is usually still valid, but lacks queues and settings. This line and [`LAST_LINE`]
+/// make truncation detectable.
 pub const FIRST_LINE: &str = "# Start of phalanx export.";
 pub const LAST_LINE: &str = "# End of phalanx export.";
-/// No call lists such namespaces.
+/// The note about namespaces that no call lists.
 const UNLISTED: &str =
     "any other namespace that has only policies or schemas that no topic names: export it with --namespace";
 const HEADER: &str =
     "# Definitions only. `phalanx access export` saves access rules, and `phalanx backup` messages too.\n";
-/// Names in one note. Further ones are counted.
+/// Maximum number of names in one note. Further ones are only counted.
 const NAMED_MAX: usize = 5;
 
 /// Runs `phalanx export`.
@@ -74,13 +75,13 @@ pub async fn run(args: ExportArgs, common: &CommonArgs) -> Outcome {
         toml::to_string(&file)
     };
     let text = text.map_err(|error| Failure::new(format!("{error} (try --output json)")))?;
-    // With the other notes, the file would change with each temporary queue.
+    // Only gaps become comments. With the other notes, the file would change with each temporary queue.
     let comments: String = notes[..gaps.len()].iter().map(|note| format!("# {note}\n")).collect();
     output::print_bytes(format!("{FIRST_LINE}\n{HEADER}{comments}{text}\n{LAST_LINE}\n").as_bytes(), false);
     Ok(())
 }
 
-/// Refuses a text that begins an export and does not end it.
+/// Rejects a text that has the first line of an export, but not the last one.
 pub fn check_complete(text: &str) -> Result<(), String> {
     let has = |mark: &str| text.trim_start_matches('\u{feff}').lines().any(|line| line.trim_end() == mark);
     if has(FIRST_LINE) && !has(LAST_LINE) {

@@ -14,7 +14,7 @@ use crate::terminal::output::Failure;
 #[derive(Default)]
 pub(super) struct NamespaceExport {
     pub(super) file: ResourceFile,
-    /// What no file can have, or the caller may not see.
+    /// What a file cannot express, or the caller may not see.
     pub(super) left_out: Vec<String>,
     /// What belongs in the file, and could not be read.
     pub(super) gaps: Vec<String>,
@@ -58,8 +58,8 @@ impl NamespaceExport {
         Ok(export)
     }
 
-    /// Returns the names of the native things that the objects consist of. Adds the objects that lack a
-    /// secret to `masked`.
+    /// Adds the objects of all gateways, and returns the names of the native resources that they consist of.
+    /// Adds the objects with a masked secret to `masked`.
     async fn add_objects(
         &mut self,
         client: &Client,
@@ -95,7 +95,8 @@ impl NamespaceExport {
                         kinds.entry(definition.kind).or_default().push(object);
                     }
                 }
-                // While a node is down, nobody can tell that a gateway is off.
+                // While a node is down, a gateway that is turned off cannot be told from one that is
+                // unavailable.
                 Err(ObjectError::NotServed(_) | ObjectError::Unavailable(_)) if !is_in_use => {}
                 Err(error @ ObjectError::Denied(_)) if !is_in_use => self.left_out.push(lack(error)),
                 Err(error) => self.gaps.push(lack(error)),

@@ -1,4 +1,4 @@
-//! Reduces the native part of an export to what people made, and what can be applied.
+//! Reduces the native part of an export to what users created and `apply` can recreate.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,8 +8,9 @@ use crate::resources::{DeclaredQueue, DeclaredTopic, Observed, Resource, Resourc
 
 type Names = BTreeSet<String>;
 
-/// `defined` is what applying the objects makes. Returns what is left out that people could miss.
-/// `apply` calls it too, to keep what is left out.
+/// Removes from `file` what should not be exported, and returns notes on the omissions that users might miss.
+/// `defined` has the native names that applying the objects creates. `apply` calls this too, so that it keeps
+/// what an export omits.
 pub fn trim(
     file: &mut ResourceFile,
     mut observed: Observed,
@@ -25,7 +26,7 @@ pub fn trim(
         let was_updated = observed.versions.get(&(resource.kind(), name.clone())) > Some(&1);
         match Ownership::of(&resource) {
             _ if resource.stored().is_some() && defined.contains(&name) => {}
-            // People may tune what has no reserved name.
+            // Users may tune an internal resource that has no reserved name, so export it if it was updated.
             Ownership::Internal if was_updated && !is_internal(&name) => {}
             Ownership::Internal => drop(internal.insert(name)),
             Ownership::Transient => observed.temporary.push(name),
@@ -39,7 +40,8 @@ pub fn trim(
     let is_exported = |name: &String| !dropped.contains(name) && !internal.contains(name);
     let neighbours = colocations.iter().filter(|names| names.iter().any(is_exported)).flatten();
     needed.extend(neighbours.filter(|name| !is_internal(name)).cloned());
-    // Gateways make their own things when they need them, which is too late for those that refer to them.
+    // Gateways create their internal resources on demand, which is too late for resources that refer to them.
+    // So those that are needed stay in the export.
     dropped.extend(internal.difference(&needed).cloned());
     remove(file, &dropped, defined);
 
@@ -79,7 +81,7 @@ fn remove(file: &mut ResourceFile, dropped: &Names, defined: &Names) {
     }
 }
 
-/// A gateway chooses the shard of its object, so the others follow that one.
+/// Sets `colocate_with`. A gateway chooses the shard of its object, so the other resources follow that one.
 fn colocate(file: &mut ResourceFile, colocations: &[Vec<String>], exported: &Names, defined: &Names) {
     let topics: Names = file.topics.iter().map(|topic| topic.name.clone()).collect();
     let mut neighbours = BTreeMap::new();

@@ -1,6 +1,6 @@
-//! Masks the credentials of endpoints in an export, and puts the stored ones back when it is applied.
+//! Masks endpoint credentials in an export, and restores the stored ones when the export is applied.
 //!
-//! A mask that matches nothing stays in the file, and the gateway or the node refuses it.
+//! A mask that matches no stored value stays in the file, and the gateway or the node rejects it.
 
 use std::collections::BTreeMap;
 
@@ -16,8 +16,8 @@ use crate::resources::{DeclaredStandalone, ResourceFile};
 const PUSHING_PROTOCOLS: [&str; 2] = ["pubsub", "sqs"];
 const SUBSCRIPTION: &str = "subscription";
 
-/// Masks a definition unless `with_secrets`. Returns whether it has a mask now: those of an observer arrive
-/// masked.
+/// Masks a definition unless `with_secrets`. Returns whether it now contains a mask; for a caller who may
+/// only observe, definitions arrive already masked.
 pub(super) fn mask_definition(protocol: &str, definition: &mut Definition, with_secrets: bool) -> bool {
     if !PUSHING_PROTOCOLS.contains(&protocol) || definition.kind != SUBSCRIPTION {
         return false;
@@ -28,7 +28,7 @@ pub(super) fn mask_definition(protocol: &str, definition: &mut Definition, with_
     mask_spec(&mut definition.spec, with_secrets) || has_mask(&definition.name)
 }
 
-/// The same for a subscription in its native form, which it has while its gateway is off.
+/// Like [`mask_definition`], for a subscription in the native form that it has while its gateway is off.
 pub(super) fn mask_native(one: &mut DeclaredStandalone, with_secrets: bool) -> bool {
     let Some(json) = annotation_of(one) else { return false };
     let json = if with_secrets { json } else { mask_annotation(&json) };
@@ -61,7 +61,7 @@ pub fn unmask_objects(file: &mut ResourceFile, protocol: &str, current: &[Defini
     }
 }
 
-/// The same for subscriptions in their native form.
+/// Like [`unmask_objects`], for subscriptions in their native form.
 pub fn unmask_native(file: &mut ResourceFile, current: &ResourceFile) {
     let by_name: BTreeMap<_, _> =
         current.standalone.iter().map(|one| (&one.subscription.name, one)).collect();

@@ -1,4 +1,4 @@
-//! Runs an action of an object: a preview, a confirmation, and then exactly what was shown.
+//! Runs an action on an object: shows a preview, asks for confirmation, and then does exactly what was shown.
 
 use phalanx_client::Client;
 use phalanx_gateway::objects::{self, Action, Inputs, ObjectId, Objects};
@@ -23,7 +23,7 @@ pub(super) async fn run(
     let client = connect(common).await?;
     let detail = kinds.describe(&client, &args.object.name).await.map_err(failure)?;
     let id = &detail.object.id;
-    // If it is not offered, the gateway says why.
+    // An action that is not offered is sent anyway, so that the gateway explains why.
     let action = detail.actions.iter().find(|action| action.name == name);
     action.map_or(Ok(()), |action| check_inputs(action, &inputs))?;
     let is_change = action.is_none_or(|action| action.is_change);
@@ -56,12 +56,12 @@ async fn change(
     if !yes {
         note(&text::outcome(&preview));
     }
-    confirm(yes, &format!("Go on, and {action} {} in namespace {}?", title(id), id.namespace))?;
+    confirm(yes, &format!("Continue, and {action} {} in namespace {}?", title(id), id.namespace))?;
     let confirmed = if preview.confirmed_inputs.is_empty() { inputs } else { &preview.confirmed_inputs };
     objects.act(id, action, confirmed, false).await.map_err(change_failure)
 }
 
-/// A misspelt key could widen a change, as from one partition to all.
+/// Rejects unknown inputs. A misspelt key could widen a change, for example from one partition to all.
 fn check_inputs(action: &Action, inputs: &Inputs) -> Outcome {
     match inputs.keys().find(|key| action.inputs.iter().all(|input| input.key != **key)) {
         Some(key) => Err(Failure::usage(format!("there is no input {key:?}: {}", text::usage(action)))),

@@ -1,4 +1,4 @@
-//! `phalanx find`: anything by a part of its name, its URL or its ARN, in all protocols and namespaces.
+//! `phalanx find`: finds objects by part of their name, URL or ARN, in all protocols and namespaces.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ use crate::object_kinds::{Kinds, Listing, search_text};
 use crate::resources::kind_path;
 use crate::terminal::output::{EXIT_FAILED, Failure, Outcome, show, table};
 
-/// The protocol of what no gateway made.
+/// The protocol that is shown for resources which no gateway created.
 const NATIVE: &str = "native";
 
 /// Runs `phalanx find`. Like `grep`, it fails if it finds nothing.

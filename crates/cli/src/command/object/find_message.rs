@@ -1,4 +1,4 @@
-//! `phalanx find --message`: a message by its id or a text, in all queues, subscriptions and logs.
+//! `phalanx find --message`: finds messages by id or content, in all queues, subscriptions and logs.
 
 use std::time::Duration;
 
@@ -13,10 +13,11 @@ use crate::terminal::output::{EXIT_FAILED, EXIT_UNKNOWN, Failure, Outcome, show,
 
 const MESSAGES_MAX_DEFAULT: u64 = 1_000_000;
 const TIME_MAX_DEFAULT_S: u64 = 30;
-/// JSON has all of them.
+/// Maximum number of gaps in the table. JSON output has all of them.
 const GAPS_SHOWN: usize = 20;
 
-/// Runs it. A script can tell "it is not there" from "it is not in what was searched" by the exit status.
+/// Runs `phalanx find --message`. The exit status tells a script whether the message does not exist, or was
+/// only not found in an incomplete search.
 pub(super) async fn run(client: &Client, args: FindArgs, common: &CommonArgs) -> Outcome {
     let search = GlobalSearch {
         text: args.text,

@@ -1,4 +1,4 @@
-//! `list` of any kind of object.
+//! The `list` command for any kind of object.
 
 use phalanx_client::{Client, Error};
 use phalanx_gateway::objects::{Object, Query, Section, Stored};
@@ -9,7 +9,7 @@ use crate::command::{connect, with_create_hint};
 use crate::object_kinds::{Kinds, Listing, failure, search_text, title};
 use crate::terminal::output::{Failure, Outcome, show};
 
-/// Objects of one kind that a list may have.
+/// Maximum number of objects of one kind in a list.
 const LISTED_MAX: usize = 1_000_000;
 
 pub(super) async fn run(kind: &str, args: ObjectListArgs, common: &CommonArgs) -> Outcome {
@@ -39,7 +39,8 @@ pub(super) async fn run(kind: &str, args: ObjectListArgs, common: &CommonArgs) -
     fail_if_incomplete(&listing)
 }
 
-/// `subscription list` and `binding list` of what is no native topic, as the `error` says.
+/// Runs `subscription list` or `binding list` for a gateway's topic or exchange. `error` is the failure of
+/// the native call.
 pub async fn children(
     client: &Client,
     kind: &str,
@@ -67,10 +68,10 @@ pub async fn children(
     fail_if_incomplete(&listing)
 }
 
-/// A script must not take a part of the objects for all of them.
+/// Fails if objects are missing, so that a script cannot mistake the list for complete.
 pub(super) fn fail_if_incomplete(listing: &Listing) -> Outcome {
     if listing.has_more {
-        return Err(Failure::new("there are more: search for a longer text"));
+        return Err(Failure::new("there are more results: narrow the search"));
     }
     if !listing.gaps.is_empty() {
         return Err(Failure::new(format!("the list may be incomplete: {}", listing.gaps.join("; "))));
@@ -78,7 +79,7 @@ pub(super) fn fail_if_incomplete(listing: &Listing) -> Outcome {
     Ok(())
 }
 
-/// The namespace and the native form of a queue that is named natively, or as its clients do.
+/// The namespace and native resource of a queue, given its native name or the name that its clients use.
 async fn stored_queue(client: &Client, name: &str) -> Result<(String, Stored), Failure> {
     match client.admin().queue_stats_of(name).await {
         Ok(queue) => {

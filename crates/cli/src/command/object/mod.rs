@@ -1,6 +1,6 @@
 //! `phalanx object`, and its short forms `group`, `exchange`, `connection`, `channel` and `session`.
 //!
-//! These know the names of kinds and actions. What those mean is up to the gateways.
+//! These commands only know the names of kinds and actions. The gateways define their meaning.
 
 mod action;
 pub mod find;
@@ -95,7 +95,8 @@ pub async fn view(kind: &str, command: ViewCommand, common: &CommonArgs) -> Outc
     }
 }
 
-/// The object that a name means if a native call has not found it. `None`: the `error` stands.
+/// Looks up `name` as a gateway object after a native call has failed with `error`. `None`: there is no such
+/// object, so the error stands.
 pub async fn instead_of_native(
     client: &Client,
     sections: &[Section],
@@ -111,7 +112,7 @@ pub async fn instead_of_native(
     }
 }
 
-/// Prints an object with those that stand under it, and a topic with its consumer groups.
+/// Prints an object with its children, and a topic with its consumer groups.
 pub async fn show_detail(client: &Client, detail: &Detail, output: OutputFormat) -> Outcome {
     let id = &detail.object.id;
     // Bindings are among the edges.
@@ -127,9 +128,9 @@ pub async fn show_detail(client: &Client, detail: &Detail, output: OutputFormat)
         children.has_more |= groups.has_more;
     }
     show(output, &json::detail(detail, &children.objects), || text::detail(detail, &children.objects))?;
-    children.gaps.iter().for_each(|gap| note(&format!("what stands under it may be incomplete: {gap}")));
+    children.gaps.iter().for_each(|gap| note(&format!("the list of its children may be incomplete: {gap}")));
     if children.has_more {
-        note("more stands under it (`phalanx object list` shows all)");
+        note("it has more children (`phalanx object list` shows all)");
     }
     Ok(())
 }

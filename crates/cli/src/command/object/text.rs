@@ -1,4 +1,4 @@
-//! Objects for people.
+//! Formats objects as human-readable text.
 
 use std::collections::BTreeSet;
 
@@ -52,7 +52,7 @@ pub(super) fn detail(detail: &Detail, children: &[Object]) -> String {
 }
 
 pub(super) fn outcome(outcome: &Outcome) -> String {
-    // The picture of an outcome illustrates its tables. As text it would repeat them.
+    // The edges of an outcome only illustrate its tables. As text they would be redundant.
     let edges = if outcome.tables.is_empty() { &outcome.edges[..] } else { &[] };
     let mut parts = sections(&outcome.tables, edges);
     parts.push(escape_line(&outcome.summary));

@@ -77,9 +77,10 @@ pub fn consumers_table(consumers: &[ConsumerInfo]) -> String {
     table(&head, consumers.iter().map(row).collect())
 }
 
-/// Says who consumed last, while nobody does.
+/// The line that names the last consumer, while the queue has none.
 pub fn last_consumer_line(info: &QueueInfo) -> Option<String> {
-    let (last, left) = (info.last_consumer.as_ref()?, info.last_consumer_left?);
+    let last = info.last_consumer.as_ref()?;
+    let left = info.last_consumer_left?;
     let known: Vec<&str> = [&last.name, &last.user, &last.address]
         .into_iter()
         .map(String::as_str)

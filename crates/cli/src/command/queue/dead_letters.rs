@@ -11,7 +11,7 @@ use super::selection_job::{for_each, inspect, to_selection};
 use crate::args::{CommonArgs, SelectionArgs};
 use crate::terminal::output::{Outcome, messages, show, table, thousands};
 
-/// Receivers may give each message a reason of its own.
+/// Maximum number of groups that are counted separately. Consumers may give each message a different reason.
 const GROUPS_MAX: usize = 1_000;
 
 #[derive(Default)]
@@ -21,12 +21,12 @@ struct DeadLetterGroup {
 }
 
 /// Runs `phalanx queue dead-letters`.
-pub async fn run(client: &Client, name: &str, which: &SelectionArgs, common: &CommonArgs) -> Outcome {
+pub async fn run(client: &Client, name: &str, selection: &SelectionArgs, common: &CommonArgs) -> Outcome {
     let queue = inspect(client, name).await?;
     let mut groups: BTreeMap<(String, String), DeadLetterGroup> = BTreeMap::new();
     let mut direct = 0;
     let mut ungrouped = 0;
-    let peek = Peek { body_bytes_max: Some(0), ..to_selection(which, &[], false).into() };
+    let peek = Peek { body_bytes_max: Some(0), ..to_selection(selection, &[], false).into() };
     for_each(&queue, peek, |peeked| {
         match queue.dead_letter(peeked).map(|letter| ((letter.source, letter.reason), letter.cause)) {
             None => direct += 1,

@@ -14,7 +14,7 @@ pub async fn run(client: &Client, args: &MessageExportArgs) -> Outcome {
     output::restrict_redirected_output();
     let format = ExportFormat::from(args.format);
     let mut text = format.head().to_vec();
-    for_each(&queue, to_selection(&args.which, &args.sequences, false).into(), |peeked| {
+    for_each(&queue, to_selection(&args.selection, &args.sequences, false).into(), |peeked| {
         format.write(&mut text, &queue.export_row(peeked));
         print::flush_if_large(&mut text);
     })

@@ -12,7 +12,8 @@ const PAGE_KEYS: u32 = 1_000;
 
 /// Runs `phalanx queue group-keys`.
 pub async fn keys(admin: &Admin, name: &str, count: usize, common: &CommonArgs) -> Outcome {
-    let (mut keys, mut token) = (Vec::new(), None);
+    let mut keys = Vec::new();
+    let mut token = None;
     loop {
         let (page, next) = admin.group_keys_page(name, PAGE_KEYS, token, None).await?;
         keys.extend(page);

@@ -1,4 +1,4 @@
-//! `phalanx queue list`. Internal queues are left out while they are well.
+//! `phalanx queue list`. Internal queues are hidden while they are healthy.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::terminal::output::{Outcome, note, show, table};
 
 /// The list itself needs only the catalog, so it must not wait long for shards.
 const CONDITIONS_WAIT_MAX: Duration = Duration::from_secs(5);
-/// Most internal queues in trouble that are listed.
+/// Maximum number of internal queues in trouble that are listed.
 const TROUBLED_QUEUES_MAX: u32 = 1_000;
 
 /// Runs `phalanx queue list`.
@@ -60,7 +60,7 @@ pub(super) async fn run(admin: &Admin, shows_internal: bool, output: OutputForma
     })
 }
 
-/// Takes the queues in trouble out of `hidden`, and says why. Returns whether all were checked.
+/// Removes the queues in trouble from `hidden`, with a note for each. Returns whether all were checked.
 async fn reveal_troubled(admin: &Admin, hidden: &mut BTreeSet<String>) -> bool {
     let mut query = QueueStatsQuery::default();
     query.name = "~*".to_owned();

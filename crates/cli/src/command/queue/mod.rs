@@ -33,7 +33,7 @@ use crate::terminal::output::{self, Failure, Outcome, duration, messages, millis
 use consumers::ConsumerJson;
 use policy::{AppliedJson, applied};
 
-// What the gateway for RabbitMQ stores in its queues.
+// The annotation that the RabbitMQ gateway puts on its queues.
 const RABBITMQ_ANNOTATION: &str = "amqp";
 const UNLIMITED_LENGTH: u64 = 1_000_000_000;
 const UNLIMITED_BYTES: u64 = 64 << 40;
@@ -130,25 +130,27 @@ pub async fn run(command: QueueCommand, common: &CommonArgs) -> Outcome {
         }
         QueueCommand::Delete { name, yes, force } => delete(&client, &name, yes, force, common.output).await,
         QueueCommand::Export(args) => export::run(&client, &args).await,
-        QueueCommand::DeadLetters { name, which } => dead_letters::run(&client, &name, &which, common).await,
+        QueueCommand::DeadLetters { name, selection } => {
+            dead_letters::run(&client, &name, &selection, common).await
+        }
         QueueCommand::Peek(args) => peek::peek(&client, &args, common.output).await,
         QueueCommand::Groups(args) => peek::groups(&admin, &args, common.output).await,
         QueueCommand::GroupKeys { name, count } => group_state::keys(&admin, &name, count, common).await,
         QueueCommand::GroupState { name, group } => group_state::state(&admin, &name, group, common).await,
         QueueCommand::Cancel { name, sequences } => cancel::run(&client, &name, sequences, common).await,
         QueueCommand::Consumers { name } => consumers::consumers(&admin, &name, common.output).await,
-        QueueCommand::DeleteMessages { sift, parked, all, yes } => {
-            selection_job::delete(&client, &sift, (parked, all, yes), common.output).await
+        QueueCommand::DeleteMessages { job, parked, all, yes } => {
+            selection_job::delete(&client, &job, (parked, all, yes), common.output).await
         }
         QueueCommand::Replace(args) => replace::run(&client, args, common.output).await,
-        QueueCommand::Redrive { sift, include_deferred } => {
-            selection_job::redrive(&client, &sift, include_deferred, common.output).await
+        QueueCommand::Redrive { job, include_deferred } => {
+            selection_job::redrive(&client, &job, include_deferred, common.output).await
         }
-        QueueCommand::EndLease { sift, all } => {
-            selection_job::end_lease(&client, &sift, all, common.output).await
+        QueueCommand::EndLease { job, all } => {
+            selection_job::end_lease(&client, &job, all, common.output).await
         }
-        QueueCommand::Move { sift, to, back: _, parked } => {
-            selection_job::move_messages(&client, &sift, to, parked, common.output).await
+        QueueCommand::Move { job, to, back: _, parked } => {
+            selection_job::move_messages(&client, &job, to, parked, common.output).await
         }
         QueueCommand::Purge { name, keep_in_flight, forget_deduplication_ids, yes, force } => {
             check_not_internal("queue", &name, force)?;
@@ -190,7 +192,7 @@ pub fn confirm(yes: bool, question: &str) -> Outcome {
     }
     if !std::io::stdin().is_terminal() {
         return Err(Failure::usage(
-            "standard input is not a terminal: add --yes to continue without a question",
+            "standard input is not a terminal: add --yes to continue without confirmation",
         ));
     }
     output::note(&format!("{question} [y/N]"));

@@ -18,7 +18,7 @@ use crate::terminal::output::{self, Failure, Outcome, duration, messages, millis
 
 /// Messages per request.
 const PAGE: u64 = 1_000;
-/// Most groups that are read to find those to show.
+/// Maximum number of groups that are read in order to sort them.
 const GROUPS_MAX: usize = 1_000_000;
 
 /// Runs `phalanx queue peek`.
@@ -27,12 +27,14 @@ pub async fn peek(client: &Client, args: &PeekArgs, output: OutputFormat) -> Out
     if args.delayed {
         return delayed(&client.admin(), &queue, args, output).await;
     }
-    let (mut left, mut next) = (args.count, Some(args.from));
+    let mut left = args.count;
+    let mut next = Some(args.from);
     while let Some(from_sequence) = next.filter(|_| left > 0) {
         let max_messages = u32::try_from(left.min(PAGE)).unwrap_or(u32::MAX);
-        let which = selection_job::to_selection(&args.which, &args.sequence, args.parked);
-        let (newest_first, body_bytes_max) = (args.newest_first, args.body_bytes);
-        let peek = Peek { from_sequence, max_messages, newest_first, body_bytes_max, ..which.into() };
+        let selection = selection_job::to_selection(&args.selection, &args.sequence, args.parked);
+        let newest_first = args.newest_first;
+        let body_bytes_max = args.body_bytes;
+        let peek = Peek { from_sequence, max_messages, newest_first, body_bytes_max, ..selection.into() };
         let page = queue.peek(peek).await?;
         let mut text = Vec::new();
         for message in &page.messages {
@@ -54,7 +56,8 @@ pub async fn peek(client: &Client, args: &PeekArgs, output: OutputFormat) -> Out
 
 /// Prints delayed messages, the next due first.
 async fn delayed(admin: &Admin, queue: &InspectedQueue, args: &PeekArgs, output: OutputFormat) -> Outcome {
-    let (mut left, mut token) = (args.count, None);
+    let mut left = args.count;
+    let mut token = None;
     loop {
         let page_size = u32::try_from(left.min(PAGE)).unwrap_or(u32::MAX);
         let (mut page, next) = admin.delayed_page(&args.name, page_size, token).await?;
@@ -75,7 +78,7 @@ async fn delayed(admin: &Admin, queue: &InspectedQueue, args: &PeekArgs, output:
     }
 }
 
-/// For whoever finds that a message in flight was skipped.
+/// The hint that is printed when a message was skipped because it is in flight.
 pub const END_LEASE_HINT: &str = "phalanx: `phalanx queue end-lease` frees a message in flight";
 
 /// Runs `phalanx queue delete-messages`.
@@ -133,7 +136,7 @@ fn write_message(
     let fields = || {
         let mut fields = peeked_fields(peeked);
         export::add_view(&mut fields, &peeked.message, view);
-        // `send --json` refuses this field, so bodies that may be cut are not sent on by mistake.
+        // `send --json` rejects this field, so that possibly truncated bodies are not resent by mistake.
         fields.extend(args.body_bytes.map(|_| ("body_bytes".to_owned(), json!(peeked.body_len))));
         fields
     };
@@ -143,8 +146,10 @@ fn write_message(
 /// Describes a past delivery of a message that was sent at `enqueued`.
 fn past_text(past: &PastDelivery, enqueued: SystemTime) -> String {
     let between = |from, until: SystemTime| duration(millis(until.duration_since(from).unwrap_or_default()));
-    let (waited, kept) = (between(enqueued, past.delivered), between(past.delivered, past.ended));
-    let (who, why) = (holder_text(&past.holder), reason_text(past.returned));
+    let waited = between(enqueued, past.delivered);
+    let kept = between(past.delivered, past.ended);
+    let who = holder_text(&past.holder);
+    let why = reason_text(past.returned);
     format!("\n    {waited} after it was sent: {} had it for {kept}, {why}", escape_line(&who))
 }
 

@@ -1,4 +1,4 @@
-//! `phalanx queue replace`: gives a message another body and sends it on, in one transaction.
+//! `phalanx queue replace`: replaces the body of a message and resends it, in one transaction.
 
 use phalanx_client::{Client, Peek};
 use phalanx_formats::escape::escape_line;

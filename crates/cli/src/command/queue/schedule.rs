@@ -30,7 +30,8 @@ pub async fn run(command: ScheduleCommand, common: &CommonArgs) -> Outcome {
     let admin = connect(common).await?.admin();
     match command {
         ScheduleCommand::Create(args) => {
-            let (queue, name) = (args.queue.clone(), args.name.clone());
+            let queue = args.queue.clone();
+            let name = args.name.clone();
             admin.put_schedule(&queue, schedule(args)).await.map_err(with_create_hint("queue", &queue))?;
             show(common.output, &json!({ "queue": queue, "schedule": name }), || {
                 format!("queue {queue} has the schedule {name}")
@@ -49,7 +50,7 @@ pub async fn run(command: ScheduleCommand, common: &CommonArgs) -> Outcome {
         ScheduleCommand::Resume { queue, name } => {
             admin.pause_schedule(&queue, &name, false).await?;
             show(common.output, &json!({ "queue": queue, "resumed": name }), || {
-                format!("schedule {name} of queue {queue} goes on")
+                format!("schedule {name} of queue {queue} is resumed")
             })
         }
         ScheduleCommand::Delete { queue, name } => {

@@ -15,7 +15,7 @@ use crate::terminal::output::{Failure, Outcome, messages, note, show, thousands}
 
 const PAGE_MESSAGES: u32 = 1_000;
 
-/// Opens a queue, so that filters know the properties of all protocols.
+/// Opens a queue for inspection, with filters that understand the properties of all protocols.
 pub async fn inspect(client: &Client, name: &str) -> Result<InspectedQueue, Failure> {
     Ok(Box::pin(MessageReader::new(client, phalanx_host::PROTOCOLS).queue(client, name)).await?)
 }
@@ -63,10 +63,12 @@ pub async fn delete(
     (parked, all, yes): (bool, bool, bool),
     output: OutputFormat,
 ) -> Outcome {
-    let which = to_selection(&args.which, &[], parked);
-    if which == Selection::default() && !all {
+    let selection = to_selection(&args.selection, &[], parked);
+    if selection == Selection::default() && !all {
         if args.sequences.is_empty() {
-            return Err(Failure::usage("select messages: sequences, --filter and the like, or --all"));
+            return Err(Failure::usage(
+                "select messages: give sequences, an option such as --filter, or --all",
+            ));
         }
         if !args.dry_run && args.rate.is_none() {
             return peek::delete_messages(&client.admin(), &args.name, &args.sequences, output).await;
@@ -74,8 +76,8 @@ pub async fn delete(
     } else if !args.dry_run {
         confirm(yes, &format!("Delete messages of queue {}?", args.name))?;
     }
-    let which = to_selection(&args.which, &args.sequences, parked);
-    let totals = run(client, args, which, SelectionAction::Delete, "deleting", false).await?;
+    let selection = to_selection(&args.selection, &args.sequences, parked);
+    let totals = run(client, args, selection, SelectionAction::Delete, "deleting", false).await?;
     show_totals(args, &totals, "deleted", output)
 }
 
@@ -86,18 +88,19 @@ pub async fn redrive(
     includes_deferred: bool,
     output: OutputFormat,
 ) -> Outcome {
-    let which = to_selection(&args.which, &args.sequences, true);
-    let totals = run(client, args, which, SelectionAction::Redrive, "redriving", includes_deferred).await?;
+    let selection = to_selection(&args.selection, &args.sequences, true);
+    let totals =
+        run(client, args, selection, SelectionAction::Redrive, "redriving", includes_deferred).await?;
     show_totals(args, &totals, "redriven", output)
 }
 
 /// Runs `phalanx queue end-lease`.
 pub async fn end_lease(client: &Client, args: &SelectionJobArgs, all: bool, output: OutputFormat) -> Outcome {
-    let which = to_selection(&args.which, &args.sequences, false);
-    if which == Selection::default() && !all {
-        return Err(Failure::usage("select messages: sequences, --group and the like, or --all"));
+    let selection = to_selection(&args.selection, &args.sequences, false);
+    if selection == Selection::default() && !all {
+        return Err(Failure::usage("select messages: give sequences, an option such as --group, or --all"));
     }
-    let totals = run(client, args, which, SelectionAction::EndLease, "freeing", false).await?;
+    let totals = run(client, args, selection, SelectionAction::EndLease, "freeing", false).await?;
     show_totals(args, &totals, "freed", output)
 }
 
@@ -109,16 +112,16 @@ pub async fn move_messages(
     parked: bool,
     output: OutputFormat,
 ) -> Outcome {
-    let which = to_selection(&args.which, &args.sequences, parked);
+    let selection = to_selection(&args.selection, &args.sequences, parked);
     let action = to.map_or(SelectionAction::MoveBack, SelectionAction::Move);
-    let totals = run(client, args, which, action, "moving", false).await?;
+    let totals = run(client, args, selection, action, "moving", false).await?;
     show_totals(args, &totals, "moved", output)
 }
 
 async fn run(
     client: &Client,
     args: &SelectionJobArgs,
-    which: Selection,
+    selection: Selection,
     action: SelectionAction,
     what: &str,
     includes_deferred: bool,
@@ -126,8 +129,8 @@ async fn run(
     let options =
         JobOptions { is_dry_run: args.dry_run, rate: args.rate, includes_deferred, ..JobOptions::default() };
     let ends_leases = action == SelectionAction::EndLease;
-    let names_parked = which.parked;
-    let mut job = Box::pin(inspect(client, &args.name).await?.job(which, action, options)).await?;
+    let names_parked = selection.parked;
+    let mut job = Box::pin(inspect(client, &args.name).await?.job(selection, action, options)).await?;
     let bar = progress::bar(None, what);
     while job.step().await? {
         bar.set_position(job.progress().done);
@@ -145,7 +148,7 @@ async fn run(
     Ok(job.progress().clone())
 }
 
-/// A dry run ends with the status that the real one would have.
+/// Prints the totals of a job. A dry run exits with the status that the real run would have.
 fn show_totals(args: &SelectionJobArgs, totals: &JobProgress, done: &str, output: OutputFormat) -> Outcome {
     let refused: Vec<_> =
         totals.refused.iter().map(|(why, count)| json!({ "reason": why, "messages": count })).collect();

@@ -25,7 +25,7 @@ pub async fn stats(client: &Client, args: &QueueStatsArgs, output: OutputFormat)
     let page = read_with_dead_letter_queues(client, &args.query()).await?;
     if page.is_estimate {
         output::note(
-            "nodes of an older version answer: these are at most 500 queues, with rates of one second",
+            "nodes of an older version responded: at most 500 queues are shown, with rates measured over 1 s",
         );
     }
     show(output, &page_json(&page), || format!("{}\n{}", page_table(&page), summary(&page, args.skip)))?;
@@ -58,15 +58,15 @@ pub fn with_upgrade_hint(error: Error) -> Failure {
     error.into()
 }
 
-/// Nodes do not know to which queues gateways bring dead letters, so the two filters that depend on it are
-/// applied here.
+/// Reads statistics, and marks the dead-letter queues of gateways. Nodes do not know those, so the two
+/// filters that depend on them are applied here.
 async fn read_with_dead_letter_queues(
     client: &Client,
     query: &QueueStatsQuery,
 ) -> Result<QueueStatsPage, Error> {
     let admin = client.admin();
     let mut page = read_with_rates(&admin, query).await?;
-    // Gateways would wait for those shards.
+    // Do not ask the gateways, which would wait for those shards.
     if !page.missing_shards.is_empty() {
         return Ok(page);
     }
@@ -104,7 +104,7 @@ async fn read_with_rates(admin: &Admin, query: &QueueStatsQuery) -> Result<Queue
     reader.read(admin, query).await
 }
 
-/// A script must not take a part of the queues for all of them.
+/// Fails if shards are missing, so that a script cannot mistake the result for complete.
 fn fail_if_missing(shards: &[u64]) -> Outcome {
     let shards: Vec<String> = shards.iter().map(|shard| format!("shard {shard}")).collect();
     if shards.is_empty() {
@@ -149,7 +149,9 @@ fn page_table(page: &QueueStatsPage) -> String {
 }
 
 fn summary(page: &QueueStatsPage, skipped: u32) -> String {
-    let (shown, skipped, totals) = (page.queues.len() as u64, u64::from(skipped), &page.totals);
+    let shown = page.queues.len() as u64;
+    let skipped = u64::from(skipped);
+    let totals = &page.totals;
     let rows = match shown {
         0 => "none".to_owned(),
         _ => format!("{} to {}", thousands(skipped + 1), thousands(skipped + shown)),
@@ -178,7 +180,7 @@ fn sample_row(sample: &HistorySample, now: SystemTime) -> Vec<String> {
     ]
 }
 
-/// A rate for people. One message a minute must not look like none.
+/// Formats a rate. Small rates get decimals, so that one message a minute does not look like none.
 pub fn rate(per_second: f64) -> String {
     if per_second == 0.0 || per_second >= 10.0 {
         thousands(per_second.round() as u64)

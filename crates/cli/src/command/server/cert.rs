@@ -65,7 +65,8 @@ pub fn run(args: CertArgs, common: &CommonArgs) -> Outcome {
 }
 
 fn make_ca(dir: &Path, days: u16) -> Result<IssuedCertificate, Failure> {
-    let (certificate, key) = (dir.join("ca.pem"), dir.join("ca.key"));
+    let certificate = dir.join("ca.pem");
+    let key = dir.join("ca.key");
     if certificate.exists() || key.exists() {
         return Err(Failure::new(format!(
             "there is a CA in {}, and a new one would invalidate the certificates that it has signed; remove it, or name another --dir",
@@ -100,7 +101,8 @@ fn make(args: &CertArgs, name: &str, mut params: CertificateParams) -> Result<Is
     let valid_until = set_validity(&mut params, args.days.unwrap_or(DAYS));
     let pair = KeyPair::generate().map_err(|error| failed(&error))?;
     let signed = params.signed_by(&pair, &issuer).map_err(|error| failed(&error))?;
-    let (certificate, key) = (args.dir.join(format!("{name}.pem")), args.dir.join(format!("{name}.key")));
+    let certificate = args.dir.join(format!("{name}.pem"));
+    let key = args.dir.join(format!("{name}.key"));
     files::replace(&key, &pair.serialize_pem(), 0o600)?;
     files::replace(&certificate, &signed.pem(), 0o644)?;
     Ok(IssuedCertificate { certificate, key, valid_until })

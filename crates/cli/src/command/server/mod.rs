@@ -15,7 +15,7 @@ use crate::terminal::output::{self, Failure, Outcome};
 pub async fn run(args: ServerArgs) -> Outcome {
     let config = read(&args)?;
     if args.check {
-        // These are no errors, because the node may run on another machine or as another user.
+        // These are only warnings, because the node may run on another machine or as another user.
         for problem in config.unreadable_files() {
             output::note(&format!("warning: {problem}"));
         }
@@ -46,7 +46,7 @@ fn read(args: &ServerArgs) -> Result<Config, Failure> {
     Config::load(&text, environment).map_err(|error| Failure::new(format!("{path}: {error}")))
 }
 
-/// Ends the process of a node that must not go on.
+/// Terminates the process of a node that must not continue.
 pub fn exit(why: &str) -> ! {
     output::note(&format!("phalanx: {why}"));
     std::process::exit(i32::from(output::EXIT_FAILED));

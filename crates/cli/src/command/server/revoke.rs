@@ -30,7 +30,8 @@ struct WrittenCrl {
 pub(super) fn run(args: &CertArgs, names: &[String], common: &CommonArgs) -> Outcome {
     let issuer = read_issuer(&args.dir)?;
     let ca_path = args.dir.join("ca.pem");
-    // Of two runs at once, the later one would drop what the earlier one has added.
+    // Lock the directory: otherwise, of two concurrent runs, the later one would drop what the earlier one
+    // has added.
     let lock = File::open(&args.dir).map_err(|error| path_error(&args.dir, &error))?;
     lock.lock().map_err(|error| path_error(&args.dir, &error))?;
     let ca_der = CertificateDer::from_pem_file(&ca_path).map_err(|error| unusable(&ca_path, error))?;
@@ -69,7 +70,8 @@ pub(super) fn run(args: &CertArgs, names: &[String], common: &CommonArgs) -> Out
     })
 }
 
-/// The number and the entries of the list so far. A damaged one is an error, since a new one would lack them.
+/// Reads the number and entries of the existing list. A damaged list is an error, because a new one would
+/// lose its entries.
 fn read_list(path: &Path, ca: &X509Certificate<'_>) -> Result<(u64, Vec<RevokedCertParams>), Failure> {
     let pem = files::read_text(Some(path))?;
     let lists: Vec<_> = CertificateRevocationListDer::pem_slice_iter(pem.as_bytes()).collect();

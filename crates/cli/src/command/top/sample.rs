@@ -1,4 +1,4 @@
-//! Figures of the cluster and its queues at one moment.
+//! A snapshot of the statistics of the cluster and its queues.
 
 use std::collections::BTreeMap;
 
@@ -11,23 +11,23 @@ use crate::gateway_data::internal_prefix;
 /// Rows that are asked for: as many as a page may have.
 const ROWS_MAX: u32 = 1_000;
 
-/// Figures of the cluster and its queues at one moment.
+/// The statistics of the cluster and its queues at one moment.
 pub struct Sample {
     /// State of nodes and Raft groups.
     pub cluster: ClusterView,
     /// The queues and subscriptions that come first in the order of the screen, by uid.
     pub queues: BTreeMap<u64, QueueStats>,
-    /// Of all queues and subscriptions of the namespace.
+    /// Totals over all queues and subscriptions of the namespace.
     pub totals: QueueTotals,
     /// Shards whose queues are missing.
     pub missing_shards: Vec<u64>,
 }
 
 impl Sample {
-    /// Reads all figures.
+    /// Takes a sample.
     ///
     /// # Errors
-    /// When the cluster does not answer.
+    /// The cluster does not respond.
     pub async fn take(
         admin: &Admin,
         reader: &QueueStatsReader,

@@ -23,13 +23,13 @@ use crate::terminal::output::{duration, millis, thousands};
 pub struct Screen {
     cluster_id: Option<String>,
     version: String,
-    /// As `phalanx check` has it.
+    /// Health of the cluster, as `phalanx check` reports it.
     health: Verdict,
     nodes: Vec<NodeRow>,
     groups: Vec<GroupRow>,
     queues: Vec<QueueRow>,
     queues_total: u64,
-    /// Shards whose leader did not answer: their queues are missing.
+    /// Shards whose leader did not respond, so that their queues are missing.
     missing_shards: Vec<u64>,
     /// Messages per second, over all queues.
     sent_per_s: u64,
@@ -71,8 +71,8 @@ struct QueueRow {
 }
 
 impl Screen {
-    /// Builds the screen from a sample. Rates are relative to the one before; for a queue that is not in that
-    /// one, they are those of the last minute.
+    /// Builds the screen from a sample. Rates are computed against the previous sample. A queue that is not
+    /// in that sample shows its rates over the last minute.
     pub fn of(before: Option<&Sample>, now: &Sample, order: TopOrder) -> Self {
         let groups: Vec<GroupRow> = now.cluster.groups().into_iter().map(GroupRow::of).collect();
         let lost = now.cluster.lost_nodes();
@@ -158,7 +158,8 @@ impl Screen {
     fn head(&self) -> String {
         let reached = self.nodes.iter().filter(|node| node.reachable).count();
         let led = self.groups.iter().filter(|group| group.leader_node.is_some()).count();
-        let (sent, acked) = (thousands(self.sent_per_s), thousands(self.acked_per_s));
+        let sent = thousands(self.sent_per_s);
+        let acked = thousands(self.acked_per_s);
         let missing: Vec<String> = self.missing_shards.iter().map(u64::to_string).collect();
         let missing = if missing.is_empty() {
             String::new()
@@ -241,9 +242,9 @@ impl Screen {
 impl GroupRow {
     fn of(view: phalanx_operator::cluster::GroupView) -> Self {
         let silent = view.silent.iter().map(|node| format!("node {node} is silent"));
-        let unsound = view.unhealthy.iter().map(|(node, state)| format!("node {node} {state}"));
+        let unhealthy = view.unhealthy.iter().map(|(node, state)| format!("node {node} {state}"));
         let stopped = view.leader_node.is_none().then(|| "not served".to_owned());
-        let troubles: Vec<String> = stopped.into_iter().chain(unsound).chain(silent).collect();
+        let troubles: Vec<String> = stopped.into_iter().chain(unhealthy).chain(silent).collect();
         let state = if troubles.is_empty() { HEALTHY.to_owned() } else { troubles.join(", ") };
         Self {
             group: view.group,
@@ -259,7 +260,7 @@ impl GroupRow {
 impl QueueRow {
     fn of(before: Option<&Sample>, queue: &QueueStats, groups: &[GroupRow]) -> Self {
         let earlier = before.and_then(|before| before.queues.get(&queue.uid)).and_then(|then| {
-            // Two samples may have the same read of a large shard.
+            // For a large shard, two samples may come from the same read.
             let passed_ms = millis(queue.read_at?.duration_since(then.read_at?).ok()?);
             (passed_ms > 0).then_some((then, passed_ms))
         });
@@ -286,7 +287,8 @@ impl QueueRow {
     }
 }
 
-/// All text of the screen is made here, because ratatui writes to the terminal by itself.
+/// Escapes a line. All text of the screen must pass through here, because ratatui writes to the terminal
+/// directly.
 pub fn line(text: &str) -> Line<'static> {
     Line::raw(escape_line(text))
 }
@@ -321,11 +323,17 @@ mod tests {
     /// A queue that had 7 messages a second in the last minute.
     fn info(name: &str, uid: u64, waiting: u64, sent_total: u64) -> QueueStats {
         let mut queue = QueueStats::default();
-        (queue.name, queue.uid, queue.shard) = (name.into(), uid, 1);
-        (queue.waiting, queue.in_flight, queue.groups) = (waiting, 2, 1);
-        (queue.sent_total, queue.delivered_total, queue.acked_total) =
-            (sent_total, sent_total / 2, sent_total / 2);
-        (queue.oldest_age, queue.sent_per_second) = (Some(Duration::from_secs(90)), 7.0);
+        queue.name = name.into();
+        queue.uid = uid;
+        queue.shard = 1;
+        queue.waiting = waiting;
+        queue.in_flight = 2;
+        queue.groups = 1;
+        queue.sent_total = sent_total;
+        queue.delivered_total = sent_total / 2;
+        queue.acked_total = sent_total / 2;
+        queue.oldest_age = Some(Duration::from_secs(90));
+        queue.sent_per_second = 7.0;
         queue
     }
 
@@ -334,7 +342,8 @@ mod tests {
         let groups = || vec![group(0, Some(1), 3, 10), group(1, Some(2), 2, 50)];
         let views = vec![view(1, reach, groups()), view(2, reach, groups())];
         let mut totals = QueueTotals::default();
-        (totals.queues, totals.sent_per_second) = (queues.len() as u64, 7.0 * queues.len() as f64);
+        totals.queues = queues.len() as u64;
+        totals.sent_per_second = 7.0 * queues.len() as f64;
         let read_at = Some(SystemTime::UNIX_EPOCH + Duration::from_secs(second));
         queues.iter_mut().for_each(|queue| queue.read_at = read_at);
         let queues = queues.into_iter().map(|queue| (queue.uid, queue)).collect();
@@ -345,7 +354,9 @@ mod tests {
     fn the_head_counts_queues_that_are_not_shown_and_names_shards_that_are_missing() {
         let before = sample(0, vec![info("shown", 1, 0, 0)]);
         let mut now = sample(2, vec![info("shown", 1, 0, 200)]);
-        (now.totals.queues, now.totals.sent_per_second, now.missing_shards) = (5_000, 57.0, vec![4]);
+        now.totals.queues = 5_000;
+        now.totals.sent_per_second = 57.0;
+        now.missing_shards = vec![4];
         let head = Screen::of(Some(&before), &now, TopOrder::Rate).head();
         assert!(head.ends_with("5,000 queues  150/s sent  50/s acked  WITHOUT SHARD 4"), "{head}");
     }

@@ -28,11 +28,11 @@ enum Key {
     Other,
 }
 
-/// Shows the screen until a key ends it.
+/// Shows the screen until the user quits.
 ///
 /// # Errors
-/// When the terminal cannot be used. An unreachable cluster is no error: the screen says so, and the cluster
-/// is asked again.
+/// The terminal cannot be used. An unreachable cluster is not an error: the screen shows it, and the request
+/// is retried.
 pub async fn run(admin: &Admin, interval: Duration, order: TopOrder, shows_internal: bool) -> Outcome {
     let mut terminal = ratatui::try_init().map_err(Failure::from)?;
     let (pressed, keys) = mpsc::channel(KEYS_MAX);
@@ -51,7 +51,7 @@ pub async fn run(admin: &Admin, interval: Duration, order: TopOrder, shows_inter
     .show(&mut terminal, keys)
     .await;
     ratatui::restore();
-    // The thread ends by itself, because the channel is closed.
+    // The thread exits on its own, because the channel is closed.
     drop(reader);
     outcome
 }
@@ -133,7 +133,7 @@ impl LiveView<'_> {
                 self.before = self.now.replace(sample);
                 self.last_error = None;
             }
-            Err(error) => self.last_error = Some(format!("no answer: {error}; asking again")),
+            Err(error) => self.last_error = Some(format!("no response: {error}; retrying")),
         }
     }
 

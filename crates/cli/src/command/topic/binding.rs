@@ -106,7 +106,8 @@ async fn run_in_topic(client: &Client, command: BindingCommand, common: &CommonA
         BindingCommand::Update { topic, name, conditions, annotations } => {
             let before = admin.binding_info(&topic, &name).await.map_err(with_list_hint)?.binding;
             let wanted = merge(before.conditions, conditions);
-            let (annotations, version) = (annotations.applied_to(&before.annotations), Some(before.version));
+            let annotations = annotations.applied_to(&before.annotations);
+            let version = Some(before.version);
             let now = admin.update_binding_with(&topic, &name, wanted, annotations, version).await?;
             show(common.output, &json(&now), || {
                 format!("binding {name} of topic {topic} has version {}", now.version)
@@ -123,7 +124,7 @@ async fn run_in_topic(client: &Client, command: BindingCommand, common: &CommonA
 }
 
 fn with_list_hint(error: Error) -> Failure {
-    with_hint_if_missing("`phalanx binding list TOPIC` names those that are there".to_owned())(error)
+    with_hint_if_missing("`phalanx binding list TOPIC` lists the existing ones".to_owned())(error)
 }
 
 fn merge(base: Conditions, wanted: ConditionArgs) -> Conditions {

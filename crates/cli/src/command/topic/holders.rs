@@ -1,4 +1,5 @@
-//! Which subscriptions keep a topic's messages. One that is idle can fill the topic for all publishers.
+//! Finds the subscriptions whose backlog keeps a topic's messages. An idle one can fill the topic for all
+//! publishers.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use tokio::time::{Instant, timeout_at};
 use super::subscription::SubscriptionJson;
 use crate::terminal::output::{table, thousands};
 
-/// Backlogs that are not read by then are unknown.
+/// Timeout for reading all backlogs. Those that are not read in time are shown as unknown.
 const READS_TIMEOUT: Duration = Duration::from_secs(10);
 const CONCURRENT_READS_MAX: usize = 32;
 
@@ -25,7 +26,7 @@ pub(super) struct HolderJson {
     messages: Option<u64>,
 }
 
-/// The largest backlog first, and the unknown ones last.
+/// Reads the backlogs: the largest first, and the unknown ones last.
 pub(super) async fn holders_among(client: &Client, subscriptions: &[SubscriptionJson]) -> Vec<HolderJson> {
     let deadline = Instant::now() + READS_TIMEOUT;
     let mut holders: Vec<HolderJson> = Vec::new();
@@ -47,7 +48,7 @@ pub(super) fn holders_table(holders: &[HolderJson]) -> String {
 
 async fn read(client: &Client, subscription: &SubscriptionJson, deadline: Instant) -> HolderJson {
     let admin = client.in_namespace(&subscription.namespace).admin();
-    // Asking for a hidden one would put a denial into the audit log.
+    // Reading a hidden subscription would put a denial into the audit log.
     let info = if subscription.is_hidden() || Instant::now() >= deadline {
         None
     } else {

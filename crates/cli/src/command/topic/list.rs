@@ -27,7 +27,7 @@ pub(super) async fn run(client: &Client, shows_internal: bool, output: OutputFor
         listing =
             Kinds::matching(|kind| kind.section == Section::Topics).list(client, &query, usize::MAX).await;
     }
-    // What a gateway does not tell is shown as it is stored.
+    // Topics that no gateway reports are shown in their native form.
     let parts: BTreeSet<&str> =
         listing.objects.iter().flat_map(|object| &object.stored).map(Stored::name).collect();
     rows.retain(|topic| !parts.contains(topic.name.as_str()));

@@ -30,7 +30,8 @@ pub async fn offsets(client: &Client, name: &str, since_ms: Option<u64>, output:
     show(output, &partitions, || table(&head, rows))
 }
 
-/// For commands that need only the shard of a native topic.
+/// Looks `name` up as a partitioned topic, unless its shard knows it as a native one. Needs no catalog in
+/// that case.
 pub(super) async fn find_partitioned(client: &Client, name: &str) -> Result<Option<PartitionedTopic>, Error> {
     PartitionedTopic::find_after(&client.admin(), name, client.log(name).bounds().await.err()).await
 }

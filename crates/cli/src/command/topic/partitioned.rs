@@ -1,5 +1,5 @@
-//! A topic that a gateway stores as one topic for each partition. Commands know it by its own name, also
-//! while the gateway is off. A native topic of that name comes first.
+//! Topics that a gateway stores as one native topic per partition. Commands accept the name of the whole
+//! topic, even while the gateway is off. A native topic of the same name takes precedence.
 
 use std::fmt;
 
@@ -12,16 +12,16 @@ use crate::args::CommonArgs;
 use crate::command::connect;
 use crate::terminal::output::{self, Failure, Outcome};
 
-/// It has at least one partition.
+/// A gateway's topic with at least one partition.
 pub(super) struct PartitionedTopic {
     name: String,
     system: &'static str,
-    /// Their numbers and their topics, in order.
+    /// The number and the native topic of each partition, in order.
     pub(super) partitions: Vec<(u32, String)>,
 }
 
 impl PartitionedTopic {
-    /// Reads the list of all topics.
+    /// Finds the partitions in the list of all topics.
     pub(super) async fn find(admin: &Admin, name: &str) -> Result<Option<Self>, Error> {
         let topics = match admin.list_topics().await {
             Err(Error::Denied { .. }) => return Ok(None),
@@ -46,8 +46,8 @@ impl PartitionedTopic {
         Ok(Some(found).filter(|found| !found.partitions.is_empty()))
     }
 
-    /// As [`Self::find`], if `failure` of a call says that `name` may be no native topic. A queue may have
-    /// that name, and access rules may name only the partitions.
+    /// Like [`Self::find`], but only if the `failure` of a call suggests that `name` is not a native topic. A
+    /// queue may have that name, and access rules may cover only the partitions.
     pub(super) async fn find_after(
         admin: &Admin,
         name: &str,
@@ -62,7 +62,7 @@ impl PartitionedTopic {
         }
     }
 
-    /// For commands that need only the catalog.
+    /// Like [`Self::find`], but only if the catalog has no native topic of this name. Needs no shard.
     pub(super) async fn find_unless_native(admin: &Admin, name: &str) -> Result<Option<Self>, Error> {
         if name.is_empty() {
             return Ok(None);
@@ -70,7 +70,7 @@ impl PartitionedTopic {
         Self::find_after(admin, name, admin.list_bindings(name).await.err()).await
     }
 
-    /// For what makes sense in one partition only.
+    /// The error for an operation that only makes sense on a single partition.
     pub(super) fn needs_partition(&self, why: &str) -> Failure {
         Failure::new(format!("{self}, and {why}: name a partition, such as '{}'", self.partitions[0].1))
     }
@@ -82,7 +82,8 @@ impl PartitionedTopic {
         }
     }
 
-    /// Goes on after a failure: partitions that were added later lack the subscriptions of the others.
+    /// Runs `step` on each partition. It continues after a failure, because partitions that were added later
+    /// lack the subscriptions of the others.
     pub(super) async fn for_each(&self, step: impl AsyncFn(&str) -> Outcome) -> Outcome {
         let mut failed_count = 0;
         let mut exit_code = 0;
@@ -117,7 +118,7 @@ pub(super) fn split_name(topic: &str) -> Option<(&str, u32)> {
     Some((whole, number.parse().ok()?))
 }
 
-/// Refuses a second topic of this name.
+/// Fails if a partitioned topic already has this name.
 pub(super) async fn check_name_is_free(admin: &Admin, name: &str) -> Outcome {
     match PartitionedTopic::find(admin, name).await? {
         Some(topic) => Err(Failure::new(format!(
@@ -127,7 +128,7 @@ pub(super) async fn check_name_is_free(admin: &Admin, name: &str) -> Outcome {
     }
 }
 
-/// Refuses native settings, which the gateway would overwrite.
+/// Fails for a partitioned topic, because its gateway would overwrite native settings.
 pub(super) async fn check_has_native_settings(admin: &Admin, name: &str) -> Outcome {
     match PartitionedTopic::find_unless_native(admin, name).await? {
         Some(topic) => Err(Failure::new(format!(

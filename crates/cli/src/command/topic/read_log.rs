@@ -55,7 +55,8 @@ pub(super) async fn partition_number(admin: &Admin, name: &str) -> Option<u32> {
 }
 
 async fn by_sequence(admin: &Admin, args: ReadArgs, output_format: OutputFormat) -> Outcome {
-    let (mut from, mut left) = (args.from, args.count.unwrap_or(u64::MAX));
+    let mut from = args.from;
+    let mut left = args.count.unwrap_or(u64::MAX);
     let mut gap_checked = false;
     while left > 0 {
         let count = PAGE.min(u32::try_from(left).unwrap_or(u32::MAX));

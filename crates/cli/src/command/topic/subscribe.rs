@@ -11,7 +11,7 @@ use crate::terminal::worker::StopSignals;
 
 /// Messages in flight.
 const WINDOW: u32 = 256;
-/// Most partitions that are subscribed to together. Each takes a subscription and a stream.
+/// Maximum number of partitions that are subscribed to together. Each takes a subscription and a stream.
 const PARTITIONS_MAX: usize = 256;
 const CONSUMER_NAME: &str = "phalanx subscribe";
 
@@ -85,8 +85,10 @@ async fn subscribe_to_all(
 }
 
 async fn delete(admin: &Admin, made: &Subscription) {
-    // If this fails, the subscription expires by itself.
+    // If this fails, the subscription expires automatically.
     if let Err(error) = admin.delete_subscription(&made.topic, &made.name).await {
-        output::note(&format!("phalanx: the subscription was not deleted, and expires by itself: {error}"));
+        output::note(&format!(
+            "phalanx: the subscription was not deleted, but will expire automatically: {error}"
+        ));
     }
 }

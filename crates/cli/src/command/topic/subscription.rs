@@ -33,7 +33,7 @@ pub(super) struct SubscriptionJson {
     settings: SettingsJson,
     annotations: DeclaredAnnotations,
     updated_ms: u64,
-    /// Of a standalone one: its topic, unless that was deleted.
+    /// The topic of a standalone subscription, unless that topic was deleted.
     #[serde(skip_serializing_if = "Option::is_none")]
     source: Option<SourceJson>,
     /// Pattern and filter, for the table.
@@ -48,7 +48,7 @@ struct SourceJson {
 }
 
 impl SubscriptionJson {
-    /// One that the caller may not observe has only its names.
+    /// Whether the caller may not observe the subscription, in which case only its names are known.
     pub(super) fn is_hidden(&self) -> bool {
         self.state.is_empty()
     }
@@ -236,7 +236,7 @@ pub(super) async fn subscriptions_of(admin: &Admin, topic: &str) -> Result<Vec<S
     Ok(all)
 }
 
-/// Names say their namespace unless it is `here`.
+/// The table of subscriptions. Names include their namespace unless it is `here`.
 pub(super) fn subscriptions_table(all: &[SubscriptionJson], here: &str) -> String {
     let has_standalone = all.iter().any(|one| one.topic.is_empty());
     let located = |name: &str, namespace: &str| {

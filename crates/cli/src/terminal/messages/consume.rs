@@ -26,7 +26,7 @@ pub struct ConsumeOptions {
     pub count: Option<u64>,
     /// Wait for more messages when the queue is empty.
     pub follow: bool,
-    /// Most messages that are printed together.
+    /// Maximum number of messages that are printed together.
     pub window: u32,
     /// Whether the server acknowledges messages when it delivers them.
     pub auto_ack: bool,
@@ -68,7 +68,7 @@ struct ConsumeRun {
     stop: StopSignals,
     /// `None`: a command processes the messages.
     output: Option<MessageOutput>,
-    /// Acknowledgements that are not answered yet. The next messages are printed meanwhile.
+    /// Acknowledgements that are not confirmed yet. The next messages are printed in the meantime.
     pending_acks: VecDeque<Settlement>,
     /// Messages acknowledged.
     acked_count: u64,
@@ -168,13 +168,13 @@ impl ConsumeRun {
             .map(|count| count.saturating_sub(self.acked_count + self.pending_acks.len() as u64))
     }
 
-    /// Counts the acknowledgements that were answered; with `all`, waits for the others.
+    /// Counts the acknowledgements that are confirmed; with `all`, waits for the others.
     async fn collect_acks(&mut self, all: bool) -> Outcome {
         while let Some(first) = self.pending_acks.front_mut() {
-            let answer = if all { Some(first.await) } else { first.now_or_never() };
-            let Some(answer) = answer else { break };
+            let outcome = if all { Some(first.await) } else { first.now_or_never() };
+            let Some(outcome) = outcome else { break };
             self.pending_acks.pop_front();
-            match answer {
+            match outcome {
                 Ok(()) => self.acked_count += 1,
                 Err(error @ Error::LeaseOver { .. }) => output::note(&format!("phalanx: {error}")),
                 Err(error) => return Err(error.into()),

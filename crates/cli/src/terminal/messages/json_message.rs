@@ -18,7 +18,8 @@ use serde_json::value::RawValue;
 pub const MESSAGE_JSON_BYTES_MAX: u64 = 6 * limits::MESSAGE_BYTES_MAX as u64 + 64 * 1024;
 
 /// The JSON form of a message. Fields of deliveries and peeked messages are ignored, so that the output of
-/// one queue can be sent to another. Unknown fields are refused, so that a misspelt one is not silently lost.
+/// one queue can be sent to another. Unknown fields are rejected, so that a misspelt one is not silently
+/// lost.
 #[derive(Default, serde::Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct MessageJson {
@@ -133,7 +134,8 @@ pub struct InvalidMessage {
 
 impl From<serde_json::Error> for InvalidMessage {
     fn from(error: serde_json::Error) -> Self {
-        let (line, column) = (error.line(), error.column());
+        let line = error.line();
+        let column = error.column();
         let why = error.to_string();
         let why = why.strip_suffix(&format!(" at line {line} column {column}")).unwrap_or(&why).to_owned();
         Self { why, position: (line > 0).then_some((line as u64, column as u64)) }
@@ -166,12 +168,13 @@ fn message(described: MessageJson) -> Result<Message, String> {
         .reply_to(described.reply_to.unwrap_or_default())
         .traceparent(described.traceparent.unwrap_or_default())
         .routing_key(described.routing_key.unwrap_or_default())
-        .priority(u32::try_from(priority).map_err(|_| format!("a priority of {priority}"))?);
+        .priority(u32::try_from(priority).map_err(|_| format!("priority {priority} is too large"))?);
     message.delay = described.delay_ms.map(|ms| Duration::from_millis(ms.0));
     message.ttl = described.ttl_ms.map(|ms| Duration::from_millis(ms.0));
     if let Some(WholeNumber(time_ms)) = described.deliver_at_ms {
         let time = SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(time_ms));
-        message = message.deliver_at(time.ok_or_else(|| "deliver_at_ms is too far away".to_owned())?);
+        message =
+            message.deliver_at(time.ok_or_else(|| "deliver_at_ms is too far in the future".to_owned())?);
     }
     if let Some(group) = decode_field("group", described.group, described.group_base64)? {
         message = message.group(group);

@@ -16,7 +16,7 @@ use crate::terminal::output::thousands;
 pub const BODY_BYTES_MAX: u64 = 16 * 1024 * 1024;
 /// Size of the read buffer, bytes.
 const BUFFER_BYTES: usize = 64 * 1024;
-/// Most messages in one chunk, if they are available at the same moment.
+/// Maximum number of messages in one chunk, if they are available at the same moment.
 const CHUNK_MESSAGES: usize = 1_024;
 /// Chunks that may wait to be sent.
 const CHUNKS_WAITING: usize = 2;
@@ -44,7 +44,8 @@ pub fn read(from: Box<dyn Read + Send>, is_json: bool) -> io::Result<mpsc::Recei
     let (chunks, receiver) = mpsc::channel(CHUNKS_WAITING);
     let run = move || {
         let mut input = MessageInput::new(from, is_json);
-        let (mut chunk, mut is_over) = (Chunk::new(), false);
+        let mut chunk = Chunk::new();
+        let mut is_over = false;
         while !is_over {
             match input.next() {
                 Ok(None) => is_over = true,
@@ -109,7 +110,8 @@ impl<R: Read> MessageInput<R> {
     }
 
     fn next_line(&mut self) -> Result<Option<LocatedMessage>, String> {
-        let (mut body, line) = (Vec::new(), self.reader.line);
+        let mut body = Vec::new();
+        let line = self.reader.line;
         // Room for the line ending, which is not part of the body.
         let read = (&mut self.reader.inner).take(BODY_BYTES_MAX + 2).read_until(b'\n', &mut body);
         if read.map_err(|error| format!("line {line}: {error}"))? == 0 {
@@ -152,7 +154,8 @@ impl<R: Read> MessageInput<R> {
     }
 
     fn object(&mut self) -> Result<LocatedMessage, String> {
-        let (first_line, column) = (self.reader.line, self.reader.column);
+        let first_line = self.reader.line;
+        let column = self.reader.column;
         let message =
             json_message::read(&mut self.reader).map_err(|InvalidMessage { why, position: place }| {
                 match place {
@@ -197,8 +200,12 @@ impl<R: Read> Read for CountingReader<R> {
         let read = self.inner.read(&mut buffer[..wanted])?;
         if read > 0 {
             self.bytes_left -= 1;
-            (self.line, self.column) =
-                if buffer[0] == b'\n' { (self.line + 1, 1) } else { (self.line, self.column + 1) };
+            if buffer[0] == b'\n' {
+                self.line += 1;
+                self.column = 1;
+            } else {
+                self.column += 1;
+            }
         }
         Ok(read)
     }

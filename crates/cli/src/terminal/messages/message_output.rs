@@ -20,7 +20,7 @@ use crate::terminal::output::{Failure, explain_write_error, for_stdout, messages
 
 /// Number of checks whether the reader has read before pauses begin. Most readers are fast.
 const CHECKS_WITHOUT_PAUSE: u32 = 64;
-/// First pause between two checks. It doubles up to [`PAUSE_MAX`].
+/// Initial delay of the exponential back-off between checks, which ends at [`PAUSE_MAX`].
 const PAUSE_MIN: Duration = Duration::from_micros(20);
 /// Longest pause between two checks. It ends early when the reader exits.
 const PAUSE_MAX: Duration = Duration::from_millis(5);
@@ -28,7 +28,8 @@ const PAUSE_MAX: Duration = Duration::from_millis(5);
 /// reader they are reported together, because the nodes write acknowledgements that arrive together in one
 /// step.
 const PAUSE_SLOW: Duration = Duration::from_millis(1);
-/// Most messages of a fast reader that are reported together, so that new ones arrive while it reads.
+/// Maximum number of messages of a fast reader that are reported together, so that new ones arrive while it
+/// reads.
 const REPORTED_TOGETHER_MAX: usize = 64;
 /// Capacity of a pipe, bytes.
 const PIPE_BYTES: usize = 64 * 1024;
@@ -55,7 +56,8 @@ impl MessageOutput {
         let kind = file.metadata()?.file_type();
         let (texts, to_write) = channel();
         let (reports, taken) = mpsc::unbounded_channel();
-        let (is_pipe, is_file) = (kind.is_fifo(), kind.is_file());
+        let is_pipe = kind.is_fifo();
+        let is_file = kind.is_file();
         let writer = Writer { file, is_pipe, is_file, unreported: 0, reports };
         std::thread::Builder::new().name("output".to_owned()).spawn(move || writer.run(&to_write))?;
         Ok(Self { texts, taken })

@@ -10,7 +10,7 @@ use crate::terminal::output::progress;
 
 /// Size of a body, bytes: the number of the message, and padding.
 pub const BODY_BYTES: usize = 256;
-/// Most sends without a confirmation.
+/// Maximum number of unconfirmed sends.
 pub const WINDOW: usize = 1024;
 /// Time without a delivery after which missing messages count as lost.
 const STALL_DEADLINE: Duration = Duration::from_secs(60);
@@ -99,7 +99,7 @@ async fn consume_all(mut consumer: Consumer, messages: u64) -> Result<ArrivalLog
             }
             _ => arrivals.redelivered += 1,
         }
-        // No need to wait for the answer: the client repeats an acknowledgement that is lost.
+        // No need to wait for the response: the client retries an acknowledgement that is lost.
         drop(delivery.ack());
     }
     consumer.close().await?;

@@ -21,23 +21,23 @@ const TIME_MS_LIMIT: u64 = 253_402_300_800_000;
 
 /// How records are printed.
 pub struct RecordFormat {
-    /// For people, as JSON lines, or bare.
+    /// The output format.
     pub output: OutputFormat,
-    /// Print headers for people, too.
+    /// Whether text output includes headers.
     pub headers: bool,
 }
 
 /// A position in one log.
 pub struct LogCursor {
-    /// What is read.
+    /// The log to read.
     pub log: TopicLog,
-    /// `None`: the topic is no partition.
+    /// Partition number; `None` if the topic is not a partition.
     pub partition: Option<u32>,
-    /// Of the next record.
+    /// Offset of the next record.
     pub offset: u64,
     /// Records are skipped up to the first with this time or a later one, ms since 1970.
     pub since_ms: u64,
-    /// `u64::MAX`: new records are waited for.
+    /// Offset at which to stop; `u64::MAX` to keep waiting for new records.
     pub end_offset: u64,
 }
 

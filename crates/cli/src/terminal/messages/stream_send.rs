@@ -1,4 +1,5 @@
-//! Sends a stream of messages that ends at the first refusal, and reports exactly which of them are stored.
+//! Sends a stream of messages that stops at the first rejection, and reports exactly which messages were
+//! stored.
 
 use std::io::{self, Read};
 
@@ -10,7 +11,7 @@ use crate::terminal::messages::message_input;
 use crate::terminal::output::progress;
 use crate::terminal::output::{Failure, thousands};
 
-/// Most sends without a confirmation.
+/// Maximum number of unconfirmed sends.
 const WINDOW: usize = 4_096;
 
 /// Position of a message in its source: its first and last line, or its sequence twice.
@@ -21,7 +22,7 @@ pub struct StreamSend {
     producer: Producer,
     confirmations: mpsc::Sender<(Confirmation, SourcePosition)>,
     ended: JoinHandle<StreamResult>,
-    /// The message that the client refused to send, if there is one.
+    /// The message that the client rejected before sending it, if there is one.
     refusal: Option<(Error, SourcePosition)>,
 }
 
@@ -42,7 +43,7 @@ pub struct StreamResult {
 
 impl StreamSend {
     /// Opens a stream to a queue or topic. With `is_mandatory`, a message that matches no subscription is
-    /// refused.
+    /// rejected.
     ///
     /// # Errors
     /// If the queue or topic does not accept producers.
@@ -71,7 +72,7 @@ impl StreamSend {
         }
     }
 
-    /// Sends the lines or the JSON objects of `input`, until it ends or one is refused. A message gets each
+    /// Sends the lines or JSON objects of `input`, until it ends or one is rejected. A message gets each
     /// field of `defaults` that it does not set. Returns why the input is invalid, if it is.
     ///
     /// # Errors
@@ -154,14 +155,14 @@ async fn collect_confirmations(mut waiting: mpsc::Receiver<(Confirmation, Source
                 ended.last = Some(place);
                 bar.set_position(ended.count);
             }
-            // Its batch was already sent when the one before it was refused.
+            // This message's batch was already sent when the previous batch was rejected.
             Ok(_) => ended.last_unknown = Some(place),
             Err(Error::OutcomeUnknown { .. }) if ended.refusal.is_some() => ended.last_unknown = Some(place),
             Err(error) if ended.refusal.is_none() => {
                 ended.last_unknown = error.is_outcome_unknown().then_some(place);
                 ended.refusal = Some((without_advice(error), place));
             }
-            // Not sent, because an earlier message was refused.
+            // Not sent, because an earlier message was rejected.
             Err(_) => {}
         }
     }

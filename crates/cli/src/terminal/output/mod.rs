@@ -1,4 +1,4 @@
-//! Output of results and errors: tables for people, JSON for programs, one line for an error.
+//! Output of results and errors: tables for humans, JSON for programs, and one line for an error.
 
 pub mod progress;
 mod streams;
@@ -21,7 +21,7 @@ pub use streams::{
 
 /// Exit status: the command failed, and did nothing but what its message names.
 pub const EXIT_FAILED: u8 = 1;
-/// Exit status: the command line was wrong, or a context is missing.
+/// Exit status: usage error, or a context is missing.
 pub const EXIT_USAGE: u8 = 2;
 /// Exit status: the request may or may not have taken effect.
 pub const EXIT_UNKNOWN: u8 = 3;
@@ -29,11 +29,11 @@ pub const EXIT_UNKNOWN: u8 = 3;
 /// Format of the results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum OutputFormat {
-    /// Tables and text for people.
+    /// Human-readable tables and text.
     Table,
     /// JSON for programs: one document, or one per line for streams of messages.
     Json,
-    /// Message bodies alone, each followed by a newline: for commands that print messages.
+    /// Only the message bodies, each followed by a newline. For commands that print messages.
     Raw,
 }
 

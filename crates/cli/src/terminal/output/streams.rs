@@ -1,7 +1,7 @@
-//! The way to standard output and standard error, which escapes what could give a terminal orders.
+//! The only access to standard output and standard error. It escapes terminal control sequences.
 //!
-//! Text for people is always escaped. Data for programs (JSON, raw bodies, files) is exact unless it goes to
-//! a terminal. `crates/cli/clippy.toml` keeps commands from opening the streams themselves.
+//! Human-readable text is always escaped. Data for programs (JSON, raw bodies, files) is written unchanged
+//! unless it goes to a terminal. `crates/cli/clippy.toml` keeps commands from opening the streams themselves.
 #![expect(clippy::disallowed_methods, reason = "this module is the way to the streams")]
 
 use std::borrow::Cow;
@@ -45,7 +45,8 @@ pub fn binary_stdout() -> Option<tokio::io::Stdout> {
     (!is_terminal()).then(tokio::io::stdout)
 }
 
-/// Makes the file private that a shell has created for `> FILE`. One with content, such as a log, stays.
+/// Makes the file private that a shell has created for `> FILE`. A file that already has content, such as a
+/// log, is left alone.
 pub fn restrict_redirected_output() {
     let is_new_file = rustix::fs::fstat(io::stdout()).is_ok_and(|file| {
         FileType::from_raw_mode(file.st_mode) == FileType::RegularFile && file.st_size == 0

@@ -1,7 +1,8 @@
-//! The deduplication ids that a copy has sent.
+//! Tracks the deduplication ids that a copy has sent.
 //!
-//! A queue can hold several messages with one id: they were sent further apart than its window, or belong to
-//! different groups of a partitioned queue. Their copies arrive together, and the target would keep only one.
+//! A queue can hold several messages with the same id, if they were sent further apart than its window, or
+//! belong to different groups of a partitioned queue. Their copies arrive together, and the target would keep
+//! only one.
 
 use std::collections::HashSet;
 use std::hash::{BuildHasher as _, RandomState};
@@ -9,17 +10,17 @@ use std::hash::{BuildHasher as _, RandomState};
 use phalanx_client::Message;
 use phalanx_client::headers::deduplication::ALIAS;
 
-/// Ids that are remembered at least. A queue remembers no more.
+/// Minimum number of ids that are remembered. A queue does not remember more than that.
 const IDS_MIN: usize = 1_000_000;
 
 pub(super) struct CopiedIds {
-    /// A partitioned target counts an id within its ordering group.
+    /// Whether ids are scoped to their ordering group, as in a partitioned target.
     is_by_group: bool,
     hasher: RandomState,
     /// Hashes suffice: a collision costs a message its id, and nothing else.
     newer: HashSet<u64>,
     older: HashSet<u64>,
-    /// Messages that have lost their id.
+    /// Number of messages whose id was removed.
     pub(super) removed_count: u64,
 }
 
@@ -34,12 +35,12 @@ impl CopiedIds {
         }
     }
 
-    /// Removes the id of a message that the target would take for a repeat of an earlier copy.
+    /// Removes the id of a message that the target would treat as a duplicate of an earlier copy.
     pub(super) fn make_distinct(&mut self, message: &mut Message) {
         if message.deduplication_id.is_empty() {
             return;
         }
-        // It may name the id of an earlier copy.
+        // The alias header may contain the id of an earlier copy.
         message.headers.remove(ALIAS);
         let group = self.is_by_group.then_some(&message.group);
         let hash = self.hasher.hash_one((group, &message.deduplication_id));

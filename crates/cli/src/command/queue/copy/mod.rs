@@ -1,8 +1,8 @@
-//! `phalanx queue copy`: copies the messages of a queue, also to another cluster.
+//! `phalanx queue copy`: copies the messages of a queue, optionally to another cluster.
 //!
-//! The queue is only read, so an interrupted copy loses no message. Copies are sent in the order of their
-//! sequences, and none after one that was refused. So a copy that continues from there neither skips a
-//! message nor copies one twice.
+//! The source is only read, so an interrupted copy loses no message. Copies are sent in sequence order, and
+//! none after one that was rejected. So a copy that resumes from there neither skips a message nor copies one
+//! twice.
 
 mod copied_ids;
 
@@ -24,12 +24,13 @@ const PAGE: u32 = 1_000;
 pub async fn run(source: &Client, args: &CopyArgs, common: &CommonArgs) -> Outcome {
     let is_elsewhere = args.to_context.is_some() || args.to_servers.is_some() || args.to_namespace.is_some();
     if !is_elsewhere && args.source == args.target {
-        return Err(Failure::usage("the copies must go to another queue"));
+        return Err(Failure::usage("the target must be another queue"));
     }
     let target = connect(&target(args, common)).await?;
     let opened = StreamSend::open(&target, &args.target, false).await;
     let mut stream = opened.map_err(with_create_hint("queue", &args.target))?;
-    // Somebody who may only send to the target cannot ask. Then more ids are removed, but nothing is lost.
+    // A caller who may only send to the target cannot read its info. More ids are then removed, but nothing
+    // is lost.
     let info = target.admin().extended().queue_info(&args.target).await;
     let mut ids = CopiedIds::new(info.is_ok_and(|info| !info.parts().is_empty()));
     let read_result = send_messages(source, args, &mut stream, &mut ids).await;
@@ -104,10 +105,10 @@ async fn send_messages(
     let mut stop = StopSignals::watch()?;
     // Messages that are sent meanwhile are not copied, because they could be copies themselves.
     let end = queue.end_sequence().await?;
-    let which = selection_job::to_selection(&args.which, &[], args.parked);
+    let selection = selection_job::to_selection(&args.selection, &[], args.parked);
     let mut next = Some(args.from);
     while let Some(from_sequence) = next.filter(|next| *next < end) {
-        let peek = Peek { from_sequence, max_messages: PAGE, ..which.clone().into() };
+        let peek = Peek { from_sequence, max_messages: PAGE, ..selection.clone().into() };
         let page = queue.peek(peek).await?;
         for peeked in page.messages.into_iter().filter(|peeked| peeked.sequence < end) {
             if stop.has_arrived() {
@@ -136,7 +137,7 @@ fn copy(peeked: Peeked) -> phalanx_client::Message {
     }
 }
 
-/// Reports how far an interrupted copy came, and how to continue.
+/// Describes how far an interrupted copy got, and how to resume it.
 fn describe_progress(result: &StreamResult, args: &CopyArgs) -> String {
     let copied = match result.last {
         None => "nothing was copied".to_owned(),
@@ -144,7 +145,7 @@ fn describe_progress(result: &StreamResult, args: &CopyArgs) -> String {
     };
     match (result.last_unknown, result.last) {
         (Some((last, _)), _) => {
-            format!("{copied}; those behind it, up to sequence {last}, may be: look at {}", args.target)
+            format!("{copied}; later ones, up to sequence {last}, may be copied too: check {}", args.target)
         }
         (None, Some((last, _))) => format!("{copied}; --from {} goes on", last + 1),
         (None, None) => copied,
