@@ -119,7 +119,7 @@ filter = 'exists(keep)'
 ";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_file_declares_queues_and_an_export_declares_them_again() {
+async fn applying_a_file_twice_or_applying_its_export_changes_nothing() {
     let dir = tempfile::tempdir().expect("a directory");
     let (mut cluster, shell) = start(dir.path(), 1).await;
     let file = dir.path().join("queues.toml");
@@ -144,6 +144,16 @@ async fn a_file_declares_queues_and_an_export_declares_them_again() {
             .contains("0 to change, 2 as declared"),
         "{exported}"
     );
+    cluster.stop().await.expect("a clean end");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn apply_updates_what_differs_and_prunes_what_a_complete_file_omits() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut cluster, shell) = start(dir.path(), 1).await;
+    shell.run_with_input("apply -f -", DECLARED).ok();
+    let file = dir.path().join("queues.toml");
+    let apply = format!("apply -f {}", file.display());
 
     // The queue `audit` is declared behind the largest part that would be read.
     let (orders, audit) = DECLARED.split_at(DECLARED.rfind("[[queue]]").expect("it is there"));
@@ -160,7 +170,17 @@ async fn a_file_declares_queues_and_an_export_declares_them_again() {
     shell.run(&format!("{apply} --prune --yes")).ok();
     assert_eq!(shell.json("queue info orders")["settings"]["lease_ms"], 60_000);
     shell.run("queue info audit").fails(1, &["queue not found", "audit"]);
+    shell
+        .run_with_input("apply -f -", "[[queue]]\nname = 'orders'\nstrict = true")
+        .fails(1, &["strict cannot change"]);
+    cluster.stop().await.expect("a clean end");
+}
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn apply_creates_updates_and_prunes_topics_with_their_subscriptions_and_bindings() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut cluster, shell) = start(dir.path(), 1).await;
+    shell.run("queue create orders").ok();
     let made = shell.run_with_input("apply -f -", TOPICS).ok();
     assert!(made.contains("+ topic events") && made.contains("+ binding events/kept"), "{made}");
     assert!(shell.run_with_input("apply -f -", TOPICS).ok().contains("0 to change, 5 as declared"));
@@ -176,10 +196,13 @@ async fn a_file_declares_queues_and_an_export_declares_them_again() {
         .fails(1, &["to cannot change"]);
     shell.run_with_input("apply -f - --prune --yes", "[[queue]]\nname = 'orders'\n").ok();
     assert_eq!(shell.json("topic list"), serde_json::json!([]));
+    cluster.stop().await.expect("a clean end");
+}
 
-    shell
-        .run_with_input("apply -f -", "[[queue]]\nname = 'orders'\nstrict = true")
-        .fails(1, &["strict cannot change"]);
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_export_reports_a_dead_letter_target_that_was_deleted() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut cluster, shell) = start(dir.path(), 1).await;
     let dead_letters = "[[queue]]\nname = 'lost'\n[[topic]]\nname = 'news'\n\
         [[topic.subscription]]\nname = 'eu'\ndead_letter = 'lost'\n";
     shell.run_with_input("apply -f -", dead_letters).ok();
@@ -187,11 +210,17 @@ async fn a_file_declares_queues_and_an_export_declares_them_again() {
     let exported = shell.run("export");
     let note = "dead letters of news/eu to lost, which is missing or temporary";
     assert!(exported.err().contains(note), "{}", exported.err());
+    cluster.stop().await.expect("a clean end");
+}
+
+#[test]
+fn apply_names_the_file_and_the_line_that_it_cannot_read() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let shell = Shell { servers: String::new(), contexts: dir.path().join("contexts.toml") };
     shell
         .run_with_input("apply -f -", "\n[[queue]]\nnam = 'x'")
         .fails(1, &["standard input", "line 3", "nam"]);
     shell.run("apply -f /nowhere.toml").fails(1, &["/nowhere.toml"]);
-    cluster.stop().await.expect("a clean end");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -219,13 +248,9 @@ async fn queues_that_are_declared_together_know_where_their_dead_letters_go() {
     shell.run("queue info last").fails(1, &["last"]);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn messages_can_be_looked_at_moved_and_described_as_json() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let (mut cluster, shell) = start(dir.path(), 1).await;
-    for queue in ["orders", "copy"] {
-        shell.run(&format!("queue create {queue}")).ok();
-    }
+/// Creates the queue `orders` with three messages in two ordering groups.
+fn fill_orders(shell: &Shell) {
+    shell.run("queue create orders").ok();
     let lines = concat!(
         r#"{"body":"one","group":"ann","headers":{"tenant":"acme","raw_base64":"/w=="}}"#,
         "\n",
@@ -234,9 +259,13 @@ async fn messages_can_be_looked_at_moved_and_described_as_json() {
     );
     shell.run_with_input("send orders --json --header tenant=other --header via=cli", lines).ok();
     shell.run("send orders three --group ann --correlation-id c --reply-to answers").ok();
-    let seen = shell.run("queue peek orders --json-is-not-an-option");
-    seen.fails(2, &["unexpected argument", "--help"]);
+}
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn peek_and_groups_show_the_fields_of_stored_messages() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut cluster, shell) = start(dir.path(), 1).await;
+    fill_orders(&shell);
     let seen = shell.run("queue peek orders --headers").ok();
     assert!(seen.contains("#1  ready  group ann  one\n") && seen.contains("    tenant: acme\n"), "{seen}");
     assert!(seen.contains("    correlation_id: c\n") && seen.contains("    via: cli\n"), "{seen}");
@@ -245,7 +274,15 @@ async fn messages_can_be_looked_at_moved_and_described_as_json() {
     let groups = shell.json("queue groups orders --sort key");
     let told: Vec<_> = groups["groups"].as_array().expect("a list").iter().collect();
     assert_eq!((told.len(), &told[0]["key"], &told[0]["messages"]), (2, &"ann".into(), &2.into()));
+    cluster.stop().await.expect("a clean end");
+}
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_json_that_consume_prints_can_be_sent_again_without_loss() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut cluster, shell) = start(dir.path(), 1).await;
+    fill_orders(&shell);
+    shell.run("queue create copy").ok();
     let moved = shell.run("consume orders --json").ok();
     assert_eq!(moved.lines().count(), 3);
     shell.run_with_input("send copy --json", &moved).ok();
@@ -268,7 +305,7 @@ async fn messages_can_be_looked_at_moved_and_described_as_json() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_delayed_is_listed_by_its_time_and_called_off() {
+async fn delayed_messages_are_listed_by_due_time_and_can_be_deleted() {
     let dir = tempfile::tempdir().expect("a directory");
     let (mut cluster, shell) = start(dir.path(), 1).await;
     shell.run("queue create mails --delay 1h").ok();
@@ -294,7 +331,14 @@ async fn what_is_delayed_is_listed_by_its_time_and_called_off() {
     );
     assert_eq!(shell.json("queue info mails")["delayed"], 3);
     shell.run("queue delete-messages mails").fails(2, &["--filter", "--all"]);
-    shell.run("send mails x --deliver-at tomorrow").fails(2, &["seconds since 1970"]);
+    cluster.stop().await.expect("a clean end");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_missing_schedule_or_policy_and_an_invalid_cron_expression_are_named() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut cluster, shell) = start(dir.path(), 1).await;
+    shell.run("queue create mails").ok();
     shell.run("schedule delete mails daily").fails(1, &["no schedule", "daily"]);
     shell.run("schedule create mails x --cron now report").fails(1, &["cron \"now\""]);
     shell.run("policy delete slow").fails(1, &["no policy", "slow"]);
@@ -318,7 +362,6 @@ async fn what_is_urgent_comes_first_and_keeps_its_priority_when_it_is_sent_on() 
     assert!(taken.lines().nth(1).is_some_and(|line| line.contains("\"priority\":9")), "{taken}");
     shell.run_with_input("send mails --json", &taken).ok();
     assert_eq!(shell.run("receive mails -n 9 -o raw").ok(), "a\nreset\nb\nnewsletter\n");
-    shell.run("send mails x --priority 256").fails(2, &["0..=255"]);
     cluster.stop().await.expect("a clean end");
 }
 
@@ -403,7 +446,7 @@ async fn contexts_name_clusters() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn check_and_top_tell_what_is_wrong() {
+async fn check_and_status_follow_a_cluster_from_healthy_to_down() {
     let dir = tempfile::tempdir().expect("a directory");
     let (mut cluster, shell) = start(dir.path(), 3).await;
     shell.run("queue create orders").ok();
@@ -414,25 +457,6 @@ async fn check_and_top_tell_what_is_wrong() {
         healthy.out
     );
     assert_eq!(healthy.status, 0);
-    shell.run_with_input("send orders --lines", "1\n2\n3\n").ok();
-    let full = shell.run("check queue orders --ready-warning 1 --ready-critical 2");
-    assert_eq!((full.status, full.err.as_str()), (2, ""));
-    assert!(
-        full.out.starts_with("PHALANX CRITICAL: queue orders: 3 messages wait | ready=3"),
-        "{}",
-        full.out
-    );
-    assert_eq!(shell.run("check queue orders --ready-warning 2").status, 1);
-    assert_eq!(shell.run("check queue orders --ready-warning 3").status, 0);
-    assert_eq!(shell.run("check queue orders --consumers-min 1").status, 2);
-    assert_eq!(shell.run("check queue nothing").status, 2);
-    assert_eq!(shell.run("check --no-such-option").status, 3);
-    assert_eq!(shell.run("check --context nowhere --servers").status, 3);
-    assert_eq!(shell.run("--timeout 1 check --no-such-option").status, 3);
-
-    let top = shell.run("top --once --interval 200ms").ok();
-    assert!(top.contains("3 of 3 nodes") && top.contains("orders"), "{top}");
-    shell.run("top").fails(2, &["not a terminal", "--once"]);
 
     cluster.node(3).kill().await.expect("node 3 is running");
     // Its shards elect new leaders, and the other nodes notice within a few heartbeats.
@@ -457,6 +481,55 @@ async fn check_and_top_tell_what_is_wrong() {
     let dead = shell.run("check --timeout 2");
     assert_eq!(dead.status, 2);
     assert!(dead.out.starts_with("PHALANX CRITICAL"), "{}", dead.out);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn check_queue_exits_with_the_status_of_the_worst_threshold() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut cluster, shell) = start(dir.path(), 1).await;
+    shell.run("queue create orders").ok();
+    shell.run_with_input("send orders --lines", "1\n2\n3\n").ok();
+    let full = shell.run("check queue orders --ready-warning 1 --ready-critical 2");
+    assert_eq!((full.status, full.err.as_str()), (2, ""));
+    assert!(
+        full.out.starts_with("PHALANX CRITICAL: queue orders: 3 messages wait | ready=3"),
+        "{}",
+        full.out
+    );
+    assert_eq!(shell.run("check queue orders --ready-warning 2").status, 1);
+    assert_eq!(shell.run("check queue orders --ready-warning 3").status, 0);
+    assert_eq!(shell.run("check queue orders --consumers-min 1").status, 2);
+    assert_eq!(shell.run("check queue nothing").status, 2);
+    cluster.stop().await.expect("a clean end");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn top_needs_a_terminal_unless_it_prints_one_screen() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut cluster, shell) = start(dir.path(), 1).await;
+    shell.run("queue create orders").ok();
+    let top = shell.run("top --once --interval 200ms").ok();
+    assert!(top.contains("1 of 1 nodes") && top.contains("orders"), "{top}");
+    shell.run("top").fails(2, &["not a terminal", "--once"]);
+    cluster.stop().await.expect("a clean end");
+}
+
+#[test]
+fn a_usage_error_of_check_exits_with_unknown() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let shell = Shell { servers: String::new(), contexts: dir.path().join("contexts.toml") };
+    assert_eq!(shell.run("check --no-such-option").status, 3);
+    assert_eq!(shell.run("check --context nowhere --servers").status, 3);
+    assert_eq!(shell.run("--timeout 1 check --no-such-option").status, 3);
+}
+
+#[test]
+fn a_usage_error_exits_with_2_and_says_what_is_expected() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let shell = Shell { servers: String::new(), contexts: dir.path().join("contexts.toml") };
+    shell.run("queue peek orders --json-is-not-an-option").fails(2, &["unexpected argument", "--help"]);
+    shell.run("send mails x --deliver-at tomorrow").fails(2, &["seconds since 1970"]);
+    shell.run("send mails x --priority 256").fails(2, &["0..=255"]);
 }
 
 #[test]

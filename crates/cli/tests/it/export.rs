@@ -1,4 +1,4 @@
-//! `export` and `apply` of native things. `dev/objects.rs` and the suite `round-trip` cover those of
+//! `export` and `apply` of native resources. `dev/objects.rs` and the suite `round-trip` cover the objects of
 //! gateways.
 
 use serde_json::json;

@@ -1,4 +1,4 @@
-//! The command line takes input as people write it, and shows what clients chose without obeying it.
+//! The command line accepts input as users write it, and escapes client-supplied text in its output.
 
 use std::fs;
 
@@ -48,7 +48,7 @@ async fn what_clients_chose_is_escaped_for_people_and_exact_for_programs() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn yaml_units_and_aliases_have_their_effect() {
+async fn yaml_and_units_have_their_effect() {
     let dir = tempfile::tempdir().expect("a directory");
     let (mut cluster, shell) = start(dir.path(), 1).await;
     shell.run_with_input("apply -f - --timeout 1m", DECLARED).ok();
@@ -64,7 +64,14 @@ async fn yaml_units_and_aliases_have_their_effect() {
         assert_eq!(result.err().matches("minutes, not months").count(), 1, "{}", result.err());
         result.ok();
     }
+    cluster.stop().await.expect("a clean end");
+}
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_alias_does_the_same_as_its_command() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut cluster, shell) = start(dir.path(), 1).await;
+    shell.run("queue create orders").ok();
     shell.run_with_input("publish orders --json", r#"{"body": {"id": 7}}"#).ok();
     assert_eq!(shell.json("queue peek orders --body-bytes 1KiB")["body"], r#"{"id": 7}"#);
     assert_eq!(shell.json("status")["cluster_id"], shell.json("cluster status")["cluster_id"]);

@@ -44,12 +44,34 @@ async fn pruning_keeps_what_belongs_to_gateways_and_refuses_a_file_without_objec
         shell.run_with_input("apply -f - --prune --yes", empty).fails(1, &["no queue and no topic"]);
     }
     assert_has(&shell, &["extra", TRANSIT], &["own~0", "t~0", JOURNAL]);
+
+    let plan = shell.run_with_input("apply -f - --prune --yes -o json", "[[queue]]\nname = 'mine'").ok();
+    let plan: Value = serde_json::from_str(&plan).expect("JSON");
+    assert_eq!(names(&plan["steps"]), ["mine", "t~0/audit", "own~0", "extra"]);
+    assert_eq!(plan["of_gateways"], json!([TRANSIT, "t~0", JOURNAL]));
+    assert_has(&shell, &["mine", TRANSIT], &["t~0", JOURNAL]);
+    cluster.stop().await.expect("it stops");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lists_show_the_data_of_gateways_only_with_internal() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut cluster, shell) = start(dir.path(), 1).await;
+    shell.run_with_input("apply -f -", CLUSTER).ok();
     for line in ["queue list", "queue stats", "topic list", "top --once --interval 200ms", "find a"] {
         for format in ["table", "json"] {
             assert!(!shell.run(&format!("{line} -o {format}")).ok().contains("~gateway"), "{line}");
             assert!(shell.run(&format!("{line} -o {format} --internal")).ok().contains("~gateway"), "{line}");
         }
     }
+    cluster.stop().await.expect("a clean end");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_export_without_the_gateway_of_an_object_needs_partial() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut cluster, shell) = start(dir.path(), 1).await;
+    shell.run_with_input("apply -f -", CLUSTER).ok();
     // No gateway runs here that could say what the partition belongs to.
     let refused = shell.run("export");
     assert_eq!(refused.out, "");
@@ -58,13 +80,7 @@ async fn pruning_keeps_what_belongs_to_gateways_and_refuses_a_file_without_objec
     let exported = shell.run("export --partial").ok();
     assert!(exported.contains("# left out: the objects of Kafka"), "{exported}");
     assert!(!exported.contains("~gateway"), "{exported}");
-
-    let plan = shell.run_with_input("apply -f - --prune --yes -o json", "[[queue]]\nname = 'mine'").ok();
-    let plan: Value = serde_json::from_str(&plan).expect("JSON");
-    assert_eq!(names(&plan["steps"]), ["mine", "t~0/audit", "own~0", "extra"]);
-    assert_eq!(plan["of_gateways"], json!([TRANSIT, "t~0", JOURNAL]));
-    assert_has(&shell, &["mine", TRANSIT], &["t~0", JOURNAL]);
-    cluster.stop().await.expect("it stops");
+    cluster.stop().await.expect("a clean end");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

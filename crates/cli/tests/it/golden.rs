@@ -1,8 +1,8 @@
-//! JSON output only gets additions: fields that scripts read must not disappear.
+//! JSON output only gains fields: one that scripts may read must not disappear.
 //!
-//! `tests/golden/json.txt` lists all fields by command. After an addition: `PHALANX_GOLDEN=add cargo test -p
-//! phalanx-cli --test it golden`, which adds lines and never drops one. A setting needs no line: it has its
-//! name of the API here, and the golden file of the API keeps that name.
+//! `tests/golden/json.txt` lists all fields by command. After an addition, run `PHALANX_GOLDEN=add cargo test
+//! -p phalanx-cli --test it golden`, which adds lines and never drops one. A setting needs no line: it
+//! appears under its API name, which the API's golden file protects.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,4 +1,5 @@
-//! The verdict on real processes: a cluster without a majority, and a node that its peers do not reach.
+//! Health reporting with real processes: a cluster without a majority, and a node that its peers cannot
+//! reach.
 
 use std::fs;
 use std::time::{Duration, Instant};

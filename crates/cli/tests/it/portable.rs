@@ -1,4 +1,4 @@
-//! Real nodes and the command line on the path that macOS takes.
+//! Real nodes and the command line, on the portable code path that macOS uses.
 
 use std::path::Path;
 use std::time::Duration;

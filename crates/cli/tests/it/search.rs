@@ -2,12 +2,10 @@
 
 use serde_json::json;
 
-use crate::commands::start;
+use crate::commands::{Shell, start};
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn messages_and_groups_are_found_by_body_state_and_age() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let (mut cluster, shell) = start(dir.path(), 1).await;
+/// Creates the queue `jobs` with two ready messages and a delayed one, and the empty queue `copies`.
+fn create_jobs(shell: &Shell) {
     for line in [
         "queue create jobs",
         "queue create copies",
@@ -17,6 +15,13 @@ async fn messages_and_groups_are_found_by_body_state_and_age() {
     ] {
         shell.run(line).ok();
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn peek_and_groups_select_by_body_state_and_age() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut cluster, shell) = start(dir.path(), 1).await;
+    create_jobs(&shell);
     let bodies = |options: &str| shell.run(&format!("queue peek jobs {options} --output raw")).ok();
     assert_eq!(bodies("--body-contains anvil --newest-first --body-bytes 3"), "two\none\n");
     assert_eq!(bodies("--newest-first --from 2"), "a-rope\none-anvil\n");
@@ -26,11 +31,18 @@ async fn messages_and_groups_are_found_by_body_state_and_age() {
     assert_eq!(shell.json("queue peek jobs -n 1 --body-bytes 0")["body_bytes"], 9);
     let oldest = shell.json("queue groups jobs --oldest -n 1");
     assert_eq!((&oldest["groups"][0]["key"], &oldest["groups_total"]), (&json!("z"), &json!(2)));
+    cluster.stop().await.expect("a clean end");
+}
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn copy_move_and_delete_act_only_on_the_selected_messages() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut cluster, shell) = start(dir.path(), 1).await;
+    create_jobs(&shell);
     shell.run("queue copy jobs copies --body-contains rope").ok();
     assert_eq!(shell.json("queue move jobs --to copies --state ready --body-contains anvil")["moved"], 1);
     assert_eq!(shell.json("queue delete-messages jobs --state delayed --yes")["deleted"], 1);
-    assert_eq!(bodies(""), "a-rope\n");
+    assert_eq!(shell.run("queue peek jobs --output raw").ok(), "a-rope\n");
     assert_eq!(shell.run("receive copies --wait 1m --output raw").ok(), "a-rope\n");
     assert_eq!(shell.run("receive copies --wait 1m --output raw").ok(), "one-anvil\n");
     cluster.stop().await.expect("a clean end");

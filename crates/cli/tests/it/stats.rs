@@ -3,23 +3,25 @@
 use phalanx_client::{Client, Schedule};
 use serde_json::{Value, json};
 
-use crate::commands::start;
+use crate::commands::{Shell, start};
 use crate::rabbitmq::wait_until;
 
 fn names(list: &Value) -> Vec<&str> {
     list.as_array().expect("a list").iter().map(|row| row["name"].as_str().expect("a name")).collect()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn queues_are_listed_with_their_numbers_and_those_in_trouble_are_a_warning() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let (mut cluster, shell) = start(dir.path(), 1).await;
+/// Creates `idle` and `orders`, which four messages nearly fill, and a queue in another namespace.
+fn create_queues(shell: &Shell) {
     for line in ["queue create idle", "queue create orders --length-max 5", "queue create bills -N shop"] {
         shell.run(line).ok();
     }
-    let well =
-        "PHALANX OK: no queue is in trouble | in_trouble=0 queues=2 waiting=0 parked=0 dead_letters=0\n";
-    assert_eq!(shell.run("check queues").ok(), well);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn queue_stats_selects_sorts_and_pages() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut cluster, shell) = start(dir.path(), 1).await;
+    create_queues(&shell);
     shell.run_with_input("send orders --lines", "1\n2\n3\n4\n").ok();
 
     let listed = |options: &str| names(&shell.json(&format!("queue stats {options}"))["queues"]).join(" ");
@@ -35,15 +37,42 @@ async fn queues_are_listed_with_their_numbers_and_those_in_trouble_are_a_warning
     assert!(table.contains("nearly full") && table.contains("80 %"), "{table}");
     assert!(table.contains("1 to 1 of 1. In the namespace: 1 of 2 in trouble, 4 waiting"), "{table}");
     shell.run("queue stats --count 1001").fails(2, &["--count"]);
+    cluster.stop().await.expect("a clean end");
+}
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn queue_history_ends_with_the_current_depth() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut cluster, shell) = start(dir.path(), 1).await;
+    create_queues(&shell);
+    shell.run_with_input("send orders --lines", "1\n2\n3\n4\n").ok();
     for line in ["queue history orders", "queue history"] {
         let history = shell.json(line);
         assert_eq!(history["samples"].as_array().and_then(|all| all.last()).expect("now")["waiting"], 4);
         assert!(shell.run(line).ok().contains(" now "));
     }
     shell.run("queue history nothing").fails(1, &["nothing"]);
-    assert_eq!(shell.json("namespace list"), json!([{ "name": "default" }, { "name": "shop" }]));
+    cluster.stop().await.expect("a clean end");
+}
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn namespace_list_has_each_namespace_with_a_queue() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut cluster, shell) = start(dir.path(), 1).await;
+    create_queues(&shell);
+    assert_eq!(shell.json("namespace list"), json!([{ "name": "default" }, { "name": "shop" }]));
+    cluster.stop().await.expect("a clean end");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn check_queues_warns_about_a_nearly_full_queue() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut cluster, shell) = start(dir.path(), 1).await;
+    create_queues(&shell);
+    let well =
+        "PHALANX OK: no queue is in trouble | in_trouble=0 queues=2 waiting=0 parked=0 dead_letters=0\n";
+    assert_eq!(shell.run("check queues").ok(), well);
+    shell.run_with_input("send orders --lines", "1\n2\n3\n4\n").ok();
     let (status, line) = shell.run("check queues").status_and_output();
     assert!(
         status == 1 && line.starts_with("PHALANX WARNING: queue orders: nearly full | in_trouble=1"),

@@ -1,4 +1,4 @@
-//! Calls and sessions end with what proved them, and failed logins are in the audit log.
+//! Calls and sessions end when their credentials expire or are revoked, and failed logins are audited.
 
 use std::fs;
 use std::time::{Duration, Instant};

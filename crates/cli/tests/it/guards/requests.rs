@@ -1,4 +1,4 @@
-//! Requests over HTTP that are larger than they may be.
+//! HTTP requests that exceed the size limits.
 
 use phalanx_gateway::http::HEAD_BYTES_MAX;
 
