@@ -19,23 +19,24 @@ use file::FileValues;
 /// A configuration that satisfies all rules, those of the gateways included.
 pub struct Config {
     pub(crate) node: NodeConfig,
-    /// Those that have an address, or that one of these needs.
+    /// The gateways to run: those that have a listen address, and those that one of them depends on.
     pub(crate) gateways: Vec<ConfiguredGateway>,
 }
 
 /// A gateway that is ready to be started.
 pub(crate) struct ConfiguredGateway {
     pub(crate) protocol: &'static Protocol,
-    /// The listeners that are on, with their addresses.
+    /// The enabled listeners, with their addresses.
     pub(crate) addresses: Vec<(&'static ListenerSpec, String)>,
     pub(crate) start: Starter,
 }
 
 impl Config {
-    /// Reads TOML, YAML or JSON, puts the `PHALANX_` variables over it, and checks the result.
+    /// Parses TOML, YAML or JSON, applies the `PHALANX_` environment variables on top, and validates the
+    /// result.
     ///
     /// # Errors
-    /// What could not be read, or the rule that failed.
+    /// The text cannot be parsed, or a rule is violated.
     pub fn load(text: &str, environment: Vec<(String, String)>) -> Result<Self, ConfigError> {
         let mut node = read_keys(text, environment)?;
         node.limits.detect_memory();
@@ -68,14 +69,14 @@ impl Config {
         keys
     }
 
-    /// The listeners of gateways that are on: the key and the address of each.
+    /// The key and the address of each enabled gateway listener.
     pub fn listeners(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let all = self.gateways.iter().flat_map(|gateway| &gateway.addresses);
         all.map(|(listener, address)| (listener.key, address.as_str()))
     }
 }
 
-/// Reads all keys from a file and the environment, and checks the rules of the node, but not of gateways.
+/// Reads all keys from a file and the environment. Validates the node's keys, but not those of gateways.
 pub(crate) fn read_keys(
     text: &str,
     mut environment: Vec<(String, String)>,
@@ -87,12 +88,12 @@ pub(crate) fn read_keys(
     config::load_values(values, environment, &keys)
 }
 
-/// The listeners of all gateways, on or off.
+/// The number of listeners of all gateways, enabled or not.
 pub(crate) fn listener_count() -> u64 {
     PROTOCOLS.0.iter().map(|protocol| protocol.listeners.len() as u64).sum()
 }
 
-/// What gateways are told of a node.
+/// The part of the node's configuration that gateways see.
 pub(crate) fn node_settings(config: &NodeConfig) -> NodeSettings {
     let client_address = config.client_address();
     let mut settings = NodeSettings::default();

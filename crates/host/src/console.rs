@@ -1,4 +1,4 @@
-//! The web console in this process. Like a gateway, it is a client of the API with a listener of its own.
+//! Serves the web console in this process. Like a gateway, it is a client of the API with its own listener.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -28,8 +28,8 @@ impl Services {
         self.tasks.spawn(Console::new(options, sign_in, self.shutdown.clone()).serve(clients));
     }
 
-    /// Serves the console of a node, unless it is off. `is_supervised`: another program has started the node
-    /// with the others of its cluster, which would all take the default port.
+    /// Serves the console of a node, unless it is disabled. `is_supervised` means that another program has
+    /// started all nodes of the cluster, so they would compete for the default port.
     pub(crate) async fn serve_console_of(
         &self,
         node: &RunningNode,
@@ -38,7 +38,7 @@ impl Services {
         let config = &node.state().config;
         let section = &config.console;
         let Some(address) = &section.listen else { return Ok(()) };
-        // Where only holders of certificates get in, a default must not let others in.
+        // If clients need a certificate, a console that is only on by default must not admit anyone else.
         if !section.is_listen_explicit && (is_supervised || config.tls.client_certificates) {
             return Ok(());
         }
@@ -89,13 +89,13 @@ fn single_sign_on(oidc: &OidcSection, cluster: &str) -> Result<Option<SingleSign
     Ok(Some(SingleSignOn::new(client, &oidc.console_url, cluster)))
 }
 
-/// Binds the customary address, or any free port on loopback if that is taken.
+/// Binds the default address, or any free port on loopback if that is taken.
 ///
 /// # Errors
 /// No port is free.
 pub async fn bind_default(binder: &Binder) -> io::Result<Listener> {
-    let customary = ConsoleSection::default().listen.and_then(|address| address.parse().ok());
-    if let Some(address) = customary
+    let default_address = ConsoleSection::default().listen.and_then(|address| address.parse().ok());
+    if let Some(address) = default_address
         && let Ok(listener) = binder.bind(address).await
     {
         return Ok(listener);

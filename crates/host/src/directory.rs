@@ -1,4 +1,4 @@
-//! Answers the questions of gateways about callers from what a node knows.
+//! Implements the gateways' `Directory`: authentication, authorization and auditing, backed by the node.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -91,17 +91,17 @@ impl Directory for NodeDirectory {
         resource: Resource<'_>,
         operation: Option<&'static str>,
     ) -> bool {
-        let (action, target) = question_of(action, resource);
+        let (action, target) = to_action_and_target(action, resource);
         self.access.allows(caller, action, &target, operation)
     }
 
     fn denies(&self, caller: &str, action: AccessAction, resource: Resource<'_>) -> bool {
-        let (action, target) = question_of(action, resource);
+        let (action, target) = to_action_and_target(action, resource);
         self.access.denies(caller, action, &target)
     }
 
     fn allows_only_namesake(&self, caller: &str, action: AccessAction, resource: Resource<'_>) -> bool {
-        let (action, target) = question_of(action, resource);
+        let (action, target) = to_action_and_target(action, resource);
         self.access.allows_only_namesake(caller, action, &target)
     }
 
@@ -118,7 +118,7 @@ impl Directory for NodeDirectory {
     ) -> bool {
         let (name, address) = name_and_address(caller);
         let is_allowed = self.allows(name, action, resource, None);
-        let (action, target) = question_of(action, resource);
+        let (action, target) = to_action_and_target(action, resource);
         self.access.record_decision((name, address), action, &target, operation, is_allowed);
         is_allowed
     }
@@ -130,7 +130,7 @@ impl Directory for NodeDirectory {
         operation: &'static str,
         detail: String,
     ) {
-        let (_, target) = question_of(AccessAction::Manage, resource);
+        let (_, target) = to_action_and_target(AccessAction::Manage, resource);
         self.access.record_change(name_and_address(caller), &target, operation, detail);
     }
 
@@ -141,18 +141,18 @@ impl Directory for NodeDirectory {
         resource: Resource<'_>,
         operation: &'static str,
     ) {
-        let (action, target) = question_of(action, resource);
+        let (action, target) = to_action_and_target(action, resource);
         self.access.record_decision(name_and_address(caller), action, &target, operation, false);
     }
 }
 
-/// Reads a permission of RabbitMQ for `Check`, with the code that its gateway uses.
+/// Evaluates a RabbitMQ permission for the `Check` call, with the same code that the gateway uses.
 pub(crate) fn read_permission(notes: &[String], action: Action, name: &str) -> Option<bool> {
-    let is_asked = |known: &AccessAction| question_of(*known, Resource::Cluster).0 == action;
+    let is_asked = |known: &AccessAction| to_action_and_target(*known, Resource::Cluster).0 == action;
     phalanx_gateway_amqp091::permission_allows(notes, AccessAction::ALL.into_iter().find(is_asked)?, name)
 }
 
-fn question_of(action: AccessAction, resource: Resource<'_>) -> (Action, Target<'_>) {
+fn to_action_and_target(action: AccessAction, resource: Resource<'_>) -> (Action, Target<'_>) {
     let target = match resource {
         Resource::Cluster => Target::Cluster,
         Resource::Namespace(namespace) => Target::Namespace(namespace),

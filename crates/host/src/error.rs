@@ -1,13 +1,13 @@
-//! Why a node, a gateway or the console did not start.
+//! Startup errors of a node, a gateway or the console.
 
-/// Why something did not start, in one line for the operator.
+/// A startup error, as one line for the operator.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// A variable that says how the program is to be run is wrong.
+    /// An environment variable that controls the program is invalid.
     #[error("{0}")]
     Usage(String),
-    /// Anything else.
+    /// Any other failure.
     #[error("{0}")]
     Failed(String),
 }
@@ -18,7 +18,7 @@ impl Error {
         Self::Failed(format!("{what}: {error}"))
     }
 
-    /// An error with all its causes.
+    /// Formats an error with its chain of causes.
     pub(crate) fn with_causes(error: &dyn std::error::Error) -> Self {
         let mut text = error.to_string();
         let mut source = error.source();

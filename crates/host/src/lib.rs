@@ -1,10 +1,10 @@
-//! Starts a node with its gateways and its console, and what `phalanx dev` and `phalanx console` serve.
+//! Starts a node with its gateways and console, and the services of `phalanx dev` and `phalanx console`.
 //!
-//! This is the one crate that knows both the server and the gateways, and [`PROTOCOLS`] is the one place that
-//! names them. It knows no arguments of commands, and prints no results.
+//! This is the only crate that depends on both the server and the gateways, and [`PROTOCOLS`] is the only
+//! place that lists the gateways. It parses no command-line arguments, and prints no results.
 //!
-//! Public functions return boxed futures: what they call is compiled here, and not in the command line
-//! (docs/adr/0026).
+//! Public functions return boxed futures, so that their code is compiled in this crate and not in the command
+//! line's (docs/adr/0026).
 #![deny(missing_docs)]
 
 mod config;

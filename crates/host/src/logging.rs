@@ -20,8 +20,8 @@ use crate::Error;
 /// Log levels unless `PHALANX_LOG` sets them.
 const DEFAULT_LOG: &str = "info,openraft=error,sled=warn,h2=warn,hyper=warn,tower=warn,opentelemetry=warn";
 
-/// Keeps names that clients chose from forging a line of a log, or giving orders to the terminal that shows
-/// it. The subscriber writes each event in one call.
+/// Escapes log events, so that client-supplied names cannot forge a log line or inject terminal control
+/// sequences. It relies on the subscriber writing each event in one call.
 struct Escaping<W>(W);
 
 impl<'a, M: MakeWriter<'a>> MakeWriter<'a> for Escaping<M> {

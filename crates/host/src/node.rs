@@ -1,5 +1,5 @@
-//! The life of a node's process. Its gateways call the node's API in this process, in the name of their
-//! clients, so access rules, quotas and the audit log apply to them.
+//! The lifecycle of a node's process. Its gateways call the node's API in-process on behalf of their clients,
+//! so access rules, quotas and the audit log apply to those clients.
 
 use std::sync::Arc;
 
@@ -21,21 +21,22 @@ use crate::otlp::OtlpExporter;
 use crate::services::{OpenGateway, OpenListener, Surroundings, channel_settings, listener, share_port};
 use crate::{Config, Error, Services, kubernetes, logging};
 
-/// Calls without a socket need no address, but a client wants one.
+/// Placeholder address: in-process calls need none, but the client builder requires one.
 const ADDRESS: &str = "http://localhost";
-/// The caller who gave no name.
+/// Identity of an unauthenticated caller.
 const ANONYMOUS: &str = "anonymous";
 
-/// How the process of a node behaves, beside its configuration.
+/// Options of a node's process that are not part of its configuration.
 pub struct ProcessOptions {
     /// The version that operators are shown.
     pub version: &'static str,
     /// Whether the log is written as JSON lines.
     pub is_log_json: bool,
-    /// Another program has started the node with the others of its cluster. The node stops when its standard
+    /// Whether another program has started all nodes of the cluster. The node then stops when its standard
     /// input closes.
     pub is_supervised: bool,
-    /// Ends the process at once, with this reason. A graceful shutdown could acknowledge what is not on disk.
+    /// Terminates the process immediately with this reason. A graceful shutdown could acknowledge data that
+    /// is not on disk.
     pub exit: fn(&str) -> !,
 }
 
@@ -64,7 +65,8 @@ async fn run_until_stopped(config: Config, options: ProcessOptions) -> Result<()
         Platform::production(&config, Arc::new(on_fatal)).map_err(|error| Error::with_causes(&error))?;
     platform.access.read_permissions_with(crate::directory::read_permission);
     platform.span_sink = traces.clone().map(|traces| traces as Arc<dyn SpanSink>);
-    let (start_grace, mut early_request) = (kubernetes::start_grace(&config), None);
+    let start_grace = kubernetes::start_grace(&config);
+    let mut early_request = None;
     let given_up = async {
         early_request = Some(stop.next().await);
         tokio::time::sleep(start_grace).await;
@@ -84,13 +86,14 @@ async fn run_until_stopped(config: Config, options: ProcessOptions) -> Result<()
             never = kubernetes::keep_asking_for_zone(&node) => match never {},
         },
     };
-    // Not by another SIGTERM, which a kubelet repeats after its own restart.
+    // Only SIGINT cuts this short. A second SIGTERM does not, because a kubelet resends it after its own
+    // restart.
     let is_leaving = tokio::select! {
         is_leaving = kubernetes::prepare_stop(&node, &services) => is_leaving,
         _ = stop.interrupt.recv() => false,
     };
     tracing::info!(why, "stopping: leaderships are handed over");
-    // First, since their open requests need the node.
+    // The gateways and the console stop first, because their open requests need the node.
     services.stop().await;
     if is_leaving {
         match node.leave().await {
@@ -148,7 +151,8 @@ async fn start_gateways(
     }
     let mut gateways = Vec::new();
     for gateway in opened {
-        // A client for each, so that one gateway cannot use up the calls of another.
+        // Each gateway has its own client, so that it cannot use up another gateway's limit of concurrent
+        // calls.
         let callers = Callers::new(local_client(node)?, NodeDirectory::of(node));
         gateways.push((gateway, callers));
     }
@@ -182,7 +186,7 @@ pub(crate) fn local_client(node: &RunningNode) -> Result<Client, Error> {
     builder.build().map_err(|error| Error::of("gateways", error))
 }
 
-/// The ways in which the process is told to stop.
+/// The signals and events that tell the process to stop.
 pub struct StopRequests {
     interrupt: Signal,
     terminate: Signal,
@@ -190,7 +194,8 @@ pub struct StopRequests {
 }
 
 impl StopRequests {
-    /// Handles SIGINT and SIGTERM from now on. If it `watches_stdin`, the end of that is a request, too.
+    /// Handles SIGINT and SIGTERM from now on. With `watches_stdin`, the end of standard input is also a
+    /// request to stop.
     ///
     /// # Errors
     /// The handlers cannot be installed.
@@ -203,7 +208,7 @@ impl StopRequests {
         })
     }
 
-    /// Waits for one, and says which.
+    /// Waits for a request to stop, and returns its description.
     pub async fn next(&mut self) -> &'static str {
         tokio::select! {
             _ = self.interrupt.recv() => "interrupted",

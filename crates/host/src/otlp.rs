@@ -1,4 +1,4 @@
-//! Exports the traces of messages to a collector, by OTLP.
+//! Exports message traces to an OpenTelemetry collector over OTLP.
 
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};

@@ -24,7 +24,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::Error;
 
-/// Calls that a gateway may make at once, waiting receives included.
+/// Maximum number of concurrent calls of one gateway, including receives that are waiting.
 const CALLS_MAX: usize = 16_384;
 
 /// The gateways and the console of this process.
@@ -39,7 +39,7 @@ pub struct Services {
     pub(crate) console: OnceLock<(SocketAddr, bool)>,
 }
 
-/// What a gateway is told of where it runs.
+/// Information about the node and the cluster that a gateway runs in.
 pub(crate) struct Surroundings {
     pub(crate) node: NodeSettings,
     pub(crate) cluster_id: Id,
@@ -47,7 +47,8 @@ pub(crate) struct Surroundings {
     pub(crate) named_objects_max: usize,
 }
 
-/// A gateway whose ports are open. None starts before all are, because a later one may share a port.
+/// A gateway whose ports are bound. No gateway starts until all are bound, because a later one may share a
+/// port.
 pub(crate) struct OpenGateway {
     pub(crate) protocol: Protocol,
     pub(crate) start: Starter,
@@ -56,7 +57,7 @@ pub(crate) struct OpenGateway {
 
 pub(crate) struct OpenListener {
     pub(crate) spec: &'static ListenerSpec,
-    /// As it was asked for.
+    /// The address as configured, before binding.
     pub(crate) address: String,
     pub(crate) listener: Listener,
 }
@@ -92,7 +93,7 @@ impl Services {
         self.tasks.wait().await;
     }
 
-    /// Returns when the gateways answer questions about their objects.
+    /// Starts the gateways, and returns once they serve requests about their objects.
     pub(crate) async fn start_gateways(
         &self,
         gateways: Vec<(OpenGateway, Callers)>,
@@ -137,7 +138,7 @@ impl Services {
                 objects,
             })
         });
-        // None serves before all have started: see `PortState`.
+        // Start all gateways before any of them serves: see `PortState`.
         for serving in started.collect::<Vec<_>>() {
             self.tasks.spawn(serving);
         }
@@ -145,13 +146,14 @@ impl Services {
     }
 }
 
-/// Whether `protocol` must run for the sake of `running`, even without a port. The gateway for AMQP 1.0
-/// serves the JMS clients of Service Bus, and so comes after it in [`crate::PROTOCOLS`].
+/// Whether `running` depends on `protocol`, which must then run even without a port. The AMQP 1.0 gateway
+/// serves the JMS clients of Service Bus, and therefore comes after it in [`crate::PROTOCOLS`].
 pub(crate) fn is_needed_by(protocol: &Protocol, running: &Protocol) -> bool {
     protocol.name == Amqp10Gateway::NAME && running.name == ServiceBusGateway::NAME
 }
 
-/// The clients of `protocol` on the port that another gateway has at `address`, if they can share it.
+/// Splits off the clients of `protocol` from the port that another gateway has bound at `address`, if the two
+/// can share it.
 pub(crate) fn share_port(opened: &mut [OpenGateway], protocol: &Protocol, address: &str) -> Option<Listener> {
     if protocol.shared_port_prefixes.is_empty() || address.ends_with(":0") {
         return None;
@@ -168,7 +170,7 @@ pub(crate) fn channel_settings() -> ChannelSettings {
     channel
 }
 
-/// A listener of the server as gateways know it.
+/// Converts a listener of the server to the type that gateways use.
 pub(crate) fn listener(bound: BoundListener, is_tls: bool) -> Listener {
     let clients = bound.incoming.map_ok(move |socket| {
         let peer = Peer {
@@ -182,7 +184,7 @@ pub(crate) fn listener(bound: BoundListener, is_tls: bool) -> Listener {
     Listener { address: bound.address, is_tls, clients: clients.boxed(), shared: PortState::default() }
 }
 
-/// Opens the listeners of a process that is no node, within one budget of file descriptors.
+/// Opens the listeners of a process that is not a node, within one budget of file descriptors.
 pub struct Binder(Arc<DescriptorBudget>);
 
 impl Binder {

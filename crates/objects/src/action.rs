@@ -1,4 +1,4 @@
-//! What an operator can do with an object.
+//! Actions that an operator can run on an object.
 
 use std::collections::BTreeMap;
 
@@ -6,20 +6,21 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Edge, Table};
 
-/// Values by [`Input::key`], as people write them.
+/// Input values by [`Input::key`], as the user typed them.
 pub type Inputs = BTreeMap<String, String>;
 
-/// A form, or a command.
+/// An action, which the console shows as a form and the command line runs as a command.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Action {
-    /// Such as `route`, `reset`, `close` or `delete`.
+    /// Name of the action, such as `route`, `reset`, `close` or `delete`.
     pub name: String,
-    /// The text of its button.
+    /// Label of the action's button.
     pub title: String,
-    /// What it asks for.
+    /// The values that the action asks for.
     pub inputs: Vec<Input>,
-    /// A change is previewed and confirmed. Other actions are always run as previews.
+    /// Whether the action changes something, and is therefore previewed and confirmed. Other actions always
+    /// run as previews.
     pub is_change: bool,
 }
 
@@ -49,22 +50,22 @@ impl Action {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Input {
-    /// In snake case.
+    /// Name of the input, in snake case.
     pub key: String,
-    /// Its label.
+    /// Label of the input.
     pub title: String,
-    /// What it may be, with an example.
+    /// Description of the valid values, with an example.
     pub hint: String,
-    /// Empty: there is none.
+    /// Default value; empty if there is none.
     pub default: String,
-    /// Empty: any text.
+    /// The allowed values; empty if any string is allowed.
     pub choices: Vec<String>,
-    /// Whether it must be given.
+    /// Whether a value is required.
     pub is_required: bool,
 }
 
 impl Input {
-    /// An optional text.
+    /// Creates an optional input that accepts any string.
     #[must_use]
     pub fn new(key: impl Into<String>, title: impl Into<String>) -> Self {
         Self {
@@ -110,19 +111,19 @@ impl Input {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Outcome {
-    /// One sentence.
+    /// A summary in one sentence.
     pub summary: String,
-    /// The details.
+    /// Tables with the details.
     pub tables: Vec<Table>,
-    /// A picture.
+    /// Edges of a diagram that illustrates the outcome.
     pub edges: Vec<Edge>,
-    /// Of a preview: with these, the real run does exactly what was shown. If a gateway leaves them empty,
-    /// they are the inputs of the preview.
+    /// After a preview: the inputs with which the real run does exactly what was shown. If a gateway leaves
+    /// them empty, the inputs of the preview are used.
     pub confirmed_inputs: Inputs,
 }
 
 impl Outcome {
-    /// The rest is empty.
+    /// Creates an outcome that has only a summary.
     #[must_use]
     pub fn new(summary: impl Into<String>) -> Self {
         Self {

@@ -1,10 +1,10 @@
-//! Asks the gateways of a cluster.
+//! The client that sends requests about objects to the gateways of a cluster.
 
 use futures::future::BoxFuture;
 use phalanx_client::gateways::{self, AskGatewayRequest, AskGatewayResponse};
 use phalanx_client::{Client, Error};
 
-use crate::merge::{merge, silence_of};
+use crate::merge::{merge, unreachable_node_text};
 use crate::wire::{Question, Reply};
 use crate::{
     Change, Definition, Detail, Export, Footprint, Inputs, ObjectError, ObjectId, Outcome, PAGE_OBJECTS_MAX,
@@ -19,29 +19,29 @@ pub struct Objects {
     client: Client,
 }
 
-/// The gateways that run.
+/// The gateways that are running.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Served {
-    /// Their names, sorted.
+    /// Names of the gateways, sorted.
     pub protocols: Vec<String>,
-    /// Why there may be more.
+    /// Reasons why the list may be incomplete.
     pub gaps: Vec<String>,
 }
 
 impl Objects {
-    /// Asks in the name of `client`, whose namespace does not matter.
+    /// Sends requests with the identity of `client`, whose namespace does not matter.
     #[must_use]
     pub fn new(client: Client) -> Self {
         Self { client }
     }
 
-    /// Asks each node which gateways it runs, and no gateway.
+    /// Asks the nodes which gateways they run, without contacting the gateways.
     pub async fn served(&self) -> Result<Served, ObjectError> {
         let mut response = gateways::list(&self.client).await.map_err(relay_error)?;
-        // Gateways ask each other under such names.
+        // Gateways use names with `~` for requests to each other.
         response.protocols.retain(|name| !name.starts_with('~'));
-        let gaps = response.silent_nodes.into_iter().map(silence_of).collect();
+        let gaps = response.silent_nodes.into_iter().map(unreachable_node_text).collect();
         Ok(Served { protocols: response.protocols, gaps })
     }
 
@@ -53,7 +53,8 @@ impl Objects {
         }
     }
 
-    /// All pages as one. Past `count_max` objects, the rest is left to [`Page::next`].
+    /// Fetches all pages as one. If there are more than `count_max` objects, [`Page::next`] points to the
+    /// rest.
     pub async fn list_all(
         &self,
         protocol: &str,
@@ -77,7 +78,7 @@ impl Objects {
         }
     }
 
-    /// All about one object.
+    /// Fetches the details of one object.
     pub async fn describe(&self, id: &ObjectId) -> Result<Detail, ObjectError> {
         match self.ask(&id.protocol, Question::Describe(id.clone())).await? {
             Reply::Detail(detail) => Ok(*detail),
@@ -112,7 +113,8 @@ impl Objects {
                 other => return Err(failure(other)),
             };
             if *fingerprint.get_or_insert(part.fingerprint) != part.fingerprint {
-                let text = format!("objects of {protocol} came or went during the export: try again");
+                let text =
+                    format!("objects of {protocol} were created or deleted during the export: try again");
                 return Err(ObjectError::Conflict(text));
             }
             all.definitions.extend(part.export.definitions);
@@ -123,7 +125,7 @@ impl Objects {
         }
     }
 
-    /// Creates or updates an object. It can be repeated.
+    /// Creates or updates an object. Idempotent.
     pub async fn apply(
         &self,
         protocol: &str,
@@ -139,7 +141,8 @@ impl Objects {
         }
     }
 
-    /// What [`Self::apply`] would take and need. An older gateway says [`ObjectError::Invalid`].
+    /// The names, quota and other objects that [`Self::apply`] would use. An older gateway returns
+    /// [`ObjectError::Invalid`].
     pub async fn footprint(
         &self,
         protocol: &str,
@@ -162,7 +165,8 @@ impl Objects {
         }
     }
 
-    /// Boxed, so that it is compiled once.
+    /// Sends a question, to all nodes if the first gateway asks for that. The future is boxed so that it is
+    /// compiled only once.
     fn ask<'a>(&'a self, protocol: &'a str, question: Question) -> BoxFuture<'a, Result<Reply, ObjectError>> {
         Box::pin(async move {
             let mut request = question.to_request(protocol);
@@ -181,18 +185,18 @@ impl Objects {
         })
     }
 
-    /// The response has at least one answer.
+    /// Sends a request through a node. A successful response has at least one answer.
     async fn relay(&self, request: &AskGatewayRequest) -> Result<AskGatewayResponse, ObjectError> {
         let response = gateways::ask(&self.client, request).await.map_err(relay_error)?;
         if !response.answers.is_empty() {
             return Ok(response);
         }
         let protocol = &request.protocol;
-        let silences: Vec<String> = response.silent_nodes.into_iter().map(silence_of).collect();
-        Err(ObjectError::NotServed(if silences.is_empty() {
+        let unreachable: Vec<String> = response.silent_nodes.into_iter().map(unreachable_node_text).collect();
+        Err(ObjectError::NotServed(if unreachable.is_empty() {
             format!("{protocol} is not served: no node has an address in [gateway.{protocol}]")
         } else {
-            format!("{protocol} is not served by the nodes that answered: {}", silences.join("; "))
+            format!("{protocol} is not served by the nodes that answered: {}", unreachable.join("; "))
         }))
     }
 }
@@ -209,6 +213,6 @@ fn relay_error(error: Error) -> ObjectError {
 fn failure(reply: Reply) -> ObjectError {
     match reply {
         Reply::Failed(error) => error,
-        _ => ObjectError::Unavailable("the gateway's reply does not fit the question".to_owned()),
+        _ => ObjectError::Unavailable("the gateway's reply does not match the request".to_owned()),
     }
 }

@@ -4,25 +4,25 @@ use serde::{Deserialize, Serialize};
 
 use crate::Stored;
 
-/// Settings by the names of their protocol, without nulls and without secrets.
+/// Settings under their protocol's own names, without nulls and without secrets.
 pub type Spec = serde_json::Map<String, serde_json::Value>;
 
-/// All that is needed to make an object again.
+/// Everything that is needed to recreate an object.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Definition {
     /// A [`Kind::name`](crate::Kind::name).
     pub kind: String,
-    /// As its clients call it.
+    /// Name of the object, as its clients know it.
     pub name: String,
-    /// Its settings.
+    /// Settings of the object.
     pub spec: Spec,
-    /// The native things that applying it makes. `export` leaves them out.
+    /// The native queues, topics and subscriptions that applying the definition creates. `export` omits them.
     pub stored: Vec<Stored>,
 }
 
 impl Definition {
-    /// The rest is empty.
+    /// Creates a definition without native resources.
     #[must_use]
     pub fn new(kind: impl Into<String>, name: impl Into<String>, spec: Spec) -> Self {
         Self { kind: kind.into(), name: name.into(), spec, stored: Vec::new() }
@@ -40,9 +40,9 @@ impl Definition {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Export {
-    /// In an order in which they can be applied.
+    /// The definitions, in an order in which they can be applied.
     pub definitions: Vec<Definition>,
-    /// What exists and is not exported, each with its reason.
+    /// Objects that exist but are not exported, each with the reason.
     pub left_out: Vec<String>,
 }
 
@@ -64,12 +64,12 @@ impl Export {
 /// What applying a definition did, or would do.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
-    /// The object was as defined.
+    /// The object already matched the definition.
     Unchanged,
-    /// It did not exist.
+    /// The object did not exist.
     Created,
-    /// It differed in these settings.
+    /// The object differed in these settings.
     Updated(Vec<String>),
-    /// It was pruned.
+    /// The object was pruned.
     Deleted,
 }

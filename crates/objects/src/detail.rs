@@ -1,30 +1,30 @@
-//! An object as a page of its own.
+//! The detail view of an object.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{Action, Field, Object, Value};
 
-/// Rows that [`Table::push`] keeps.
+/// Maximum number of rows that [`Table::push`] keeps.
 pub const TABLE_ROWS_MAX: usize = 2000;
 
-/// All that is shown of one object.
+/// Everything that is shown about one object.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Detail {
-    /// Its row.
+    /// The object as a list shows it.
     pub object: Object,
-    /// Settings and state that the row lacks.
+    /// Settings and state that a list does not show.
     pub facts: Vec<Field>,
-    /// Such as its partitions or members.
+    /// Tables of related items, such as partitions or members.
     pub tables: Vec<Table>,
-    /// Its picture.
+    /// Edges of the object's diagram.
     pub edges: Vec<Edge>,
-    /// Those that the caller may run.
+    /// The actions that the caller may run.
     pub actions: Vec<Action>,
 }
 
 impl Detail {
-    /// The rest is empty.
+    /// Creates a detail view without facts, tables, edges or actions.
     #[must_use]
     pub fn new(object: Object) -> Self {
         Self { object, facts: Vec::new(), tables: Vec::new(), edges: Vec::new(), actions: Vec::new() }
@@ -63,16 +63,16 @@ impl Detail {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Table {
-    /// Its heading.
+    /// Heading of the table.
     pub title: String,
-    /// In the order in which to show them.
+    /// The rows, in display order.
     pub rows: Vec<Vec<Field>>,
-    /// How many more rows there are.
+    /// Number of rows that were omitted.
     pub omitted: u64,
 }
 
 impl Table {
-    /// The rest is empty.
+    /// Creates an empty table.
     #[must_use]
     pub fn new(title: impl Into<String>) -> Self {
         Self { title: title.into(), rows: Vec::new(), omitted: 0 }
@@ -102,22 +102,22 @@ impl Table {
     }
 }
 
-/// An arrow of a picture, such as a binding.
+/// An edge of a diagram, such as a binding.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Edge {
     /// Where messages come from.
     pub from: Value,
-    /// Where they go.
+    /// Where messages go.
     pub to: Value,
-    /// Which of them do.
+    /// Describes which messages follow this edge.
     pub label: String,
-    /// Whether the message in question goes this way. `None`: there is none.
+    /// Whether the message being traced follows this edge. `None`: no message is being traced.
     pub is_taken: Option<bool>,
 }
 
 impl Edge {
-    /// An arrow about no particular message.
+    /// Creates an edge that is not about a particular message.
     #[must_use]
     pub fn new(from: impl Into<Value>, to: impl Into<Value>, label: impl Into<String>) -> Self {
         Self { from: from.into(), to: to.into(), label: label.into(), is_taken: None }

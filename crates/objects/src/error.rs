@@ -1,29 +1,29 @@
-//! Why a question has no answer.
+//! Errors of requests about objects.
 
 use phalanx_client::Error;
 use serde::{Deserialize, Serialize};
 
 use crate::ObjectId;
 
-/// Each variant has the whole text for people.
+/// Why a request failed. Each variant holds the complete message for the user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum ObjectError {
     /// There is no such object, or the caller may not know of it.
     #[error("{0}")]
     NotFound(String),
-    /// Access rules forbid it.
+    /// Access rules deny the request.
     #[error("{0}")]
     Denied(String),
-    /// The same question will fail again.
+    /// The request is invalid, and a retry will fail too.
     #[error("{0}")]
     Invalid(String),
-    /// The state of the object forbids it.
+    /// The current state of the object does not allow the request.
     #[error("{0}")]
     Conflict(String),
-    /// Try again. A change may have been made, in whole or in part.
+    /// A temporary failure; retry. A change may have been made, in whole or in part.
     #[error("{0}")]
     Unavailable(String),
-    /// No node runs the gateway, or the nodes are too old to ask it.
+    /// No node runs the gateway, or the nodes are too old to relay requests to it.
     #[error("{0}")]
     NotServed(String),
 }

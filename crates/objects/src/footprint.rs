@@ -1,4 +1,5 @@
-//! What a definition takes and needs, so that `apply` can check it against the other steps of its file.
+//! The resources that a definition occupies and depends on, so that `apply` can check it against the other
+//! steps of its file.
 
 use phalanx_client::{Extended, QueueSettings};
 use serde::{Deserialize, Serialize};
@@ -10,7 +11,7 @@ use crate::{ObjectId, Stored};
 #[serde(default)]
 #[non_exhaustive]
 pub struct Footprint {
-    /// In the order in which they are written. One name may be written twice.
+    /// The rows that would be written, in order. A name may occur twice.
     pub rows: Vec<PlannedRow>,
     /// The object cannot be created once one of these exists.
     pub excludes: Vec<Stored>,
@@ -26,7 +27,7 @@ pub struct Footprint {
 pub struct PlannedRow {
     /// Its kind and name.
     pub stored: Stored,
-    /// Whether the gateway uses an existing one of this kind and name, whoever has made it.
+    /// Whether the gateway reuses an existing resource of this kind and name, whoever created it.
     pub may_exist: bool,
     /// The native setting; 0 is its default.
     pub bytes_max: u64,
@@ -39,7 +40,7 @@ pub struct PlannedRow {
 }
 
 impl Footprint {
-    /// The rest is empty.
+    /// Creates a footprint that has only rows.
     #[must_use]
     pub fn new(rows: Vec<PlannedRow>) -> Self {
         Self { rows, ..Self::default() }

@@ -1,26 +1,27 @@
-//! What is known of a protocol's objects without a running gateway.
+//! Static information about a protocol's objects, which is available without a running gateway.
 
 use crate::Prerequisite;
 
-/// A sort of object of one protocol.
+/// A type of object of one protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Kind {
-    /// In commands, URLs and files, such as `consumer-group`.
+    /// Name in commands, URLs and files, such as `consumer-group`.
     pub name: &'static str,
-    /// In a sentence, such as `consumer group`.
+    /// Name in a sentence, such as `consumer group`.
     pub title: &'static str,
-    /// Such as `consumer groups`.
+    /// Plural of the title, such as `consumer groups`.
     pub plural: &'static str,
-    /// Where people look for it.
+    /// Section under which the kind is shown.
     pub section: Section,
-    /// Each running gateway has its own, so all are asked.
+    /// Whether each running gateway has its own objects of this kind, so that all must be asked.
     pub is_local: bool,
-    /// `export` writes it, and `apply` makes it.
+    /// Whether `export` writes objects of this kind, and `apply` creates them.
     pub is_defined: bool,
-    /// Checks of health ask for its troubles, although its section has no messages.
+    /// Whether health checks look for problems of this kind's objects, although its section holds no
+    /// messages.
     pub is_surveyed: bool,
-    /// What its definitions refer to.
+    /// The other objects that this kind's definitions refer to.
     pub prerequisites: &'static [Prerequisite],
 }
 
@@ -73,11 +74,11 @@ impl Kind {
 /// Kinds that are shown together, whatever their protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Section {
-    /// Each message goes to one consumer.
+    /// Queues: each message goes to one consumer.
     Queues,
-    /// Each message goes to all who subscribe.
+    /// Topics: each message goes to all subscribers.
     Topics,
-    /// They stand under their topics.
+    /// Subscriptions, which are shown under their topics.
     Subscriptions,
     /// Exchanges, bindings and aliases.
     Routing,
@@ -87,22 +88,22 @@ pub enum Section {
     Connections,
     /// Groups of messages with a state and a lock.
     Sessions,
-    /// All else.
+    /// Everything else.
     Other,
 }
 
-/// What a native queue, topic or subscription is to its [`Owner`].
+/// The role that a native queue, topic or subscription has for its [`Owner`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Role {
     /// The object itself.
     Whole,
     /// A part, such as `partition 3`. Lists show the whole in its place.
     Part(String),
-    /// The gateway keeps it for itself. Lists hide it.
+    /// Internal state of the gateway. Lists hide it.
     Internal,
-    /// It ends with a connection, and is not exported.
+    /// A resource that ends with a connection, and is not exported.
     Transient,
-    /// It has the object's dead letters.
+    /// The store of the object's dead letters.
     DeadLetters,
 }
 
@@ -112,9 +113,9 @@ pub enum Role {
 pub struct Owner {
     /// A [`Kind::name`]. May be empty for [`Role::Internal`].
     pub kind: &'static str,
-    /// As its clients call it.
+    /// Name of the object, as its clients know it.
     pub name: String,
-    /// What the native thing is to it.
+    /// The role of the native resource for this object.
     pub role: Role,
 }
 

@@ -1,9 +1,11 @@
-//! What the clients of gateways made, in one model for the console, the command line and metrics.
+//! A protocol-neutral model of the objects that clients create through gateways, for the console, the command
+//! line and metrics.
 //!
-//! A gateway declares its [`Kind`]s and answers questions about its [`Object`]s while it runs. [`Objects`]
-//! asks them through any node, in the name of its client (docs/adr/0066). This crate knows no protocol.
+//! A gateway declares its [`Kind`]s, and serves requests about its [`Object`]s while it runs. [`Objects`]
+//! sends those requests through any node, on behalf of its client (docs/adr/0066). This crate knows no
+//! protocol.
 //!
-//! Enums are exhaustive, so that whoever shows them must handle each variant.
+//! Enums are exhaustive, so that code which displays them must handle every variant.
 #![deny(missing_docs)]
 
 mod action;

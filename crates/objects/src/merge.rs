@@ -1,4 +1,4 @@
-//! Makes one reply of those of all gateways, each of which has its own objects.
+//! Merges the replies of all gateways into one, for kinds of which each gateway has its own objects.
 
 use crate::query::position;
 use crate::wire::{Question, Reply};
@@ -14,27 +14,30 @@ pub(crate) fn merge(question: &Question, replies: Vec<Reply>, silent_nodes: &[u6
             of_the_owner => return of_the_owner,
         }
     }
-    errors.extend(silent_nodes.iter().map(|node| ObjectError::Unavailable(silence_of(*node))));
+    errors.extend(silent_nodes.iter().map(|node| ObjectError::Unavailable(unreachable_node_text(*node))));
     if let Question::List(query) = question
         && !pages.is_empty()
     {
         return Reply::Page(merge_pages(query, pages, &errors));
     }
-    // An object is missing only if all say so.
-    let most_telling = errors.into_iter().min_by_key(|error| match error {
+    // Report an object as missing only if every gateway says so.
+    let most_informative = errors.into_iter().min_by_key(|error| match error {
         ObjectError::Denied(_) | ObjectError::Invalid(_) | ObjectError::Conflict(_) => 0,
         ObjectError::Unavailable(_) | ObjectError::NotServed(_) => 1,
         ObjectError::NotFound(_) => 2,
     });
-    Reply::Failed(most_telling.unwrap_or_else(|| ObjectError::Unavailable("no gateway answered".to_owned())))
+    Reply::Failed(
+        most_informative.unwrap_or_else(|| ObjectError::Unavailable("no gateway answered".to_owned())),
+    )
 }
 
-pub(crate) fn silence_of(node: u64) -> String {
+pub(crate) fn unreachable_node_text(node: u64) -> String {
     format!("node {node} did not answer, or runs an older version")
 }
 
 fn merge_pages(query: &Query, pages: Vec<Page>, errors: &[ObjectError]) -> Page {
-    // Past the end of a page that has more, the objects of that gateway would be skipped.
+    // Cut at the earliest end of a page that has more. Otherwise the next page would skip that gateway's
+    // remaining objects.
     let ends = pages.iter().filter_map(|page| page.next.as_ref());
     let next = ends.min_by_key(|next| next.split_once('/')).cloned();
     let mut all = Page::default();
@@ -77,7 +80,7 @@ mod tests {
                 });
                 let merged = merge(&Question::List(query.clone()), replies.into(), &[3]);
                 let Reply::Page(page) = merged else { panic!("{merged:?}") };
-                assert_eq!(page.gaps, [silence_of(3)]);
+                assert_eq!(page.gaps, [unreachable_node_text(3)]);
                 names.extend(page.objects.into_iter().map(|object| object.id.name));
                 let Some(next) = page.next else { break };
                 query.after = Some(next);

@@ -1,10 +1,10 @@
-//! An object as a row of a list.
+//! The summary of an object, as lists show it.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{Field, Value};
 
-/// Names one object of a cluster.
+/// Identifies one object in a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ObjectId {
@@ -14,7 +14,7 @@ pub struct ObjectId {
     pub kind: String,
     /// The namespace of Phalanx.
     pub namespace: String,
-    /// As its clients call it. Unique in its kind and namespace.
+    /// Name of the object, as its clients know it. Unique within its kind and namespace.
     pub name: String,
 }
 
@@ -31,7 +31,7 @@ impl ObjectId {
     }
 }
 
-/// A native thing in an object's namespace.
+/// A native queue, topic or subscription in an object's namespace.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Stored {
     /// A queue.
@@ -51,19 +51,19 @@ impl Stored {
     }
 }
 
-/// What is wrong with an object, the least harmful first.
+/// What is wrong with an object, in order of increasing severity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Severity {
     /// Messages wait, and nobody consumes.
     Idle,
-    /// It has consumers, which make no progress.
+    /// The object has consumers, but they make no progress.
     Stalled,
     /// Its consumers fall further behind.
     GrowingLag,
 }
 
 impl Severity {
-    /// In JSON and in labels of metrics.
+    /// The name that is used in JSON and in metric labels.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -78,49 +78,50 @@ impl Severity {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Problem {
-    /// Ranks it.
+    /// Severity of the problem, for ranking.
     pub harm: Severity,
-    /// For people, without the name of the object.
+    /// Description for the user, without the name of the object.
     pub text: String,
-    /// A setting lacks its effect, and `harm` only ranks that. Older programs could not read a new [`Severity`].
+    /// Whether the problem is a setting that has no effect; `harm` then only ranks it. This is a flag because
+    /// older programs could not deserialize a new [`Severity`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_of_setting: bool,
 }
 
 impl Problem {
-    /// Describes a trouble.
+    /// Creates a problem.
     #[must_use]
     pub fn new(harm: Severity, text: impl Into<String>) -> Self {
         Self { harm, text: text.into(), is_of_setting: false }
     }
 
-    /// Describes a setting that lacks its effect.
+    /// Creates the problem of a setting that has no effect.
     #[must_use]
     pub fn of_setting(text: impl Into<String>) -> Self {
         Self { is_of_setting: true, ..Self::new(Severity::Idle, text) }
     }
 }
 
-/// Something that a client of a gateway made.
+/// Something that a client created through a gateway.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Object {
-    /// Its name.
+    /// Identity of the object.
     pub id: ObjectId,
     /// Other names by which a search finds it: URL, ARN, path.
     pub aliases: Vec<String>,
-    /// The object under which it stands.
+    /// The object that this one belongs to.
     pub parent: Option<ObjectId>,
-    /// What it consists of. For a connection, what it consumes.
+    /// The native resources that store the object. For a connection, the ones that it consumes from.
     pub stored: Vec<Stored>,
-    /// Its row in a list.
+    /// The columns of the object's row in a list.
     pub fields: Vec<Field>,
-    /// `None`: nothing is known to be wrong.
+    /// The object's problem; `None` if none is known.
     pub trouble: Option<Problem>,
 }
 
 impl Object {
-    /// The rest is empty.
+    /// Creates an object that has only an id.
     #[must_use]
     pub fn new(id: ObjectId) -> Self {
         Self { id, aliases: Vec::new(), parent: None, stored: Vec::new(), fields: Vec::new(), trouble: None }

@@ -1,4 +1,5 @@
-//! What must exist before an object can be made, so that `apply` can check it before it changes anything.
+//! Objects that must exist before another one can be created, so that `apply` can check for them before it
+//! changes anything.
 
 use crate::{Change, Definition};
 
@@ -6,23 +7,23 @@ use crate::{Change, Definition};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Prerequisite {
-    /// It has one of these kinds.
+    /// The kinds that the required object may have.
     pub kinds: &'static [&'static str],
     /// The keys that lead to its name in the spec.
     keys: &'static [&'static str],
-    /// Without keys: what follows its name in the name of the definition.
+    /// If there are no keys: the separator that follows the required name in the name of the definition.
     separator: &'static str,
     unchecked_prefix: Option<&'static str>,
 }
 
 impl Prerequisite {
-    /// The spec has its name under these nested keys.
+    /// A prerequisite whose name is in the spec, under these nested keys.
     #[must_use]
     pub const fn in_spec(kinds: &'static [&'static str], keys: &'static [&'static str]) -> Self {
         Self { kinds, keys, separator: "", unchecked_prefix: None }
     }
 
-    /// The name of the definition begins with its name and this separator.
+    /// A prerequisite whose name is the part of the definition's name before `separator`.
     #[must_use]
     pub const fn in_name(kinds: &'static [&'static str], separator: &'static str) -> Self {
         Self { kinds, keys: &[], separator, unchecked_prefix: None }
@@ -34,7 +35,8 @@ impl Prerequisite {
         Self { unchecked_prefix: Some(prefix), ..self }
     }
 
-    /// Its name, if this change needs it. An update may keep a reference to something that was deleted.
+    /// The name of the required object, if this change needs it. An update may keep a reference to an object
+    /// that was deleted.
     #[must_use]
     pub fn name<'a>(&self, definition: &'a Definition, change: &Change) -> Option<&'a str> {
         let is_set = |key: &str| match change {

@@ -1,12 +1,12 @@
-//! Lists in pages, in the order of namespace and name.
+//! Paginated listing of objects, sorted by namespace and name.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{Object, ObjectId, Stored};
 
-/// Objects of a page, unless the query has another limit.
+/// Default number of objects in a page.
 pub const PAGE_OBJECTS_DEFAULT: usize = 100;
-/// Objects of a page, whatever the limit of the query.
+/// Maximum number of objects in a page, whatever the query asks for.
 pub const PAGE_OBJECTS_MAX: usize = 1000;
 
 /// Which objects of one kind to list.
@@ -15,19 +15,19 @@ pub const PAGE_OBJECTS_MAX: usize = 1000;
 pub struct Query {
     /// A [`Kind::name`](crate::Kind::name).
     pub kind: String,
-    /// `None`: all that the caller may see.
+    /// Namespace to list; `None`: all that the caller may see.
     pub namespace: Option<String>,
-    /// A part of the name or of an alias, in any case. Empty: all.
+    /// Case-insensitive substring of the name or of an alias. Empty matches all.
     pub search: String,
-    /// Only those under this object.
+    /// Selects the children of this object.
     pub parent: Option<ObjectId>,
-    /// Only those that have this in [`Object::stored`].
+    /// Selects the objects that have this resource in [`Object::stored`].
     pub stored: Option<Stored>,
-    /// Only those with an [`Object::trouble`].
+    /// Selects the objects that have an [`Object::trouble`].
     pub only_trouble: bool,
-    /// The [`Page::next`] of the page before.
+    /// The [`Page::next`] of the previous page.
     pub after: Option<String>,
-    /// Objects of a page: from 1 to [`PAGE_OBJECTS_MAX`].
+    /// Page size, from 1 to [`PAGE_OBJECTS_MAX`].
     pub limit: usize,
 }
 
@@ -96,7 +96,8 @@ impl Query {
         self
     }
 
-    /// Whether the object meets all conditions but [`Self::only_trouble`], which can be costly to know.
+    /// Whether the object meets all conditions except [`Self::only_trouble`], which can be expensive to
+    /// evaluate.
     #[must_use]
     pub fn matches(&self, object: &Object) -> bool {
         // A namespace has no slash.
@@ -108,8 +109,8 @@ impl Query {
             && self.is_found(object)
     }
 
-    /// Filters, sorts and cuts. Fill costly fields afterwards, but with [`Self::only_trouble`], fill
-    /// [`Object::trouble`] before.
+    /// Filters, sorts and truncates `objects` to one page. Fill in expensive fields afterwards; but if the
+    /// query has [`Self::only_trouble`], fill in [`Object::trouble`] first.
     #[must_use]
     pub fn page(&self, objects: impl IntoIterator<Item = Object>) -> Page {
         self.page_of(&mut objects.into_iter())
@@ -130,15 +131,15 @@ impl Query {
     }
 }
 
-/// A part of a list.
+/// One page of a list.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Page {
-    /// In the order of namespace and name.
+    /// The objects, sorted by namespace and name.
     pub objects: Vec<Object>,
     /// The [`Query::after`] of the next page. `None`: this is the last.
     pub next: Option<String>,
-    /// Why objects may be missing, such as a node that did not answer.
+    /// Why objects may be missing, such as a node that did not respond.
     pub gaps: Vec<String>,
 }
 

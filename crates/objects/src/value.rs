@@ -1,4 +1,4 @@
-//! Values with their meaning, so that a page, a table and a metric can each show them in its own way.
+//! Typed values, which the console, the command line and metrics each render in their own way.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,11 +7,11 @@ use crate::{ObjectId, Stored};
 /// One cell.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Value {
-    /// It could not be read. Never shown as 0.
+    /// The value could not be read. Never shown as 0.
     Unknown,
-    /// There is none.
+    /// There is no value.
     Empty,
-    /// Any text, possibly a client's.
+    /// A string, possibly supplied by a client.
     Text(String),
     /// A number of things.
     Count(u64),
@@ -27,11 +27,11 @@ pub enum Value {
     Flag(bool),
     /// Samples at even intervals, the oldest first. `None`: not measured.
     Trend(Vec<Option<u64>>),
-    /// Bytes of a client, which may be text.
+    /// Bytes supplied by a client, which may be text.
     Data(Vec<u8>),
     /// A link to an object.
     Object(ObjectId),
-    /// A link to a native thing.
+    /// A link to a native queue, topic or subscription.
     Stored(Stored),
 }
 
@@ -47,7 +47,7 @@ impl Value {
         count.map_or(Self::Unknown, Self::Count)
     }
 
-    /// A text, or [`Self::Empty`] if it is empty.
+    /// A string, or [`Self::Empty`] if it is empty.
     #[must_use]
     pub fn text_or_empty(text: &str) -> Self {
         if text.is_empty() { Self::Empty } else { text.into() }
@@ -94,8 +94,9 @@ impl From<Stored> for Value {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Field {
-    /// In snake case. These mean the same in all protocols: `waiting`, `held`, `lag`, `lag_trend`, `records`,
-    /// `partitions`, `members`, `sent_per_second`, `address`, `user`, `client_name`, `node`.
+    /// Name of the field, in snake case. These names mean the same in all protocols: `waiting`, `held`,
+    /// `lag`, `lag_trend`, `records`, `partitions`, `members`, `sent_per_second`, `address`, `user`,
+    /// `client_name`, `node`.
     pub key: String,
     /// Its value.
     pub value: Value,
@@ -114,7 +115,7 @@ impl Field {
         fields.iter().find(|field| field.key == key).map(|field| &field.value)
     }
 
-    /// The key for people: `Lag trend` for `lag_trend`.
+    /// The key as a column heading: `Lag trend` for `lag_trend`.
     #[must_use]
     pub fn heading(&self) -> String {
         let mut heading = self.key.replace('_', " ");

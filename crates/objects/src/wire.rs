@@ -1,6 +1,6 @@
-//! Questions and replies as JSON, which nodes pass on unread.
+//! The JSON encoding of questions and replies, which nodes relay without parsing.
 //!
-//! Both ends may be of different versions: a new field needs `#[serde(default)]`.
+//! The two ends may run different versions, so a new field needs `#[serde(default)]`.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
@@ -26,33 +26,33 @@ pub enum Question {
     Footprint { namespace: String, definition: Definition },
 }
 
-/// What one gateway says.
+/// The reply of one gateway.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Reply {
-    /// To [`Question::List`].
+    /// The reply to [`Question::List`].
     Page(Page),
-    /// To [`Question::Describe`].
+    /// The reply to [`Question::Describe`].
     Detail(Box<Detail>),
-    /// To [`Question::Act`].
+    /// The reply to [`Question::Act`].
     Outcome(Outcome),
-    /// To [`Question::Export`].
+    /// The reply to [`Question::Export`].
     Export(ExportPart),
-    /// To [`Question::Apply`] and [`Question::Remove`].
+    /// The reply to [`Question::Apply`] and [`Question::Remove`].
     Change(Change),
-    /// To [`Question::Footprint`].
+    /// The reply to [`Question::Footprint`].
     Footprint(Footprint),
-    /// The kind is local, and only this gateway was asked. It did nothing.
+    /// The kind is local, so the question must be sent to all gateways. This gateway did nothing.
     AskAll,
-    /// To any question.
+    /// The error reply to any question.
     Failed(ObjectError),
 }
 
-/// As much of an export as fits a reply.
+/// As much of an export as fits into one reply.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ExportPart {
     pub(crate) export: Export,
     pub(crate) has_more: bool,
-    /// Of the names in the whole export. Parts fit together only if they agree in it.
+    /// Hash of the names in the whole export. Parts can be combined only if their fingerprints are equal.
     pub(crate) fingerprint: u64,
 }
 
@@ -60,17 +60,18 @@ impl Question {
     /// The request that asks one gateway.
     #[must_use]
     pub fn to_request(&self, protocol: &str) -> AskGatewayRequest {
-        let body = serde_json::to_vec(self).expect("all keys of maps are texts").into();
+        let body = serde_json::to_vec(self).expect("all map keys are strings").into();
         AskGatewayRequest { protocol: protocol.to_owned(), body, to_all: false, change: self.change() }
     }
 
-    /// Reads a request.
+    /// Decodes a request.
     ///
     /// # Errors
-    /// It is malformed, or tells the audit log something else than it asks for.
+    /// The request is malformed, or the change that it declares for the audit log differs from what it asks
+    /// for.
     pub fn from_request(request: &AskGatewayRequest) -> Result<Self, ObjectError> {
         let question: Self = serde_json::from_slice(&request.body).map_err(|error| {
-            ObjectError::Invalid(format!("the gateway cannot read the question (is it older?): {error}"))
+            ObjectError::Invalid(format!("the gateway cannot read the request (is it older?): {error}"))
         })?;
         if question.change() != request.change {
             return Err(ObjectError::Invalid(
@@ -80,7 +81,7 @@ impl Question {
         Ok(question)
     }
 
-    /// The kind that it is about.
+    /// The kind of object that the question is about.
     #[must_use]
     pub fn kind(&self) -> Option<&str> {
         match self {
@@ -91,7 +92,8 @@ impl Question {
         }
     }
 
-    /// Both ends compute this, so its words must stay.
+    /// The change to record in the audit log. Both ends compute and compare it, so its wording must not
+    /// change.
     fn change(&self) -> Option<GatewayChange> {
         let (action, namespace, name) = match self {
             Self::Act { id, action, is_preview: false, .. } => (action.as_str(), &id.namespace, &id.name),
@@ -121,7 +123,7 @@ impl Reply {
         Self::Export(ExportPart { export, has_more: false, fingerprint: hasher.finish() })
     }
 
-    /// For the audit log, if the question was a change.
+    /// The outcome to record in the audit log, if the question was a change.
     #[must_use]
     pub fn outcome(&self) -> GatewayOutcome {
         match self {
@@ -133,7 +135,8 @@ impl Reply {
         }
     }
 
-    /// The body of an answer. A page or an export that is too large leaves more to the next question.
+    /// Encodes the reply. A page or an export that is too large is cut, and the next question fetches the
+    /// rest.
     #[must_use]
     pub fn encode(self) -> Vec<u8> {
         self.encode_within(GATEWAY_ANSWER_BYTES_MAX)
@@ -141,7 +144,7 @@ impl Reply {
 
     pub(crate) fn encode_within(mut self, bytes_max: usize) -> Vec<u8> {
         loop {
-            let body = serde_json::to_vec(&self).expect("all keys of maps are texts");
+            let body = serde_json::to_vec(&self).expect("all map keys are strings");
             match &mut self {
                 _ if body.len() <= bytes_max => return body,
                 Self::Page(page) if page.objects.len() > 1 => page.truncate(page.objects.len() / 2),

@@ -1,4 +1,5 @@
-//! What needs an operator first. The console's overview and `phalanx check queues` share this order.
+//! Ranks problems by how urgently they need an operator. The console's overview and `phalanx check queues`
+//! share this order.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -11,10 +12,10 @@ use phalanx_objects::{Object, Severity, Value};
 
 use crate::cluster::ClusterTrouble;
 
-/// Rows of each read of [`queues_in_trouble`].
+/// Maximum number of rows in each read of [`queues_in_trouble`].
 const QUEUE_ROWS_MAX: u32 = 200;
 
-/// How much harm something does, the least first.
+/// How severe a problem is, in increasing order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Rank {
@@ -30,20 +31,20 @@ pub enum Rank {
     Stalled,
     /// Consumers fall further behind.
     GrowingLag,
-    /// Sends are refused, or soon will be.
+    /// Sends are rejected, or soon will be.
     NearlyFull,
     /// A node serves, but needs attention.
     NodeWarning,
-    /// A node does not answer.
+    /// A node does not respond.
     NodeDown,
-    /// Clients suffer from a node, or its data is wrong.
+    /// A node's problem affects clients, or its data is wrong.
     NodeCritical,
     /// Shards are not served.
     NoQuorum,
 }
 
 impl Rank {
-    /// The rank of what is wrong with nodes. It is above that of any queue, which may be a consequence.
+    /// The rank of a cluster problem. It is above that of any queue problem, which may be just a consequence.
     #[must_use]
     pub fn of_cluster(trouble: &ClusterTrouble) -> Self {
         match trouble {
@@ -79,7 +80,7 @@ impl Rank {
     }
 }
 
-/// What is in trouble.
+/// The queue or object that has a problem.
 #[derive(Clone, Debug)]
 pub enum Subject {
     /// A native queue or subscription.
@@ -104,11 +105,11 @@ impl Subject {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct RankedProblem {
-    /// How bad it is.
+    /// Severity of the problem.
     pub rank: Rank,
-    /// Where it is.
+    /// Namespace of the subject.
     pub namespace: String,
-    /// What has it.
+    /// The queue or object that has the problem.
     pub subject: Subject,
 }
 
@@ -116,11 +117,12 @@ pub struct RankedProblem {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct HealthReport {
-    /// After [`Self::ranked`], the worst first.
+    /// The problems; the worst first after [`Self::ranked`].
     pub problems: Vec<RankedProblem>,
-    /// Further queues in trouble, which were only counted.
+    /// Number of further queues in trouble that were counted but not read.
     pub omitted: u64,
-    /// What could not be read, as clauses. With any, nobody can say that all is well.
+    /// Clauses that describe what could not be read. If there are any, the report cannot claim that all is
+    /// well.
     pub gaps: Vec<String>,
 }
 
@@ -135,7 +137,7 @@ impl HealthReport {
         }));
     }
 
-    /// Adds those of `objects` that have a trouble.
+    /// Adds the `objects` that have a problem.
     pub fn add_objects(&mut self, objects: Vec<Object>) {
         self.problems.extend(objects.into_iter().filter_map(|object| {
             Some(RankedProblem {
@@ -146,7 +148,7 @@ impl HealthReport {
         }));
     }
 
-    /// Puts the worst first, and of equally bad ones that with the larger backlog.
+    /// Sorts the worst problems first. Ties are broken by the larger backlog.
     #[must_use]
     pub fn ranked(mut self) -> Self {
         self.problems.sort_by_key(|problem| Reverse((problem.rank, problem.subject.backlog())));
@@ -156,10 +158,10 @@ impl HealthReport {
     }
 }
 
-/// The worst queues of the namespace among those whose names fit `names`.
+/// Reads the worst queues of the namespace among those that `names` selects.
 ///
 /// # Errors
-/// Those of [`QueueStatsReader::read`].
+/// The errors of [`QueueStatsReader::read`].
 pub async fn queues_in_trouble(
     reader: &QueueStatsReader,
     admin: &Admin,
@@ -171,7 +173,8 @@ pub async fn queues_in_trouble(
     query.limit = QUEUE_ROWS_MAX;
     let mut page = reader.read(admin, &query).await?;
     if page.matching > page.queues.len() as u64 {
-        // Nodes put idle queues before stalled and slow ones, which differ from them in having consumers.
+        // Nodes sort idle queues before stalled and slow ones, which may therefore be cut off. Those have
+        // consumers, so a second read by consumer count finds them.
         query.order = QueueOrder::Consumers;
         let known: BTreeSet<u64> = page.queues.iter().map(|queue| queue.uid).collect();
         let consumed = reader.read(admin, &query).await?.queues;

@@ -1,7 +1,7 @@
-//! What operators see and do, for the console and the command line: stored [`messages`], the verdict on a
-//! [`cluster`], the queues that are in [trouble](harm), and the [`books`].
+//! What operators see and do, shared by the console and the command line: stored [`messages`], the health of
+//! a [`cluster`], the [`health_report`] on queues and objects, and the [`books`].
 //!
-//! This crate knows the public API, and neither the server nor any protocol.
+//! This crate uses only the public API. It knows neither the server nor any protocol.
 
 pub mod books;
 pub mod cluster;

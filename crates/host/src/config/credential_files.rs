@@ -1,4 +1,4 @@
-//! Finds the certificates, keys, revocation lists and secrets that a configuration names in vain.
+//! Finds the certificates, keys, revocation lists and secrets that are configured but cannot be read.
 
 use std::fs::File;
 use std::io;
@@ -7,7 +7,7 @@ use std::path::Path;
 use super::Config;
 
 impl Config {
-    /// A sentence for each such file that this process cannot open. Its content is not checked.
+    /// A message for each credential file that this process cannot open. The content is not checked.
     #[must_use]
     pub fn unreadable_files(&self) -> Vec<String> {
         let node = &self.node;

@@ -1,7 +1,7 @@
-//! Reads the configuration file by the table of keys.
+//! Parses the configuration file, guided by the table of keys.
 //!
-//! Names and types are checked while the parser is at them, so an error has its line in every format. The
-//! table also tells YAML that `off` or `1` is a text where the key takes one.
+//! Names and types are checked during parsing, so that an error has a line number in every format. The table
+//! also makes YAML read `off` or `1` as a string where the key expects one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -17,7 +17,7 @@ pub(super) struct FileValues(pub(super) BTreeMap<String, Value>);
 
 /// Reads a section into `values`.
 struct Section<'a> {
-    /// Its name and a dot; empty for the whole file.
+    /// The section's name followed by a dot; empty for the top level.
     prefix: &'a str,
     values: &'a mut BTreeMap<String, Value>,
 }
@@ -109,7 +109,7 @@ impl Visitor<'_> for ValueOf<'_> {
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let expected = match self.kind {
-            ValueKind::Text => "a text",
+            ValueKind::Text => "a string",
             ValueKind::Number => "a whole number",
             ValueKind::Boolean => "true or false",
             ValueKind::Peers => "a list",

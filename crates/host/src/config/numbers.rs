@@ -1,9 +1,9 @@
-//! Numbers of the configuration that are written with a unit: `512MiB`, `10m`.
+//! Parses configuration values that have a unit, such as `512MiB` or `10m`.
 
 use phalanx_formats::parse;
 use phalanx_server::config::{ConfigError, Key, ValueKind, environment_names};
 
-/// Converts a text to the unit that the name of its key states. A bare number has that unit already.
+/// Converts `text` to the unit that the key's name implies. A bare number is already in that unit.
 pub(super) fn parse(key: &str, text: &str) -> Result<i64, String> {
     if let Ok(number) = text.trim().parse() {
         return Ok(number);
@@ -24,7 +24,8 @@ pub(super) fn parse(key: &str, text: &str) -> Result<i64, String> {
     i64::try_from(number?).map_err(|_| "too large".to_owned())
 }
 
-/// Replaces the values of numeric variables with bare numbers, which is what a node reads.
+/// Converts the values of numeric environment variables to bare numbers, which is the form that the node
+/// reads.
 pub(super) fn convert_variables(
     environment: &mut [(String, String)],
     keys: &[Key<'_>],

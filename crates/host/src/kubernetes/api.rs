@@ -1,4 +1,4 @@
-//! The two questions that a node has for the API server. Both only read.
+//! The two read-only requests that a node makes to the Kubernetes API server.
 
 use std::net::Ipv6Addr;
 use std::time::Duration;
@@ -11,17 +11,17 @@ use serde_json::Value;
 
 use crate::Error;
 
-/// Time that the API server has for a whole answer.
-const ANSWER_DEADLINE: Duration = Duration::from_secs(3);
-/// Largest answer, bytes. Kubernetes stores no object of half this size.
-const ANSWER_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// Timeout for a whole response of the API server.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Maximum size of a response, in bytes. Kubernetes stores no object of even half this size.
+const RESPONSE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Why a pod is stopped, as its StatefulSet shows it.
+/// Why a pod is being stopped, as derived from its StatefulSet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StopCause {
     /// The pod will be started again.
     Restart,
-    /// The cluster goes on without the pod.
+    /// The cluster continues without the pod.
     ScaleDown,
     /// All pods stop, and their volumes must stay as they are.
     Shutdown,
@@ -37,10 +37,10 @@ impl KubernetesApi {
         (!section.api.is_empty()).then(|| Self(section.clone()))
     }
 
-    /// The zone of the pod's machine; empty if it has no such label.
+    /// The zone of the pod's machine; empty if the machine has no zone label.
     ///
     /// # Errors
-    /// The API server did not tell.
+    /// The request to the API server failed.
     pub fn zone(&self) -> BoxFuture<'_, Result<String, Error>> {
         Box::pin(async move {
             let path = format!("api/v1/nodes/{}", self.0.node_name);
@@ -49,10 +49,10 @@ impl KubernetesApi {
         })
     }
 
-    /// Why the pod with this ordinal is stopped.
+    /// Why the pod with this ordinal is being stopped.
     ///
     /// # Errors
-    /// The API server did not tell.
+    /// The request to the API server failed.
     pub fn stop_cause(&self, ordinal: u64) -> BoxFuture<'_, Result<StopCause, Error>> {
         Box::pin(async move {
             let namespace = self.read("namespace").await?;
@@ -79,7 +79,7 @@ impl KubernetesApi {
         })
     }
 
-    /// An object, or the status with which it was refused.
+    /// Fetches an object. The inner error is the HTTP status of a rejected request.
     async fn get(&self, path: &str) -> Result<Result<Value, StatusCode>, Error> {
         let failed = |error: reqwest::Error| Error::with_causes(&error);
         let authorities = if self.0.api.starts_with("https://") {
@@ -90,7 +90,7 @@ impl KubernetesApi {
         // Fails if a provider was installed before; that one is used then.
         let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
         let builder = Client::builder().redirect(Policy::none()).no_proxy().http1_only();
-        let client = builder.timeout(ANSWER_DEADLINE).tls_certs_only(authorities).build().map_err(failed)?;
+        let client = builder.timeout(RESPONSE_TIMEOUT).tls_certs_only(authorities).build().map_err(failed)?;
         let request = client.get(self.url(path)).bearer_auth(self.read("token").await?);
         let mut response = request.send().await.map_err(failed)?;
         if !response.status().is_success() {
@@ -98,8 +98,11 @@ impl KubernetesApi {
         }
         let mut body = Vec::new();
         while let Some(chunk) = response.chunk().await.map_err(failed)? {
-            if body.len() + chunk.len() > ANSWER_BYTES_MAX {
-                return Err(Error::of(path, format!("the answer has more than {ANSWER_BYTES_MAX} bytes")));
+            if body.len() + chunk.len() > RESPONSE_BYTES_MAX {
+                return Err(Error::of(
+                    path,
+                    format!("the response has more than {RESPONSE_BYTES_MAX} bytes"),
+                ));
             }
             body.extend_from_slice(&chunk);
         }
@@ -117,7 +120,8 @@ impl KubernetesApi {
         }
     }
 
-    /// Read for each call, because the kubelet replaces the token.
+    /// Reads a file of the service account. It is read for each request, because the kubelet rotates the
+    /// token.
     async fn read(&self, name: &str) -> Result<String, Error> {
         let path = self.0.credentials_dir.join(name);
         let text = tokio::fs::read_to_string(&path).await;

@@ -1,7 +1,7 @@
-//! A node in a pod: it learns its zone, and stops so that no queue does.
+//! Running a node in a pod: discovering its zone, and stopping without making any queue unavailable.
 //!
 //! Invariants: the node starts and serves without the API server. It leaves its cluster only when the API
-//! server has said that the pod is scaled away.
+//! server has confirmed a scale-down.
 
 mod api;
 
@@ -15,20 +15,20 @@ use phalanx_server::config::NodeConfig;
 use crate::Services;
 pub use api::{KubernetesApi, StopCause};
 
-/// First pause before the zone is asked for again. It doubles up to [`ZONE_PAUSE_MAX`].
-const ZONE_PAUSE_MIN: Duration = Duration::from_secs(1);
-const ZONE_PAUSE_MAX: Duration = Duration::from_secs(300);
-/// Time between two looks at the StatefulSet while a stop waits.
+/// Initial delay of the exponential back-off between zone requests, which ends at [`ZONE_BACKOFF_MAX`].
+const ZONE_BACKOFF_MIN: Duration = Duration::from_secs(1);
+const ZONE_BACKOFF_MAX: Duration = Duration::from_secs(300);
+/// Interval at which the StatefulSet is polled while the node waits to stop.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// How often a stopping pod asks an API server that does not answer, before it assumes a restart.
+/// Number of attempts to reach the API server before a stopping pod assumes a restart.
 const FIRST_ATTEMPTS: usize = 5;
-/// How long a stopping pod still accepts clients: services send it new ones until every proxy has the news,
-/// and Kafka's consumers learn of another coordinator by a heartbeat, which they send every 3 s.
+/// How long a stopping pod still accepts clients. Services keep sending it new ones until every proxy is
+/// updated, and Kafka consumers learn of a new coordinator only through their heartbeat, every 3 s.
 const LINGER: Duration = Duration::from_secs(5);
-/// How long a pod that is stopped during its start may go on starting, so that it can drain.
+/// How long a pod that is stopped during startup may continue to start, so that it can drain.
 const START_GRACE: Duration = Duration::from_secs(10);
 
-/// Puts the machine's zone into the configuration, if it is wanted and the API server tells it now.
+/// Sets the zone in the configuration, if it is needed and the API server responds to the first request.
 pub(crate) async fn read_zone(config: &mut NodeConfig) {
     let Some(api) = zone_source(config) else { return };
     match api.zone().await {
@@ -37,10 +37,10 @@ pub(crate) async fn read_zone(config: &mut NodeConfig) {
     }
 }
 
-/// Asks for the zone until it is known. Never returns.
+/// Retries the zone request until it succeeds. Never returns.
 pub(crate) async fn keep_asking_for_zone(node: &RunningNode) -> std::convert::Infallible {
     if let Some(api) = zone_source(&node.state().config) {
-        let mut backoff = Backoff::new(ZONE_PAUSE_MIN, ZONE_PAUSE_MAX);
+        let mut backoff = Backoff::new(ZONE_BACKOFF_MIN, ZONE_BACKOFF_MAX);
         loop {
             backoff.wait().await;
             if let Ok(zone) = api.zone().await {
@@ -56,12 +56,12 @@ fn zone_source(config: &NodeConfig) -> Option<KubernetesApi> {
     KubernetesApi::new(&config.kubernetes).filter(|_| config.needs_zone_label())
 }
 
-/// How long a start may go on after the request to stop.
+/// How long startup may continue after a request to stop.
 pub(crate) fn start_grace(config: &NodeConfig) -> Duration {
     START_GRACE.min(Duration::from_secs(config.kubernetes.stop_seconds))
 }
 
-/// Serves on until the node may stop. Returns whether it is drained, and is to leave its cluster.
+/// Keeps serving until it is safe to stop. Returns whether the node is drained and should leave its cluster.
 pub(crate) async fn prepare_stop(node: &RunningNode, services: &Services) -> bool {
     let seconds = node.state().config.kubernetes.stop_seconds;
     if seconds == 0 {
@@ -81,9 +81,11 @@ pub(crate) async fn prepare_stop(node: &RunningNode, services: &Services) -> boo
     cause == Ok(StopCause::ScaleDown)
 }
 
-/// Returns the cause for which the node has prepared. The StatefulSet may change meanwhile.
+/// Waits until the cluster can do without this node, and returns the cause that it has prepared for. The
+/// StatefulSet may change in the meantime.
 async fn wait_until_dispensable(node: &RunningNode) -> StopCause {
-    let (section, ordinal) = (&node.state().config.kubernetes, node.state().node());
+    let section = &node.state().config.kubernetes;
+    let ordinal = node.state().node();
     let Some(api) = KubernetesApi::new(section).filter(|_| !section.stateful_set.is_empty()) else {
         return prepare_for(node, StopCause::Restart).await;
     };
@@ -114,7 +116,7 @@ async fn first_cause(api: &KubernetesApi, ordinal: u64) -> StopCause {
     let mut has_seen_shutdown = false;
     for _ in 0..FIRST_ATTEMPTS {
         match api.stop_cause(ordinal).await {
-            // Twice, as in `next_cause`.
+            // A shutdown must be seen twice, for the reason given in `next_cause`.
             Ok(StopCause::Shutdown) if !has_seen_shutdown => has_seen_shutdown = true,
             Ok(cause) => return cause,
             Err(error) => tracing::warn!(%error, "the API server does not say why this pod is stopped"),
@@ -129,7 +131,8 @@ async fn next_cause(api: &KubernetesApi, ordinal: u64, current: StopCause) -> St
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         let cause = api.stop_cause(ordinal).await.unwrap_or(current);
-        // Twice, because an API server that has just started refuses everybody for a moment.
+        // A new cause must be seen twice, because an API server that has just started briefly rejects all
+        // requests.
         if cause != current && cause == last {
             return cause;
         }

@@ -1,4 +1,4 @@
-//! What a node makes of the answers of an API server, which is played here.
+//! How a node interprets the responses of a Kubernetes API server, which is mocked here.
 
 use phalanx_host::kubernetes::{KubernetesApi, StopCause};
 use phalanx_server::config::KubernetesSection;

@@ -1,4 +1,4 @@
-//! What holds for the configuration of every gateway. A new one is tested here without a line of its own.
+//! Rules that hold for the configuration of every gateway. A new gateway is covered automatically.
 
 mod kubernetes;
 

@@ -1,4 +1,4 @@
-//! Where messages were discarded lately, and when that is a warning.
+//! Finds recently discarded messages, and decides when they warrant a warning.
 
 use std::cmp::Reverse;
 use std::time::{Duration, SystemTime};
@@ -7,16 +7,16 @@ use phalanx_client::{Admin, Books, BooksPage, BooksQuery, EndCount, EndReason, E
 
 use super::ROWS_MAX;
 
-/// As long as the books of a deleted queue are kept.
+/// How far back discards are reported. The books of a deleted queue are kept equally long.
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The queues and topics of any number of namespaces that have discarded a message within the last day.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct DiscardSurvey {
-    /// Each with its namespace. The alarming ones come first, then those with the most discards.
+    /// The books, each with its namespace. The alarming ones come first, then those with the most discards.
     pub rows: Vec<(String, Books)>,
-    /// Further ones, which were only counted.
+    /// Number of further books that were counted but not read.
     pub omitted: u64,
     /// Whether some books could not be read.
     pub is_partial: bool,
@@ -50,7 +50,8 @@ impl DiscardSurvey {
         self.rows.iter().any(|(_, books)| books.ends.iter().any(is_alarming))
     }
 
-    /// One sentence without numbers. It denies discards only if all books were read.
+    /// A one-sentence summary without numbers. It claims that there were no discards only if all books were
+    /// read.
     #[must_use]
     pub fn headline(&self) -> &'static str {
         if self.has_alarm() {
@@ -67,18 +68,18 @@ impl DiscardSurvey {
     }
 }
 
-/// The books of the namespace that have a discard of the last day.
+/// Lists the books of the namespace that have a discard within the last day.
 ///
 /// # Errors
-/// As [`Admin::list_books`].
+/// The errors of [`Admin::list_books`].
 pub async fn discards_of_last_day(admin: &Admin) -> Result<BooksPage, Error> {
     list_discards(admin, false).await
 }
 
-/// As [`discards_of_last_day`], with the other namespaces that have such a discard.
+/// Like [`discards_of_last_day`], but also lists the other namespaces that have such a discard.
 ///
 /// # Errors
-/// As [`Admin::list_books`].
+/// The errors of [`Admin::list_books`].
 pub async fn discards_and_namespaces(admin: &Admin) -> Result<BooksPage, Error> {
     list_discards(admin, true).await
 }
@@ -91,8 +92,9 @@ async fn list_discards(admin: &Admin, with_other_namespaces: bool) -> Result<Boo
     admin.list_books(&query).await
 }
 
-/// Whether messages were discarded just now, and not on request. The alert `PhalanxMessagesDiscarded` has the
-/// same rule. Programs purge and delete their temporary queues all day, so that is shown without a warning.
+/// Whether messages were discarded recently, and not on request. The alert `PhalanxMessagesDiscarded` uses
+/// the same rule. Programs routinely purge and delete their temporary queues, so that is shown without a
+/// warning.
 #[must_use]
 pub fn is_alarming(end: &EndCount) -> bool {
     use EndReason::{Deleted, Purged, QueueDeleted, Skipped};

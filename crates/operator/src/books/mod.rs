@@ -1,4 +1,4 @@
-//! Where messages went, as the console and the command line show it.
+//! Message accounting (the books), as the console and the command line show it.
 
 mod discards;
 mod words;
@@ -11,40 +11,42 @@ use phalanx_objects::{Object, Section, Stored};
 pub use discards::{DiscardSurvey, discards_and_namespaces, discards_of_last_day, is_alarming, last_discard};
 pub use words::{UPPER_BOUND_NOTE, discard_reasons, explanation, label, shown_name};
 
-/// Most rows of one call.
+/// Maximum number of rows in one call.
 const ROWS_MAX: u32 = 1_000;
-/// Names of one call. The other rows are left for their deleted predecessors.
+/// Maximum number of names in one call. The remaining rows are reserved for deleted predecessors with the
+/// same names.
 const NAMES_MAX: usize = 250;
 
-/// The books of what people know by one name. It may be stored in parts, and may have been deleted.
+/// The books of something that users know by one name. It may be stored in several parts, and may have been
+/// deleted.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct ObjectBooks {
-    /// The sum of what exists; `None`: it does not exist.
+    /// The sum over the parts that exist; `None` if none does.
     pub current: Option<Books>,
-    /// The sum of what had its names and was deleted within the last day.
+    /// The sum over the parts with the same names that were deleted within the last day.
     pub deleted: Option<Books>,
-    /// Whether counts may be missing, mostly because a shard did not answer.
+    /// Whether counts may be missing, usually because a shard did not respond.
     pub is_partial: bool,
 }
 
 impl ObjectBooks {
-    /// The books of a queue, subscription or topic, which may have been deleted.
+    /// Reads the books of a queue, subscription or topic, which may have been deleted.
     ///
     /// # Errors
-    /// As [`Admin::books`].
+    /// The errors of [`Admin::books`].
     pub async fn of_name(admin: &Admin, name: &str) -> Result<Self, Error> {
         let mut names = vec![name.to_owned()];
         let missing = match admin.books(name).await {
             Ok(current) => {
-                // These counts are whole, whichever other shard is silent.
+                // These counts are complete, even if another shard does not respond.
                 let deleted = Self::of_stored(admin, &names).await.ok().and_then(|listed| listed.deleted);
                 return Ok(Self { current: Some(current), deleted, is_partial: false });
             }
             Err(error) if error.is_queue_missing() => error,
             Err(error) => return Err(error),
         };
-        // Nobody remembers the partitions of a deleted topic, so the first ones are tried.
+        // The partition count of a deleted topic is not stored, so try the first partition numbers.
         names.extend((0..ROWS_MAX - 1).map(|partition| format!("{name}{PART_MARK}{partition}")));
         match Self::of_stored(admin, &names).await {
             Ok(listed) if listed.deleted.is_some() => {
@@ -54,10 +56,10 @@ impl ObjectBooks {
         }
     }
 
-    /// The sum of the queues, subscriptions or topics with these names.
+    /// Sums the books of the queues, subscriptions or topics with these names.
     ///
     /// # Errors
-    /// As [`Admin::list_books`].
+    /// The errors of [`Admin::list_books`].
     pub async fn of_stored(admin: &Admin, names: &[String]) -> Result<Self, Error> {
         let mut all = Self { current: Some(Books::default()), ..Self::default() };
         for batch in names.chunks(NAMES_MAX) {
@@ -80,7 +82,7 @@ impl ObjectBooks {
 pub fn stored_names(section: Section, object: &Object) -> Vec<String> {
     let names = object.stored.iter().map(Stored::name).map(str::to_owned);
     match section {
-        // Further ones are the targets of a subscription.
+        // Any further names are the targets of a subscription.
         Section::Queues | Section::Subscriptions => names.take(1).collect(),
         Section::Topics | Section::ConsumerGroups => names.collect(),
         Section::Routing if object.id.kind == "exchange" => vec![UNROUTED_TOPIC.to_owned()],
@@ -88,7 +90,7 @@ pub fn stored_names(section: Section, object: &Object) -> Vec<String> {
     }
 }
 
-/// A sentence for the objects whose [`stored_names`] count more than their own messages.
+/// An explanatory sentence for objects whose [`stored_names`] count more than their own messages.
 #[must_use]
 pub fn scope(section: Section) -> Option<&'static str> {
     match section {

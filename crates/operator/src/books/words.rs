@@ -1,4 +1,4 @@
-//! The reasons for which messages end, as people read them.
+//! Labels and explanations for the reasons why messages end.
 
 use std::cmp::Reverse;
 
@@ -6,22 +6,22 @@ use phalanx_client::{Books, EndCount, EndReason};
 use phalanx_formats::format::{listed, thousands};
 use phalanx_gateway::publish::UNROUTED_TOPIC;
 
-/// What people are told of books with [`Books::is_upper_bound`].
+/// The note that accompanies books with [`Books::is_upper_bound`].
 pub const UPPER_BOUND_NOTE: &str = "Consumer groups have missed at most this many; some may have been read.";
 
-/// What follows a number of messages, as in `900 over a limit`.
+/// The label that follows a number of messages, as in `900 over a limit`.
 #[must_use]
 pub fn label(reason: EndReason) -> &'static str {
     words(reason).0
 }
 
-/// How that comes about, as a clause.
+/// A clause that explains the reason.
 #[must_use]
 pub fn explanation(reason: EndReason) -> &'static str {
     words(reason).1
 }
 
-/// Such as `900 over a limit and 300 expired`.
+/// Lists the discards by reason, such as `900 over a limit and 300 expired`.
 #[must_use]
 pub fn discard_reasons(books: &Books) -> String {
     let mut ends: Vec<&EndCount> = books.ends.iter().filter(|end| end.reason.is_discard()).collect();
@@ -29,7 +29,7 @@ pub fn discard_reasons(books: &Books) -> String {
     listed(ends.iter().map(|end| format!("{} {}", thousands(end.count), label(end.reason))))
 }
 
-/// What people call the owner of the books with this name.
+/// The display name of the books with this name.
 #[must_use]
 pub fn shown_name(name: &str) -> &str {
     if name == UNROUTED_TOPIC { "(routing)" } else { name }

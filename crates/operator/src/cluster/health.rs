@@ -1,7 +1,7 @@
-//! The verdict on a cluster. Pure: it follows from the reports of the nodes.
+//! Derives the health of a cluster from the reports of its nodes, without any I/O.
 //!
-//! Each node decides what is wrong with itself. This adds what no node can know alone: which nodes are
-//! missing, and which groups nobody serves.
+//! Each node diagnoses itself. This module adds what no node can know alone: which nodes are missing, and
+//! which Raft groups are unavailable.
 
 use std::time::SystemTime;
 
@@ -10,10 +10,11 @@ use phalanx_client::{ConditionKind, NodeCondition, NodeReport};
 use super::{ClusterTrouble, ClusterView};
 
 impl ClusterView {
-    /// All that is wrong, the worst first.
+    /// All problems of the cluster, the worst first.
     #[must_use]
     pub fn troubles(&self) -> Vec<ClusterTrouble> {
-        let (stopped, lost) = (self.stopped_groups(), self.lost_nodes());
+        let stopped = self.stopped_groups();
+        let lost = self.lost_nodes();
         let mut troubles = Vec::new();
         if !stopped.is_empty() {
             troubles.push(ClusterTrouble::NotServed { groups: stopped.clone() });
@@ -53,13 +54,14 @@ impl ClusterView {
         self.groups().into_iter().filter(|view| view.leader_node.is_none()).map(|view| view.group).collect()
     }
 
-    /// Since when no node has reached this one.
+    /// The time since which no other node has reached this one.
     #[must_use]
     pub fn silent_since(&self, node: u64) -> Option<SystemTime> {
         self.reports_about(node).filter_map(|report| report.silent_since).min()
     }
 
-    /// When the replicas of this silent node will be made again on others; `None`: never by itself.
+    /// When the replicas of this unreachable node will be recreated on other nodes; `None`: not
+    /// automatically.
     #[must_use]
     pub fn repair_at(&self, node: u64) -> Option<SystemTime> {
         self.reports_about(node).filter_map(|report| report.repair_at).min()
@@ -70,7 +72,7 @@ impl ClusterView {
     }
 }
 
-/// Whether a replica's warning only follows from a trouble that is told anyway.
+/// Whether a replica's warning is only a consequence of a problem that is reported anyway.
 fn is_explained(condition: &NodeCondition, report: &NodeReport, stopped: &[u64]) -> bool {
     let Some(group) = condition.group else { return false };
     let has = |kind| report.conditions.iter().any(|one| one.kind == kind);
@@ -84,7 +86,8 @@ fn is_explained(condition: &NodeCondition, report: &NodeReport, stopped: &[u64])
     }
 }
 
-/// What is wrong with one replica of a node is mostly wrong with all of them: one trouble says it.
+/// Adds a node's condition. One that affects a replica usually affects all replicas of that node, so equal
+/// conditions are merged.
 fn add_trouble(troubles: &mut Vec<ClusterTrouble>, report: &NodeReport, condition: &NodeCondition) {
     let node = report.status.node;
     let same = troubles.iter_mut().find_map(|trouble| match trouble {
@@ -154,7 +157,8 @@ mod tests {
         let behind =
             cluster_view(vec![node(1, [true; 3], 50_000), node(2, [true; 3], 49_000), node(3, [true; 3], 5)]);
         assert_eq!(texts(&behind), ["shard 1 on node 3: catching up"]);
-        let (most, alone) = ([true, true, false], [false, false, true]);
+        let most = [true, true, false];
+        let alone = [false, false, true];
         let parted = cluster_view(vec![node(1, most, 5), node(2, most, 5), node(3, alone, 5)]);
         assert_eq!(texts(&parted), ["node 3: it is cut off from most other nodes"]);
     }

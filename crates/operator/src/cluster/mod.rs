@@ -1,5 +1,5 @@
-//! The state of nodes and Raft groups, and the verdict on it. The console, `phalanx check`,
-//! `phalanx cluster status` and `phalanx top` share it, so they never disagree.
+//! The state and health of nodes and Raft groups. The console, `phalanx check`, `phalanx cluster status` and
+//! `phalanx top` share this module, so they never disagree.
 
 mod health;
 #[doc(hidden)]

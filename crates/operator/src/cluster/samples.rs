@@ -1,4 +1,4 @@
-//! Made-up reports of nodes, for the tests of this crate and of the command line.
+//! Sample node reports, for the tests of this crate and of the command line.
 
 use phalanx_client::{ClockStatus, ClusterStatus, GroupStatus, NodeReport, NodeStatus};
 

@@ -1,4 +1,4 @@
-//! One thing that is wrong with a cluster, how bad it is, and its text.
+//! A single problem of a cluster, with its severity and description.
 
 use std::fmt;
 
@@ -6,32 +6,32 @@ use phalanx_client::ConditionKind;
 
 use phalanx_formats::format::{duration, listed};
 
-/// Something that an operator should look at. Its text is one clause, in lower case.
+/// A problem that an operator should look at. It is displayed as one lower-case clause.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ClusterTrouble {
     /// No quorum confirms a leader of these groups, so they serve no calls.
     NotServed { groups: Vec<u64> },
-    /// Nobody reaches the node.
+    /// No other node reaches this node.
     NodeSilent { node: u64 },
-    /// Others reach the node, but it gave no status: it starts, is stuck, or has only just ended.
+    /// Other nodes reach this node, but it returned no status: it is starting, is stuck, or has just exited.
     NoReport { node: u64 },
     /// The node's clock is far from the others'.
     ClockWrong { node: u64, ahead_ms: i64 },
-    /// The node will soon refuse sends.
+    /// The node will soon reject sends.
     DiskNearlyFull { node: u64, free_bytes: u64, bytes: u64 },
     /// Any other condition of a node. Without `groups` it concerns the whole node.
     Reported { node: u64, kind: ConditionKind, is_critical: bool, groups: Vec<u64>, text: String },
 }
 
 impl ClusterTrouble {
-    /// Whether clients suffer from it, or data is wrong. Otherwise it is a warning.
+    /// Whether clients are affected, or data is wrong. Otherwise the problem is a warning.
     #[must_use]
     pub fn is_critical(&self) -> bool {
         matches!(self, Self::NotServed { .. } | Self::Reported { is_critical: true, .. })
     }
 
-    /// Whether a node that runs does not take its part yet, so that no other one should be stopped.
+    /// Whether a running node is not fully participating yet, so that no other node should be stopped.
     #[must_use]
     pub fn delays_restart(&self) -> bool {
         match self {
@@ -41,7 +41,7 @@ impl ClusterTrouble {
         }
     }
 
-    /// Its name for programs.
+    /// The machine-readable name of the problem.
     #[must_use]
     pub fn kind(&self) -> &'static str {
         match self {
@@ -54,7 +54,7 @@ impl ClusterTrouble {
         }
     }
 
-    /// The node that it concerns, if it is one.
+    /// The affected node, if the problem is about a single node.
     #[must_use]
     pub fn node(&self) -> Option<u64> {
         match *self {
@@ -67,7 +67,7 @@ impl ClusterTrouble {
         }
     }
 
-    /// The groups that it concerns; empty if it concerns a whole node.
+    /// The affected Raft groups; empty if the problem is about a whole node.
     #[must_use]
     pub fn groups(&self) -> &[u64] {
         match self {
@@ -87,12 +87,13 @@ impl fmt::Display for ClusterTrouble {
             Self::NodeSilent { node } => write!(f, "node {node} does not answer"),
             Self::NoReport { node } => write!(f, "node {node} does not tell its status"),
             Self::ClockWrong { node, ahead_ms } => {
-                let (by, direction) =
-                    (duration(ahead_ms.unsigned_abs()), if *ahead_ms > 0 { "ahead of" } else { "behind" });
+                let by = duration(ahead_ms.unsigned_abs());
+                let direction = if *ahead_ms > 0 { "ahead of" } else { "behind" };
                 write!(f, "the clock of node {node} is {by} {direction} the others'")
             }
             Self::DiskNearlyFull { node, free_bytes, bytes } => {
-                let (free_mib, percent) = (free_bytes >> 20, free_bytes * 100 / bytes.max(&1));
+                let free_mib = free_bytes >> 20;
+                let percent = free_bytes * 100 / bytes.max(&1);
                 write!(f, "the disk of node {node} is nearly full: {free_mib} MiB are free ({percent} %)")
             }
             Self::Reported { node, groups, text, .. } if groups.is_empty() => {

@@ -13,18 +13,18 @@ use tokio::time::Instant;
 
 use super::ClusterTrouble;
 
-/// A node that does not report its status within this time counts as silent.
+/// Timeout for a node's status report. A node that exceeds it counts as silent.
 const VIEW_DEADLINE: Duration = Duration::from_secs(3);
-/// A group that has the nodes for an election gets this long to show a leader.
+/// How long to wait for a leader in a group that has enough nodes to elect one.
 const ELECTION_WAIT: Duration = Duration::from_secs(2);
-/// Pause before the nodes are asked again meanwhile.
+/// Interval at which the nodes are polled during that wait.
 const ELECTION_PAUSE: Duration = Duration::from_millis(200);
-/// Log entries that a replica of an older node may be behind. Under load it is always some.
+/// Maximum lag of a replica on an older node, in log entries. Under load there is always some lag.
 const INFERRED_LAG_ENTRIES_MAX: u64 = 10_000;
 
-/// The reports of all nodes that answered.
+/// The reports of all nodes that responded.
 pub struct ClusterView {
-    /// Status of the node that answered first.
+    /// Status of the node that responded first.
     pub status: ClusterStatus,
     /// Reports by node number, that one included.
     pub reports: BTreeMap<u64, NodeReport>,
@@ -45,16 +45,17 @@ pub struct GroupView {
     pub lag: u64,
     /// Nodes whose replica is not healthy, with the state that they report.
     pub unhealthy: Vec<(u64, String)>,
-    /// Nodes that have a replica and did not answer.
+    /// Nodes that have a replica and did not respond.
     pub silent: Vec<u64>,
 }
 
 impl ClusterView {
-    /// Asks all nodes. They do not answer at the same moment, so a leadership that moves may be in no report,
-    /// or only in some. They are asked again for a moment then, as clients would wait, too.
+    /// Collects the reports of all nodes. They do not respond at the same moment, so a leadership that is
+    /// being transferred may appear in no report, or only in some. In that case the nodes are polled briefly,
+    /// just as clients would wait.
     ///
     /// # Errors
-    /// When no node answers.
+    /// No node responds.
     pub async fn take(admin: &Admin) -> Result<Self, Error> {
         let until = Instant::now() + ELECTION_WAIT;
         loop {
@@ -81,7 +82,8 @@ impl ClusterView {
         report.and_then(|report| report.machines.get(&node)).map_or("", String::as_str)
     }
 
-    /// Zones and machines whose loss would stop groups. That is no trouble: many clusters have one zone.
+    /// Zones and machines whose loss would stop groups. That is not reported as a problem, because many
+    /// clusters have only one zone.
     pub fn critical_domains(&self) -> &[CriticalDomain] {
         self.reports.get(&self.status.node).map_or(&[], |report| &report.critical_domains)
     }
@@ -100,13 +102,13 @@ impl ClusterView {
         self.reports.get(&self.status.node)?.queue_balance.as_ref()
     }
 
-    /// Nodes that did not answer, and that no other node reaches.
+    /// Nodes that did not respond, and that no other node reaches.
     pub fn lost_nodes(&self) -> Vec<u64> {
         let nodes = self.status.nodes.iter().map(|node| node.node);
         nodes.filter(|node| !self.reports.contains_key(node) && !self.is_reached(*node)).collect()
     }
 
-    /// The state of all Raft groups, also of those of which no replica has answered.
+    /// The state of all Raft groups, including those of which no replica has responded.
     pub fn groups(&self) -> Vec<GroupView> {
         let mut rows: BTreeMap<u64, Vec<(u64, &GroupStatus)>> =
             self.status.placements.iter().map(|placement| (placement.group, Vec::new())).collect();
@@ -118,7 +120,7 @@ impl ClusterView {
         rows.into_iter().map(|(group, rows)| self.group(group, &rows)).collect()
     }
 
-    /// Whether an election that is under way would explain a trouble.
+    /// Whether an election in progress could explain a problem.
     fn may_be_electing(&self) -> bool {
         let stopped = self.stopped_groups();
         let misses_leader = |trouble: &ClusterTrouble| {
@@ -148,7 +150,7 @@ impl ClusterView {
                 }
             };
             let report = tokio::time::timeout(VIEW_DEADLINE, ask).await;
-            // A node that does not answer is reported as silent, whatever the reason.
+            // A node that does not respond is reported as silent, whatever the reason.
             report.ok().and_then(Result::ok).filter(|report| report.status.node == node.node)
         });
         let others = join_all(asked).await;
@@ -167,7 +169,8 @@ impl ClusterView {
         Ok(Self { status, reports })
     }
 
-    /// Adds what an older node does not know of itself, but the others' reports show.
+    /// Adds the conditions that an older node does not report about itself, but that the other reports
+    /// reveal.
     fn complete_older_reports(&mut self) {
         let groups = self.groups();
         let is_alone = |node: &u64| self.reports.len() > 2 && !self.is_reached(*node);
@@ -222,8 +225,9 @@ impl ClusterView {
         }
     }
 
-    /// A leader counts if it says that it has its quorum. If it says nothing, a majority must name it and
-    /// some node reach it, since followers go on naming a dead leader.
+    /// The leader of a group, if it is confirmed. A leader that reports counts if it has its quorum. One that
+    /// does not report must be named by a majority and reachable from some node, because followers keep
+    /// naming a dead leader.
     fn confirmed_leader(&self, rows: &[(u64, &GroupStatus)]) -> Option<u64> {
         let is_confirmed = |leader: u64, row: &GroupStatus| match self.reports.get(&leader) {
             Some(report) => {

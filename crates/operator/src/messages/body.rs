@@ -1,4 +1,4 @@
-//! Decompresses bodies for people, up to a limit.
+//! Decompresses message bodies for display, up to a size limit.
 
 use std::io::Read;
 
@@ -7,24 +7,25 @@ use flate2::bufread::{DeflateDecoder, MultiGzDecoder, ZlibDecoder};
 
 use crate::messages::MessageView;
 
-/// Most bytes that are shown of a compressed body.
+/// Maximum number of decompressed bytes that are shown of a body.
 pub const DECOMPRESSED_BYTES_MAX: usize = 4 << 20;
-/// The decoder of zstd may fill its window before it returns a byte. RFC 9659 has this limit, bytes.
+/// Maximum zstd window, in bytes, as in RFC 9659. The decoder may fill its whole window before it returns a
+/// byte.
 const ZSTD_WINDOW_BYTES_MAX: u64 = 8 << 20;
 
 /// The content of a compressed body.
 pub struct Decompressed {
-    /// Such as `gzip`.
+    /// Name of the compression, such as `gzip`.
     pub encoding: &'static str,
-    /// Its beginning, or all of it.
+    /// The decompressed content, or its beginning.
     pub bytes: Bytes,
     /// `false`: the limit was reached, or the body is cut off or damaged.
     pub is_whole: bool,
 }
 
-/// At most `bytes_max` of the content. `None`: the body is not compressed, or nothing of it can be read.
+/// Decompresses at most `bytes_max` bytes. `None`: the body is not compressed, or none of it can be decoded.
 ///
-/// The first bytes decide, since most protocols have no property for this.
+/// The format is detected from the magic bytes, because most protocols have no property for it.
 #[must_use]
 pub fn decompress(body: &[u8], view: &MessageView, bytes_max: usize) -> Option<Decompressed> {
     let is_declared =
@@ -36,7 +37,7 @@ pub fn decompress(body: &[u8], view: &MessageView, bytes_max: usize) -> Option<D
         }
         [0x04, 0x22, 0x4d, 0x18, ..] => ("lz4", Box::new(lz4_flex::frame::FrameDecoder::new(body))),
         [0xff, 6, 0, 0, ..] => ("snappy", Box::new(snap::read::FrameDecoder::new(body))),
-        // A text may begin with `x^`.
+        // Plain text may begin with `x^`, which is also a zlib header.
         [0x78, 0x01 | 0x5e | 0x9c | 0xda, ..] if str::from_utf8(body).is_err() => {
             ("zlib", Box::new(ZlibDecoder::new(body)))
         }
@@ -51,7 +52,7 @@ pub fn decompress(body: &[u8], view: &MessageView, bytes_max: usize) -> Option<D
     (is_whole || !bytes.is_empty()).then(|| Decompressed { encoding, bytes: bytes.into(), is_whole })
 }
 
-/// About the `Window_Size` of a `Frame_Header` (RFC 8878).
+/// Approximates the `Window_Size` of a `Frame_Header` (RFC 8878).
 fn zstd_window_bytes(header: &[u8]) -> Option<u64> {
     let (descriptor, rest) = header.split_first()?;
     let is_single_segment = descriptor & 0x20 != 0;

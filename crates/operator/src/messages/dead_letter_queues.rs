@@ -1,5 +1,6 @@
-//! The queues to which gateways bring dead letters. Nodes know only the targets in the settings of queues.
-//! Like these, a snapshot has messages and needs no consumer, which nodes do not know either.
+//! Finds the queues that gateways use for dead letters. Nodes only know the dead-letter targets that are
+//! named in queue settings. Snapshots are found too: they also hold messages and need no consumer, which
+//! nodes do not know either.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +9,7 @@ use phalanx_gateway::Protocols;
 use phalanx_gateway::inspect::DEAD_LETTER_QUEUE_KIND;
 use phalanx_gateway::objects::{ObjectError, Objects, Query, Stored};
 
-/// Of one protocol in one namespace.
+/// Maximum number of queues that are listed for one protocol in one namespace.
 const QUEUES_MAX: usize = 10_000;
 /// The kind of objects that only save a backlog.
 const SNAPSHOT_KIND: &str = "snapshot";
@@ -16,9 +17,9 @@ const SNAPSHOT_KIND: &str = "snapshot";
 /// The dead-letter queues of one namespace that only gateways know.
 #[derive(Clone, Debug, Default)]
 pub struct DeadLetterQueues {
-    /// Their names.
+    /// Names of the dead-letter queues.
     pub names: BTreeSet<String>,
-    /// Why some may be missing.
+    /// Reasons why some queues may be missing.
     pub gaps: Vec<String>,
     /// The subscriptions that store snapshots.
     pub snapshots: BTreeSet<String>,
@@ -50,7 +51,7 @@ pub async fn dead_letter_queues(client: &Client, protocols: Protocols) -> DeadLe
                     .extend(page.next.map(|_| format!("{} has more than {QUEUES_MAX}", protocol.system)));
             }
             Err(ObjectError::NotServed(_) | ObjectError::NotFound(_) | ObjectError::Denied(_)) => {}
-            // No dead letter is missed by that.
+            // A failure to list snapshots hides no dead letters.
             Err(_) if kind == SNAPSHOT_KIND => {}
             Err(error) => found.gaps.push(format!("{}: {error}", protocol.system)),
         }
@@ -59,14 +60,14 @@ pub async fn dead_letter_queues(client: &Client, protocols: Protocols) -> DeadLe
 }
 
 impl DeadLetterQueues {
-    /// Whether a gateway brings dead letters to this queue.
+    /// Whether a gateway sends dead letters to this queue.
     #[must_use]
     pub fn contains(&self, name: &str) -> bool {
         self.names.contains(name)
     }
 
-    /// Gives a row of one of them the flag and the condition that a node gives a dead-letter target.
-    /// A snapshot is well without a consumer.
+    /// Corrects the statistics of a queue: a gateway's dead-letter queue gets the flag and condition that a
+    /// node gives to a dead-letter target, and a snapshot is healthy without a consumer.
     pub fn mark(&self, queue: &mut QueueStats) {
         if queue.condition == QueueCondition::NoConsumer && self.snapshots.contains(&queue.name) {
             queue.condition = QueueCondition::Well;
@@ -87,7 +88,7 @@ impl DeadLetterQueues {
     }
 }
 
-/// Takes the rows that are well after [`DeadLetterQueues::mark`] out of a page of queues in trouble.
+/// Removes the queues that are healthy after [`DeadLetterQueues::mark`] from a page of queues in trouble.
 pub fn keep_troubled(page: &mut QueueStatsPage) {
     let well = page.queues.extract_if(.., |queue| queue.condition == QueueCondition::Well).count();
     page.matching = page.matching.saturating_sub(well as u64);

@@ -1,4 +1,4 @@
-//! Gives a message another body, and sends it where a move would.
+//! Replaces the body of a message, and sends it where a move would send it.
 
 use std::time::SystemTime;
 
@@ -10,26 +10,28 @@ use phalanx_gateway::RESERVED_PREFIX;
 
 use crate::messages::{InspectedQueue, maker_of};
 
-/// As many as nodes keep.
+/// Maximum number of lines in the history header; the same limit as on the nodes.
 const HISTORY_LINES_MAX: usize = 16;
 
 impl InspectedQueue {
-    /// Where an edited message goes by default: a dead letter to its source, and any other to this queue.
+    /// The default target of an edited message: the source of a dead letter, or this queue for any other
+    /// message.
     #[must_use]
     pub fn way_back(&self, old: &Peeked) -> String {
         self.dead_letter(old).map_or_else(|| self.location.name.clone(), |letter| letter.source)
     }
 
-    /// Removes `old` and sends it with `body` to `to`, or else [back](Self::way_back), both or neither. `uid`
-    /// is that of the queue in which the operator saw it. Returns the target.
+    /// Atomically removes `old` and sends it with `body` to `to`, or else [back](Self::way_back). `uid`
+    /// identifies the queue in which the operator saw the message. Returns the target.
     ///
     /// # Errors
-    /// As [`Admin::move_edited`](phalanx_client::Admin::move_edited).
+    /// The errors of [`Admin::move_edited`](phalanx_client::Admin::move_edited).
     pub async fn edit(&self, uid: u64, old: &Peeked, body: Bytes, to: Option<&str>) -> Result<String, Error> {
-        let (name, admin) = (&self.location.name, self.admin.only_uid(uid));
+        let name = &self.location.name;
+        let admin = self.admin.only_uid(uid);
         let target = to.map_or_else(|| self.way_back(old), str::to_owned);
         if to.is_none() && target.starts_with(RESERVED_PREFIX) {
-            return Err(Error::Invalid { message: format!("{target} is no queue of a user") });
+            return Err(Error::Invalid { message: format!("{target} is not a user's queue") });
         }
         let mut message = Message { body, ..old.message.clone() };
         // These would be delivered in place of the new body.
@@ -53,7 +55,8 @@ impl InspectedQueue {
     }
 }
 
-/// Writes what a node writes when it moves a dead letter. Gateways know by it that the message is back.
+/// Adds the history line that a node writes when it moves a dead letter. Gateways use it to recognize a
+/// message that has been returned.
 fn note_move(message: &mut Message, attempts: u32, queue: &str) {
     let Some(history) = message.headers.remove(HISTORY) else { return };
     let history = String::from_utf8_lossy(&history);

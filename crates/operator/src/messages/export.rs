@@ -1,4 +1,4 @@
-//! Messages as JSON lines, which lose nothing, and as CSV for spreadsheets.
+//! Exports messages as JSON lines, which are lossless, or as CSV for spreadsheets.
 
 use std::time::{Duration, SystemTime};
 
@@ -29,20 +29,20 @@ pub enum ExportFormat {
 
 /// One message of an export.
 pub struct ExportRow<'a> {
-    /// In its queue or topic.
+    /// Sequence of the message in its queue or topic.
     pub sequence: u64,
     /// The partition of a record, and its offset there.
     pub record: Option<(&'a str, u64)>,
-    /// When it was sent.
+    /// When the message was sent.
     pub time: SystemTime,
-    /// With its whole body.
+    /// The message, with its whole body.
     pub message: &'a Message,
-    /// What the protocols say about it.
+    /// The protocol-specific view of the message.
     pub view: MessageView,
 }
 
 impl ExportFormat {
-    /// What stands before the first message.
+    /// The bytes that precede the first message.
     #[must_use]
     pub fn head(self) -> &'static [u8] {
         if self == Self::Csv { CSV_HEAD.as_bytes() } else { b"" }
@@ -94,7 +94,8 @@ fn properties(view: &MessageView) -> Map<String, Value> {
     object
 }
 
-/// With its encoding. A part of a text would be taken for the whole.
+/// The encoding and content of a compressed text body. `None` unless it is complete, since a part would be
+/// mistaken for the whole.
 fn decompressed_text(message: &Message, view: &MessageView) -> Option<(&'static str, String)> {
     let opened = decompress(&message.body, view, DECOMPRESSED_BYTES_MAX).filter(|opened| opened.is_whole)?;
     Some((opened.encoding, String::from_utf8(opened.bytes.into()).ok()?))
@@ -141,8 +142,8 @@ fn write_text_cell(output: &mut Vec<u8>, text: &str) {
     output.push(b'"');
 }
 
-/// Whether a spreadsheet may take it for a formula, a number, a date or a truth value. A text that begins
-/// with an apostrophe gets another one, so that programs can always remove the first.
+/// Whether a spreadsheet could interpret `text` as a formula, number, date or boolean. Text that begins with
+/// an apostrophe gets a second one, so that programs can always remove the first.
 fn needs_apostrophe(text: &str) -> bool {
     let visible = text.trim_matches(|c: char| c.is_whitespace() || c.is_control());
     let is_numeric = visible.contains(|c: char| c.is_ascii_digit())

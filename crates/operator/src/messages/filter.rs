@@ -1,7 +1,8 @@
-//! Filters that name properties. Nodes know only headers, so these are evaluated here.
+//! Filters that refer to protocol properties. Nodes only know headers, so these filters are evaluated on the
+//! client side.
 //!
-//! A property counts as a header, unless the message has one of that name. `PROTOCOL.NAME` is always the
-//! property.
+//! A property is treated as a header, unless the message has a header of that name. `PROTOCOL.NAME` always
+//! means the property.
 
 use bytes::Bytes;
 use phalanx_client::{Error, unix_ms};
@@ -13,12 +14,12 @@ use crate::messages::view::{Location, inspectors};
 
 /// The queue or subscription that a dead letter comes from.
 pub const SOURCE: &str = "dead_letter.source";
-/// Its reason, in the words of its protocol.
+/// The dead letter's reason, in the terms of its protocol.
 pub const REASON: &str = "dead_letter.reason";
-/// The details of that.
+/// The detailed cause of the dead letter.
 pub const CAUSE: &str = "dead_letter.cause";
 
-/// `filter`, which may be empty, with the further condition that `name` has this text.
+/// Adds the condition `name = text` to `filter`, which may be empty.
 #[must_use]
 pub fn and_equals(filter: &str, name: &str, text: &str) -> String {
     let test = format!("{name} = {}", filter_string(text));
@@ -49,7 +50,7 @@ impl PropertyFilter {
                 words(text).any(|word| names.iter().any(|name| name.eq_ignore_ascii_case(word)))
             };
             names_property |= names_any(inspector.names()) || names_any(&[protocol.name]);
-            // To go on would take an unknown id for another one.
+            // Without the ids, the filter would treat an unknown id as a different one.
             if let (true, Err(error)) = (names_any(inspector.id_names()), &location.ids) {
                 return Err(error.clone());
             }
@@ -58,12 +59,12 @@ impl PropertyFilter {
         Ok(Some(Self { filter, names_property, names_dead_letter }))
     }
 
-    /// Whether a node might come to another result.
+    /// Whether a node might evaluate the filter differently.
     pub(crate) fn is_beyond_nodes(&self) -> bool {
         self.names_property || self.names_dead_letter
     }
 
-    /// `more` has further properties.
+    /// Whether a message matches. `more` holds additional properties.
     pub(crate) fn matches(
         &self,
         location: &Location,
@@ -107,7 +108,7 @@ impl PropertyFilter {
     }
 }
 
-/// The keywords of a filter, and the parts of its names between dots. Texts are left out.
+/// The keywords of a filter, and the dot-separated parts of its names. String literals are skipped.
 fn words(filter: &str) -> impl Iterator<Item = &str> {
     let mut open_quote = None;
     filter

@@ -22,7 +22,7 @@ pub fn message(object: &mut Map<String, Value>, message: &Message) {
     object.insert("headers".to_owned(), headers);
 }
 
-/// The fields that are texts, by their names.
+/// The string fields of a message, with their names.
 #[must_use]
 pub fn attributes(message: &Message) -> [(&'static str, &str); 6] {
     [

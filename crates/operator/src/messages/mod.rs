@@ -1,13 +1,13 @@
-//! Stored messages as operators see them, for the console and the command line.
+//! Inspection and repair of stored messages, for the console and the command line.
 //!
-//! - A [`MessageReader`] opens an [`InspectedQueue`] or an [`InspectedTopic`]. Their filters know the
-//!   properties of each protocol, and a [`MessageView`] has them.
-//! - A [`GlobalSearch`] finds a message in all of them.
-//! - A [`Job`] moves, sends back, redrives or deletes a selection. Its dry run makes the same decisions.
-//! - [`export`] writes JSON lines and CSV, and [`body`] decompresses.
+//! - A [`MessageReader`] opens an [`InspectedQueue`] or an [`InspectedTopic`]. Their filters understand the
+//!   properties of each protocol, which a [`MessageView`] exposes.
+//! - A [`GlobalSearch`] finds a message in all queues and topics.
+//! - A [`Job`] moves, returns, redrives or deletes selected messages. Its dry run makes the same decisions.
+//! - [`export`] writes JSON lines and CSV, and [`body`] decompresses bodies.
 //!
-//! This module knows no protocol: it asks their [inspectors](phalanx_gateway::inspect). A job never carries a
-//! message from one queue to another: it names sequences, and the nodes move them exactly once.
+//! This module knows no protocol: it uses their [inspectors](phalanx_gateway::inspect). A job never carries a
+//! message from one queue to another. It sends sequences, and the nodes move the messages exactly once.
 
 pub mod body;
 mod dead_letter_queues;

@@ -1,8 +1,9 @@
-//! How far a job has come, and why messages stay.
+//! The progress of a job, and the reasons why it skipped messages.
 
 use std::collections::BTreeMap;
 
-/// Targets, and refusals, that are counted by name. Senders can make up any number of sources.
+/// Maximum number of targets, and of failure reasons, that are counted separately. Senders can forge any
+/// number of sources.
 pub(crate) const NAMED_MAX: usize = 20;
 
 /// What a [`Job`](crate::messages::Job) has done so far, or would have done.
@@ -10,22 +11,22 @@ pub(crate) const NAMED_MAX: usize = 20;
 pub struct JobProgress {
     /// Messages that were scanned.
     pub looked_at: u64,
-    /// Of these: those that the selection takes.
+    /// Scanned messages that match the selection.
     pub chosen: u64,
-    /// Of these: those that the action was applied to.
+    /// Matching messages that the action was applied to.
     pub done: u64,
-    /// In flight, and therefore left alone.
+    /// Messages that were skipped because they are in flight.
     pub leased: u64,
-    /// On their way to another queue already.
+    /// Messages that are already on their way to another queue.
     pub leaving: u64,
-    /// Those that the action could not be applied to, by reason.
+    /// Messages that the action could not be applied to, by reason.
     pub refused: BTreeMap<String, u64>,
-    /// Those that were sent back, by source.
+    /// Messages that were returned, by source.
     pub targets: BTreeMap<String, u64>,
 }
 
 impl JobProgress {
-    /// All of [`Self::refused`].
+    /// The sum of [`Self::refused`].
     #[must_use]
     pub fn refused_count(&self) -> u64 {
         self.refused.values().sum()

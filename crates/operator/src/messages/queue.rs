@@ -8,14 +8,14 @@ use crate::messages::filter::PropertyFilter;
 use crate::messages::view::Location;
 use crate::messages::{MessageReader, MessageView};
 
-/// Most messages that a node returns for one call.
+/// Maximum number of messages that a node returns for one call.
 pub(crate) const PAGE_MESSAGES_MAX: u32 = 1_000;
 const PAGE_MESSAGES_DEFAULT: usize = 10;
 
-/// A queue or subscription whose messages are looked at.
+/// A queue or subscription that is opened for inspection.
 #[derive(Clone)]
 pub struct InspectedQueue {
-    /// As it was when it was opened.
+    /// The state of the queue when it was opened.
     pub info: QueueInfo,
     pub(crate) parts: Vec<PartInfo>,
     pub(crate) admin: Admin,
@@ -23,10 +23,10 @@ pub struct InspectedQueue {
 }
 
 impl MessageReader {
-    /// Opens a queue or subscription in the name and the namespace of `viewer`.
+    /// Opens a queue or subscription with the identity and namespace of `viewer`.
     ///
     /// # Errors
-    /// As [`Admin::queue_info`].
+    /// The errors of [`Admin::queue_info`].
     pub async fn queue(&self, viewer: &Client, name: &str) -> Result<InspectedQueue, Error> {
         let admin = viewer.admin();
         let info = admin.extended().queue_info(name).await?;
@@ -54,13 +54,13 @@ impl MessageReader {
 }
 
 impl InspectedQueue {
-    /// What the protocols say about one of its messages.
+    /// The protocol-specific view of one of the queue's messages.
     #[must_use]
     pub fn view(&self, peeked: &Peeked) -> MessageView {
         self.location.view(&self.location.locate(&peeked.message, peeked.sequence, peeked.enqueued))
     }
 
-    /// One of its messages for an export.
+    /// Prepares one of the queue's messages for export.
     #[must_use]
     pub fn export_row<'a>(&self, peeked: &'a Peeked) -> ExportRow<'a> {
         ExportRow {
@@ -72,16 +72,16 @@ impl InspectedQueue {
         }
     }
 
-    /// [`MessageView::dead_letter`] alone.
+    /// Computes only [`MessageView::dead_letter`].
     #[must_use]
     pub fn dead_letter(&self, peeked: &Peeked) -> Option<DeadLetter> {
         self.location.dead_letter(&self.location.locate(&peeked.message, peeked.sequence, peeked.enqueued))
     }
 
-    /// As [`Admin::peek`], with a filter that may [name properties](crate::messages::filter).
+    /// Like [`Admin::peek`], but the filter may [refer to properties](crate::messages::filter).
     ///
     /// # Errors
-    /// As there.
+    /// The filter is invalid, or [`Admin::peek`] fails.
     pub async fn peek(&self, mut peek: Peek) -> Result<PeekPage, Error> {
         let filter = self.local_filter(&peek.filter)?;
         let count_max =
@@ -92,7 +92,8 @@ impl InspectedQueue {
         }
         let is_rising = !peek.newest_first;
         let mut page = self.admin.peek(&self.location.name, peek).await?;
-        // No one sequence is the end of all parts, so a search would never leave a busy one.
+        // Each part has its own end sequence. Without this cut-off, a search would never get past a busy
+        // part.
         page.messages.retain(|peeked| !self.is_new_in_part(peeked.sequence));
         if let Some(next) = page.next_sequence.filter(|next| is_rising && self.is_new_in_part(*next)) {
             page.next_sequence = Some(next.next_multiple_of(SEQUENCES_PER_PART));
@@ -112,19 +113,19 @@ impl InspectedQueue {
     /// See [`Admin::end_sequence`].
     ///
     /// # Errors
-    /// As there.
+    /// The errors of [`Admin::end_sequence`].
     pub async fn end_sequence(&self) -> Result<u64, Error> {
         self.admin.end_sequence(&self.info).await
     }
 
-    /// Whether a part has got this message since the queue was opened.
+    /// Whether a part received this message after the queue was opened.
     fn is_new_in_part(&self, sequence: u64) -> bool {
         self.parts.iter().any(|part| {
             (part.next_sequence..part.next_sequence.next_multiple_of(SEQUENCES_PER_PART)).contains(&sequence)
         })
     }
 
-    /// `None`: nodes can evaluate it.
+    /// The filter, if it must be evaluated here. `None`: the nodes can evaluate it.
     pub(crate) fn local_filter(&self, text: &str) -> Result<Option<PropertyFilter>, Error> {
         Ok(PropertyFilter::parse(text, &self.location)?.filter(PropertyFilter::is_beyond_nodes))
     }

@@ -1,4 +1,4 @@
-//! Opens queues and topics, and keeps what the ids of messages follow from.
+//! Opens queues and topics, and caches the data from which message ids are derived.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,8 @@ use phalanx_gateway::Protocols;
 use phalanx_gateway::message_ids::{MessageIdCache, MessageIds};
 use tokio::sync::OnceCell;
 
-/// Messages are shown without their ids if these take longer: the catalog may have no leader.
+/// Timeout for reading that data, since the catalog may have no leader. After it, messages are shown without
+/// their ids.
 const IDS_WAIT: Duration = Duration::from_secs(4);
 
 /// Reads messages with the help of the protocols. Cheap to clone.
@@ -20,7 +21,7 @@ pub struct MessageReader {
 }
 
 impl MessageReader {
-    /// `client` only reads the id of the cluster and the records of its restores.
+    /// Creates a reader. `client` is used only to read the cluster id and the records of restores.
     #[must_use]
     pub fn new(client: &Client, protocols: Protocols) -> Self {
         Self { protocols, client: client.clone(), ids: Arc::default() }
@@ -29,7 +30,8 @@ impl MessageReader {
     pub(crate) async fn ids(&self, uid: u64) -> Result<Arc<MessageIds>, Error> {
         let unknown = || Error::Unavailable { message: "the ids of messages are unknown".into() };
         let new_cache = || async {
-            // A refused call would be in the audit log each time that somebody looks at a message.
+            // Check the permission first: a denied call would be audited each time that someone views a
+            // message.
             let check = self
                 .client
                 .admin()

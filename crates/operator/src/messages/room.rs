@@ -1,16 +1,17 @@
-//! Whether a target has room. A full one refuses no move, so people are told what happens instead.
+//! Estimates whether the target of a move has room. A full target does not reject the move, so the user is
+//! told what happens instead.
 
 use phalanx_client::Admin;
 use phalanx_gateway::QueueRoom;
 
-/// The messages that a queue took without reaching a limit of its length, when a job began.
+/// How many more messages a queue could accept under its length limits when the job began.
 pub(crate) struct TargetRoom {
     messages: u64,
     evicts_oldest: bool,
 }
 
 impl TargetRoom {
-    /// `None`: it has no limit, or the caller cannot see it.
+    /// Reads the room of `target`. `None`: it has no limit, or the caller cannot see it.
     pub(crate) async fn read(admin: &Admin, target: &str) -> Option<Self> {
         let info = Box::pin(admin.extended().queue_info(target)).await.ok()?;
         let room = QueueRoom::of(&info.base, &info.extra);

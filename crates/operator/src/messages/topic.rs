@@ -21,11 +21,11 @@ use crate::messages::{MessageReader, MessageView};
 /// A page ends once its messages have this size, bytes.
 const PAGE_BYTES_MAX: usize = 8 << 20;
 
-/// A topic whose log is looked at.
+/// A topic whose log is opened for inspection.
 pub struct InspectedTopic {
     /// Whether positions are offsets. Otherwise they are sequences.
     pub has_offsets: bool,
-    /// Of its messages, when it was opened.
+    /// The positions of the topic's messages when it was opened.
     pub positions: Range<u64>,
     client: Client,
     pub(crate) location: Location,
@@ -33,17 +33,17 @@ pub struct InspectedTopic {
 
 /// A message of a log, or a record of a partition.
 pub struct LogEntry {
-    /// Its offset or sequence.
+    /// Offset or sequence of the entry.
     pub position: u64,
-    /// Of the message that holds it.
+    /// Sequence of the message that holds the entry.
     pub sequence: u64,
-    /// That of a record's sender, or else when it was published.
+    /// The producer's timestamp of a record, or else the time of publication.
     pub time: SystemTime,
-    /// With its whole body.
+    /// The message, with its whole body.
     pub message: Message,
 }
 
-/// Conditions that all must hold. An empty one always does.
+/// Conditions that must all hold. An empty condition matches everything.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct LogSearch {
     /// May [name properties](crate::messages::filter), and for a record `offset`, `timestamp` and `key`.
@@ -57,22 +57,23 @@ pub struct LogSearch {
 /// What a search has found.
 #[derive(Default)]
 pub struct LogSearchPage {
-    /// By rising position.
+    /// The matching entries, in order of position.
     pub entries: Vec<LogEntry>,
     /// Entries that were compared with the conditions.
     pub looked_at: u64,
-    /// Where it goes on; `None`: it has reached the end.
+    /// Position at which the search continues; `None`: it has reached the end.
     pub next: Option<u64>,
 }
 
 type Entries = Box<dyn Iterator<Item = LogEntry> + Send>;
 
 impl MessageReader {
-    /// The topics that store what people call the topic `name`: itself, or else the parts of a gateway's
-    /// topic. `protocol` chooses among several of that name, and may be empty.
+    /// The native topics that store the topic which users know as `name`: the topic itself, or the partitions
+    /// of a gateway's topic. `protocol` chooses among several topics of that name, and may be empty.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`]; [`Error::Unavailable`] if a gateway that may know it does not answer.
+    /// [`Error::QueueNotFound`]; [`Error::Unavailable`] if a gateway that may know the topic does not
+    /// respond.
     pub async fn stored_topics(
         &self,
         viewer: &Client,
@@ -106,7 +107,7 @@ impl MessageReader {
         Err(failure)
     }
 
-    /// Opens a topic in the name and the namespace of `viewer`.
+    /// Opens a topic with the identity and namespace of `viewer`.
     ///
     /// # Errors
     /// [`Error::QueueNotFound`].
@@ -134,13 +135,13 @@ impl MessageReader {
 }
 
 impl InspectedTopic {
-    /// What the protocols say about one of its entries.
+    /// The protocol-specific view of one of the topic's entries.
     #[must_use]
     pub fn view(&self, entry: &LogEntry) -> MessageView {
         self.location.view(&self.location.locate(&entry.message, entry.sequence, entry.time))
     }
 
-    /// Whether a gateway keeps it for itself.
+    /// Whether the topic holds internal state of a gateway.
     #[must_use]
     pub fn is_internal(&self) -> bool {
         let Location { protocols, name, annotations, .. } = &self.location;
@@ -180,13 +181,13 @@ impl InspectedTopic {
         Ok(self.client.log(name).append(vec![batch]).await?.remove(0)?.first_offset)
     }
 
-    /// Which partition it is, if it is one.
+    /// The partition number, if the topic is a partition.
     #[must_use]
     pub fn partition(&self) -> Option<&str> {
         Some(self.location.name.rsplit_once(PART_MARK).filter(|_| self.has_offsets)?.1)
     }
 
-    /// One of its entries for an export.
+    /// Prepares one of the topic's entries for export.
     #[must_use]
     pub fn export_row<'a>(&'a self, entry: &'a LogEntry) -> ExportRow<'a> {
         ExportRow {
@@ -198,11 +199,11 @@ impl InspectedTopic {
         }
     }
 
-    /// Finds at most `count_max` entries from the position `from` on. It stops soon after `deadline`, but
-    /// always gets further.
+    /// Finds at most `count_max` entries, starting at position `from`. It stops soon after `deadline`, but
+    /// always makes progress.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for a wrong filter; those of reading a log.
+    /// [`Error::Invalid`] for an invalid filter; the errors of reading a log.
     pub async fn search(
         &self,
         search: &LogSearch,
@@ -232,7 +233,7 @@ impl InspectedTopic {
                     page.next = (after < self.positions.end).then_some(after);
                     return Ok(page);
                 }
-                // A console shares its threads with a node.
+                // Yield now and then, because a console shares its threads with a node.
                 tokio::task::consume_budget().await;
             }
             from = if next > from { next } else { self.positions.end };
@@ -259,7 +260,7 @@ impl InspectedTopic {
             && (has_part(&message.body) || content().is_some_and(|content| has_part(&content.bytes)))
     }
 
-    /// Some entries, which may begin before `from`, and the position behind them.
+    /// Reads some entries, which may begin before `from`, and returns them with the next position.
     pub(crate) async fn read(&self, from: u64, count_max: usize) -> Result<(Entries, u64), Error> {
         let name = &self.location.name;
         if !self.has_offsets {
@@ -294,7 +295,8 @@ impl InspectedTopic {
     }
 }
 
-/// The parts of a message are slices of all that was read or decompressed with it, and would keep that.
+/// Copies the parts of a message. They are slices of the whole buffer that was read or decompressed, and
+/// would keep it in memory.
 fn detach(message: &mut Message) {
     for part in [&mut message.body, &mut message.group].into_iter().chain(message.headers.values_mut()) {
         *part = Bytes::copy_from_slice(part);

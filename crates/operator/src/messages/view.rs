@@ -1,4 +1,4 @@
-//! What the protocols say about one message.
+//! The protocol-specific view of a stored message.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -11,28 +11,28 @@ use phalanx_gateway::inspect::{DeadLetter, InspectedMessage, MessageInspector, R
 use phalanx_gateway::message_ids::MessageIds;
 use phalanx_gateway::{Protocol, Protocols};
 
-/// What a message has beside its fields and headers.
+/// What the protocols derive from a message, in addition to its fields and headers.
 #[derive(Default)]
 pub struct MessageView {
-    /// Of the protocols that it belongs to.
+    /// The properties of the protocols that the message belongs to.
     pub properties: Vec<Property>,
-    /// `None`: it is none, or it is back in its source.
+    /// Origin of the dead letter. `None`: the message is not a dead letter, or is back in its source.
     pub dead_letter: Option<DeadLetter>,
-    /// Whether it is some protocol's own.
+    /// Whether some protocol recognizes the message as its own.
     pub is_recognized: bool,
 }
 
 /// A property of a message.
 pub struct Property {
-    /// Whose it is.
+    /// The protocol that defines the property.
     pub protocol: &'static Protocol,
-    /// As that protocol spells it.
+    /// Name of the property, as that protocol spells it.
     pub name: String,
-    /// Mostly text.
+    /// Value of the property; usually text.
     pub value: Bytes,
 }
 
-/// What inspectors are told of a queue or topic.
+/// The information about a queue or topic that inspectors get.
 #[derive(Clone)]
 pub(crate) struct Location {
     pub(crate) protocols: Protocols,
@@ -45,7 +45,8 @@ pub(crate) struct Location {
 }
 
 impl MessageView {
-    /// A property that protocols spell differently. `letters` has its letters alone, in lower case.
+    /// Finds a property that protocols spell differently. `letters` is its name in lower case, without
+    /// anything but letters.
     #[must_use]
     pub fn find(&self, letters: &str) -> Option<&[u8]> {
         let is_named = |name: &str| {
@@ -127,7 +128,7 @@ impl Location {
     }
 }
 
-/// The protocol whose clients have made a queue that belongs to no object, such as a queue of SQS.
+/// The protocol whose clients created a queue that belongs to no object, such as an SQS queue.
 #[must_use]
 pub fn maker_of(protocols: Protocols, queue: &Queue) -> Option<&'static Protocol> {
     inspectors(protocols).find(|(_, inspector)| inspector.has_made(queue)).map(|(protocol, _)| protocol)

@@ -1,7 +1,7 @@
-//! Moves, sends back, redrives or deletes a selection, or ends its leases.
+//! Jobs that move, return, redrive or delete selected messages, or end their leases.
 //!
-//! The job reads a page without bodies, decides about each message, and gives the nodes the sequences. A dry
-//! run leaves out only the last step. Where there is nothing to decide, the nodes do it all.
+//! A job reads a page of messages without bodies, decides what to do with each, and sends the sequences to
+//! the nodes. A dry run skips only the last step. If there is nothing to decide, the nodes run the whole job.
 
 mod steps;
 
@@ -17,37 +17,38 @@ use crate::messages::{InspectedQueue, JobProgress};
 /// How a job runs.
 #[derive(Clone, Copy, Default)]
 pub struct JobOptions {
-    /// Nothing is changed.
+    /// Whether to only report what would be done.
     pub is_dry_run: bool,
-    /// Most messages per second.
+    /// Maximum number of messages per second.
     pub rate: Option<u32>,
     /// Messages from this sequence on are left alone. Default: those that arrive after the start.
     pub end_sequence: Option<u64>,
-    /// The job fails unless the queue has this uid. Default: the one that it had when it was opened.
+    /// The job fails unless the queue has this uid. Default: the uid that the queue had when it was opened.
     pub uid: Option<u64>,
     /// A redrive also takes deferred messages that the selection does not name by their sequences.
     pub includes_deferred: bool,
 }
 
-/// A job on selected messages. It may be dropped at any time: each message is then in one place.
+/// A job on selected messages. It is safe to drop at any time: each message is then in exactly one place.
 pub struct Job {
     queue: InspectedQueue,
     which: Selection,
     action: SelectionAction,
     options: JobOptions,
     end_sequence: u64,
-    /// Why messages that are not parked stay, if they do.
+    /// Why messages that are not parked are skipped, if they are.
     unparked_refusal: Option<&'static str>,
-    /// The number of deferred messages in the queue, if the job leaves them.
+    /// Number of deferred messages in the queue, if the job skips them.
     spared_count: Option<u64>,
-    /// The same number, if a redrive may take them without their sequences.
+    /// Number of deferred messages in the queue, if a redrive may include them although their sequences were
+    /// not given.
     unspared_count: u64,
     at_nodes: Option<SelectionJob>,
     /// Where the next page begins; `None`: all were read.
     next_sequence: Option<u64>,
-    /// What was decided about the last page, and is not done yet.
+    /// The actions that were decided for the last page, and are still to be run.
     steps: VecDeque<(SelectionAction, Vec<u64>)>,
-    /// Why a source takes nothing back; `None`: it does.
+    /// For each source: why it does not accept its dead letters back, or `None` if it does.
     checked_sources: BTreeMap<String, Option<String>>,
     rooms: BTreeMap<String, TargetRoom>,
     next_due: Instant,
@@ -58,7 +59,8 @@ impl InspectedQueue {
     /// Prepares a job. Nothing changes until [`Job::step`].
     ///
     /// # Errors
-    /// Whatever refuses the whole job, such as a missing right, a wrong filter or a wrong target.
+    /// Anything that prevents the whole job, such as a missing permission, an invalid filter or an invalid
+    /// target.
     pub async fn job(
         &self,
         mut which: Selection,
@@ -78,18 +80,19 @@ impl InspectedQueue {
         let has_local_filter = self.local_filter(&which.filter)?.is_some();
         if let SelectionAction::Move(target) = &action {
             match self.admin.check_move(name, target).await {
-                // The nodes refuse the first message. A run that finds none needs no right on the target.
+                // The nodes reject the first message anyway. A run that finds none needs no permission on the
+                // target.
                 Err(Error::Denied { .. }) if !options.is_dry_run => {}
                 checked => checked?,
             }
         }
         let is_subscription = match self.admin.kind_of(name).await? {
             ResourceKind::Topic | ResourceKind::Binding => {
-                return Err(Error::Invalid { message: format!("{name} is no queue or subscription") });
+                return Err(Error::Invalid { message: format!("{name} is not a queue or subscription") });
             }
             kind => kind == ResourceKind::Subscription,
         };
-        // As the nodes do it.
+        // Select only the parked messages of a subscription by default, as the nodes do.
         which.parked |= is_subscription
             && action != SelectionAction::MoveBack
             && which.state.is_none()
@@ -126,7 +129,8 @@ impl InspectedQueue {
         Ok(job)
     }
 
-    /// The end of a partitioned queue shows that messages have arrived since, but not which.
+    /// Rejects a destructive job on a partitioned queue that has grown. Its end sequence shows that messages
+    /// have arrived, but not which ones.
     fn check_end(
         &self,
         which: &Selection,
@@ -140,7 +144,7 @@ impl InspectedQueue {
         if !has_grown || is_harmless {
             return Ok(());
         }
-        let message = "the partitioned queue has got messages since these were counted: count again, \
+        let message = "the partitioned queue has received messages since these were counted: count again, \
                        or work on one part at a time";
         Err(Error::Invalid { message: message.to_owned() })
     }
@@ -161,7 +165,7 @@ impl Job {
     /// Does a bounded part of the work, and returns whether more may follow.
     ///
     /// # Errors
-    /// Those of the calls. It can be called again, and continues.
+    /// A call to the cluster failed. It is safe to retry; the job continues where it stopped.
     pub async fn step(&mut self) -> Result<bool, Error> {
         if self.at_nodes.is_some() {
             return Box::pin(self.step_at_nodes()).await;
@@ -174,18 +178,19 @@ impl Job {
         Ok(self.next_sequence.is_some() || !self.steps.is_empty())
     }
 
-    /// Whether it leaves out all messages that are not parked.
+    /// Whether the job skips all messages that are not parked.
     #[must_use]
     pub fn takes_only_parked(&self) -> bool {
         self.which.parked
     }
 
-    /// A sentence for each target that had no room for all that it got, or for what a dry run cannot know.
+    /// A warning for each target that lacked room for its messages, for deferred messages, or for what a dry
+    /// run cannot know.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         if self.at_nodes.is_some() && self.options.is_dry_run && self.action == SelectionAction::MoveBack {
             return vec![
-                "without the right to browse, this is only a count: some may not go back".to_owned(),
+                "without permission to browse, this is only a count: some may not go back".to_owned(),
             ];
         }
         if let Some(count @ 1..) = self.spared_count {
@@ -208,19 +213,20 @@ impl Job {
         self.rooms.iter().filter_map(|(target, room)| room.warning(target, moved_to(target)?)).collect()
     }
 
-    /// Checks the caller's right, and leaves the job to the nodes if they can do it alone.
+    /// Checks the caller's permission, and hands the job to the nodes if they can run it alone.
     async fn prepare(&mut self, has_local_filter: bool) -> Result<(), Error> {
         if let SelectionAction::Move(target) = self.action.clone() {
             self.note_room(&target).await;
         }
-        // A count of nothing needs the same right and feature level as the job.
+        // Counting an empty selection needs the same permission and feature level as the job.
         let nothing = Selection { sequences: vec![0], ..self.which.clone() };
         self.start_at_nodes(nothing, SelectionAction::Count).await?.finish().await?;
-        let (admin, name) = (&self.queue.admin, &self.queue.location.name);
+        let admin = &self.queue.admin;
+        let name = &self.queue.location.name;
         let redrives_unnamed = self.action == SelectionAction::Redrive && self.which.sequences.is_empty();
         let nodes_spare = redrives_unnamed && admin.redrive_leaves_deferred(name).await?;
         if nodes_spare && self.options.includes_deferred {
-            // Nodes take them only by their sequences.
+            // Nodes redrive deferred messages only if their sequences are given.
             return Ok(());
         }
         if redrives_unnamed {
@@ -271,11 +277,12 @@ impl Job {
         let rest = so_far.chosen.saturating_sub(done + so_far.leased + so_far.homeless);
         match self.unparked_refusal {
             Some(why) => self.progress.refuse(why, rest),
-            // Their leases have ended by themselves meanwhile.
+            // Their leases have expired in the meantime.
             None if self.action == SelectionAction::EndLease => {}
             None => self.progress.leaving = rest,
         }
-        self.progress.refuse("their source is gone, or unknown without the right to browse", so_far.homeless);
+        self.progress
+            .refuse("their source is gone, or unknown without permission to browse", so_far.homeless);
         Ok(true)
     }
 }

@@ -1,4 +1,4 @@
-//! Decides about the messages of a page, and has the nodes carry that out.
+//! Decides what to do with each message of a page, and has the nodes carry it out.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,15 +10,15 @@ use tokio::time::Instant;
 use super::Job;
 use crate::messages::queue::PAGE_MESSAGES_MAX;
 
-/// With a rate: calls that change something, per second.
+/// Number of changing calls per second, if the job has a rate limit.
 const STEPS_PER_SECOND: u32 = 4;
-/// Sources whose check is remembered.
+/// Maximum number of sources whose check result is cached.
 const CHECKED_SOURCES_MAX: usize = 10_000;
-/// Of a name that a sender may have written, in a refusal.
+/// Maximum length of a source name in an error. Senders can forge that name.
 const NAME_CHARS_MAX: usize = 256;
 
 impl Job {
-    /// After an error, nothing of the page is counted.
+    /// Reads the next page and plans its steps. After an error, nothing of the page is counted.
     pub(super) async fn plan_page(&mut self) -> Result<(), Error> {
         let Some(from_sequence) = self.next_sequence else { return Ok(()) };
         let which = self.which.clone().into();
@@ -57,7 +57,7 @@ impl Job {
         Ok(())
     }
 
-    /// The source of a message that goes back, or why it stays.
+    /// The source to return a message to, if any, or the reason why the message is skipped.
     async fn decide(&mut self, peeked: &Peeked) -> Result<Result<Option<String>, String>, Error> {
         if let Some(why) = self.unparked_refusal.filter(|_| peeked.state != PeekState::Parked) {
             return Ok(Err(why.to_owned()));
@@ -66,11 +66,11 @@ impl Job {
             return Ok(Ok(None));
         }
         let Some(letter) = self.queue.dead_letter(peeked) else {
-            return Ok(Err("they are no dead letters of another queue".to_owned()));
+            return Ok(Err("they are not dead letters of another queue".to_owned()));
         };
         let source: String = letter.source.chars().take(NAME_CHARS_MAX).collect();
         if source.starts_with(RESERVED_PREFIX) || source != letter.source {
-            return Ok(Err(format!("their source {source} is no queue of a user")));
+            return Ok(Err(format!("their source {source} is not a user's queue")));
         }
         if !self.checked_sources.contains_key(&source) {
             let checked = self.queue.admin.check_move(&self.queue.location.name, &source).await;
@@ -103,7 +103,7 @@ impl Job {
                 self.progress.leased += result.leased;
                 let missing = count.saturating_sub(result.done + result.leased);
                 self.progress
-                    .refuse("they had left already, perhaps by a call that lost its answer", missing);
+                    .refuse("they had left already, perhaps by a call whose response was lost", missing);
             }
             // One source that was deleted meanwhile does not hold up the others.
             (Err(error), SelectionAction::Move(source)) if self.action == SelectionAction::MoveBack => {
@@ -113,7 +113,7 @@ impl Job {
         }
         self.steps.pop_front();
         if let Some(rate) = self.rate() {
-            // Time that was lost in an outage is not made up for: consumers would get a burst.
+            // Do not catch up on time lost in an outage, because consumers would get a burst.
             self.next_due = (self.next_due + Duration::from_secs(count) / rate).max(Instant::now());
         }
         Ok(())
@@ -127,13 +127,13 @@ impl Job {
     }
 }
 
-/// Why a source takes nothing back, or the error itself if another attempt may succeed.
+/// Why a source does not accept its dead letters back, or the error itself if a retry may succeed.
 fn refusal_of(source: &str, error: Error) -> Result<String, Error> {
     match error {
         Error::QueueNotFound { .. } => Ok(format!("their source {source} does not exist in this namespace")),
         Error::Denied { .. } => Ok(format!("you may not send to their source {source}")),
-        Error::Invalid { message } => Ok(format!("their source {source} refuses them ({message})")),
-        error if error.is_unsupported() => Ok(format!("their source {source} refuses them ({error})")),
+        Error::Invalid { message } => Ok(format!("their source {source} rejects them ({message})")),
+        error if error.is_unsupported() => Ok(format!("their source {source} rejects them ({error})")),
         error => Err(error),
     }
 }

@@ -1,4 +1,4 @@
-//! How far one queue, subscription or topic was searched.
+//! The position of a search in one queue, subscription or topic.
 
 use std::time::SystemTime;
 
@@ -28,10 +28,10 @@ enum OpenedStore {
 
 /// The result of one turn.
 pub(super) struct SearchedPage {
-    /// The messages that it was allowed to compare.
+    /// Number of messages that this turn was allowed to compare.
     pub(super) share: u64,
     pub(super) report: SearchReport,
-    /// `None`: it has ended, or failed.
+    /// The cursor for the next turn; `None` if it has reached the end, or failed.
     pub(super) rest: Option<SearchCursor>,
 }
 
@@ -122,7 +122,7 @@ impl SearchCursor {
                 state: state_name(peeked),
             };
             self.compare(&compared, &running.search.text, &mut page.report);
-            // A console shares its threads with a node.
+            // Yield now and then, because a console shares its threads with a node.
             tokio::task::consume_budget().await;
         }
         self.from = read.next_sequence.unwrap_or(self.from);

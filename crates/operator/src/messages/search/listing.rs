@@ -11,14 +11,15 @@ use tokio::time::timeout_at;
 use super::cursor::SearchCursor;
 use super::{OUT_OF_TIME, RunningSearch, SearchGap};
 
-/// Most queues, and most topics, of one namespace. No further namespace is begun after this many.
+/// Maximum number of queues, and of topics, that are listed in one namespace. Once this many are listed in
+/// total, no further namespace is started.
 const LISTED_MAX: usize = 20_000;
-/// Most rows of a page of statistics, and most questions of an access check.
+/// Maximum number of rows in a page of statistics, and of questions in an access check.
 const BATCH_MAX: usize = 1_000;
-/// Begins the names of the queues in which the messages of transactions wait for another shard.
+/// Name prefix of the queues in which the messages of transactions wait for another shard.
 const OUTBOX_PREFIX: &str = "~outbox.";
 
-/// Those of the viewer's namespace come first.
+/// Creates a cursor for everything to search, starting with the viewer's namespace.
 pub(super) async fn list(running: &RunningSearch<'_>, gaps: &mut Vec<SearchGap>) -> VecDeque<SearchCursor> {
     // Half of the time is kept for reading messages.
     let deadline = running.deadline - running.search.time_max / 2;
@@ -61,7 +62,7 @@ async fn list_namespace(
     gaps.extend(reasons.into_iter().map(|reason| SearchGap::of_namespace(namespace, reason)));
     let mut cursors = Vec::new();
     for batch in stored.chunks(BATCH_MAX) {
-        // What is not allowed is not tried: each refusal is an entry of the audit log.
+        // Check the permissions first, because each denied read would add an entry to the audit log.
         let questions: Vec<AccessQuestion> = batch
             .iter()
             .map(|one| AccessQuestion::new(AccessAction::Browse, namespace, one.name()))
@@ -80,7 +81,7 @@ async fn list_namespace(
     Ok(cursors)
 }
 
-/// All that may hold messages of users. `reasons` gets why some are missing.
+/// Lists everything that may hold user messages. Appends to `reasons` why some may be missing.
 async fn list_stored(
     admin: &Admin,
     name_part: &str,
@@ -115,7 +116,7 @@ async fn list_stored(
             break;
         }
     }
-    // Statistics leave out the outboxes that are well.
+    // The statistics omit healthy outboxes, so those are taken from the catalog.
     let queues = if (query.offset as usize) < LISTED_MAX { admin.list_queues().await? } else { Vec::new() };
     let mut topics = admin.list_topics().await?;
     let is_wanted =

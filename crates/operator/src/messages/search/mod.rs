@@ -1,7 +1,8 @@
-//! Finds messages by id or text in all queues, subscriptions and logs.
+//! Finds messages by id or content in all queues, subscriptions and logs.
 //!
-//! There is no index, so the work is limited. Queues take turns, a page at a time: a long one cannot use up
-//! the limit before a short one was read. The report names all that was not read to its end.
+//! There is no index, so the work is bounded. Queues are read round robin, one page at a time, so that a long
+//! queue cannot use up the limit before a short one has been read. The report lists everything that was not
+//! read to its end.
 
 mod cursor;
 mod listing;
@@ -21,7 +22,7 @@ pub use report::{SearchGap, SearchHit, SearchReport};
 
 /// A search ends when it has found this many messages.
 const HITS_MAX: usize = 100;
-/// Pages that are read at once.
+/// Maximum number of pages that are read concurrently.
 const PARALLEL_PAGES_MAX: usize = 8;
 const TEXT_BYTES_MAX: usize = 1_024;
 const OUT_OF_TIME: &str = "the time limit was reached";
@@ -31,13 +32,14 @@ const OUT_OF_TIME: &str = "the time limit was reached";
 pub struct GlobalSearch {
     /// A whole id, or a part of a body, header or key.
     pub text: String,
-    /// `None`: all that the viewer may see.
+    /// Namespace to search; `None`: all that the viewer may see.
     pub namespace: Option<String>,
-    /// Only queues and topics with this in their names, in any case. Empty: all.
+    /// Restricts the search to queues and topics whose names contain this text (case-insensitive). Empty
+    /// matches all.
     pub name_part: String,
-    /// Most messages that are compared.
+    /// Maximum number of messages to compare.
     pub messages_max: u64,
-    /// Longest duration.
+    /// Time limit of the search.
     pub time_max: Duration,
 }
 
@@ -50,7 +52,7 @@ struct RunningSearch<'a> {
 }
 
 impl MessageReader {
-    /// Searches in the name of `viewer`. Nothing is received, leased or counted.
+    /// Searches with the identity of `viewer`. Nothing is received, leased or counted.
     ///
     /// # Errors
     /// [`Error::Invalid`] for an empty or overlong text. What cannot be read is a gap of the report.
@@ -64,7 +66,8 @@ impl MessageReader {
         let mut report = SearchReport::default();
         let mut waiting = Box::pin(listing::list(&running, &mut report.gaps)).await;
         let mut reading = FuturesUnordered::new();
-        // A page takes its share before it is read, so that parallel pages keep the limit together.
+        // A page reserves its share before it is read, so that concurrent pages together stay within the
+        // limit.
         let mut unreserved = search.messages_max;
         loop {
             while reading.len() < PARALLEL_PAGES_MAX

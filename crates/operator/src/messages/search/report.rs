@@ -1,4 +1,4 @@
-//! What a search has found, and what it has not looked at.
+//! The result of a search: what it found, and what it did not search.
 
 use std::time::SystemTime;
 
@@ -11,11 +11,11 @@ use super::GlobalSearch;
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct SearchReport {
-    /// The newest first.
+    /// The messages that were found, newest first.
     pub hits: Vec<SearchHit>,
     /// Messages that were compared.
     pub looked_at: u64,
-    /// With any, a message that was not found may still be there.
+    /// What was not searched. If there are gaps, a message that was not found may still exist.
     pub gaps: Vec<SearchGap>,
 }
 
@@ -25,17 +25,17 @@ pub struct SearchReport {
 pub struct SearchHit {
     /// The namespace of `stored`.
     pub namespace: String,
-    /// The queue, subscription or topic that has it.
+    /// The queue, subscription or topic that holds the message.
     pub stored: Stored,
-    /// Its sequence, or its offset in a partition.
+    /// The message's sequence, or its offset in a partition.
     pub position: u64,
-    /// Such as `waiting`, `in flight` or `in the log`.
+    /// State of the message, such as `waiting`, `in flight` or `in the log`.
     pub state: &'static str,
-    /// When it was sent.
+    /// When the message was sent.
     pub time: SystemTime,
     /// Where the text is: `body`, or the name of a property or header.
     pub field: String,
-    /// The text with what stands around it.
+    /// The matching text with its context.
     pub excerpt: String,
 }
 
@@ -43,13 +43,13 @@ pub struct SearchHit {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct SearchGap {
-    /// Empty if it is not about one namespace.
+    /// Namespace of the gap; empty if it is not about one namespace.
     pub namespace: String,
     /// `None` if it is not about one queue, subscription or topic.
     pub stored: Option<Stored>,
     /// The first sequence or offset that was not read; 0: the beginning.
     pub from: u64,
-    /// A clause in lower case.
+    /// Why it was not searched, as a lower-case clause.
     pub reason: String,
 }
 

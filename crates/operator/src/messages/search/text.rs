@@ -1,4 +1,4 @@
-//! Whether one message has an id or a text.
+//! Matches one message against an id or a search text.
 
 use memchr::memmem;
 use phalanx_gateway::PART_MARK;
@@ -8,7 +8,7 @@ use crate::messages::MessageView;
 use crate::messages::body::{DECOMPRESSED_BYTES_MAX, decompress};
 use crate::messages::view::Location;
 
-/// What an excerpt has on each side of the text, bytes.
+/// Context on each side of the match in an excerpt, in bytes.
 const CONTEXT_BYTES: usize = 32;
 /// What JMS and IBM MQ write before an id, the longest first.
 const ID_PREFIXES: [&str; 6] =
@@ -20,7 +20,7 @@ pub(super) enum TextMatch {
         excerpt: String,
     },
     Absent,
-    /// It is not in what could be compared, for this reason.
+    /// No match, but only part of the message could be compared, for this reason.
     Unsure(&'static str),
 }
 
@@ -38,8 +38,8 @@ pub(super) fn find(text: &str, location: &Location, stored: &InspectedMessage<'_
     let is_recognized = !properties.is_empty();
     properties.extend(location.properties(stored, Relation::Possible));
     let view = MessageView { properties, dead_letter: None, is_recognized };
-    // Ids and times that gateways derive would contain any short number by chance. What senders wrote is
-    // stored in headers.
+    // Ids and times that gateways derive would match any short number by chance. So properties are searched
+    // for substrings only if the text also occurs in a header, where everything that senders wrote is stored.
     let is_stored = message.headers.values().any(|value| memmem::find(value, text.as_bytes()).is_some());
     for property in &view.properties {
         if is_same_id(&property.value, text) && property.name.to_ascii_lowercase().ends_with("id") {
@@ -86,7 +86,7 @@ pub(super) fn record_offset(text: &str, stored_topic: &str) -> Option<u64> {
     offset.parse().ok()
 }
 
-/// Clients differ in the prefix and in the case of hexadecimal digits.
+/// Compares ids leniently, because clients differ in the prefix and in the case of hexadecimal digits.
 fn is_same_id(id: &[u8], text: &str) -> bool {
     without_prefix(id).eq_ignore_ascii_case(without_prefix(text.as_bytes()))
 }
@@ -101,7 +101,7 @@ fn excerpt(value: &[u8], at: usize, length: usize) -> String {
     let before = if start > 0 { "…" } else { "" };
     let after = if end < value.len() { "…" } else { "" };
     let text = String::from_utf8_lossy(&value[start..end]);
-    // The cuts may be inside of characters.
+    // The cuts may have split multi-byte characters.
     format!("{before}{}{after}", text.trim_matches(char::REPLACEMENT_CHARACTER))
 }
 
