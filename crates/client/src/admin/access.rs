@@ -14,27 +14,28 @@ use crate::limits;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum AccessAction {
-    /// Send to queues and publish to topics.
+    /// Send messages to queues and publish to topics.
     Send,
-    /// Receive and settle.
+    /// Receive and settle messages.
     Receive,
     /// Read messages without receiving them.
     Browse,
-    /// Create, change, purge and delete.
+    /// Create, update, purge and delete queues and topics.
     Manage,
-    /// Read settings and counts. Included in every other action on a queue.
+    /// Read settings and counts. Every other action on a queue includes this one.
     #[default]
     Observe,
-    /// Administer the cluster: nodes, backups and access. Only valid in a rule for all names of all
+    /// Administer the cluster: nodes, backups and access. It is valid only in a rule for all names in all
     /// namespaces.
     Cluster,
-    /// Attach a subscription to a topic. `Manage` includes it, and so do `Receive` and `Browse` together. In
-    /// a rule, it needs feature level 10.
+    /// Attach a subscription to a topic. `Manage` includes it, and so do `Receive` and `Browse` together.
+    /// Naming it in a rule requires feature level 10.
     Subscribe,
 }
 
 impl AccessAction {
-    /// All actions but [`Self::Subscribe`]. Allowing or denying them allows or denies that, too.
+    /// All actions except [`Self::Subscribe`]. Allowing or denying all of them also allows or denies that
+    /// one.
     pub const ALL: [Self; 6] =
         [Self::Send, Self::Receive, Self::Browse, Self::Manage, Self::Observe, Self::Cluster];
 
@@ -51,30 +52,30 @@ impl AccessAction {
     }
 }
 
-/// The queues and topics that a rule applies to. There are no wildcards.
+/// The queues and topics to which a rule applies. Wildcards are not supported.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum AccessNames {
     /// The queue or topic with this name.
     Exactly(String),
-    /// All whose names have this prefix. An empty prefix matches all.
+    /// All queues and topics whose names have this prefix. An empty prefix matches all names.
     Beginning(String),
 }
 
-/// One access rule.
+/// A rule that allows or denies actions on queues and topics.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AccessRule {
-    /// Denies the actions, even if other rules allow them.
+    /// Whether the rule denies the actions. A denial overrides all rules that allow them.
     pub deny: bool,
     /// The actions that are allowed or denied.
     pub actions: Vec<AccessAction>,
-    /// The namespace that the rule applies to; `None`: all.
+    /// The namespace to which the rule applies, or `None` for all namespaces.
     pub namespace: Option<String>,
     /// The queues and topics that the rule applies to.
     pub names: AccessNames,
 }
 
 impl AccessRule {
-    /// A rule that allows these actions on all queues and topics of all namespaces.
+    /// Creates a rule that allows these actions on all queues and topics in all namespaces.
     #[must_use]
     pub fn everywhere(actions: impl IntoIterator<Item = AccessAction>) -> Self {
         let names = AccessNames::Beginning(String::new());
@@ -106,53 +107,56 @@ impl AccessRule {
     }
 }
 
-/// Limits for a user or a namespace. 0: no limit. The limits of a role apply to each of its users whose own
-/// entry has none.
+/// Quotas for a user or a namespace. A value of 0 means no limit. A role's quotas apply to each of its users
+/// who has none of their own.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Quota {
-    /// Open connections to each node.
+    /// The maximum number of open connections to each node.
     pub connections: u64,
-    /// Concurrent calls to each node. A stream counts as one call.
+    /// The maximum number of concurrent calls to each node. A stream counts as one call.
     pub calls: u64,
-    /// Bytes per second that each node accepts from the user. Beyond that the user is slowed down, not
-    /// refused.
+    /// The bytes per second that each node accepts from the user. Excess traffic is throttled, not rejected.
     pub bytes_per_second: u64,
-    /// Messages that the user may have in flight, in the queues that each node leads.
+    /// The maximum number of messages that the user may have in flight in the queues that each node leads.
     pub unacked: u64,
-    /// For namespaces: queues, topics, subscriptions and bindings together.
+    /// The maximum total number of a namespace's queues, topics, subscriptions and bindings.
     pub queues: u64,
-    /// For namespaces: total size of the queues and topics, counted as the sum of their `bytes_max`.
+    /// The maximum total size of a namespace's queues and topics, counted as the sum of their `bytes_max`.
     pub bytes: u64,
 }
 
-/// The access entry of a user, a role or a namespace.
+/// The access entry of a user, role or namespace: its rules, roles and quotas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Access {
-    /// `user:NAME` for a user with a password, `cert:URI` for holders of a certificate with that URI,
-    /// `token:SUBJECT` for holders of a signed token with that subject, `role:NAME`, or `namespace:NAME`,
-    /// which has quotas only.
+    /// The name of the entry:
+    ///
+    /// - `user:NAME` for a user with a password,
+    /// - `cert:URI` for the holders of a certificate with that URI,
+    /// - `token:SUBJECT` for the holders of a signed token with that subject,
+    /// - `role:NAME` for a role,
+    /// - `namespace:NAME` for a namespace, which has only quotas.
     pub name: String,
-    /// Version of the entry as it was read; 0 for a new entry. [`Admin::put_access`] replaces only this
-    /// version.
+    /// The version of the entry when it was read, or 0 for a new entry. [`Admin::put_access`] replaces only
+    /// this version.
     pub version: u64,
-    /// What no rule allows is denied.
+    /// The entry's rules. Anything that no rule allows is denied.
     pub rules: Vec<AccessRule>,
-    /// Roles whose rules apply too, as `role:NAME`.
+    /// The roles whose rules also apply, each as `role:NAME`.
     pub roles: Vec<String>,
-    /// Whether the user has a password. Writing `false` removes it.
+    /// Whether the user has a password. Writing `false` removes the password.
     pub has_password: bool,
-    /// The limits. Those on calls and connections apply only while access rules are in force, those of
-    /// namespaces always.
+    /// The quotas. Those on calls and connections apply only while access rules are enforced; those of
+    /// namespaces always apply.
     pub quota: Quota,
 }
 
-/// An access key: programs sign their requests to a gateway with it, such as those of Amazon SQS.
+/// An access key, with which programs sign their requests to a gateway such as that for Amazon SQS.
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct AccessKey {
-    /// The id. It is no secret.
+    /// The access key id, which is not secret.
     pub id: String,
-    /// The secret.
+    /// The secret access key.
     pub secret: String,
 }
 
@@ -163,8 +167,8 @@ impl fmt::Debug for AccessKey {
 }
 
 impl Admin {
-    /// Creates or replaces the access entry of a user, a role or a namespace. With a `password` of 8 to
-    /// 1,024 bytes, also sets the password of the user.
+    /// Creates or replaces the access entry of a user, role or namespace. If a `password` (8 to 1,024 bytes)
+    /// is given, it also sets the user's password.
     ///
     /// ```
     /// # phalanx_memory::example(async |client| {
@@ -184,16 +188,17 @@ impl Admin {
     /// ```
     ///
     /// # Errors
-    /// [`Error::VersionMismatch`] when someone else changed the entry; [`Error::Invalid`] for an invalid rule
-    /// or name; [`Error::OutcomeUnknown`] when no reply came. A new entry is not retried, because a delayed
-    /// copy of the call could restore an entry that was deleted since.
+    /// Returns [`Error::VersionMismatch`] if the entry was modified concurrently, [`Error::Invalid`] if a
+    /// rule or name is invalid, and [`Error::OutcomeUnknown`] if no response arrived. The creation of an
+    /// entry is not retried, because a delayed copy of the call could restore an entry that has since been
+    /// deleted.
     pub async fn put_access(&self, access: Access, password: Option<&str>) -> Result<(), Error> {
         let Access { name, version, rules, roles, has_password, quota } = access;
         let Quota { connections, calls, bytes_per_second, unacked, queues, bytes } = quota;
         let quota = Some(v1::Quota { connections, calls, bytes_per_second, unacked, queues, bytes });
         let idempotency = if version == 0 { Idempotency::NotIdempotent } else { Idempotency::Idempotent };
         if rules.iter().any(|rule| rule.actions.contains(&AccessAction::Subscribe)) {
-            // An older node refuses this question, whereas it would store the rule without the action.
+            // An older node rejects this check, whereas it would store the rule and silently drop the action.
             let questions = [AccessQuestion::new(AccessAction::Subscribe, "", "")];
             Box::pin(self.check_access(None, &questions)).await?;
         }
@@ -211,10 +216,11 @@ impl Admin {
         answer.await.map(drop)
     }
 
-    /// Deletes the access entry of a user, a role or a namespace.
+    /// Deletes the access entry of a user, role or namespace.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for a role that is still in use; [`Error::OutcomeUnknown`] when no reply came.
+    /// Returns [`Error::Invalid`] if the entry is a role that is still in use, and [`Error::OutcomeUnknown`]
+    /// if no response arrived.
     pub async fn delete_access(&self, name: &str) -> Result<(), Error> {
         let request = v1::DeleteAccessRequest { name: name.to_owned() };
         let answer = self.client.shared.call(self.to_any_node(Idempotency::NotIdempotent), |target, _| {
@@ -224,11 +230,11 @@ impl Admin {
         answer.await.map(drop)
     }
 
-    /// The access key of a user: `user:NAME`, `cert:URI` or `token:SUBJECT`. It is the same each time, until
-    /// it is revoked.
+    /// Returns the access key of a user (`user:NAME`, `cert:URI` or `token:SUBJECT`). Every call returns the
+    /// same key until it is revoked.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for a name without an access entry, and when the nodes are not configured for
+    /// Returns [`Error::Invalid`] if the name has no access entry, or if the nodes are not configured for
     /// access keys.
     pub async fn create_access_key(&self, name: &str) -> Result<AccessKey, Error> {
         let request = v1::CreateAccessKeyRequest { name: name.to_owned() };
@@ -240,12 +246,12 @@ impl Admin {
         Ok(AccessKey { id, secret })
     }
 
-    /// Revokes the access key of a user. The next [`create_access_key`](Self::create_access_key) gives
-    /// another one.
+    /// Revokes a user's access key. The next [`create_access_key`](Self::create_access_key) returns a new
+    /// one.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for a name without an access entry, and before feature level 4 of the cluster;
-    /// [`Error::OutcomeUnknown`] when no reply came. The call is not retried, because a delayed copy of it
+    /// Returns [`Error::Invalid`] if the name has no access entry or the cluster is below feature level 4,
+    /// and [`Error::OutcomeUnknown`] if no response arrived. The call is not retried, because a delayed copy
     /// could revoke the next key.
     pub async fn revoke_access_keys(&self, name: &str) -> Result<(), Error> {
         let request = v1::RevokeAccessKeysRequest { name: name.to_owned() };
@@ -256,10 +262,11 @@ impl Admin {
         answer.await.map(drop)
     }
 
-    /// All access entries, by name. Linearizable.
+    /// Returns all access entries, sorted by name. The read is linearizable.
     ///
     /// # Errors
-    /// None specific to this call.
+    /// Returns only the errors that any call can return, such as [`Error::Unavailable`] and
+    /// [`Error::Denied`].
     pub async fn access_list(&self) -> Result<Vec<Access>, Error> {
         let mut all = Vec::new();
         let mut request = v1::ListAccessRequest { page_size: limits::PAGE_SIZE, ..Default::default() };

@@ -1,4 +1,4 @@
-//! Questions about access: who am I, may I do this, and by which rule.
+//! Permission checks: who the caller is, whether an action is allowed, and which rule decides.
 
 use phalanx_proto::v1;
 
@@ -7,79 +7,83 @@ use crate::call::Idempotency;
 use crate::client::access_client;
 use crate::error::Error;
 
-/// Whether an action is allowed somewhere.
+/// An action on a resource, whose permission [`Admin::check_access`] checks.
 ///
-/// [`AccessAction::Cluster`] needs no names. [`AccessAction::Observe`] without any name asks about the status
-/// of the cluster.
+/// [`AccessAction::Cluster`] needs no namespace or queue. [`AccessAction::Observe`] without either checks the
+/// permission to read the cluster's status.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AccessQuestion {
-    /// What is to be done.
+    /// The action to check.
     pub action: AccessAction,
-    /// Empty: `default`, whatever the client's namespace is.
+    /// The namespace of the resource. Empty means `default`, regardless of the client's namespace.
     pub namespace: String,
-    /// A queue, a topic, or `topic/subscription`; it need not exist. Empty: the namespace as a whole, as for
-    /// policies. Creating, changing, seeking and deleting a subscription is managing its topic.
+    /// The name of a queue, a topic or a `topic/subscription`, which need not exist. Empty means the whole
+    /// namespace, as for policies. Creating, updating, seeking and deleting a subscription count as managing
+    /// its topic.
     pub queue: String,
 }
 
 impl AccessQuestion {
-    /// Whether `action` is allowed on `queue` in `namespace`.
+    /// Creates a check of whether `action` is allowed on `queue` in `namespace`.
     #[must_use]
     pub fn new(action: AccessAction, namespace: impl Into<String>, queue: impl Into<String>) -> Self {
         Self { action, namespace: namespace.into(), queue: queue.into() }
     }
 }
 
-/// The answer of [`Admin::check_access`].
+/// The result of [`Admin::check_access`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AccessCheck {
-    /// Whom the answer is about, such as `user:ann`. Empty without access control.
+    /// The subject that was checked, such as `user:ann`. Empty if the cluster has no access control.
     pub subject: String,
-    /// `false`: the cluster has no access control, and everything is allowed.
+    /// Whether the cluster has access control. If not, everything is allowed.
     pub is_enforced: bool,
-    /// One for each question, in their order.
+    /// One decision for each question, in order.
     pub decisions: Vec<AccessDecision>,
 }
 
-/// The answer to one [`AccessQuestion`].
+/// The decision on one [`AccessQuestion`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AccessDecision {
-    /// Whether it is allowed.
+    /// Whether the action is allowed.
     pub is_allowed: bool,
-    /// The configuration of the nodes allows this caller all that no rule denies.
+    /// Whether the nodes' configuration makes the subject an administrator, who may do everything that no
+    /// rule denies.
     pub is_administrator: bool,
-    /// The first rule that allows it, or the first that denies it. `None`: there is no such rule.
+    /// The first rule that allows the action or the first that denies it, or `None` if there is no such rule.
     pub rule: Option<AccessRule>,
     /// The user or role that has the rule.
     pub entry: String,
-    /// No rule allows it, but a permission that holds only for RabbitMQ's clients does.
+    /// Whether the action is allowed not by a rule, but by a permission that applies only to RabbitMQ
+    /// clients.
     pub is_by_permission: bool,
-    /// Where clients will meet another answer, as texts for people.
+    /// Human-readable notes on cases in which clients will get a different result.
     pub remarks: Vec<String>,
 }
 
-/// A rule that does not have the effect that it reads as.
+/// A warning about a rule whose effect differs from what it appears to say.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AccessWarning {
     /// The user or role that has the rule.
     pub entry: String,
-    /// The rule.
+    /// The rule in question.
     pub rule: AccessRule,
-    /// What the rule does, and what to write instead.
+    /// An explanation of what the rule does, and what to write instead.
     pub text: String,
-    /// The text says what will change when the feature level is raised.
+    /// Whether the warning is about a change that takes effect when the feature level is raised.
     pub awaits_upgrade: bool,
 }
 
 impl Admin {
-    /// Compares all rules with the objects that exist now. Nodes of older versions find nothing.
+    /// Checks all rules against the existing resources, and returns warnings about misleading ones. Older
+    /// nodes return no warnings.
     ///
     /// # Errors
-    /// [`Error::Denied`] unless the caller may administer the cluster.
+    /// Returns [`Error::Denied`] unless the caller may administer the cluster.
     pub async fn access_warnings(&self) -> Result<Vec<AccessWarning>, Error> {
         let mut all = Vec::new();
         let mut request = v1::ListAccessRequest { with_warnings: true, ..Default::default() };
@@ -102,10 +106,12 @@ impl Admin {
         }
     }
 
-    /// Says whether `subject` may do what the questions name, and which rule decides. `None`: the caller. Up
-    /// to 1,000 questions. Without any, it only says who calls, which needs no right and checks a password.
-    /// For that, make the client with [`build`](crate::ClientBuilder::build): `connect` needs some right in
-    /// the client's namespace.
+    /// Checks up to 1,000 permissions of `subject`, or of the caller if `subject` is `None`, and reports
+    /// which rule decides each.
+    ///
+    /// Without questions it only reports the caller's identity. That needs no permission, so it can be used
+    /// to verify a password. In that case, create the client with [`build`](crate::ClientBuilder::build),
+    /// because `connect` needs some permission in the client's namespace.
     ///
     /// ```
     /// # phalanx_memory::example(async |client| {
@@ -119,8 +125,8 @@ impl Admin {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Denied`] for a caller who has proved no name, and for another subject unless the caller may
-    /// administer the cluster.
+    /// Returns [`Error::Denied`] if the caller is not authenticated, or asks about another subject without
+    /// permission to administer the cluster.
     pub async fn check_access(
         &self,
         subject: Option<&str>,

@@ -1,13 +1,14 @@
-//! Annotations: what programs keep with queues, topics, subscriptions and bindings.
+//! Annotations: application-defined metadata of queues, topics, subscriptions and bindings.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use phalanx_proto::v1;
 
-/// What programs keep with a queue, topic, subscription or binding, by key. Keys have 1 to 255 bytes and no
-/// control characters; all keys and values together have at most 64 KiB. Calls whose names do not end in
-/// `_with` leave annotations as they are.
+/// Application-defined key-value metadata of a queue, topic, subscription or binding.
+///
+/// Keys have 1 to 255 bytes and no control characters. All keys and values together are limited to 64 KiB.
+/// Methods that take no annotations leave them unchanged.
 pub type Annotations = BTreeMap<String, Bytes>;
 
 pub(super) fn annotations_to_wire(annotations: Annotations) -> v1::Annotations {

@@ -1,4 +1,4 @@
-//! The newest entries of the audit log: who changed what, and who was refused.
+//! Reads the latest entries of the audit log: who changed what, and who was denied access.
 
 use std::time::{Duration, SystemTime};
 
@@ -9,34 +9,35 @@ use crate::call::Idempotency;
 use crate::client::access_client;
 use crate::error::Error;
 
-/// Which entries [`Admin::read_audit`] returns. The default: the newest 100 that the caller may see.
+/// The filter for [`Admin::read_audit`]. The default selects the latest 100 entries that the caller may see.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AuditQuery {
-    /// Only entries about this queue, policy, or topic with its subscriptions, of the client's namespace.
-    /// Empty: entries of all namespaces and of the cluster.
+    /// Selects the entries about this queue, policy or topic (with its subscriptions) in the client's
+    /// namespace. If it is empty, entries of all namespaces and of the cluster are selected.
     pub name: String,
-    /// Only entries of this caller, such as `user:ann`; empty: of all.
+    /// Selects the entries of this caller, such as `user:ann`. Empty means all callers.
     pub subject: String,
-    /// Only entries before this time. For the next page, give the last entry's `at` with its microseconds.
+    /// Selects the entries before this time. For the next page, pass the last entry's `at`, including its
+    /// microseconds.
     pub before: Option<SystemTime>,
-    /// Most entries, up to 1,000; 0: 100.
+    /// The maximum number of entries, up to 1,000. 0 means 100.
     pub limit: u32,
 }
 
-/// Entries of all nodes.
+/// A page of audit entries, merged from all nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AuditPage {
-    /// Newest first. A call that was forwarded is there once.
+    /// The entries, newest first. A forwarded call appears only once.
     pub entries: Vec<AuditEntry>,
-    /// Nodes whose entries are missing: they did not answer, or run an older version.
+    /// The nodes whose entries are missing, because they did not respond or run an older version.
     pub silent_nodes: Vec<u64>,
     /// Whether there are older entries.
     pub has_more: bool,
 }
 
-/// A call that changed something or tried to, that was refused, or that read messages while `audit.browse`
+/// An audited call: one that changed something or tried to, was denied, or read messages while `audit.browse`
 /// was on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -45,21 +46,22 @@ pub struct AuditEntry {
     pub at: SystemTime,
     /// The node that the client called.
     pub node: u64,
-    /// Who called, such as `user:ann`. Empty without access control.
+    /// The caller, such as `user:ann`. Empty if the cluster has no access control.
     pub subject: String,
     /// The client's `host:port`. Empty for a call from the node's own process, such as a gateway's.
     pub address: String,
-    /// The name of the RPC, such as `UpdateQueue`; `log in`; or an operation of a gateway.
+    /// The name of the RPC, such as `UpdateQueue`, or `log in`, or the name of a gateway's operation.
     pub call: String,
-    /// Empty: it is about the cluster.
+    /// The namespace of the resource. Empty if the call concerns the cluster.
     pub namespace: String,
-    /// The queue, topic, `topic/subscription`, policy or access entry, if it is about one.
+    /// The queue, topic, `topic/subscription`, policy or access entry that the call concerns, if any.
     pub name: String,
-    /// What was asked for, as a text for people.
+    /// A human-readable description of the request.
     pub detail: String,
-    /// `ok`, or the reason of the error.
+    /// The result: `ok`, or the reason of the error.
     pub outcome: String,
-    /// Calls that the entry stands for: the pages of a job and repeated refusals share one.
+    /// The number of calls that the entry represents. The pages of a job share one entry, as do repeated
+    /// denials.
     pub count: u64,
 }
 
@@ -79,9 +81,11 @@ impl AuditEntry {
 }
 
 impl Admin {
-    /// The newest entries of the audit log, from the memory of all nodes. A node has up to 10,000, and none
-    /// from before its start. Who may manage a queue or topic gets the entries about it; all others need the
-    /// right to administer the cluster.
+    /// Returns the latest entries of the audit log from all nodes.
+    ///
+    /// Each node keeps up to 10,000 entries in memory, and loses them when it restarts. Permission to manage
+    /// a queue or topic is enough to read the entries about it. All other entries need permission to
+    /// administer the cluster.
     ///
     /// ```
     /// # phalanx_memory::example(async |client| {
@@ -96,10 +100,10 @@ impl Admin {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Denied`] for a caller without any right in the client's namespace, and for a name that it may
-    /// not manage.
+    /// Returns [`Error::Denied`] if the caller has no permission at all in the client's namespace, or may not
+    /// manage the named resource.
     pub async fn read_audit(&self, query: &AuditQuery) -> Result<AuditPage, Error> {
-        // 0 stands for now in the request, so the earliest time that can be set is 1 µs.
+        // In the request, 0 means now, so the earliest time that can be set is 1 µs.
         let before_us = query.before.map_or(0, |before| {
             let since_epoch = before.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
             u64::try_from(since_epoch.as_micros()).unwrap_or(u64::MAX).max(1)

@@ -1,4 +1,4 @@
-//! Back-off for messages that consumers return.
+//! The retry back-off for messages that consumers return.
 
 use std::time::Duration;
 
@@ -6,7 +6,8 @@ use phalanx_proto::v1;
 
 use super::types::{millis, non_zero};
 
-/// How long a returned message waits before it is delivered again, if its consumer named no delay.
+/// A queue's retry policy: how long a returned message waits before it is redelivered, if its consumer gave
+/// no delay.
 ///
 /// ```
 /// use std::time::Duration;
@@ -20,56 +21,56 @@ use super::types::{millis, non_zero};
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Backoff {
-    /// Delay after the first attempt, at most 12 h.
+    /// The delay after the first attempt, at most 12 h.
     pub delay: Duration,
     /// How the delay grows with each further attempt.
     pub growth: Growth,
-    /// Longest delay. Default and maximum: 12 h.
+    /// The maximum delay. Default and upper limit: 12 h.
     pub max: Option<Duration>,
-    /// Shortens each delay by a random part of up to this percentage, so that messages that failed together
-    /// do not come back together.
+    /// The jitter. Each delay is shortened randomly by up to this percentage, so that messages that failed
+    /// together are not retried together.
     pub jitter_percent: u32,
 }
 
-/// How the delay grows with the attempts.
+/// How a [`Backoff`] delay grows with each attempt.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Growth {
-    /// It stays the same.
+    /// The delay stays the same.
     #[default]
     Fixed,
-    /// It grows by its first value each time.
+    /// The delay grows by its initial value with each attempt.
     Linear,
-    /// It doubles each time.
+    /// The delay doubles with each attempt.
     Exponential,
 }
 
 impl Backoff {
-    /// The same delay after each attempt.
+    /// Creates a back-off with the same delay after each attempt.
     #[must_use]
     pub fn fixed(delay: Duration) -> Self {
         Self { delay, growth: Growth::Fixed, max: None, jitter_percent: 0 }
     }
 
-    /// A delay that grows by `delay` after each attempt.
+    /// Creates a linear back-off, which grows by `delay` after each attempt.
     #[must_use]
     pub fn linear(delay: Duration) -> Self {
         Self { growth: Growth::Linear, ..Self::fixed(delay) }
     }
 
-    /// A delay that doubles after each attempt.
+    /// Creates an exponential back-off, which starts at `delay` and doubles after each attempt.
     #[must_use]
     pub fn exponential(delay: Duration) -> Self {
         Self { growth: Growth::Exponential, ..Self::fixed(delay) }
     }
 
-    /// Sets the longest delay.
+    /// Sets the maximum delay.
     #[must_use]
     pub fn max(mut self, max: Duration) -> Self {
         self.max = Some(max);
         self
     }
 
-    /// Sets the jitter: each delay is up to this percentage shorter.
+    /// Sets the jitter: each delay is shortened randomly by up to this percentage.
     #[must_use]
     pub fn jitter(mut self, percent: u32) -> Self {
         self.jitter_percent = percent;

@@ -14,15 +14,15 @@ use crate::client::backups_client;
 use crate::error::Error;
 use crate::status::Failure;
 
-/// What a backup or a restore leaves out.
+/// Options for a backup or a restore.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct BackupOptions {
-    /// The access entries: users with the hashes of their passwords, roles, rules and quotas.
+    /// Omits the access entries: users with their password hashes, roles, rules and quotas.
     pub without_access: bool,
 }
 
-/// What a restore has created.
+/// A summary of what a restore has created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Restored {
@@ -34,7 +34,7 @@ pub struct Restored {
     pub subscriptions: u64,
     /// Number of bindings.
     pub bindings: u64,
-    /// Size of the backup, bytes.
+    /// Size of the backup, in bytes.
     pub bytes: u64,
     /// Number of records.
     pub records: u64,
@@ -42,30 +42,31 @@ pub struct Restored {
     pub policies: u64,
     /// Number of access entries.
     pub access_entries: u64,
-    /// Policies and access entries of the backup whose names the cluster had already. Those stay as they
-    /// are, but get the access keys of the backup.
+    /// Number of policies and access entries in the backup whose names already existed in the cluster. The
+    /// existing ones are kept, but get the backup's access keys.
     pub names_taken: u64,
 }
 
 impl Admin {
-    /// Creates a backup of the whole cluster while it is in use. Returns the bytes of the backup file, in
-    /// order. The backup has the cluster as it was at one moment after this call, with the hashes of its
-    /// passwords. It is complete if the stream ends without an error; a restore checks this by a mark at the
+    /// Creates an online backup of the whole cluster, and returns the backup file as a stream of bytes.
+    ///
+    /// The backup is a snapshot of the cluster at one moment after this call began, and includes password
+    /// hashes. It is complete if the stream ends without an error; a restore verifies that by a marker at the
     /// end of the file.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] when a Raft group cannot be read now. The stream can return it too. Start again
-    /// then.
+    /// The call or its stream returns [`Error::Unavailable`] if a Raft group cannot be read at the moment. In
+    /// that case, start the backup again.
     pub async fn create_backup(
         &self,
     ) -> Result<impl Stream<Item = Result<Bytes, Error>> + Send + Unpin + use<>, Error> {
         self.create_backup_with(BackupOptions::default()).await
     }
 
-    /// As [`Self::create_backup`], with options.
+    /// Creates a backup like [`Self::create_backup`], with options.
     ///
     /// # Errors
-    /// As [`Self::create_backup`].
+    /// Returns the same errors as [`Self::create_backup`].
     pub async fn create_backup_with(
         &self,
         BackupOptions { without_access }: BackupOptions,
@@ -81,12 +82,12 @@ impl Admin {
     }
 
     /// Restores a backup into this cluster, which must have no queues. Returns when everything in the backup
-    /// can be used.
+    /// is ready for use.
     ///
     /// # Errors
-    /// [`Error::Invalid`] when the cluster is not empty, or the backup is damaged or cannot be read: then
-    /// nothing was restored. [`Error::OutcomeUnknown`] when the connection broke at the very end: check
-    /// whether the queues exist.
+    /// Returns [`Error::Invalid`] if the cluster is not empty, or if the backup is corrupt or unreadable.
+    /// Nothing was restored in that case. Returns [`Error::OutcomeUnknown`] if the connection broke at the
+    /// very end: check whether the queues exist.
     pub async fn restore_backup<S>(&self, chunks: S) -> Result<Restored, Error>
     where
         S: Stream<Item = io::Result<Bytes>> + Send + 'static,
@@ -94,16 +95,16 @@ impl Admin {
         self.restore_backup_with(chunks, BackupOptions::default()).await
     }
 
-    /// As [`Self::restore_backup`], with options.
+    /// Restores a backup like [`Self::restore_backup`], with options.
     ///
     /// # Errors
-    /// As [`Self::restore_backup`].
+    /// Returns the same errors as [`Self::restore_backup`].
     pub async fn restore_backup_with<S>(&self, chunks: S, options: BackupOptions) -> Result<Restored, Error>
     where
         S: Stream<Item = io::Result<Bytes>> + Send + 'static,
     {
         let BackupOptions { without_access } = options;
-        // Finds a node that answers, because the stream itself cannot be retried.
+        // First find a node that responds, because the stream itself cannot be retried.
         self.status().await?;
         let target = self.client.shared.router.any_node();
         let unread = Arc::new(Mutex::new(None));

@@ -1,4 +1,4 @@
-//! Bindings forward messages from topics to queues and other topics.
+//! Bindings, which forward messages from a topic to a queue or another topic.
 
 use std::time::{Duration, SystemTime};
 
@@ -12,59 +12,61 @@ use crate::client::bindings_client;
 use crate::error::Error;
 use crate::limits;
 
-/// Which messages of a topic a binding forwards. Default: all.
+/// The conditions that select which messages of a topic a binding forwards. The default selects all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Conditions {
-    /// Pattern for routing keys: words between dots, `*` for one word, `#` for any number. Empty: any key.
+    /// A pattern for routing keys: words separated by dots, where `*` matches one word and `#` any number of
+    /// words. Empty matches any key.
     pub pattern: String,
-    /// Expression over headers, such as `region = 'eu' and amount >= 10.5`. Empty: any message.
+    /// A filter expression over headers, such as `region = 'eu' and amount >= 10.5`. Empty matches any
+    /// message.
     pub filter: String,
 }
 
-/// A binding as the catalog describes it.
+/// The definition of a binding, which forwards messages from a topic to a queue or another topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Binding {
     /// Namespace of the binding.
     pub namespace: String,
-    /// Topic that it reads from.
+    /// The topic from which the binding reads.
     pub topic: String,
-    /// Name of the binding. Subscriptions and bindings of a topic have different names.
+    /// Name of the binding, unique among the subscriptions and bindings of its topic.
     pub name: String,
-    /// Queue or topic that it forwards to.
+    /// The queue or topic to which the binding forwards.
     pub target: String,
-    /// Unique id. A binding that is created later under the same name has another one.
+    /// The unique id. A binding that is recreated under the same name gets a new one.
     pub uid: u64,
-    /// Shard that holds the binding: that of its topic.
+    /// The shard that holds the binding and its topic.
     pub shard: u64,
-    /// Rises with each change of conditions or annotations.
+    /// The version, which increases with each change of the conditions or annotations.
     pub version: u64,
-    /// Which messages it forwards.
+    /// The conditions that a message must meet to be forwarded.
     pub conditions: Conditions,
     /// When the binding was created.
     pub created: SystemTime,
-    /// `creating`, `live`, `deleting`, or `target-deleted`. Only [`Admin::list_bindings`] and
-    /// [`Admin::binding_info`] report the last one.
+    /// The lifecycle state: `creating`, `live`, `deleting` or `target-deleted`. Only [`Admin::list_bindings`]
+    /// and [`Admin::binding_info`] report the last one.
     pub state: String,
-    /// What programs keep with it. Phalanx does not read it.
+    /// Application-defined metadata, which Phalanx does not interpret.
     pub annotations: Annotations,
-    /// When an update last changed it, or when it was created.
+    /// When the binding was last updated or, if it never was, created.
     pub updated: SystemTime,
 }
 
 /// A binding and its backlog.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BindingInfo {
-    /// The binding.
+    /// The definition of the binding.
     pub binding: Binding,
-    /// Messages that it has not forwarded yet. They count towards the topic's limits.
+    /// The number of messages that have not been forwarded yet. They count towards the topic's limits.
     pub waiting: u64,
-    /// Payload bytes of these messages.
+    /// The payload bytes of the waiting messages.
     pub waiting_bytes: u64,
-    /// Age of the oldest of these messages; `None` when there is none.
+    /// The age of the oldest waiting message, or `None` if there is none.
     pub oldest_age: Option<Duration>,
-    /// Messages that it has forwarded since it was created.
+    /// The number of messages forwarded since the binding was created.
     pub carried_total: u64,
-    /// Older messages that were not compared with its conditions yet.
+    /// The number of older messages that have not been matched against the conditions yet.
     pub unseen: u64,
     /// Whether the target was deleted. The backlog then stays until the binding is deleted.
     pub target_gone: bool,
@@ -94,10 +96,11 @@ impl Binding {
 }
 
 impl Admin {
-    /// Creates a binding, which forwards the messages of a topic that meet the conditions to `target`, a
-    /// queue or a topic. Each message arrives once and in order. `start` is the position of the first
-    /// message; `None` starts with the next message that is published. If the same binding exists already,
-    /// returns that one.
+    /// Creates a binding that forwards the matching messages of `topic` to `target`, which is a queue or a
+    /// topic. Each message arrives exactly once and in order.
+    ///
+    /// `start` is the position of the first message; `None` starts with the next message that is published.
+    /// If an identical binding already exists, it is returned.
     ///
     /// ```
     /// # phalanx_memory::example(async |client| {
@@ -117,8 +120,9 @@ impl Admin {
     /// ```
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`] when the topic or the target does not exist; [`Error::Invalid`] for invalid
-    /// conditions, and when messages would go round in a cycle; [`Error::AlreadyExists`].
+    /// Returns [`Error::QueueNotFound`] if the topic or the target does not exist, [`Error::Invalid`] if the
+    /// conditions are invalid or the binding would create a cycle, and [`Error::AlreadyExists`] if the name
+    /// is in use with a different definition.
     pub async fn create_binding(
         &self,
         topic: &str,
@@ -130,10 +134,12 @@ impl Admin {
         self.create_binding_with(topic, name, target, conditions, start, Annotations::new()).await
     }
 
-    /// Like [`Self::create_binding`], with annotations. If there are none, an existing binding may have any.
+    /// Creates a binding like [`Self::create_binding`], with annotations. If `annotations` is empty, an
+    /// existing binding matches whatever annotations it has.
     ///
     /// # Errors
-    /// As [`Self::create_binding`] and [`Self::create_queue_with`].
+    /// Returns the errors of [`Self::create_binding`], and those of [`Self::create_queue_with`] for the
+    /// annotations.
     pub async fn create_binding_with(
         &self,
         topic: &str,
@@ -160,11 +166,12 @@ impl Admin {
         Ok(Binding::from_wire(call.await?))
     }
 
-    /// Replaces the conditions of a binding, for messages that are published from then on. With `if_version`,
-    /// only if the binding still has that version.
+    /// Replaces the conditions of a binding, for messages that are published afterwards. With `if_version`,
+    /// it succeeds only if the binding still has that version.
     ///
     /// # Errors
-    /// As [`Admin::create_binding`]; [`Error::VersionMismatch`].
+    /// Returns the same errors as [`Admin::create_binding`], and [`Error::VersionMismatch`] if the binding
+    /// was modified concurrently.
     pub async fn update_binding(
         &self,
         topic: &str,
@@ -175,10 +182,12 @@ impl Admin {
         self.update_binding_with(topic, name, conditions, None, if_version).await
     }
 
-    /// Like [`Self::update_binding`], and replaces all annotations; `None` leaves them as they are.
+    /// Updates a binding like [`Self::update_binding`], and replaces all its annotations unless `annotations`
+    /// is `None`.
     ///
     /// # Errors
-    /// As [`Self::update_binding`] and [`Self::create_queue_with`].
+    /// Returns the errors of [`Self::update_binding`], and those of [`Self::create_queue_with`] for the
+    /// annotations.
     pub async fn update_binding_with(
         &self,
         topic: &str,
@@ -208,11 +217,11 @@ impl Admin {
         Ok(Binding::from_wire(update.await?))
     }
 
-    /// Deletes a binding and its backlog. Messages that it has forwarded stay in the target. Returns when the
-    /// name can be used again.
+    /// Deletes a binding and its backlog. Messages that it has already forwarded stay in the target. Returns
+    /// when the name can be reused.
     ///
     /// # Errors
-    /// As [`Admin::delete_queue`].
+    /// Returns [`Error::QueueNotFound`] if the binding does not exist.
     pub async fn delete_binding(&self, topic: &str, name: &str) -> Result<(), Error> {
         let uid = self.resource_version(BINDING, &format!("{topic}/{name}")).await?.uid;
         let (namespace, topic, name) = (self.namespace(), topic.to_owned(), name.to_owned());
@@ -224,10 +233,10 @@ impl Admin {
         call.await.map(|_| ())
     }
 
-    /// Conditions and backlog of a binding. Linearizable.
+    /// Returns the definition and backlog of a binding. The read is linearizable.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`].
+    /// Returns [`Error::QueueNotFound`] if the binding does not exist.
     pub async fn binding_info(&self, topic: &str, name: &str) -> Result<BindingInfo, Error> {
         let key = self.client.key(topic);
         let (namespace, topic, name) = (self.namespace(), topic.to_owned(), name.to_owned());
@@ -249,10 +258,10 @@ impl Admin {
         })
     }
 
-    /// All bindings of a topic, by name.
+    /// Returns all bindings of a topic, sorted by name.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`].
+    /// Returns [`Error::QueueNotFound`] if the topic does not exist.
     pub async fn list_bindings(&self, topic: &str) -> Result<Vec<Binding>, Error> {
         let mut bindings = Vec::new();
         let mut page_token = String::new();

@@ -1,4 +1,4 @@
-//! Which queues and topics always share a shard.
+//! Lists the queues and topics that are colocated, that is, always share a shard.
 
 use std::collections::BTreeMap;
 
@@ -11,11 +11,12 @@ use crate::error::Error;
 use crate::limits;
 
 impl Admin {
-    /// The sets of queues and topics that were colocated, so that one transaction can cover them. Each has
-    /// at least two names, sorted. Nodes of an older version report none.
+    /// Returns the sets of colocated queues and topics, each of which one transaction can cover. Each set is
+    /// sorted and has at least two names. Older nodes report no sets.
     ///
     /// # Errors
-    /// None specific to this call.
+    /// Returns only the errors that any call can return, such as [`Error::Unavailable`] and
+    /// [`Error::Denied`].
     pub async fn colocations(&self) -> Result<Vec<Vec<String>>, Error> {
         let mut sets = BTreeMap::<u64, Vec<String>>::new();
         let mut add = |name, uid, first_uid| {

@@ -1,20 +1,22 @@
-//! The reasons that the setting `dead_letter_on` names.
+//! The reasons for dead-lettering, as used by the setting `dead_letter_on`.
 
 use std::fmt;
 
 use phalanx_proto::v1;
 
-/// Why a message becomes a dead letter. Its text is the value of the header `phalanx-dead-letter-reason`.
+/// The reason why a message is dead-lettered. Its `Display` form is the value of the header
+/// `phalanx-dead-letter-reason`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DeadLetterReason {
-    /// A consumer rejected it.
+    /// A consumer rejected the message.
     Rejected,
-    /// It has used up its delivery attempts.
+    /// The message exhausted its delivery attempts.
     MaxDeliveries,
-    /// Its time to live is over.
+    /// The message's time to live expired.
     Expired,
-    /// It makes room in a full queue: see [`Overflow::DeadLetterOldest`](super::Overflow::DeadLetterOldest).
+    /// The message was evicted from a full queue. See
+    /// [`Overflow::DeadLetterOldest`](super::Overflow::DeadLetterOldest).
     Overflow,
 }
 

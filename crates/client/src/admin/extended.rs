@@ -1,4 +1,4 @@
-//! Carries the settings that the released structs have no field for (ADR 0052).
+//! [`Extended`], which carries newer settings without adding fields to the released structs (ADR 0052).
 
 use std::fmt::Debug;
 use std::ops::{Deref, DerefMut};
@@ -11,30 +11,32 @@ use super::{
 };
 use crate::parts::PartInfo;
 
-/// The released structs have the settings up to this feature level.
+/// The released structs cover the settings up to this feature level.
 const BASE_LEVEL: u32 = 8;
-/// With the extra settings, they have those up to this feature level.
+/// Together with the extra settings, they cover those up to this feature level.
 const EXTRA_LEVEL: u32 = 10;
 
-/// Settings, or something that has settings, together with those that `T` has no field for.
+/// A value of type `T` together with the newer settings for which `T` has no fields.
 ///
-/// It dereferences to `T`. [`Admin::extended`] has the calls that take and return it.
+/// Adding fields to structs such as [`QueueSettings`] would break existing code, so newer settings are in
+/// [`extra`](Self::extra). The value dereferences to `T`. [`Admin::extended`] provides the calls that take
+/// and return it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Extended<T: Extensible> {
-    /// What the calls of [`Admin`] take and return.
+    /// The value that the methods of [`Admin`] take and return.
     pub base: T,
-    /// The other settings.
+    /// The settings for which `base` has no fields.
     pub extra: T::Extra,
-    /// Of a queue: the same for each of its policies, in their order.
+    /// The extra settings of each of a queue's policies, in order.
     policy_extras: Vec<ExtraQueueSettings>,
-    /// Of the info of a partitioned queue.
+    /// The parts, if this is the info of a partitioned queue.
     pub(super) parts: Vec<PartInfo>,
 }
 
 /// A type that can be [`Extended`]. Other crates cannot implement it.
 pub trait Extensible: sealed::Sealed {
-    /// The settings that it has no field for.
+    /// The struct that holds the type's extra settings.
     type Extra: Clone + Debug + Default + Eq;
 }
 
@@ -42,36 +44,37 @@ mod sealed {
     pub trait Sealed {}
 }
 
-/// The calls of [`Admin`] that write or read settings, for all settings.
+/// Variants of the [`Admin`] methods that read and write all settings, including the extra ones. Created by
+/// [`Admin::extended`].
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct ExtendedAdmin<'a> {
     pub(super) admin: &'a Admin,
-    /// The settings that its updates replace.
+    /// Tells the server which settings an update replaces.
     pub(super) known: v1::KnownSettings,
 }
 
 impl Admin {
-    /// The calls that also write and read [`ExtraQueueSettings`], and those of subscriptions and topics. An
-    /// update without them leaves these settings as they are.
+    /// Returns the calls that also read and write [`ExtraQueueSettings`], [`ExtraSubscriptionSettings`] and
+    /// [`ExtraTopicSettings`]. Updates through `Admin` itself leave these settings unchanged.
     #[must_use]
     pub fn extended(&self) -> ExtendedAdmin<'_> {
         ExtendedAdmin { admin: self, known: v1::KnownSettings { level: EXTRA_LEVEL, level_max: 0 } }
     }
 
-    /// The same calls, with updates that leave the extra settings as they are.
+    /// Returns the extended calls, but with updates that leave the extra settings unchanged.
     pub(super) fn keeping_extras(&self) -> ExtendedAdmin<'_> {
         ExtendedAdmin { admin: self, known: v1::KnownSettings { level: BASE_LEVEL, level_max: 0 } }
     }
 }
 
 impl<T: Extensible> Extended<T> {
-    /// Puts both parts together.
+    /// Combines a base value with its extra settings.
     pub fn new(base: T, extra: T::Extra) -> Self {
         Self { base, extra, policy_extras: Vec::new(), parts: Vec::new() }
     }
 
-    /// The same extra settings with another base, such as a [`Policy`] around its settings.
+    /// Converts the base value and keeps the extra settings, for example to wrap settings in a [`Policy`].
     pub fn map<U: Extensible<Extra = T::Extra>>(self, change: impl FnOnce(T) -> U) -> Extended<U> {
         Extended {
             base: change(self.base),
@@ -83,7 +86,7 @@ impl<T: Extensible> Extended<T> {
 }
 
 impl Extended<Queue> {
-    /// Policies that the queue takes settings from, highest precedence first.
+    /// Returns the policies from which the queue inherits settings, highest precedence first.
     #[must_use]
     pub fn policies(&self) -> Vec<Extended<AppliedPolicy>> {
         let mut extras = self.policy_extras.iter().cloned();
@@ -101,13 +104,13 @@ impl Extended<Queue> {
 }
 
 impl Extended<QueueInfo> {
-    /// The parts of a partitioned queue, in their order; none for an ordinary one.
+    /// Returns the parts of a partitioned queue, in order. The list is empty for an ordinary queue.
     #[must_use]
     pub fn parts(&self) -> &[PartInfo] {
         &self.parts
     }
 
-    /// The queue, with all its settings.
+    /// Returns the queue's definition, including its extra settings.
     #[must_use]
     pub fn queue(&self) -> Extended<Queue> {
         let policy_extras = self.policy_extras.clone();
@@ -121,7 +124,7 @@ impl Extended<QueueInfo> {
 }
 
 impl Extended<TopicInfo> {
-    /// The topic, with all its settings.
+    /// Returns the topic's definition, including its extra settings.
     #[must_use]
     pub fn topic(&self) -> Extended<Topic> {
         Extended::new(self.base.topic.clone(), self.extra.clone())
@@ -165,7 +168,7 @@ extensible!(TopicSettings, Topic, TopicInfo => ExtraTopicSettings);
 macro_rules! has_settings {
     ($($type:ty),+ => $settings:ty) => {$(
         impl Extended<$type> {
-            /// All its settings.
+            /// Returns the settings, including the extra ones.
             #[must_use]
             pub fn settings(&self) -> Extended<$settings> {
                 Extended::new(self.base.settings.clone(), self.extra.clone())

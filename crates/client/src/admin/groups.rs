@@ -12,41 +12,42 @@ use crate::error::Error;
 use crate::id::Id;
 use crate::limits;
 
-/// Groups that are read from older nodes, which cannot order them, to find old ones.
+/// How many groups are read to find the oldest ones from an older node, which cannot sort them.
 const UNORDERED_GROUPS_MAX: usize = 10_000;
 
 /// An ordering group that has messages. A strict queue is a single group with an empty key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OrderingGroup {
-    /// The ordering key.
+    /// The ordering key of the group.
     pub key: Bytes,
-    /// Messages with this key, including those in flight.
+    /// The number of messages in the group, including those in flight.
     pub messages: u64,
-    /// Messages with this key that are in flight.
+    /// The number of the group's messages that are in flight.
     pub leased: u64,
     /// Age of the group's first message.
     pub oldest_age: Duration,
-    /// The consumer that has messages of the group in flight; `None` if there is none.
+    /// The consumer that has messages of the group in flight, if any.
     pub holder: Option<Holder>,
-    /// Sequence of the group's first message; 0 from older nodes.
+    /// Sequence of the group's first message, or 0 if the node is too old to report it.
     pub first_sequence: u64,
 }
 
-/// What is kept with an ordering group apart from its messages.
+/// The stored state and the holder of an ordering group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupState {
-    /// What a consumer stored; empty if there is none.
+    /// The state that a consumer stored. Empty if there is none.
     pub state: Bytes,
     /// The consumer that has a [hold](crate::Client::hold_group) on the group.
     pub holder: Option<Id>,
 }
 
 impl Admin {
-    /// Reads the state of an ordering group without holding it. Linearizable. Needs feature level 9.
+    /// Reads the state of an ordering group without holding the group. The read is linearizable. Requires
+    /// feature level 9.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`].
+    /// Returns [`Error::QueueNotFound`] if the queue does not exist.
     pub async fn group_state(&self, queue: &str, group: impl Into<Bytes>) -> Result<GroupState, Error> {
         let (key, shared) = (self.client.key(queue), &self.client.shared);
         let request = v1::GetGroupStateRequest {
@@ -62,13 +63,15 @@ impl Admin {
         Ok(GroupState { state, holder: Id::from_slice(&holder) })
     }
 
-    /// A page of the ordering keys that have messages or a state, in a stable order, and the token of the
-    /// next page (`None`: this was the last). A page may have a few more keys than `page_size`, which is at
-    /// most 1,000, or none. With `state_updated_after`, only groups whose state was set later. Needs feature
+    /// Returns one page of the ordering keys that have messages or a state, in a stable order, and the token
+    /// for the next page (`None` after the last page).
+    ///
+    /// `page_size` is at most 1,000. A page may have a few more keys than that, or none. With
+    /// `state_updated_after`, only groups whose state was set after that time are listed. Requires feature
     /// level 9.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`].
+    /// Returns [`Error::QueueNotFound`] if the queue does not exist.
     pub async fn group_keys_page(
         &self,
         queue: &str,
@@ -92,11 +95,14 @@ impl Admin {
         Ok((keys, Some(next_page_token).filter(|token| !token.is_empty())))
     }
 
-    /// A page of the ordering groups that have messages, and the token of the next page (`None`: this was the
-    /// last). `page_size` is at most 1,000, but a page may have a few more. The order is arbitrary.
+    /// Returns one page of the ordering groups that have messages, in arbitrary order, and the token for the
+    /// next page (`None` after the last page).
+    ///
+    /// `page_size` is at most 1,000, but a page may have a few more groups than that.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`]; [`Error::Invalid`] for an invalid token.
+    /// Returns [`Error::QueueNotFound`] if the queue does not exist, and [`Error::Invalid`] if the page token
+    /// is invalid.
     pub async fn groups_page(
         &self,
         queue: &str,
@@ -106,11 +112,13 @@ impl Admin {
         self.list_groups(queue, page_size, page_token.unwrap_or_default(), v1::GroupOrder::Unspecified).await
     }
 
-    /// The `most` ordering groups whose first messages are the oldest, oldest first; at most 1,000. Older
-    /// nodes cannot order groups: then these are the oldest of the first 10,000.
+    /// Returns up to `most` ordering groups (at most 1,000), starting with the one whose first message is the
+    /// oldest.
+    ///
+    /// Older nodes cannot sort groups, so with them the result is the oldest of the first 10,000 groups.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`].
+    /// Returns [`Error::QueueNotFound`] if the queue does not exist.
     pub async fn oldest_groups(&self, queue: &str, most: u32) -> Result<Vec<OrderingGroup>, Error> {
         let (mut groups, _) = self.list_groups(queue, most, String::new(), v1::GroupOrder::Oldest).await?;
         if groups.iter().any(|group| group.first_sequence == 0) {
@@ -148,11 +156,11 @@ impl Admin {
         Ok((response.groups.into_iter().map(OrderingGroup::from_wire).collect(), next))
     }
 
-    /// The ordering groups that have messages, at most `most` of them. Groups that appear or disappear while
-    /// the pages are read may be missing.
+    /// Returns up to `most` ordering groups that have messages. Groups that appear or disappear during the
+    /// listing may be missing.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`].
+    /// Returns [`Error::QueueNotFound`] if the queue does not exist.
     pub async fn groups(&self, queue: &str, most: usize) -> Result<Vec<OrderingGroup>, Error> {
         let mut groups = Vec::new();
         let mut token = None;

@@ -1,4 +1,4 @@
-//! A topic's log: reading it, and moving subscriptions in it.
+//! Replay: reading a topic's log, and seeking subscriptions within it.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -16,9 +16,9 @@ use crate::message::Message;
 /// A position in a topic's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Place {
-    /// The first message that the topic still has.
+    /// The oldest message that the topic retains.
     Earliest,
-    /// After the last message.
+    /// The end of the log, after the last message.
     Latest,
     /// The message with this sequence, or the first one after it.
     Sequence(u64),
@@ -42,7 +42,7 @@ impl Place {
     }
 }
 
-/// The position of all that a subscription has not settled.
+/// The position that consists of a subscription's unsettled messages.
 pub(super) fn backlog_of(subscription: String) -> v1::Place {
     v1::Place { kind: Some(v1::place::Kind::Backlog(v1::Backlog { subscription, ..v1::Backlog::default() })) }
 }
@@ -72,25 +72,25 @@ pub struct LogMessage {
     pub message: Message,
 }
 
-/// A page of a topic's log.
+/// A page of messages from a topic's log.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LogPage {
-    /// In the order of their sequences. There may be fewer than requested, or none, although more follow.
+    /// The messages, in sequence order. The page may have fewer than requested, or none, although more
+    /// follow.
     pub messages: Vec<LogMessage>,
-    /// Where the next page begins. After the last message: the sequence that the next published message will
-    /// get.
+    /// The sequence at which the next page begins. At the end of the log, it is the sequence that the next
+    /// published message will get.
     pub next_sequence: u64,
-    /// The first message that the topic still has. If it is higher than the requested sequence, the messages
-    /// before it are gone.
+    /// The sequence of the oldest message that the topic retains. If it is higher than the requested
+    /// sequence, the messages before it are gone.
     pub first_sequence: u64,
-    /// Whether more messages follow now.
+    /// Whether more messages are available after this page.
     pub more: bool,
 }
 
 impl Admin {
-    /// Creates a subscription that starts at a position of its topic's log, or at the first message after it
-    /// that the topic still has. Otherwise like [`Admin::create_subscription`]. An existing subscription is
-    /// not moved.
+    /// Creates a subscription like [`Admin::create_subscription`], but starts it at `place` in the topic's
+    /// log, or at the first later message that the topic retains. An existing subscription is not moved.
     ///
     /// ```
     /// # phalanx_memory::example(async |client| {
@@ -112,7 +112,8 @@ impl Admin {
     /// ```
     ///
     /// # Errors
-    /// As [`Admin::create_subscription`]; [`Error::Invalid`] for a mark, because a new subscription has none.
+    /// Returns the same errors as [`Admin::create_subscription`], and [`Error::Invalid`] if `place` is a
+    /// mark, because a new subscription has no marks.
     pub async fn create_subscription_at(
         &self,
         topic: &str,
@@ -123,12 +124,13 @@ impl Admin {
         self.create_subscription_with(topic, name, settings, Some(place), Annotations::new()).await
     }
 
-    /// Creates a subscription for a single consumer. It has a random name and refuses other consumers. It is
-    /// deleted one minute after its consumer is gone, or after the time that the settings say. `place` is the
-    /// position of its first message; `None` starts with the next message that is published.
+    /// Creates a temporary, exclusive subscription with a random name, for a single consumer.
+    ///
+    /// It is deleted one minute after its consumer is gone, unless `settings.expires` gives another time.
+    /// `place` is the position of its first message; `None` starts with the next message that is published.
     ///
     /// # Errors
-    /// As [`Admin::create_subscription_at`].
+    /// Returns the same errors as [`Admin::create_subscription_at`].
     pub async fn create_ephemeral_subscription(
         &self,
         topic: &str,
@@ -141,33 +143,37 @@ impl Admin {
         self.create_subscription_with(topic, &name, settings, place, Annotations::new()).await
     }
 
-    /// Moves a subscription to another position. Everything that it has is discarded, including messages in
-    /// flight; it continues with the messages from that position on. Returns the sequence of the position.
+    /// Moves a subscription to another position in the log, and returns the sequence of that position.
     ///
-    /// The call is not retried when its reply is lost, because a repetition would undo the progress made
-    /// since.
+    /// The subscription's backlog is discarded, including messages in flight, and delivery continues from the
+    /// new position.
+    ///
+    /// The call is not retried if its response is lost, because a retry would undo the progress made since.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`]; [`Error::Invalid`] when messages after the position are gone, or the mark
-    /// does not exist; [`Error::OutcomeUnknown`] when no reply came.
+    /// Returns [`Error::QueueNotFound`] if the subscription does not exist, [`Error::Invalid`] if messages
+    /// after the position are gone or the mark does not exist, and [`Error::OutcomeUnknown`] if no response
+    /// arrived.
     pub async fn seek_subscription(&self, topic: &str, name: &str, place: Place) -> Result<u64, Error> {
         self.seek(topic, name, place.into_wire()).await
     }
 
-    /// Like [`Self::seek_subscription`], to exactly the messages that another subscription of the topic has
-    /// not settled, as far as they match. `origin` is its queue name. Needs feature level 9.
+    /// Seeks a subscription like [`Self::seek_subscription`], so that its backlog is exactly the matching
+    /// messages that another subscription of the topic has not settled. `origin` is that subscription's queue
+    /// name. Requires feature level 9.
     ///
     /// # Errors
-    /// As there; [`Error::Invalid`] if `origin` has another topic, or this one has `latest_only`.
+    /// Returns the same errors as [`Self::seek_subscription`], and [`Error::Invalid`] if `origin` belongs to
+    /// another topic or this subscription has `latest_only`.
     pub async fn seek_to_backlog_of(&self, topic: &str, name: &str, origin: &str) -> Result<u64, Error> {
         self.seek(topic, name, backlog_of(origin.to_owned())).await
     }
 
-    /// Like [`Self::seek_to_backlog_of`], and the subscription's time to live counts from now for these
-    /// messages, however old they are. Needs feature level 10.
+    /// Seeks a subscription like [`Self::seek_to_backlog_of`], and restarts the subscription's time to live
+    /// for these messages, however old they are. Requires feature level 10.
     ///
     /// # Errors
-    /// As [`Self::seek_to_backlog_of`].
+    /// Returns the same errors as [`Self::seek_to_backlog_of`].
     pub async fn restore_backlog_of(&self, topic: &str, name: &str, origin: &str) -> Result<u64, Error> {
         self.client.shared.require_level(&self.client.key(origin), ENDS_LEVEL, "restart_ttl").await?;
         let backlog =
@@ -175,11 +181,13 @@ impl Admin {
         self.seek(topic, name, v1::Place { kind: Some(v1::place::Kind::Backlog(backlog)) }).await
     }
 
-    /// Like [`Self::seek_subscription`], to its own unsettled messages that were published at `since` or
-    /// later. `with_settled` adds the settled ones that the topic retains. Needs feature level 9.
+    /// Seeks a subscription like [`Self::seek_subscription`], to its own unsettled messages that were
+    /// published at or after `since`.
+    ///
+    /// `with_settled` also replays the settled messages that the topic retains. Requires feature level 9.
     ///
     /// # Errors
-    /// As [`Self::seek_to_backlog_of`].
+    /// Returns the same errors as [`Self::seek_to_backlog_of`].
     pub async fn seek_backlog_since(
         &self,
         topic: &str,
@@ -205,21 +213,24 @@ impl Admin {
         Ok(call.await?.sequence)
     }
 
-    /// Gives a name to the current position of a subscription, that is to its first unsettled message.
-    /// Returns the sequence of that message. An existing mark of that name is moved. The call is not retried
-    /// when its reply is lost, because the subscription may have advanced since.
+    /// Saves a subscription's current position, which is its first unsettled message, under the name `mark`.
+    /// Returns the sequence of that message.
+    ///
+    /// An existing mark of that name is moved. The call is not retried if its response is lost, because the
+    /// subscription may have advanced since.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`]; [`Error::Invalid`] when the subscription has 64 other marks;
-    /// [`Error::OutcomeUnknown`] when no reply came.
+    /// Returns [`Error::QueueNotFound`] if the subscription does not exist, [`Error::Invalid`] if it already
+    /// has 64 other marks, and [`Error::OutcomeUnknown`] if no response arrived.
     pub async fn mark_subscription(&self, topic: &str, name: &str, mark: &str) -> Result<u64, Error> {
         self.place_mark(topic, name, mark, false).await
     }
 
-    /// Removes a mark. Returns its sequence.
+    /// Removes a mark, and returns its sequence.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`]; [`Error::Invalid`] when the mark does not exist.
+    /// Returns [`Error::QueueNotFound`] if the subscription does not exist, and [`Error::Invalid`] if the
+    /// mark does not exist.
     pub async fn remove_mark(&self, topic: &str, name: &str, mark: &str) -> Result<u64, Error> {
         self.place_mark(topic, name, mark, true).await
     }
@@ -239,12 +250,13 @@ impl Admin {
         Ok(call.await?.sequence)
     }
 
-    /// Reads a page of a topic's log from a sequence on (0: the first message that the topic still has). A
-    /// page has at most 1,000 messages. Reading settles nothing and does not count as a delivery.
-    /// Linearizable.
+    /// Reads up to `max_messages` messages (at most 1,000) of a topic's log, starting at `from_sequence`. A
+    /// sequence of 0 starts at the oldest retained message.
+    ///
+    /// Reading settles nothing and does not count as a delivery. The read is linearizable.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`].
+    /// Returns [`Error::QueueNotFound`] if the topic does not exist.
     pub async fn read_log(
         &self,
         topic: &str,

@@ -1,4 +1,4 @@
-//! Members of the cluster: draining, replacing and removing nodes, and the placement of replicas.
+//! Cluster membership: draining, replacing and removing nodes, and the placement of replicas.
 
 use std::time::Duration;
 
@@ -11,33 +11,33 @@ use crate::client::cluster_client;
 use crate::error::Error;
 use crate::id::Id;
 
-/// Pause between two checks of a queue that is being moved.
+/// Polling interval while a queue is being moved.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Pause between two checks of shards that were added.
+/// Polling interval while shards are being added.
 const SHARDS_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The result of [`Admin::upgrade`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Upgrade {
-    /// The feature level of the cluster now.
+    /// The cluster's feature level after the call.
     pub feature_level: u32,
     /// The highest feature level that any node supports.
     pub newest_level: u32,
-    /// Nodes with an older version, which prevent a higher level.
+    /// The nodes that run an older version, and thus prevent a higher level.
     pub older_nodes: Vec<u64>,
 }
 
-/// A change to a node. See [`Admin::change_node`].
+/// A membership change for a node. See [`Admin::change_node`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeChange {
-    /// Moves the node's replicas and leaderships to other nodes. It can be stopped once its
+    /// Moves the node's replicas and leaderships to other nodes. The node can be stopped once its
     /// [`NodeStatus::state`](super::NodeStatus::state) is `drained`.
     Drain,
-    /// Lets a drained or draining node take part again.
+    /// Returns a drained or draining node to service.
     Resume,
-    /// Declares the node's disk lost for good. The node can then start with an empty disk and rejoin.
+    /// Declares the node's disk permanently lost. The node can then rejoin with an empty disk.
     Replace,
-    /// Removes the node from the cluster. Only for nodes that are drained or dead.
+    /// Removes the node from the cluster. The node must be drained or dead.
     Remove,
 }
 
@@ -52,22 +52,22 @@ impl NodeChange {
     }
 }
 
-/// Where the replicas of a Raft group should be.
+/// The desired placement of a Raft group's replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Placement {
-    /// Id of the Raft group; 0: the catalog.
+    /// Id of the Raft group. Group 0 is the catalog.
     pub group: u64,
     /// Nodes with a voting replica.
     pub nodes: Vec<u64>,
-    /// Nodes with a replica that learns but does not vote.
+    /// Nodes with a learner, which is a replica that does not vote.
     pub learner_nodes: Vec<u64>,
     /// Nodes whose replicas are being removed.
     pub leaving_nodes: Vec<u64>,
-    /// The leader; `None` if unknown.
+    /// The leader's node, or `None` if it is unknown.
     pub leader_node: Option<u64>,
-    /// Replicas that are missing because there are too few nodes, or that do not answer.
+    /// The number of replicas that are unresponsive, or missing because there are too few nodes.
     pub missing: u32,
-    /// The membership change that is in progress; empty: none.
+    /// A description of the membership change in progress. Empty if there is none.
     pub doing: String,
 }
 
@@ -86,14 +86,14 @@ impl Placement {
 }
 
 impl Admin {
-    /// Changes the state of a node. The cluster moves replicas in the background; [`Admin::status`] shows the
-    /// progress.
+    /// Drains, resumes, replaces or removes a node. The cluster moves replicas in the background, and
+    /// [`Admin::status`] shows the progress.
     ///
     /// # Errors
-    /// [`Error::Invalid`], with the reason, when the other nodes could not hold all replicas, or the node's
-    /// state does not allow the change.
+    /// Returns [`Error::Invalid`], with the reason, if the other nodes could not hold all replicas or the
+    /// node's state does not allow the change.
     pub async fn change_node(&self, node: u64, change: NodeChange) -> Result<(), Error> {
-        // Names the disk, so that a delayed copy of this call cannot affect a disk that replaced it.
+        // Name the disk, so that a delayed copy of this call cannot affect a replacement disk.
         let nodes = self.status().await?.nodes;
         let disk = nodes.iter().find(|known| known.node == node).and_then(|known| known.disk);
         let disk = disk.map(Id::to_bytes).unwrap_or_default();
@@ -105,10 +105,10 @@ impl Admin {
         call.await.map(drop)
     }
 
-    /// Transfers the leadership of a shard, or of the catalog (0), to a node.
+    /// Transfers the leadership of a shard, or of the catalog (group 0), to a node.
     ///
     /// # Errors
-    /// When the node has no voting replica of the group, or its replica lags behind.
+    /// Returns an error if the node has no voting replica of the group, or if its replica has not caught up.
     pub async fn transfer_leader(&self, group: u64, node: u64) -> Result<(), Error> {
         let request = v1::TransferLeaderRequest { group, node };
         let call =
@@ -118,14 +118,16 @@ impl Admin {
         call.await.map(drop)
     }
 
-    /// Moves a queue, or a topic with its subscriptions and bindings, to another shard, and waits until that
-    /// is done. Order, leases and deduplication windows are preserved. The queue stays open but for a
-    /// moment, and the balancer leaves it there. Below feature level 9, calls for it wait during the whole
-    /// move, up to five minutes. Dropping the future does not stop the move.
+    /// Moves a queue, or a topic with its subscriptions and bindings, to another shard, and waits until the
+    /// move is complete.
+    ///
+    /// Order, leases and deduplication windows are preserved. The queue stays available except for a brief
+    /// pause, and the balancer does not move it again. Below feature level 9, calls to the queue wait during
+    /// the whole move, for up to five minutes. Dropping the future does not cancel the move.
     ///
     /// # Errors
-    /// [`Error::Invalid`], with the reason, when the queue was not moved. [`Error::OutcomeUnknown`] when the
-    /// move has begun, and the cluster no longer answers.
+    /// Returns [`Error::Invalid`], with the reason, if the queue was not moved. Returns
+    /// [`Error::OutcomeUnknown`] if the cluster stops responding after the move has begun.
     pub async fn move_queue(&self, name: &str, shard: u64) -> Result<(), Error> {
         if shard == 0 {
             return Err(Error::Invalid { message: "there is no shard 0: they begin at 1".to_owned() });
@@ -143,17 +145,17 @@ impl Admin {
                     if now.failure.is_empty() { "another move replaced it".to_owned() } else { now.failure };
                 return if now.shard == shard { Ok(()) } else { Err(Error::Invalid { message }) };
             }
-            // 0 only asks for the progress.
+            // With shard 0, the call only polls the progress.
             request.shard = 0;
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Raises the feature level as far as all nodes support it, which enables features of newer versions.
-    /// After that no node can go back to an older version.
+    /// Raises the feature level to the highest that all nodes support, which enables the features of newer
+    /// versions. Afterwards, no node can be rolled back to an older version.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] when a node does not answer.
+    /// Returns [`Error::Unavailable`] if a node does not respond.
     pub async fn upgrade(&self) -> Result<Upgrade, Error> {
         let call =
             self.client.shared.call(self.to_any_node(Idempotency::Idempotent), |target, _| async move {
@@ -163,12 +165,16 @@ impl Admin {
         Ok(Upgrade { feature_level, newest_level, older_nodes })
     }
 
-    /// Adds shards until the cluster has `total`, and waits until they take queues. Returns how many it has:
-    /// a cluster with more stays as it is. Safe to repeat. Dropping the future keeps those added so far.
+    /// Adds shards until the cluster has `total`, waits until they accept queues, and returns the number of
+    /// shards. Requires feature level 9.
+    ///
+    /// A cluster that already has more shards is unchanged, so the call is safe to retry. Dropping the future
+    /// keeps the shards that were added so far.
     ///
     /// # Errors
-    /// [`Error::Invalid`] when `total` is not 1 to 256, or too few nodes answer for the replicas of a shard.
-    /// [`Error::OutcomeUnknown`] when the cluster has begun, and no longer answers. It needs feature level 9.
+    /// Returns [`Error::Invalid`] if `total` is not in the range 1 to 256, or too few nodes are available for
+    /// a shard's replicas. Returns [`Error::OutcomeUnknown`] if the cluster stops responding after it has
+    /// begun.
     pub async fn add_shards(&self, total: u64) -> Result<u64, Error> {
         let mut has_begun = false;
         loop {
@@ -185,10 +191,11 @@ impl Admin {
         }
     }
 
-    /// Spreads replicas and leaders evenly over zones and nodes, in the background.
+    /// Starts spreading replicas and leaders evenly over zones and nodes, in the background.
     ///
     /// # Errors
-    /// None specific to this call.
+    /// Returns only the errors that any call can return, such as [`Error::Unavailable`] and
+    /// [`Error::Denied`].
     pub async fn rebalance(&self) -> Result<(), Error> {
         let call =
             self.client.shared.call(self.to_any_node(Idempotency::Idempotent), |target, _| async move {
@@ -198,8 +205,8 @@ impl Admin {
     }
 }
 
-/// The error of a call that waits for a change which the cluster has accepted. It must not say that nothing
-/// was done.
+/// Converts an error that occurs while polling a change that the cluster has accepted. The error must not
+/// claim that the call had no effect.
 fn while_waiting(error: Error) -> Error {
     if error.is_retryable() { error.into_unknown() } else { error }
 }

@@ -1,4 +1,4 @@
-//! Delayed messages, and deleting and redriving messages by their sequences.
+//! Lists delayed messages, and deletes and redrives messages by their sequences.
 
 use phalanx_proto::v1;
 
@@ -18,12 +18,15 @@ pub struct DeletedMessages {
 }
 
 impl Admin {
-    /// A page of the delayed messages of a queue, the next due first, and the token of the next page (`None`:
-    /// this was the last). `page_size` is at most 1,000. A page may have fewer messages, or none, although
-    /// more follow. Linearizable.
+    /// Returns one page of a queue's delayed messages, in the order in which they are due, and the token for
+    /// the next page (`None` after the last page).
+    ///
+    /// `page_size` is at most 1,000. A page may have fewer messages, or none, although more follow. The read
+    /// is linearizable.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`]; [`Error::Invalid`] for an invalid token.
+    /// Returns [`Error::QueueNotFound`] if the queue does not exist, and [`Error::Invalid`] if the page token
+    /// is invalid.
     pub async fn delayed_page(
         &self,
         queue: &str,
@@ -51,10 +54,11 @@ impl Admin {
         Ok((response.messages.into_iter().map(Peeked::from_wire).collect(), next))
     }
 
-    /// Deletes messages of a queue by their sequences, at most 16,384, also delayed and parked ones. The call
-    /// is not retried when its reply is lost, because the messages that it deleted could not be told from
-    /// those that were delivered meanwhile. If the queue is replaced by another of the same name, that one is
-    /// not affected.
+    /// Deletes up to 16,384 messages of a queue by their sequences, including delayed and parked ones.
+    ///
+    /// The call is not retried if its response is lost, because a retry could not tell the messages that it
+    /// had deleted from those consumed meanwhile. It never affects a queue that is recreated under the same
+    /// name.
     ///
     /// ```
     /// # phalanx_memory::example(async |client| {
@@ -72,15 +76,17 @@ impl Admin {
     /// ```
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`]; [`Error::OutcomeUnknown`] when no reply came.
+    /// Returns [`Error::QueueNotFound`] if the queue does not exist, and [`Error::OutcomeUnknown`] if no
+    /// response arrived.
     pub async fn delete_messages(&self, queue: &str, sequences: &[u64]) -> Result<DeletedMessages, Error> {
         self.delete_messages_as(queue, sequences, EndReason::Deleted).await
     }
 
-    /// Like [`Self::delete_messages`], and the [`Books`](crate::Books) count the messages under `reason`.
+    /// Deletes messages like [`Self::delete_messages`], and has the [`Books`](crate::Books) count them under
+    /// `reason`.
     ///
     /// # Errors
-    /// As [`Self::delete_messages`].
+    /// Returns the same errors as [`Self::delete_messages`].
     pub async fn delete_messages_as(
         &self,
         queue: &str,
@@ -106,13 +112,15 @@ impl Admin {
         Ok(DeletedMessages { removed: response.removed, leased: response.leased })
     }
 
-    /// Makes parked messages of a queue available again, as if they had never been delivered: those with the
-    /// given sequences, at most 4,096, or all if there are none. Returns how many. The call is not retried
-    /// when a reply is lost. From feature level 10 on, "all" leaves out the deferred messages of an entity of
-    /// Service Bus.
+    /// Makes parked messages available again, as if they had never been delivered, and returns their number.
+    ///
+    /// Pass up to 4,096 sequences, or an empty slice for all parked messages. From feature level 10, "all"
+    /// excludes the deferred messages of a Service Bus entity. The call is not retried if its response is
+    /// lost.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`]; [`Error::OutcomeUnknown`] when no reply came.
+    /// Returns [`Error::QueueNotFound`] if the queue does not exist, and [`Error::OutcomeUnknown`] if no
+    /// response arrived.
     pub async fn redrive(&self, queue: &str, sequences: &[u64]) -> Result<u64, Error> {
         let uid = self.lookup(queue).await?.uid;
         let first = self.redrive_some((queue, uid), sequences).await?;

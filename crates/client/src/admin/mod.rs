@@ -85,16 +85,16 @@ use crate::client::{Client, cluster_client, queues_client};
 use crate::error::Error;
 use crate::status::Failure;
 
-/// What a name can stand for, as in `LookupResponse.kind`.
+/// The kinds of resource, as in `LookupResponse.kind`.
 const QUEUE: &str = "queue";
 const TOPIC: &str = "topic";
 const SUBSCRIPTION: &str = "subscription";
 const BINDING: &str = "binding";
 
-/// Attempts of an update without `if_version` while others change the same settings.
+/// Maximum number of attempts of an update without `if_version` that conflicts with concurrent updates.
 const UPDATE_ATTEMPTS_MAX: u32 = 8;
 
-/// Creates, changes, lists and deletes queues and topics, and administers the cluster.
+/// Manages queues, topics, subscriptions, access rules and the cluster. Created by [`Client::admin`].
 ///
 /// ```
 /// # phalanx_memory::example(async |client| {
@@ -109,7 +109,7 @@ const UPDATE_ATTEMPTS_MAX: u32 = 8;
 #[derive(Clone, Debug)]
 pub struct Admin {
     client: Client,
-    /// See [`Self::only_uid`].
+    /// The uid that a resource must have. See [`Self::only_uid`].
     only_uid: Option<u64>,
 }
 
@@ -118,9 +118,11 @@ impl Admin {
         Self { client, only_uid: None }
     }
 
-    /// The same, for a program that has shown a queue to a person and now acts on their answer. If the name
-    /// has another uid by then, updates, purges, deletions and jobs on a selection fail with
-    /// [`Error::QueueGone`], and change nothing.
+    /// Returns a handle that acts only on the resource with this uid. Use it when you have shown a queue to a
+    /// user and then act on their confirmation.
+    ///
+    /// If the queue has been recreated in the meantime, updates, purges, deletions and selection jobs fail
+    /// with [`Error::QueueGone`] and change nothing.
     ///
     /// ```
     /// # phalanx_memory::example(async |client| {
@@ -140,26 +142,27 @@ impl Admin {
         Self { client: self.client.clone(), only_uid: Some(uid) }
     }
 
-    /// Nodes, Raft groups and their leaders, as the node that answers sees them.
+    /// Returns the cluster's nodes, Raft groups and leaders, as seen by the responding node.
     ///
     /// # Errors
-    /// None specific to this call.
+    /// Returns only the errors that any call can return, such as [`Error::Unavailable`] and
+    /// [`Error::Denied`].
     pub async fn status(&self) -> Result<ClusterStatus, Error> {
         Ok(self.report().await?.status)
     }
 
-    /// Like [`Self::status`], as the node at this address sees it.
+    /// Returns the cluster's [status](Self::status) as seen by the node at `address`.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] when that node does not answer.
+    /// Returns [`Error::Unavailable`] if that node does not respond.
     pub async fn status_at(&self, address: &str) -> Result<ClusterStatus, Error> {
         Ok(self.report_at(address).await?.status)
     }
 
-    /// The leader of a queue's shard, and the addresses of all nodes.
+    /// Returns the leader of a queue's shard, and the addresses of all nodes.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`].
+    /// Returns [`Error::QueueNotFound`] if the queue does not exist.
     pub async fn topology(&self, queue: &str) -> Result<Topology, Error> {
         let request = v1::TopologyRequest { namespace: self.namespace(), queue: queue.to_owned() };
         let topology = self
@@ -173,7 +176,7 @@ impl Admin {
         Ok(Topology::from_wire(topology))
     }
 
-    /// Uid and version of the object with this name, which must be of this kind.
+    /// Returns the uid and version of the named resource, which must be of this kind.
     async fn resource_version(&self, kind: &str, name: &str) -> Result<ResourceVersion, Error> {
         let found = self.lookup(name).await?;
         if found.kind != kind {
@@ -184,7 +187,7 @@ impl Admin {
         Ok(ResourceVersion { uid: found.uid, version: found.version })
     }
 
-    /// The object that has this name now.
+    /// Looks up the resource that currently has this name.
     async fn lookup(&self, name: &str) -> Result<v1::LookupResponse, Error> {
         let request = v1::LookupRequest { namespace: self.namespace(), name: name.to_owned() };
         let call = self.client.shared.call(self.to_any_node(Idempotency::ReadOnly), |target, _| {
@@ -203,9 +206,9 @@ impl Admin {
         Ok(())
     }
 
-    /// Replaces settings. A delayed copy of the call must not undo a later change, so each attempt names the
-    /// version that it replaces. Without `if_version` that is the current one, and the update is repeated if
-    /// someone else changes it first.
+    /// Updates settings with compare-and-swap. Each attempt names the version that it replaces, so that a
+    /// delayed copy of the call cannot undo a later change. Without `if_version` it uses the current version,
+    /// and retries on a conflict.
     async fn update<T, F>(
         &self,
         kind: &str,
@@ -237,14 +240,15 @@ impl Admin {
     }
 }
 
-/// Identifies an object and a version of its settings.
+/// Identifies a resource and a version of its settings.
 #[derive(Clone, Copy)]
 struct ResourceVersion {
     uid: u64,
     version: u64,
 }
 
-/// Treats a missing object as deleted: an earlier attempt, or someone else, has deleted it.
+/// Treats "not found" as a successful deletion: an earlier attempt or another caller has deleted the
+/// resource.
 fn ok_if_deleted<T: Default>(answer: Result<Response<T>, Status>) -> Result<Response<T>, Status> {
     answer.or_else(|status| match Failure::from_status(&status).error {
         Error::QueueNotFound { .. } => Ok(Response::new(T::default())),

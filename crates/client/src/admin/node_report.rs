@@ -1,4 +1,4 @@
-//! All that one node reports: its status, and what is wrong with it.
+//! A node's full report: its view of the cluster, and its health.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,40 +14,41 @@ use crate::call::{Call, Idempotency};
 use crate::client::cluster_client;
 use crate::error::Error;
 
-/// All that one node reports.
+/// A node's view of the cluster, together with its health.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NodeReport {
     /// The cluster as the node sees it.
     pub status: ClusterStatus,
-    /// What is wrong with the node and its replicas; empty: nothing.
+    /// The problems of the node and its replicas. Empty if the node is healthy.
     pub conditions: Vec<NodeCondition>,
-    /// The conditions were inferred from the status, and may be incomplete: the node runs an older version,
-    /// or the one that asked it does.
+    /// Whether the conditions were inferred from the status, and may thus be incomplete. That happens if the
+    /// node, or the node that relayed the call, runs an older version.
     pub is_inferred: bool,
-    /// Its scrubber and its repairs; `None`: it runs an older version.
+    /// The state of the node's scrubber and repairs, or `None` if the node is too old to report it.
     pub scrub: Option<ScrubStatus>,
-    /// The machine of each node that has named one.
+    /// The machine names of the nodes that have one, by node id.
     pub machines: BTreeMap<u64, String>,
-    /// Zones and machines whose loss would stop groups. An older node reports none.
+    /// The zones and machines whose loss would make Raft groups unavailable. An older node reports none.
     pub critical_domains: Vec<CriticalDomain>,
-    /// The idle groups whose replicas on this node sleep.
+    /// The idle Raft groups whose replicas on this node are asleep.
     pub sleeping_groups: Vec<u64>,
-    /// Loads and moves of queues; `None` below feature level 9.
+    /// The state of the queue balancer, or `None` below feature level 9.
     pub queue_balance: Option<QueueBalance>,
-    /// The newest feature level that it knows; `None`: at most 9, or the node that asked it is that old.
+    /// The highest feature level that the node supports. `None` means at most 9, or that the node that
+    /// relayed the call is that old.
     pub newest_level: Option<u32>,
 }
 
-/// A zone or a machine without which groups of three or more voters have no quorum.
+/// A zone or machine whose loss would cost Raft groups of three or more voters their quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CriticalDomain {
-    /// `zone` or `machine`.
+    /// The kind of failure domain: `zone` or `machine`.
     pub kind: String,
-    /// Its name.
+    /// The name of the zone or machine.
     pub name: String,
-    /// The groups; 0 is the catalog.
+    /// The affected Raft groups. Group 0 is the catalog.
     pub groups: Vec<u64>,
 }
 
@@ -65,7 +66,7 @@ impl fmt::Display for CriticalDomain {
 }
 
 impl NodeReport {
-    /// The report of a node that tells only its status.
+    /// Builds a report from the status alone, for a node that does not report its health.
     #[must_use]
     pub fn inferred_from(status: ClusterStatus) -> Self {
         let resources = status.resources.filter(|resources| !resources.is_disk_nearly_full);
@@ -118,33 +119,34 @@ impl NodeReport {
 }
 
 impl Admin {
-    /// Like [`Self::status`], with the conditions of the node that answers.
+    /// Returns the cluster's [status](Self::status) together with the health of the responding node.
     ///
     /// # Errors
-    /// None specific to this call.
+    /// Returns only the errors that any call can return, such as [`Error::Unavailable`] and
+    /// [`Error::Denied`].
     pub async fn report(&self) -> Result<NodeReport, Error> {
         self.report_by(self.to_any_node(Idempotency::ReadOnly)).await
     }
 
-    /// Like [`Self::status_at`], with the conditions of that node.
+    /// Returns the status and health that the node at `address` reports. See [`Self::status_at`].
     ///
     /// # Errors
-    /// As [`Self::status_at`].
+    /// Returns the same errors as [`Self::status_at`].
     pub async fn report_at(&self, address: &str) -> Result<NodeReport, Error> {
         let target = self.client.shared.router.target_at(address)?;
         self.report_by(Call { only_target: Some(&target), ..self.to_any_node(Idempotency::ReadOnly) }).await
     }
 
-    /// Like [`Self::status_of`], with the conditions of that node.
+    /// Returns the status and health that the node with this id reports. See [`Self::status_of`].
     ///
     /// # Errors
-    /// As [`Self::status_of`].
+    /// Returns the same errors as [`Self::status_of`].
     pub async fn report_of(&self, node: u64) -> Result<NodeReport, Error> {
         let answer =
             self.client.shared.call(self.to_any_node(Idempotency::ReadOnly), |target, _| async move {
                 match cluster_client(&target).status(v1::StatusRequest { node }).await {
                     Ok(answer) => Ok(answer.map(Ok)),
-                    // That the node is silent is the answer, so the call is not repeated.
+                    // That the node is unreachable is the result, so do not retry the call.
                     Err(status)
                         if status
                             .get_details_error_info()

@@ -1,4 +1,4 @@
-//! The status of one certain node, and what it uses of its machine.
+//! The status of a specific node, and its resource usage.
 
 use std::time::{Duration, SystemTime};
 
@@ -8,29 +8,31 @@ use super::types::{non_zero, system_time};
 use super::{Admin, ClusterStatus};
 use crate::error::Error;
 
-/// What a node uses of its machine, and how fast it has been of late.
+/// A node's resource usage and recent latencies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NodeResources {
-    /// Free on the file system of its data directory; `None`: not known.
+    /// Free bytes on the file system of the data directory, if known.
     pub disk_free_bytes: Option<u64>,
-    /// Size of that file system; `None`: not known.
+    /// Total bytes of the file system of the data directory, if known.
     pub disk_bytes: Option<u64>,
-    /// Whether it refuses messages for want of disk space.
+    /// Whether the node rejects messages because it is low on disk space.
     pub is_disk_nearly_full: bool,
-    /// Segments of its log that hold something needed.
+    /// The size of the log segments that are still needed, in bytes.
     pub log_bytes: u64,
-    /// Disk space that its log may use.
+    /// The disk space that the log may use, in bytes.
     pub log_bytes_max: u64,
-    /// Resident memory of its process; 0: not known.
+    /// The resident memory of the node's process in bytes, or 0 if it is unknown.
     pub memory_bytes: u64,
-    /// Open connections of clients.
+    /// The number of open client connections.
     pub connections: u64,
-    /// 99th percentile of the commits that it led in about the last minute; `None`: there were none.
+    /// The 99th percentile latency of the commits that the node led in about the last minute, or `None` if
+    /// there were none.
     pub commit_p99: Option<Duration>,
-    /// The same for writes to its log, each with its fsync.
+    /// The 99th percentile latency of log writes, including their fsync, in about the last minute, or `None`
+    /// if there were none.
     pub fsync_p99: Option<Duration>,
-    /// When it started.
+    /// When the node started.
     pub started: Option<SystemTime>,
 }
 
@@ -53,13 +55,13 @@ impl NodeResources {
 }
 
 impl Admin {
-    /// Like [`Self::status`], as this node sees it. Whichever node answers asks it, so the client need not
-    /// reach it.
+    /// Returns the cluster's [status](Self::status) as seen by the node with this id. Any node relays the
+    /// call, so the client need not be able to reach that node.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] when that node is silent, after half a second at most once the others have
-    /// noticed; [`Error::Invalid`] when there is no such node; an error that
-    /// [`is_unsupported`](Error::is_unsupported) when the node that answers is too old to ask another.
+    /// Returns [`Error::Unavailable`] if that node is unreachable, which takes at most half a second once the
+    /// other nodes have noticed. Returns [`Error::Invalid`] if there is no such node, and an
+    /// [unsupported](Error::is_unsupported) error if the responding node is too old to relay the call.
     pub async fn status_of(&self, node: u64) -> Result<ClusterStatus, Error> {
         Ok(self.report_of(node).await?.status)
     }

@@ -25,37 +25,38 @@ use crate::message::Message;
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Peek {
-    /// Sequence to start at; 0: the oldest message, or the newest with `newest_first`.
+    /// The sequence to start at. 0 starts at the oldest message, or at the newest with `newest_first`.
     pub from_sequence: u64,
-    /// Most messages per page, 1 to 1,000; 0 stands for 10.
+    /// The maximum number of messages per page, up to 1,000. 0 means 10.
     pub max_messages: u32,
-    /// Only messages with this ordering key; empty: all.
+    /// Selects messages with this ordering key. Empty matches all.
     pub group: Bytes,
-    /// Only parked messages.
+    /// Selects only parked messages.
     pub parked: bool,
-    /// Only messages with these sequences, at most 1,000; empty: all.
+    /// Selects messages with these sequences, at most 1,000. Empty matches all.
     pub sequences: Vec<u64>,
-    /// Only messages whose headers match this expression, such as `region = 'eu' and amount >= 10.5`; empty:
-    /// all.
+    /// Selects messages whose headers match this expression, such as `region = 'eu' and amount >= 10.5`.
+    /// Empty matches all.
     pub filter: String,
-    /// Only messages whose bodies have this prefix.
+    /// Selects messages whose bodies have this prefix.
     pub body_prefix: Bytes,
-    /// Only messages that were sent at this time or later, by the cluster's clock.
+    /// Selects messages that were sent at or after this time, by the cluster's clock.
     pub sent_from: Option<SystemTime>,
-    /// Only messages that were sent before this time.
+    /// Selects messages that were sent before this time.
     pub sent_until: Option<SystemTime>,
-    /// Only messages whose bodies contain these bytes.
+    /// Selects messages whose bodies contain these bytes.
     pub body_contains: Bytes,
-    /// Only messages in this state.
+    /// Selects messages in this state.
     pub state: Option<MessageState>,
-    /// Bodies are cut to this many bytes, after the conditions were checked; `Some(0)`: no bodies.
+    /// Truncates the returned bodies to this many bytes, after matching. `Some(0)` omits the bodies.
     pub body_bytes_max: Option<u32>,
-    /// By falling sequence: [`PeekPage::next_sequence`] then continues with older messages.
+    /// Returns messages in descending sequence order. [`PeekPage::next_sequence`] then continues with older
+    /// messages.
     pub newest_first: bool,
 }
 
 impl From<Selection> for Peek {
-    /// The first page of the selected messages.
+    /// Creates a peek at the first page of the selected messages.
     fn from(which: Selection) -> Self {
         let Selection {
             sequences,
@@ -83,35 +84,35 @@ impl From<Selection> for Peek {
     }
 }
 
-/// A state that messages are selected by. See [`PeekState`].
+/// A state by which messages can be selected. See [`PeekState`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MessageState {
-    /// Waits for a consumer, or for earlier messages of its group.
+    /// The message is waiting for a consumer, or for earlier messages of its group.
     #[default]
     Ready,
-    /// Hidden from consumers for some time.
+    /// The message is hidden from consumers until its delay ends.
     Delayed,
-    /// In flight.
+    /// The message is in flight.
     Leased,
-    /// Hidden from consumers until it is redriven.
+    /// The message is hidden from consumers until it is redriven.
     Parked,
 }
 
-/// A page of messages, by rising or falling sequence.
+/// A page of peeked messages, in ascending or descending sequence order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeekPage {
-    /// There may be fewer than requested, or none, although more follow, because the work for one page is
-    /// limited.
+    /// The messages. The work for one page is limited, so it may have fewer than requested, or none, although
+    /// more follow.
     pub messages: Vec<Peeked>,
-    /// Where the next page begins; `None`: this was the last.
+    /// The sequence at which the next page begins, or `None` if this is the last page.
     pub next_sequence: Option<u64>,
-    /// Messages that were compared with the conditions for this page. Those of other groups and states do not
-    /// count. Older nodes count only the messages that they return.
+    /// The number of messages that were scanned for this page, excluding those of other groups and states.
+    /// Older nodes count only the messages that they return.
     pub looked_at: u64,
 }
 
-/// A message of a queue, as [`Admin::peek`] shows it.
+/// A message and its state, as returned by [`Admin::peek`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peeked {
     /// Position of the message in the queue.
@@ -120,31 +121,35 @@ pub struct Peeked {
     pub enqueued: SystemTime,
     /// The state of the message.
     pub state: PeekState,
-    /// Delivery attempts, including the current one.
+    /// The number of delivery attempts, including the current one.
     pub attempts: u32,
-    /// Further deliveries that may have been attempts: a consumer was lost with several messages in flight.
+    /// The number of additional deliveries that may have been attempts. They happen when a consumer is lost
+    /// with several messages in flight, so that it is unknown which one it was processing.
     pub unproven_attempts: u32,
-    /// Why the message is parked; `None` if it is not. One that is leased with `keep_parked` stays deferred.
+    /// The reason why the message is parked, or `None` if it is not. A message that is leased with
+    /// `keep_parked` stays deferred.
     pub parked: Option<ParkedReason>,
-    /// Why the last lease ended; `None` if none has.
+    /// The reason why the last lease ended, or `None` if no lease has ended.
     pub returned: Option<ReturnReason>,
-    /// Time until the message expires, unless it is leased then; `None`: it never expires.
+    /// The time until the message expires, or `None` if it never does. A message does not expire while it is
+    /// leased.
     pub ttl_left: Option<Duration>,
-    /// The last 16 attempts that have ended, oldest first. A queue remembers 16,384 of them for all its
-    /// messages together.
+    /// The message's last 16 finished attempts, oldest first. A queue remembers 16,384 attempts across all
+    /// its messages.
     pub past: Vec<PastDelivery>,
-    /// The message. Its body may be cut: see [`Peek::body_bytes_max`].
+    /// The message. Its body may be truncated: see [`Peek::body_bytes_max`].
     pub message: Message,
-    /// Length of the whole body, bytes.
+    /// The length of the untruncated body, in bytes.
     pub body_len: u64,
-    /// For a message in flight: when its delivery began, by the cluster's clock. Older nodes do not say.
+    /// When the current delivery began, by the cluster's clock. `None` if the message is not in flight, or if
+    /// the node is too old to report it.
     pub delivered: Option<SystemTime>,
 }
 
-/// A delivery after which the message was returned.
+/// An earlier delivery, after which the message returned to the queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PastDelivery {
-    /// The consumer.
+    /// The consumer that received the delivery.
     pub holder: Holder,
     /// When the delivery began, by the cluster's clock.
     pub delivered: SystemTime,
@@ -157,75 +162,75 @@ pub struct PastDelivery {
 /// The state of a message in its queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PeekState {
-    /// Waits for a consumer, or for earlier messages of its group.
+    /// The message is waiting for a consumer, or for earlier messages of its group.
     Ready,
-    /// Hidden from consumers for some time.
+    /// The message is hidden from consumers until its delay ends.
     Delayed {
-        /// Time until it is available.
+        /// The time until the message becomes available.
         left: Duration,
     },
-    /// Hidden from consumers until it is redriven. See [`Peeked::parked`].
+    /// The message is hidden from consumers until it is redriven. See [`Peeked::parked`].
     Parked,
-    /// In transit to another queue. It stays here until it has arrived there.
+    /// The message is in transit to another queue, and stays in this one until it has arrived.
     Leaving,
-    /// In flight: leased to a consumer.
+    /// The message is in flight, that is, leased to a consumer.
     Leased {
         /// Fencing token of the delivery.
         token: u64,
-        /// The consumer.
+        /// The consumer that holds the lease.
         holder: Option<Holder>,
-        /// Remaining time of the lease, unless it is extended.
+        /// The time left on the lease, unless it is extended.
         left: Duration,
     },
     /// A state that this version of the client does not know.
     Other,
 }
 
-/// Why a message is parked.
+/// The reason why a message is parked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ParkedReason {
-    /// It has used up its deliveries.
+    /// The message exhausted its delivery attempts.
     MaxDeliveries,
-    /// A consumer deferred it.
+    /// A consumer deferred the message.
     Deferred,
-    /// It was in transit to a queue that was deleted.
+    /// The message was in transit to a queue that was deleted.
     TargetDeleted,
-    /// It became a dead letter 16 times without being rejected, moved or redriven by anybody.
+    /// The message was dead-lettered 16 times without anyone rejecting, moving or redriving it.
     DeadLetterCycle,
     /// The server gave no reason, or one that this version of the client does not know.
     Other,
-    /// No replica could read its body when it was to be delivered.
+    /// No replica could read the message's body when it was due for delivery.
     Damaged,
-    /// A consumer or a gateway could not process it, and has kept it for an operator.
+    /// A consumer or gateway could not process the message, and parked it for an operator.
     Failed,
 }
 
-/// The consumer of a message or an ordering group.
+/// The consumer that holds a message or an ordering group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Holder {
-    /// Id of the consumer; `None` if the server sent no valid one.
+    /// The id of the consumer, or `None` if the server sent no valid id.
     pub consumer_id: Option<Id>,
-    /// Name of the consumer, for people.
+    /// The human-readable name of the consumer.
     pub name: String,
 }
 
 impl Admin {
-    /// Reads messages of a queue without receiving them: nothing is leased, counted or reordered.
-    /// Linearizable.
+    /// Reads messages of a queue without receiving them: nothing is leased, counted or reordered. The read is
+    /// linearizable.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`]; an error that [is unsupported](Error::is_unsupported) if an older node is
-    /// asked for the newest first.
+    /// Returns [`Error::QueueNotFound`] if the queue does not exist, and an
+    /// [unsupported](Error::is_unsupported) error if `newest_first` is set and the node is too old for it.
     pub async fn peek(&self, queue: &str, peek: Peek) -> Result<PeekPage, Error> {
         Ok(self.peek_with_expiries(queue, peek).await?.0)
     }
 
-    /// As [`Self::peek`], with the time at which each message expires, by sequence. That includes deferred
-    /// messages. A node that does not know feature level 10 names none.
+    /// Reads messages like [`Self::peek`], and also returns their expiry times by sequence, including those
+    /// of deferred messages. A node that does not support feature level 10 returns no expiry times.
     ///
     /// # Errors
-    /// As [`Self::peek`].
+    /// Returns the same errors as [`Self::peek`].
     pub async fn peek_with_expiries(
         &self,
         queue: &str,
@@ -351,8 +356,8 @@ impl Peeked {
                 .then(|| ReturnReason::from_wire(peeked.returned)),
             ttl_left: (peeked.ttl_left_ms != 0).then(|| Duration::from_millis(peeked.ttl_left_ms)),
             past: peeked.past.into_iter().map(PastDelivery::from_wire).collect(),
-            // Older nodes send whole bodies, and no length.
             delivered: (peeked.delivered_ms != 0).then(|| system_time(peeked.delivered_ms)),
+            // Older nodes send whole bodies, and no length.
             body_len: peeked.body_bytes.max(message.body.len() as u64),
             message,
         }

@@ -8,31 +8,31 @@ use crate::call::Idempotency;
 use crate::client::queues_client;
 use crate::error::Error;
 
-/// Settings for all queues of a namespace whose names match a pattern.
+/// Shared settings for all queues of a namespace whose names match a pattern.
 ///
-/// Each setting of a queue comes from the queue itself, else from the matching policy with the highest
-/// precedence that has it, else from the defaults. A policy does not have settings that are `None` or off.
+/// A queue takes each setting from the first of these that sets it: the queue itself, the matching policies
+/// in order of precedence, and the defaults. A setting that is `None` or off in a policy counts as not set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Policy {
     /// Name of the policy, unique within the namespace.
     pub name: String,
-    /// Pattern for names of queues, such as `orders.*`: `*` for one word between dots, `#` for any number of
-    /// words.
+    /// The pattern for queue names, such as `orders.*`. `*` matches one word between dots, and `#` any number
+    /// of words.
     pub pattern: String,
-    /// The policy with the higher precedence wins; among equals the first by name.
+    /// The precedence of the policy. The higher value wins, and ties go to the first policy by name.
     pub precedence: u32,
-    /// The settings.
+    /// The settings that the policy applies.
     pub settings: QueueSettings,
 }
 
-/// The settings that a queue takes from a policy.
+/// The settings that a queue inherits from one policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AppliedPolicy {
     /// Name of the policy.
     pub name: String,
     /// Precedence of the policy.
     pub precedence: u32,
-    /// The settings that the queue takes from it.
+    /// The settings that the queue inherits from the policy.
     pub settings: QueueSettings,
 }
 
@@ -44,8 +44,8 @@ impl AppliedPolicy {
 }
 
 impl Admin {
-    /// Creates or replaces a policy. It applies to existing queues at once, and to new ones from the start.
-    /// Settings that only [`Self::extended`] can name stay as they are.
+    /// Creates or replaces a policy. It applies immediately to existing queues, and to new ones from their
+    /// creation. The [extra settings](Self::extended) are unchanged.
     ///
     /// ```
     /// # phalanx_memory::example(async |client| {
@@ -63,15 +63,17 @@ impl Admin {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Invalid`] if a queue cannot have these settings. Then no queue has changed.
+    /// Returns [`Error::Invalid`] if the settings are not valid for a matching queue. No queue is changed in
+    /// that case.
     pub async fn put_policy(&self, policy: Policy) -> Result<(), Error> {
         self.keeping_extras().put_policy(policy.into()).await
     }
 
-    /// Deletes a policy. Its settings no longer apply to any queue.
+    /// Deletes a policy, so that its settings stop applying to queues.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the policy does not exist; [`Error::OutcomeUnknown`] when no reply came.
+    /// Returns [`Error::Invalid`] if the policy does not exist, and [`Error::OutcomeUnknown`] if no response
+    /// arrived.
     pub async fn delete_policy(&self, name: &str) -> Result<(), Error> {
         let request = v1::DeletePolicyRequest { namespace: self.namespace(), name: name.to_owned() };
         let answer = self.client.shared.call(self.to_any_node(Idempotency::NotIdempotent), |target, _| {
@@ -81,20 +83,21 @@ impl Admin {
         answer.await.map(drop)
     }
 
-    /// The policies of the namespace, by name. Linearizable.
+    /// Returns the policies of the namespace, sorted by name. The read is linearizable.
     ///
     /// # Errors
-    /// None specific to this call.
+    /// Returns only the errors that any call can return, such as [`Error::Unavailable`] and
+    /// [`Error::Denied`].
     pub async fn policies(&self) -> Result<Vec<Policy>, Error> {
         self.extended().policies().await.map(bases)
     }
 }
 
 impl ExtendedAdmin<'_> {
-    /// As [`Admin::put_policy`].
+    /// Creates or replaces a policy. Like [`Admin::put_policy`], but includes the extra settings.
     ///
     /// # Errors
-    /// As there.
+    /// Returns the same errors as [`Admin::put_policy`].
     pub async fn put_policy(self, policy: Extended<Policy>) -> Result<(), Error> {
         self.admin.client.require_settings_level(policy.extra.needs_holds_level()).await?;
         let settings = Some(policy.settings().to_wire());
@@ -113,10 +116,10 @@ impl ExtendedAdmin<'_> {
         answer.await.map(drop)
     }
 
-    /// As [`Admin::policies`].
+    /// Returns the policies of the namespace. Like [`Admin::policies`], but includes the extra settings.
     ///
     /// # Errors
-    /// As there.
+    /// Returns the same errors as [`Admin::policies`].
     pub async fn policies(self) -> Result<Vec<Extended<Policy>>, Error> {
         let request = v1::ListPoliciesRequest { namespace: self.admin.namespace() };
         let answer =

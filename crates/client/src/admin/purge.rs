@@ -1,4 +1,4 @@
-//! Removing all messages of a queue.
+//! Purging, which removes all messages of a queue.
 
 use phalanx_proto::v1;
 
@@ -7,34 +7,37 @@ use crate::call::Idempotency;
 use crate::client::queues_client;
 use crate::error::Error;
 
-/// Feature level from which on all nodes know the options. An older one would purge everything.
+/// The feature level from which all nodes support the options. An older node would purge everything.
 const OPTIONS_LEVEL: u32 = 5;
 
-/// Options of [`Admin::purge_queue_with`].
+/// Options for [`Admin::purge_queue_with`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PurgeOptions {
-    /// Leave the messages that are in flight, or on their way to another queue. Not for subscriptions.
+    /// Keeps the messages that are in flight or in transit to another queue. Subscriptions do not support it.
     pub keep_in_flight: bool,
-    /// Messages that were sent before may be sent again under the same deduplication ids.
+    /// Clears the deduplication ids, so that earlier messages can be sent again with the same ids.
     pub forget_deduplication_ids: bool,
 }
 
 impl Admin {
-    /// Removes all messages of a queue, including those in flight. Returns how many. The call is not retried
-    /// when its reply is lost, because a repetition would remove messages that were sent since. If the queue
-    /// is replaced by another of the same name, that one is not affected.
+    /// Removes all messages of a queue, including those in flight, and returns their number.
+    ///
+    /// The call is not retried if its response is lost, because a retry would remove messages that were sent
+    /// since. It never affects a queue that is recreated under the same name.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`]; [`Error::OutcomeUnknown`] when no reply came.
+    /// Returns [`Error::QueueNotFound`] if the queue does not exist, and [`Error::OutcomeUnknown`] if no
+    /// response arrived.
     pub async fn purge_queue(&self, name: &str) -> Result<u64, Error> {
         self.purge_queue_with(name, PurgeOptions::default()).await
     }
 
-    /// Like [`Self::purge_queue`], with options.
+    /// Purges a queue like [`Self::purge_queue`], with options.
     ///
     /// # Errors
-    /// [`Error::Invalid`] also when the cluster needs an [upgrade](Self::upgrade) for them.
+    /// Returns the same errors as [`Self::purge_queue`], and [`Error::Invalid`] if the options need a cluster
+    /// [upgrade](Self::upgrade).
     pub async fn purge_queue_with(&self, name: &str, options: PurgeOptions) -> Result<u64, Error> {
         let PurgeOptions { keep_in_flight, forget_deduplication_ids } = options;
         let key = self.client.key(name);

@@ -1,4 +1,4 @@
-//! How queues are spread over the shards.
+//! The balancer, which spreads queues over the shards.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,36 +10,38 @@ use crate::call::Idempotency;
 use crate::client::cluster_client;
 use crate::error::Error;
 
-/// The balancer of queues, as a [`NodeReport`](super::NodeReport) has it. It displays as one line.
+/// The state of the queue balancer, as part of a [`NodeReport`](super::NodeReport). Its `Display` form is a
+/// one-line summary.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct QueueBalance {
     /// Whether queues are moved automatically.
     pub enabled: bool,
-    /// Messages sent and acknowledged per second, plus stored MiB, of the shards on which a lasting load of
-    /// 100 or more was measured.
+    /// The load of each shard with a sustained load of 100 or more. The load is the messages sent and
+    /// acknowledged per second, plus the stored MiB.
     pub loads: BTreeMap<u64, u64>,
-    /// The queue that is being copied.
+    /// The move in progress, if any.
     pub current_move: Option<QueueMove>,
 }
 
-/// A queue or topic on its way to another shard.
+/// A queue or topic that is being moved to another shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct QueueMove {
-    /// Empty if the caller may not see the queue.
+    /// The namespace of the queue. Empty if the caller may not see the queue.
     pub namespace: String,
-    /// Likewise.
+    /// The name of the queue. Empty if the caller may not see the queue.
     pub name: String,
-    /// The shard that it leaves.
+    /// The source shard.
     pub from_shard: u64,
-    /// The shard that gets it.
+    /// The destination shard.
     pub to_shard: u64,
-    /// What the present attempt has copied; 0 after the switch.
+    /// The bytes that the current attempt has copied. It is 0 after the switch.
     pub copied_bytes: u64,
-    /// Whether the balancer asked for the move.
+    /// Whether the balancer started the move.
     pub automatic: bool,
-    /// The new shard serves it. The old one keeps its copy until all standbys have the new one.
+    /// Whether the destination shard already serves the queue. The source keeps its copy until all standbys
+    /// have the new one.
     pub switched: bool,
 }
 
@@ -78,11 +80,12 @@ impl fmt::Display for QueueMove {
 }
 
 impl Admin {
-    /// Allows or forbids automatic moves: of one queue or topic with all that are colocated with it, or with
-    /// `None` in the whole cluster. Needs feature level 9.
+    /// Enables or disables automatic moves for one queue or topic and everything colocated with it, or for
+    /// the whole cluster if `queue` is `None`. Requires feature level 9.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`]; [`Error::Invalid`] for an empty name.
+    /// Returns [`Error::QueueNotFound`] if the queue does not exist, and [`Error::Invalid`] if its name is
+    /// empty.
     pub async fn balance_queues(&self, queue: Option<&str>, enabled: bool) -> Result<(), Error> {
         if queue == Some("") {
             return Err(Error::Invalid { message: "the name of the queue is empty".to_owned() });

@@ -1,4 +1,4 @@
-//! Queues.
+//! Creates, updates, lists and deletes queues.
 
 use phalanx_proto::v1;
 
@@ -14,20 +14,20 @@ use crate::limits;
 use crate::parts::PartInfo;
 
 impl Admin {
-    /// Creates a queue. If a queue with the same name and settings exists already, returns that one.
+    /// Creates a queue. If a queue with the same name and settings already exists, it is returned.
     ///
     /// # Errors
-    /// [`Error::AlreadyExists`] when the queue has other settings or is being deleted.
+    /// Returns [`Error::AlreadyExists`] if the queue exists with different settings or is being deleted.
     pub async fn create_queue(&self, name: &str, settings: QueueSettings) -> Result<Queue, Error> {
         self.create_queue_beside(name, "", settings).await
     }
 
-    /// Like [`Self::create_queue`], on the same shard as another queue or topic, so that both can take part
-    /// in one [transaction](crate::Transaction).
+    /// Creates a queue like [`Self::create_queue`], on the same shard as the queue or topic `beside`, so that
+    /// both can take part in one [transaction](crate::Transaction).
     ///
     /// # Errors
-    /// [`Error::Invalid`] when the other queue or topic does not exist; [`Error::AlreadyExists`] also when
-    /// the queue exists on another shard.
+    /// Returns the same errors as [`Self::create_queue`], [`Error::Invalid`] if `beside` does not exist, and
+    /// [`Error::AlreadyExists`] if the queue exists on another shard.
     pub async fn create_queue_beside(
         &self,
         name: &str,
@@ -37,7 +37,8 @@ impl Admin {
         self.create_queue_beside_with(name, beside, settings, Annotations::new()).await
     }
 
-    /// Like [`Self::create_queue`], with annotations. If there are none, an existing queue may have any.
+    /// Creates a queue like [`Self::create_queue`], with annotations. If `annotations` is empty, an existing
+    /// queue matches whatever annotations it has.
     ///
     /// ```
     /// # phalanx_memory::example(async |client| {
@@ -51,8 +52,9 @@ impl Admin {
     /// ```
     ///
     /// # Errors
-    /// [`Error::AlreadyExists`] also when the queue has other annotations; [`Error::Invalid`] also when they
-    /// are too large, or the cluster needs an [upgrade](Self::upgrade) for them.
+    /// Returns the same errors as [`Self::create_queue`]. Also returns [`Error::AlreadyExists`] if the queue
+    /// exists with different annotations, and [`Error::Invalid`] if the annotations are too large or need a
+    /// cluster [upgrade](Self::upgrade).
     pub async fn create_queue_with(
         &self,
         name: &str,
@@ -62,10 +64,10 @@ impl Admin {
         self.create_queue_beside_with(name, "", settings, annotations).await
     }
 
-    /// Like [`Self::create_queue_beside`], with annotations.
+    /// Creates a colocated queue like [`Self::create_queue_beside`], with annotations.
     ///
     /// # Errors
-    /// As [`Self::create_queue_beside`] and [`Self::create_queue_with`].
+    /// Returns the errors of [`Self::create_queue_beside`] and of [`Self::create_queue_with`].
     pub async fn create_queue_beside_with(
         &self,
         name: &str,
@@ -76,12 +78,15 @@ impl Admin {
         Ok(self.extended().create_queue(name, beside, settings.into(), annotations).await?.base)
     }
 
-    /// Like [`Self::create_queue_with`], for a queue that is deleted when the queue `owner` is deleted or
-    /// expires. So one consumer of an `auto_delete` queue keeps any number of temporary queues alive.
+    /// Creates a queue that is deleted when the queue `owner` is deleted or expires. It otherwise works like
+    /// [`Self::create_queue_with`].
+    ///
+    /// This lets one consumer of an `auto_delete` queue keep any number of temporary queues alive.
     ///
     /// # Errors
-    /// [`Error::Invalid`] also when the owner does not exist or has an owner itself;
-    /// [`Error::AlreadyExists`] also when the queue exists without that owner.
+    /// Returns the same errors as [`Self::create_queue_with`]. Also returns [`Error::Invalid`] if the owner
+    /// does not exist or has an owner itself, and [`Error::AlreadyExists`] if the queue exists without that
+    /// owner.
     pub async fn create_owned_queue(
         &self,
         name: &str,
@@ -92,12 +97,13 @@ impl Admin {
         Ok(self.extended().create_owned_queue(name, owner, settings.into(), annotations).await?.base)
     }
 
-    /// Replaces the settings of a queue. With `if_version`, only if the queue still has that version.
-    /// Those that only [`Self::extended`] can name stay as they are.
+    /// Replaces the settings of a queue. With `if_version`, it succeeds only if the queue still has that
+    /// version. The [extra settings](Self::extended) are unchanged.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`]; [`Error::VersionMismatch`] when someone else changed the settings.
-    /// [`Error::OutcomeUnknown`] when that happened after an attempt of this call that may have changed them.
+    /// Returns [`Error::QueueNotFound`] if the queue does not exist, and [`Error::VersionMismatch`] if its
+    /// settings were modified concurrently. Returns [`Error::OutcomeUnknown`] if that conflict follows an
+    /// attempt of this call that may have been applied.
     pub async fn update_queue(
         &self,
         name: &str,
@@ -107,10 +113,12 @@ impl Admin {
         self.update_queue_with(name, settings, None, if_version).await
     }
 
-    /// Like [`Self::update_queue`], and replaces all annotations; `None` leaves them as they are.
+    /// Updates a queue like [`Self::update_queue`], and replaces all its annotations unless `annotations` is
+    /// `None`.
     ///
     /// # Errors
-    /// As [`Self::update_queue`] and [`Self::create_queue_with`].
+    /// Returns the errors of [`Self::update_queue`], and those of [`Self::create_queue_with`] for the
+    /// annotations.
     pub async fn update_queue_with(
         &self,
         name: &str,
@@ -121,11 +129,11 @@ impl Admin {
         Ok(self.keeping_extras().update_queue(name, settings.into(), annotations, if_version).await?.base)
     }
 
-    /// Deletes a queue with its messages. Returns when the name can be used again. If the queue is replaced
-    /// by another of the same name meanwhile, that one is not affected.
+    /// Deletes a queue and its messages, and returns when the name can be reused. A queue that is recreated
+    /// under the same name in the meantime is not affected.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`] when the queue does not exist.
+    /// Returns [`Error::QueueNotFound`] if the queue does not exist.
     pub async fn delete_queue(&self, name: &str) -> Result<(), Error> {
         let uid = self.resource_version(QUEUE, name).await?.uid;
         let request = v1::DeleteQueueRequest { namespace: self.namespace(), name: name.to_owned(), uid };
@@ -139,19 +147,19 @@ impl Admin {
         Ok(())
     }
 
-    /// Settings, counts and consumers of a queue. Linearizable.
+    /// Returns the settings, counts and consumers of a queue. The read is linearizable.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`].
+    /// Returns [`Error::QueueNotFound`] if the queue does not exist.
     pub async fn queue_info(&self, name: &str) -> Result<QueueInfo, Error> {
         Ok(self.extended().queue_info(name).await?.base)
     }
 
-    /// A page of the queues of the namespace, by name, and the token of the next page (`None`: this was the
-    /// last). `page_size` is at most 1,000.
+    /// Returns one page of the namespace's queues, sorted by name, and the token for the next page (`None`
+    /// after the last page). `page_size` is at most 1,000.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for an invalid token.
+    /// Returns [`Error::Invalid`] if the page token is invalid.
     pub async fn list_queues_page(
         &self,
         page_size: u32,
@@ -161,20 +169,22 @@ impl Admin {
         Ok((bases(page), next))
     }
 
-    /// All queues of the namespace, by name.
+    /// Returns all queues of the namespace, sorted by name.
     ///
     /// # Errors
-    /// None specific to this call.
+    /// Returns only the errors that any call can return, such as [`Error::Unavailable`] and
+    /// [`Error::Denied`].
     pub async fn list_queues(&self) -> Result<Vec<Queue>, Error> {
         self.extended().list_queues().await.map(bases)
     }
 }
 
 impl ExtendedAdmin<'_> {
-    /// As [`Admin::create_queue_beside_with`]. With an empty `beside`, the cluster chooses the shard.
+    /// Creates a queue. Like [`Admin::create_queue_beside_with`], but includes the extra settings. If
+    /// `beside` is empty, the cluster chooses the shard.
     ///
     /// # Errors
-    /// As there.
+    /// Returns the same errors as [`Admin::create_queue_beside_with`].
     pub async fn create_queue(
         self,
         name: &str,
@@ -187,10 +197,11 @@ impl ExtendedAdmin<'_> {
         self.create_queue_by(request, name, settings, annotations).await
     }
 
-    /// As [`Admin::create_owned_queue`].
+    /// Creates a queue that is deleted with its owner. Like [`Admin::create_owned_queue`], but includes the
+    /// extra settings.
     ///
     /// # Errors
-    /// As there.
+    /// Returns the same errors as [`Admin::create_owned_queue`].
     pub async fn create_owned_queue(
         self,
         name: &str,
@@ -203,10 +214,10 @@ impl ExtendedAdmin<'_> {
         self.create_queue_by(request, name, settings, annotations).await
     }
 
-    /// As [`Admin::update_queue_with`].
+    /// Replaces the settings of a queue. Like [`Admin::update_queue_with`], but includes the extra settings.
     ///
     /// # Errors
-    /// As there.
+    /// Returns the same errors as [`Admin::update_queue_with`].
     pub async fn update_queue(
         self,
         name: &str,
@@ -241,10 +252,11 @@ impl ExtendedAdmin<'_> {
         Ok(Queue::from_wire(queue))
     }
 
-    /// As [`Admin::queue_info`].
+    /// Returns the settings, counts and consumers of a queue. Like [`Admin::queue_info`], but includes the
+    /// extra settings and the queue's parts.
     ///
     /// # Errors
-    /// As there.
+    /// Returns the same errors as [`Admin::queue_info`].
     pub async fn queue_info(self, name: &str) -> Result<Extended<QueueInfo>, Error> {
         let key = self.admin.client.key(name);
         let request = v1::GetQueueRequest { namespace: self.admin.namespace(), name: name.to_owned() };
@@ -263,10 +275,11 @@ impl ExtendedAdmin<'_> {
         Ok(info)
     }
 
-    /// As [`Admin::list_queues_page`].
+    /// Returns one page of the namespace's queues. Like [`Admin::list_queues_page`], but includes the extra
+    /// settings.
     ///
     /// # Errors
-    /// As there.
+    /// Returns the same errors as [`Admin::list_queues_page`].
     pub async fn list_queues_page(
         self,
         page_size: u32,
@@ -287,10 +300,10 @@ impl ExtendedAdmin<'_> {
         Ok((response.queues.into_iter().map(Queue::from_wire).collect(), next))
     }
 
-    /// As [`Admin::list_queues`].
+    /// Returns all queues of the namespace. Like [`Admin::list_queues`], but includes the extra settings.
     ///
     /// # Errors
-    /// As there.
+    /// Returns the same errors as [`Admin::list_queues`].
     pub async fn list_queues(self) -> Result<Vec<Extended<Queue>>, Error> {
         let mut queues = Vec::new();
         let mut token = None;
@@ -304,7 +317,7 @@ impl ExtendedAdmin<'_> {
         }
     }
 
-    /// `relations` has the fields that name other queues.
+    /// Creates a queue. `relations` supplies the request's fields that name other queues.
     async fn create_queue_by(
         self,
         relations: v1::CreateQueueRequest,

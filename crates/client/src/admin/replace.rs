@@ -1,4 +1,4 @@
-//! Replaces a message that waits by another one, in one transaction.
+//! Atomically replaces a waiting message with another one.
 
 use phalanx_proto::v1;
 
@@ -6,21 +6,24 @@ use super::{Admin, ResourceKind};
 use crate::error::Error;
 use crate::message::Message;
 
-/// Feature level from which on all nodes know takes, and selections by state and by a part of the body.
+/// The feature level from which all nodes support taking a message by its sequence, and selecting messages by
+/// state or by a substring of the body.
 const TAKE_LEVEL: u32 = 6;
-/// Feature level from which on a transaction can send a message as if it were moved.
+/// The feature level from which a transaction can send a message as if it were moved.
 const EDITED_MOVES_LEVEL: u32 = 10;
 
 impl Admin {
-    /// Removes the message `sequence` from `queue` and sends `message` to `target`, both or neither: for
-    /// example to correct a dead letter and send it back. The target is a queue or topic on any shard, or
-    /// `queue` itself. The caller needs the rights `receive` and `manage` for `queue`, and `send` for
-    /// `target`.
+    /// Atomically removes the message `sequence` from `queue` and sends `message` to `target`, for example to
+    /// correct a dead letter and send it back.
     ///
-    /// The old message may be ready, delayed or parked; in a subscription below feature level 10 only parked.
-    /// It is not delivered for this, so it may be anywhere in its ordering group, also while a consumer holds
-    /// that group. The new one joins the end of the target, like any message that is sent. Its deduplication
-    /// id is dropped: the target may remember it from the old one, and both would be gone.
+    /// The target is a queue or topic on any shard, or `queue` itself. The caller needs the permissions
+    /// `receive` and `manage` for `queue`, and `send` for `target`.
+    ///
+    /// The old message may be ready, delayed or parked; in a subscription below feature level 10, it must be
+    /// parked. It is not delivered in the process, so it may be anywhere in its ordering group, even while a
+    /// consumer holds that group. The new message is appended to the target like any other. Its deduplication
+    /// id is removed, because the target may remember the id from the old message, and then both would be
+    /// lost.
     ///
     /// ```
     /// # phalanx_memory::example(async |client| {
@@ -37,10 +40,12 @@ impl Admin {
     /// ```
     ///
     /// # Errors
-    /// [`Error::OutcomeUnknown`]: it may have happened. It is safe to call again, since the old message can
-    /// be taken only once. After every other error the old message is as it was: [`Error::Invalid`] if it is
-    /// in flight or gone, [`Error::QueueNotFound`], [`Error::QueueFull`], and an error that [is
-    /// unsupported](Error::is_unsupported) below feature level 6.
+    /// Returns [`Error::OutcomeUnknown`] if the replacement may have happened. A retry is safe, because the
+    /// old message can be taken only once.
+    ///
+    /// After any other error the old message is unchanged. Examples are [`Error::Invalid`] if it is in flight
+    /// or gone, [`Error::QueueNotFound`], [`Error::QueueFull`], and an [unsupported](Error::is_unsupported)
+    /// error below feature level 6.
     pub async fn replace_message(
         &self,
         queue: &str,
@@ -53,14 +58,16 @@ impl Admin {
         self.take_and_send((queue, uid), sequence, target, message, false).await
     }
 
-    /// As [`Self::replace_message`], but `message` arrives as if the old one had been moved. The target may
-    /// be one subscription, which needs `send` on its topic. The message keeps its delay, time to live and
-    /// deduplication id, and they have no effect.
+    /// Replaces a message like [`Self::replace_message`], but `message` arrives as if the old one had been
+    /// moved.
     ///
-    /// Below feature level 10 it loses these three, and a subscription is refused.
+    /// The target may be a single subscription, which needs the permission `send` on its topic. The message
+    /// keeps its delay, time to live and deduplication id, but they have no effect.
+    ///
+    /// Below feature level 10, those three fields are removed, and the target cannot be a subscription.
     ///
     /// # Errors
-    /// As [`Self::replace_message`].
+    /// Returns the same errors as [`Self::replace_message`].
     pub async fn move_edited(
         &self,
         queue: &str,
@@ -116,7 +123,8 @@ impl Admin {
         self.client.transact(&request, None).await.map(drop)
     }
 
-    /// Looks a name up, and fails unless the cluster is at [`TAKE_LEVEL`], which `what` needs.
+    /// Looks up a name, and fails unless the cluster has reached [`TAKE_LEVEL`], which the feature `what`
+    /// needs.
     pub(super) async fn lookup_at_take_level(
         &self,
         name: &str,
@@ -133,7 +141,7 @@ impl Admin {
     }
 }
 
-/// The error for a call that the client refuses, because the cluster is too old for it.
+/// The error for a call that the client does not make, because the cluster is too old for it.
 pub(crate) fn unsupported(message: impl Into<String>) -> Error {
     Error::Other { reason: "UNSUPPORTED".to_owned(), message: message.into(), retry_after: None }
 }

@@ -1,9 +1,10 @@
-//! What a name stands for. The name alone does not tell: that of a queue may have a slash, too.
+//! The kind of resource that a name refers to. The name alone does not tell, because a queue's name may
+//! contain a slash too.
 
 use super::{Admin, BINDING, QUEUE, SUBSCRIPTION, TOPIC};
 use crate::error::Error;
 
-/// What has a name in a namespace.
+/// The kind of a named resource in a namespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ResourceKind {
@@ -20,10 +21,10 @@ pub enum ResourceKind {
 }
 
 impl Admin {
-    /// What has this name now. Linearizable.
+    /// Returns the kind of resource that has this name. The read is linearizable.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`] when nothing has it.
+    /// Returns [`Error::QueueNotFound`] if no resource has the name.
     pub async fn kind_of(&self, name: &str) -> Result<ResourceKind, Error> {
         Ok(match self.lookup(name).await?.kind.as_str() {
             QUEUE => ResourceKind::Queue,

@@ -1,4 +1,4 @@
-//! Schedules: a queue sends a message to itself at recurring times.
+//! Cron schedules, with which a queue sends a message to itself at recurring times.
 
 use std::time::SystemTime;
 
@@ -15,30 +15,30 @@ use crate::message::Message;
 pub struct Schedule {
     /// Name of the schedule, unique within the queue.
     pub name: String,
-    /// Cron expression: minute, hour, day, month and weekday, such as `30 9 * * MON-FRI`. With six fields the
-    /// first one is the second.
+    /// The cron expression: minute, hour, day, month and weekday, such as `30 9 * * MON-FRI`. With six
+    /// fields, the first one gives the seconds.
     pub cron: String,
-    /// Time zone of the expression, such as `Europe/Berlin`. Empty: UTC.
+    /// The time zone of the expression, such as `Europe/Berlin`. Empty means UTC.
     pub time_zone: String,
-    /// The message, at most 64 KiB. Its deduplication id is ignored.
+    /// The message to send, at most 64 KiB. Its deduplication id is ignored.
     pub message: Message,
 }
 
 /// A schedule and its progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScheduleInfo {
-    /// The schedule.
+    /// The definition of the schedule.
     pub schedule: Schedule,
     /// Whether the schedule is paused.
     pub paused: bool,
-    /// When it will fire next; `None` if it is paused, never fires again, or the time is still being
-    /// computed.
+    /// When the schedule fires next. `None` if it is paused, will never fire again, or the time is still
+    /// being computed.
     pub next: Option<SystemTime>,
-    /// When it last fired.
+    /// When the schedule last fired.
     pub last: Option<SystemTime>,
-    /// Messages that it has sent since it was created.
+    /// The number of messages that the schedule has sent since it was created.
     pub fired_total: u64,
-    /// Messages that it could not send because the queue was full.
+    /// The number of messages that were skipped because the queue was full.
     pub skipped_total: u64,
 }
 
@@ -62,7 +62,7 @@ impl ScheduleInfo {
 }
 
 impl Admin {
-    /// Creates or replaces a schedule. Each firing sends exactly one message, also across leader changes.
+    /// Creates or replaces a schedule. Each firing sends exactly one message, even across leader changes.
     ///
     /// ```
     /// # phalanx_memory::example(async |client| {
@@ -82,8 +82,8 @@ impl Admin {
     /// ```
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`]; [`Error::Invalid`] for an invalid expression or time zone, and for a
-    /// subscription.
+    /// Returns [`Error::QueueNotFound`] if the queue does not exist, and [`Error::Invalid`] if the expression
+    /// or time zone is invalid or `queue` is a subscription.
     pub async fn put_schedule(&self, queue: &str, schedule: Schedule) -> Result<(), Error> {
         let key = self.client.key(queue);
         let Schedule { name, cron, time_zone, message } = schedule;
@@ -102,10 +102,11 @@ impl Admin {
         answer.await.map(drop)
     }
 
-    /// Pauses or resumes a schedule. Times that passed during the pause are skipped.
+    /// Pauses or resumes a schedule. Firings that fall into the pause are skipped.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`]; [`Error::Invalid`] if the schedule does not exist.
+    /// Returns [`Error::QueueNotFound`] if the queue does not exist, and [`Error::Invalid`] if the schedule
+    /// does not exist.
     pub async fn pause_schedule(&self, queue: &str, name: &str, paused: bool) -> Result<(), Error> {
         let key = self.client.key(queue);
         let request = v1::PauseScheduleRequest {
@@ -125,8 +126,8 @@ impl Admin {
     /// Deletes a schedule. Messages that it has sent stay in the queue.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`]; [`Error::Invalid`] if the schedule does not exist; [`Error::OutcomeUnknown`]
-    /// when no reply came.
+    /// Returns [`Error::QueueNotFound`] if the queue does not exist, [`Error::Invalid`] if the schedule does
+    /// not exist, and [`Error::OutcomeUnknown`] if no response arrived.
     pub async fn delete_schedule(&self, queue: &str, name: &str) -> Result<(), Error> {
         let key = self.client.key(queue);
         let request = v1::DeleteScheduleRequest {
@@ -142,10 +143,10 @@ impl Admin {
         answer.await.map(drop)
     }
 
-    /// The schedules of a queue, by name. Linearizable.
+    /// Returns the schedules of a queue, sorted by name. The read is linearizable.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`].
+    /// Returns [`Error::QueueNotFound`] if the queue does not exist.
     pub async fn schedules(&self, queue: &str) -> Result<Vec<ScheduleInfo>, Error> {
         let key = self.client.key(queue);
         let request = v1::ListSchedulesRequest { namespace: self.namespace(), queue: queue.to_owned() };

@@ -1,4 +1,4 @@
-//! The scrubber of a node, which reads all its stored data, and the damage that the node has found.
+//! A node's scrubber, which verifies all its stored data, and the corruption that the node has found.
 
 use std::time::SystemTime;
 
@@ -10,43 +10,43 @@ use crate::call::Idempotency;
 use crate::client::cluster_client;
 use crate::error::Error;
 
-/// What a node says of its scrubber and its repairs. Counts are since its start.
+/// The state of a node's scrubber and repairs. The counts start at 0 when the node starts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ScrubStatus {
-    /// Passes that have ended.
+    /// The number of completed passes.
     pub passes: u64,
-    /// Whether a pass is under way.
+    /// Whether a pass is in progress.
     pub is_running: bool,
-    /// What that pass has read, or else the last one.
+    /// The bytes read by the current pass, or by the last one if none is running.
     pub read_bytes: u64,
-    /// What was stored when it began.
+    /// The bytes that were stored when that pass began.
     pub total_bytes: u64,
     /// When the last pass ended.
     pub finished: Option<SystemTime>,
-    /// Rows and files that were found damaged, by the scrubber or by any other reader.
+    /// The number of rows and files that were found corrupt, by the scrubber or by any other reader.
     pub found: u64,
-    /// Those that were repaired.
+    /// The number of corrupt rows and files that were repaired.
     pub repaired: u64,
-    /// Those that wait for their repair now.
+    /// The number of corrupt rows and files that are waiting for repair.
     pub pending: u64,
     /// The newest findings, oldest first.
     pub findings: Vec<ScrubFinding>,
-    /// Messages that no replica can read.
+    /// The number of messages that no replica can read.
     pub unreadable_count: u64,
-    /// The first 100 of them.
+    /// The first 100 messages that no replica can read.
     pub unreadable: Vec<UnreadableMessage>,
 }
 
-/// Something that was damaged, and what was done about it.
+/// A case of corruption, and what was done about it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ScrubFinding {
-    /// When.
+    /// When the finding was recorded.
     pub time: SystemTime,
-    /// The group of the replica; `None`: it concerns the whole node.
+    /// The Raft group of the affected replica, or `None` if the finding concerns the whole node.
     pub group: Option<u64>,
-    /// For people.
+    /// A human-readable description.
     pub text: String,
 }
 
@@ -54,13 +54,14 @@ pub struct ScrubFinding {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct UnreadableMessage {
-    /// Namespace of its queue.
+    /// The namespace of the message's queue.
     pub namespace: String,
-    /// Its queue or topic.
+    /// The queue or topic that holds the message.
     pub queue: String,
-    /// Its position there.
+    /// The message's position in its queue or topic.
     pub sequence: u64,
-    /// All replicas have wrong bytes, so its body was given up. Otherwise a disk or a node may yet come back.
+    /// Whether the body is permanently lost, because it is corrupt on all replicas. Otherwise a disk or node
+    /// may still come back.
     pub is_lost: bool,
 }
 
@@ -94,12 +95,14 @@ impl ScrubStatus {
 }
 
 impl Admin {
-    /// Has a node check all its stored data now. Returns the number of that pass: it has ended when
-    /// [`ScrubStatus::passes`] in the node's [report](Self::report_of) reaches it.
+    /// Starts a pass in which a node verifies all its stored data, and returns the number of that pass.
+    ///
+    /// The pass is complete when [`ScrubStatus::passes`] in the node's [report](Self::report_of) reaches this
+    /// number.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] when the node is silent; [`Error::Invalid`] when there is no such node; an error
-    /// that [`is_unsupported`](Error::is_unsupported) for an older version.
+    /// Returns [`Error::Unavailable`] if the node is unreachable, [`Error::Invalid`] if there is no such
+    /// node, and an [unsupported](Error::is_unsupported) error if it runs an older version.
     pub async fn start_scrub(&self, node: u64) -> Result<u64, Error> {
         let call =
             self.client.shared.call(self.to_any_node(Idempotency::Idempotent), |target, _| async move {

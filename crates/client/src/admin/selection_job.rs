@@ -16,38 +16,40 @@ use crate::router::QueueKey;
 
 const SUBSCRIPTION_MOVES_LEVEL: u32 = 9;
 const FAILED_PARKS_LEVEL: u32 = 10;
-/// Ends the name of the dead-letter queue that an entity of Service Bus has.
+/// The suffix of the dead-letter queue of a Service Bus entity.
 const OWN_DEAD_LETTER_SUFFIX: &str = "/$deadletterqueue";
-/// Messages that one call may scan.
+/// Maximum number of messages that one call may scan.
 const PAGE_MESSAGES_MAX: u32 = 1_000;
 /// With a rate limit, a page has no more messages than the rate allows in this time.
 const PAGE_TIME: Duration = Duration::from_millis(250);
 
-/// Selects messages that meet all conditions. The default selects every message.
+/// A filter that selects the messages that meet all its conditions. The default selects every message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Selection {
-    /// Messages with these sequences, at most 1,000; empty: any.
+    /// Selects messages with these sequences, at most 1,000. Empty matches all.
     pub sequences: Vec<u64>,
-    /// Messages with this ordering key; empty: any.
+    /// Selects messages with this ordering key. Empty matches all.
     pub group: Bytes,
-    /// Messages whose headers match this expression, such as `region = 'eu' and amount >= 10.5`; empty: any.
+    /// Selects messages whose headers match this expression, such as `region = 'eu' and amount >= 10.5`.
+    /// Empty matches all.
     pub filter: String,
-    /// Messages whose bodies have this prefix.
+    /// Selects messages whose bodies have this prefix.
     pub body_prefix: Bytes,
-    /// Messages that were sent at this time or later, by the cluster's clock.
+    /// Selects messages that were sent at or after this time, by the cluster's clock.
     pub sent_from: Option<SystemTime>,
-    /// Messages that were sent before this time.
+    /// Selects messages that were sent before this time.
     pub sent_until: Option<SystemTime>,
-    /// Only parked messages. In a subscription only these can be deleted, or moved below feature level 9.
+    /// Selects only parked messages. In a subscription, only parked messages can be deleted, and below
+    /// feature level 9 only they can be moved.
     pub parked: bool,
-    /// Messages whose bodies contain these bytes. A job with this needs feature level 6.
+    /// Selects messages whose bodies contain these bytes. In a job, this requires feature level 6.
     pub body_contains: Bytes,
-    /// Messages in this state. A job with another one than parked needs feature level 6.
+    /// Selects messages in this state. In a job, any state other than parked requires feature level 6.
     pub state: Option<MessageState>,
 }
 
 impl Selection {
-    /// Asks for parked messages in the way that all nodes know.
+    /// Expresses the parked state with the `parked` flag, which all nodes support.
     pub(super) fn normalized(self) -> Self {
         match self.state {
             Some(MessageState::Parked) => Self { parked: true, state: None, ..self },
@@ -71,38 +73,40 @@ impl Selection {
     }
 }
 
-/// What happens to the selected messages.
+/// The action that a [`SelectionJob`] applies to the selected messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SelectionAction {
-    /// They are only counted.
+    /// Counts the messages without changing them.
     Count,
-    /// They are deleted.
+    /// Deletes the messages.
     Delete,
-    /// They go to this queue, topic or subscription, in their order, each exactly once.
+    /// Moves the messages to this queue, topic or subscription, in order and exactly once.
     Move(String),
-    /// Each goes back to the queue that it came from as a dead letter.
+    /// Moves each dead letter back to the queue that it came from.
     MoveBack,
-    /// Parked messages become available again, as if they had never been delivered.
-    /// From level 10 on, deferred ones of Service Bus stay unless [`Selection::sequences`] names them.
+    /// Makes parked messages available again, as if they had never been delivered. From feature level 10,
+    /// deferred Service Bus messages stay parked unless [`Selection::sequences`] names them.
     Redrive,
-    /// The leases of messages in flight end, as if their time had run out. A hold that has one is released.
+    /// Ends the leases of messages in flight, as if they had expired. A hold that covers such a message is
+    /// released.
     EndLease,
 }
 
 /// Progress of a [`SelectionJob`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SelectionProgress {
-    /// Messages that were scanned.
+    /// The number of messages that were scanned.
     pub looked_at: u64,
-    /// Messages that matched the selection.
+    /// The number of messages that matched the selection.
     pub chosen: u64,
-    /// Messages that the action was applied to. If a reply was lost, its messages are missing here.
+    /// The number of messages to which the action was applied. It misses those of a call whose response was
+    /// lost.
     pub done: u64,
-    /// Selected messages that are in flight, and were therefore left alone.
+    /// The number of selected messages that were skipped because they are in flight.
     pub leased: u64,
-    /// Selected messages that cannot go back, because the queue that they came from does not exist or is
-    /// unknown.
+    /// The number of selected messages that cannot be moved back, because their original queue is unknown or
+    /// does not exist.
     pub homeless: u64,
 }
 
@@ -119,16 +123,17 @@ pub struct SelectionJob {
     request: v1::SiftRequest,
     so_far: SelectionProgress,
     rate: Option<u32>,
-    /// With a rate: when the next page may begin.
+    /// When the rate limit allows the next page.
     next_due: Option<Instant>,
     is_finished: bool,
-    /// Of a partitioned queue: the parts that are left, the next one last.
+    /// The remaining parts of a partitioned queue, with the next one last.
     parts: Vec<PartInfo>,
 }
 
 impl Admin {
-    /// Starts a job that applies `action` to the messages of a queue that match `which`. Messages that arrive
-    /// later and messages in flight are left alone.
+    /// Creates a job that applies `action` to the messages of a queue that match `which`. Messages that
+    /// arrive later are not affected, and neither are messages in flight, except by
+    /// [`SelectionAction::EndLease`].
     ///
     /// ```
     /// # phalanx_memory::example(async |client| {
@@ -148,8 +153,9 @@ impl Admin {
     /// ```
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`]; an error that [is unsupported](Error::is_unsupported) for a condition that
-    /// some node may not know, since that node would ignore it and take too much.
+    /// Returns [`Error::QueueNotFound`] if the queue does not exist. Returns an
+    /// [unsupported](Error::is_unsupported) error if some node may not support a condition, because that node
+    /// would ignore it and select too many messages.
     pub async fn run_on_selection(
         &self,
         queue: &str,
@@ -201,11 +207,13 @@ impl Admin {
         Ok(job)
     }
 
-    /// A sequence above those of all present messages, and at most that of the next one. The `next_sequence`
-    /// of a subscription is lower while messages wait in its topic; to see those needs the right to browse.
+    /// Returns a sequence that is above those of all current messages, and at most that of the next message.
+    ///
+    /// A subscription's `next_sequence` can be lower than this while messages wait in its topic. Taking those
+    /// into account needs permission to browse.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`].
+    /// Returns [`Error::QueueNotFound`] if the queue does not exist.
     pub async fn end_sequence(&self, info: &QueueInfo) -> Result<u64, Error> {
         if !info.queue.name.contains('/') || info.ready == 0 {
             return Ok(info.next_sequence);
@@ -220,10 +228,10 @@ impl Admin {
         }
     }
 
-    /// Finds out whether messages of `queue` may be moved to `target`, and moves none.
+    /// Checks whether messages of `queue` may be moved to `target`, without moving any.
     ///
     /// # Errors
-    /// Those of the move. An older node only tells whether the target exists.
+    /// Returns the error that the move would return. An older node checks only that the target exists.
     pub async fn check_move(&self, queue: &str, target: &str) -> Result<(), Error> {
         let key = self.client.key(queue);
         self.client
@@ -253,18 +261,18 @@ impl Admin {
         }
     }
 
-    /// Whether messages that are not parked can be moved out of this subscription.
+    /// Returns whether the cluster can move messages that are not parked out of this subscription.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`].
+    /// Returns [`Error::QueueNotFound`] if the subscription does not exist.
     pub async fn can_move_from_subscription(&self, name: &str) -> Result<bool, Error> {
         Ok(self.lookup(name).await?.feature_level >= SUBSCRIPTION_MOVES_LEVEL)
     }
 
-    /// Whether [`SelectionAction::Redrive`] leaves the deferred messages of this queue.
+    /// Returns whether [`SelectionAction::Redrive`] skips the deferred messages of this queue.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`].
+    /// Returns [`Error::QueueNotFound`] if the queue does not exist.
     pub async fn redrive_leaves_deferred(&self, name: &str) -> Result<bool, Error> {
         let target = self.queue_info(name).await?.queue.settings.dead_letter.unwrap_or_default();
         let is_of_service_bus =
@@ -272,10 +280,10 @@ impl Admin {
         Ok(is_of_service_bus && self.lookup(name).await?.feature_level >= FAILED_PARKS_LEVEL)
     }
 
-    /// The old name of [`run_on_selection`](Self::run_on_selection).
+    /// An alias of [`run_on_selection`](Self::run_on_selection), kept for compatibility.
     ///
     /// # Errors
-    /// As there.
+    /// Returns the same errors as [`Self::run_on_selection`].
     pub async fn sift(
         &self,
         queue: &str,
@@ -287,7 +295,7 @@ impl Admin {
 }
 
 impl SelectionJob {
-    /// Limits the rate, in messages per second.
+    /// Limits the job to `per_second` messages per second.
     pub fn rate(mut self, per_second: u32) -> Self {
         let page = f64::from(per_second) * PAGE_TIME.as_secs_f64();
         self.request.max_messages = (page as u32).clamp(1, PAGE_MESSAGES_MAX);
@@ -295,8 +303,10 @@ impl SelectionJob {
         self
     }
 
-    /// Leaves out the messages from this sequence on. A job that continues an earlier one passes the
-    /// `next_sequence` that the queue had then, so that it takes no message that has arrived since.
+    /// Excludes the messages from `end_sequence` on.
+    ///
+    /// To resume an earlier job, pass the `next_sequence` that the queue had when that job started, so that
+    /// messages which have arrived since are not affected.
     pub fn before_sequence(mut self, end_sequence: u64) -> Self {
         self.request.end_sequence = self.request.end_sequence.min(end_sequence.max(1));
         for part in &mut self.parts {
@@ -305,12 +315,12 @@ impl SelectionJob {
         self
     }
 
-    /// Processes one more page. Returns the progress so far, or `None` if the job is finished. After an error
-    /// it can be called again, and continues.
+    /// Processes the next page. Returns the progress so far, or `None` if the job is finished. After an
+    /// error, call it again to continue.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for an invalid filter; [`Error::QueueNotFound`] when the target does not exist;
-    /// this or [`Error::QueueGone`] when the queue was deleted meanwhile.
+    /// Returns [`Error::Invalid`] if the filter is invalid, and [`Error::QueueNotFound`] if the target does
+    /// not exist. Returns [`Error::QueueNotFound`] or [`Error::QueueGone`] if the queue has been deleted.
     pub async fn next(&mut self) -> Result<Option<SelectionProgress>, Error> {
         if self.is_finished {
             return Ok(None);
@@ -330,7 +340,7 @@ impl SelectionJob {
                 async move { queues_client(&target).sift(request).await }
             })
             .await?;
-        // Time that was lost in an outage is not made up for: consumers would get a burst.
+        // Do not catch up on time lost in an outage, because consumers would get a burst.
         let page_time = |rate| Duration::from_secs_f64(response.done as f64 / f64::from(rate));
         self.next_due = self.rate.map(|rate| (began_at + page_time(rate)).max(Instant::now()));
         self.so_far.looked_at += response.looked_at;
@@ -344,7 +354,7 @@ impl SelectionJob {
         Ok(Some(self.so_far))
     }
 
-    /// Returns whether there is one.
+    /// Switches to the next part of a partitioned queue. Returns `false` if none is left.
     fn begin_next_part(&mut self) -> bool {
         let Some(part) = self.parts.pop() else { return false };
         self.key = self.admin.client.key(&part.name);
@@ -355,10 +365,10 @@ impl SelectionJob {
         true
     }
 
-    /// Processes all remaining pages.
+    /// Processes all remaining pages, and returns the final progress.
     ///
     /// # Errors
-    /// As [`Self::next`]. Messages that were already processed stay as they are.
+    /// Returns the same errors as [`Self::next`]. Pages that were already processed are not rolled back.
     pub async fn finish(mut self) -> Result<SelectionProgress, Error> {
         while self.next().await?.is_some() {}
         Ok(self.so_far)

@@ -7,59 +7,59 @@ use phalanx_proto::v1;
 use super::types::{millis, non_zero};
 use super::{Backoff, DeadLetterReason, Extended};
 
-/// Settings of a queue. `None` stands for the default.
+/// The settings of a queue. `None` means the default.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QueueSettings {
-    /// Lease of a delivery. Default 30 s; at most 12 h.
+    /// The lease (visibility timeout) of a delivery, at most 12 h. Default: 30 s.
     pub lease: Option<Duration>,
     /// Treats the whole queue as one ordering group.
     pub strict: bool,
-    /// Most messages in the queue. Default 10,000,000.
+    /// The maximum number of messages in the queue. Default: 10,000,000.
     pub length_max: Option<u64>,
-    /// Most payload bytes in the queue. Default 8 GiB.
+    /// The maximum total size of the queue's messages in bytes, including their headers. Default: 8 GiB.
     pub bytes_max: Option<u64>,
-    /// How long deduplication ids are remembered. Default 5 min.
+    /// How long deduplication ids are remembered. Default: 5 min.
     pub dedup_window: Option<Duration>,
-    /// How long a disconnected consumer keeps its leases. Default 10 s.
+    /// The reconnect grace: how long a disconnected consumer keeps its leases. Default: 10 s.
     pub resume: Option<Duration>,
-    /// Largest body of a message, bytes. Default 1 MiB; at most 16 MiB.
+    /// The maximum size of a message body in bytes, at most 16 MiB. Default: 1 MiB.
     pub body_bytes_max: Option<u64>,
     /// Deletes the queue after this time without a consumer or a receive. At most 365 days. Default: never.
     pub expires: Option<Duration>,
-    /// Allows only one consumer at a time and refuses others.
+    /// Allows only one consumer at a time.
     pub exclusive: bool,
-    /// Deletes the queue when its last consumer was closed or did not reconnect in time.
+    /// Deletes the queue when its last consumer closes or fails to reconnect in time.
     pub auto_delete: bool,
-    /// Delay of messages that were sent without one. Default: none.
+    /// The delay of messages that are sent without their own. Default: none.
     pub delay: Option<Duration>,
-    /// Lets later messages of an ordering group pass a message that was delayed when it was sent.
+    /// Lets later messages of an ordering group overtake a message that was sent with a delay.
     pub group_delay_skip: bool,
-    /// Time to live of a message, from when it could first be delivered. It does not expire while it is in
-    /// flight. Default: unlimited.
+    /// The time to live of a message, counted from when it first becomes deliverable. A message does not
+    /// expire while it is in flight. Default: unlimited.
     pub ttl: Option<Duration>,
-    /// Delay of a message that a consumer returned without naming one. Default: none.
+    /// The retry back-off for messages that a consumer returns without a delay. Default: none.
     pub backoff: Option<Backoff>,
-    /// Delivery attempts after which a message is parked, or goes to `dead_letter`. Default 20.
+    /// The number of delivery attempts after which a message is parked or goes to `dead_letter`. Default: 20.
     pub max_deliveries: Option<u32>,
-    /// Lets a message that has used up its attempts block its ordering group. Default: the group continues
-    /// without it.
+    /// Makes a message that has exhausted its attempts block its ordering group. By default, the group
+    /// continues without it.
     pub exhausted_block: bool,
-    /// Counts every lease that runs out or is lost as a delivery attempt. Default: of several that a consumer
-    /// loses together none counts yet, and their messages are tried one by one.
+    /// Counts every expired or lost lease as a delivery attempt. By default, leases that a consumer loses
+    /// together do not count, and their messages are retried one at a time to find the poison message.
     pub count_all_deliveries: bool,
-    /// The queue or topic that receives messages which were rejected, expired, or used up their attempts.
-    /// Default: rejected and expired messages are dropped, the others parked.
+    /// The queue or topic that receives messages which were rejected, have expired, or have exhausted their
+    /// attempts. By default, rejected and expired messages are dropped, and exhausted ones are parked.
     pub dead_letter: Option<String>,
-    /// The reasons for which a message goes to `dead_letter`. For any other reason it is dropped or parked,
-    /// as without a `dead_letter`. Empty: all.
+    /// The reasons for which a message goes to `dead_letter`, or empty for all. For any other reason, the
+    /// message is dropped or parked as if there were no `dead_letter`.
     pub dead_letter_on: Vec<DeadLetterReason>,
-    /// Delivers all messages to a single consumer: the one with the highest priority, or the first among
-    /// equals. When it is gone, the next one takes over.
+    /// Delivers all messages to a single active consumer: the one with the highest priority, or the earliest
+    /// among equals. When it is gone, the next one takes over.
     pub single_active: bool,
-    /// Delivers round robin over the values of this header, such as a customer id, however many messages each
-    /// value has. Default: in the order of the queue.
+    /// Delivers round-robin across the values of this header, such as a customer id, regardless of how many
+    /// messages each value has. By default, messages are delivered in queue order.
     pub fair_by: Option<String>,
-    /// What happens to a send when the queue is full. Default: it is refused.
+    /// What happens to a send when the queue is full. By default, the send is rejected.
     pub overflow: Overflow,
 }
 
@@ -67,12 +67,12 @@ pub struct QueueSettings {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Overflow {
-    /// The send is refused.
+    /// The send is rejected.
     #[default]
     Reject,
     /// The oldest messages that are not in flight are dropped.
     DropOldest,
-    /// The oldest messages that are not in flight become dead letters, or are dropped if the queue has no
+    /// The oldest messages that are not in flight are dead-lettered, or dropped if the queue has no
     /// `dead_letter`.
     DeadLetterOldest,
 }
@@ -96,80 +96,82 @@ impl Overflow {
     }
 }
 
-/// Settings of a subscription, and the messages that it receives. `None` stands for the default.
+/// The settings of a subscription, including which messages it receives. `None` means the default.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SubscriptionSettings {
-    /// Pattern for routing keys: words between dots, `*` for one word, `#` for any number. Empty: any key.
+    /// A pattern for routing keys: words separated by dots, where `*` matches one word and `#` any number of
+    /// words. Empty matches any key.
     pub pattern: String,
-    /// Expression over headers, such as `region = 'eu' and amount >= 10.5`. Empty: any message.
+    /// A filter expression over headers, such as `region = 'eu' and amount >= 10.5`. Empty matches any
+    /// message.
     pub filter: String,
-    /// Lease of a delivery. Default 30 s; at most 12 h.
+    /// The lease (visibility timeout) of a delivery, at most 12 h. Default: 30 s.
     pub lease: Option<Duration>,
     /// Treats the whole subscription as one ordering group.
     pub strict: bool,
-    /// How long a disconnected consumer keeps its leases. Default 10 s.
+    /// The reconnect grace: how long a disconnected consumer keeps its leases. Default: 10 s.
     pub resume: Option<Duration>,
-    /// Keeps only the newest waiting message of each ordering key. Cannot be changed after the subscription
-    /// was created.
+    /// Keeps only the latest waiting message of each ordering key. It cannot be changed after creation.
     pub latest_only: bool,
     /// Deletes the subscription after this time without a consumer or a receive. At most 365 days. Default:
     /// never.
     pub expires: Option<Duration>,
-    /// Allows only one consumer at a time and refuses others.
+    /// Allows only one consumer at a time.
     pub exclusive: bool,
-    /// Deletes the subscription when its last consumer was closed or did not reconnect in time.
+    /// Deletes the subscription when its last consumer closes or fails to reconnect in time.
     pub auto_delete: bool,
-    /// Delay of messages that were published without one. Default: none.
+    /// The delay of messages that are published without their own. Default: none.
     pub delay: Option<Duration>,
-    /// Lets later messages of an ordering group pass a message that was delayed when it was published.
+    /// Lets later messages of an ordering group overtake a message that was published with a delay.
     pub group_delay_skip: bool,
-    /// Time to live of a message, from when it could first be delivered. It does not expire while it is in
-    /// flight. Default: unlimited.
+    /// The time to live of a message, counted from when it first becomes deliverable. A message does not
+    /// expire while it is in flight. Default: unlimited.
     pub ttl: Option<Duration>,
-    /// Delay of a message that a consumer returned without naming one. Default: none.
+    /// The retry back-off for messages that a consumer returns without a delay. Default: none.
     pub backoff: Option<Backoff>,
-    /// Delivery attempts after which a message is parked, or goes to `dead_letter`. Default 20.
+    /// The number of delivery attempts after which a message is parked or goes to `dead_letter`. Default: 20.
     pub max_deliveries: Option<u32>,
-    /// Lets a message that has used up its attempts block its ordering group. Default: the group continues
-    /// without it.
+    /// Makes a message that has exhausted its attempts block its ordering group. By default, the group
+    /// continues without it.
     pub exhausted_block: bool,
-    /// Counts every lease that runs out or is lost as a delivery attempt. Default: of several that a consumer
-    /// loses together none counts yet, and their messages are tried one by one.
+    /// Counts every expired or lost lease as a delivery attempt. By default, leases that a consumer loses
+    /// together do not count, and their messages are retried one at a time to find the poison message.
     pub count_all_deliveries: bool,
-    /// The queue or topic that receives messages which were rejected, expired, or used up their attempts.
-    /// Default: rejected and expired messages are dropped, the others parked.
+    /// The queue or topic that receives messages which were rejected, have expired, or have exhausted their
+    /// attempts. By default, rejected and expired messages are dropped, and exhausted ones are parked.
     pub dead_letter: Option<String>,
-    /// The reasons for which a message goes to `dead_letter`. For any other reason it is dropped or parked,
-    /// as without a `dead_letter`. Empty: all.
+    /// The reasons for which a message goes to `dead_letter`, or empty for all. For any other reason, the
+    /// message is dropped or parked as if there were no `dead_letter`.
     pub dead_letter_on: Vec<DeadLetterReason>,
-    /// Delivers all messages to a single consumer: the one with the highest priority, or the first among
-    /// equals. When it is gone, the next one takes over.
+    /// Delivers all messages to a single active consumer: the one with the highest priority, or the earliest
+    /// among equals. When it is gone, the next one takes over.
     pub single_active: bool,
 }
 
-/// Settings of a topic. `None` stands for the default.
+/// The settings of a topic. `None` means the default.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicSettings {
-    /// Most messages that are stored for subscriptions which have not settled them. Messages that are kept
-    /// only by retention do not count. Default 10,000,000.
+    /// The maximum number of messages that subscriptions have not settled. Messages that are kept only by
+    /// retention do not count. Default: 10,000,000.
     pub length_max: Option<u64>,
-    /// Most payload bytes of these messages. Default 8 GiB.
+    /// The maximum total size in bytes, including headers, of the messages that subscriptions have not
+    /// settled. Default: 8 GiB.
     pub bytes_max: Option<u64>,
-    /// How long deduplication ids are remembered. Default 5 min.
+    /// How long deduplication ids are remembered. Default: 5 min.
     pub dedup_window: Option<Duration>,
-    /// Largest body of a message, bytes. Default 1 MiB; at most 16 MiB.
+    /// The maximum size of a message body in bytes, at most 16 MiB. Default: 1 MiB.
     pub body_bytes_max: Option<u64>,
-    /// How long messages are kept, even if all subscriptions have settled them. Default: without a time limit
-    /// if `retain_bytes` is set, otherwise not at all.
+    /// How long messages are retained, even if all subscriptions have settled them. Default: no time limit if
+    /// `retain_bytes` is set, and otherwise no retention.
     pub retain: Option<Duration>,
-    /// How many payload bytes are kept of the newest messages. Default: 8 GiB if `retain` is set.
+    /// How many payload bytes of the latest messages are retained. Default: 8 GiB if `retain` is set.
     pub retain_bytes: Option<u64>,
-    /// Keeps the newest message of each ordering key. A message without a body deletes its key. Cannot be
-    /// changed after the topic was created.
+    /// Enables log compaction, which keeps the latest message of each ordering key. A message without a body
+    /// is a tombstone that deletes its key. It cannot be changed after creation.
     pub compact: bool,
 }
 
-/// The settings of a queue that [`QueueSettings`] has no field for: see [`Extended`].
+/// The queue settings for which [`QueueSettings`] has no fields. See [`Extended`].
 ///
 /// ```
 /// # phalanx_memory::example(async |client| {
@@ -187,108 +189,123 @@ pub struct TopicSettings {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ExtraQueueSettings {
-    /// Most messages that wait for a consumer. Those that are in flight, delayed, parked or on their way to
-    /// another queue do not count. Beyond it, [`QueueSettings::overflow`] applies. Default: no such limit.
-    /// Needs feature level 9.
+    /// The maximum number of messages that wait for a consumer, beyond which [`QueueSettings::overflow`]
+    /// applies. Messages that are in flight, delayed, parked or in transit to another queue do not count.
+    /// Default: unlimited. Requires feature level 9.
     pub ready_max: Option<u64>,
-    /// The same for the bytes of the bodies of those messages.
+    /// The maximum total body size in bytes of the messages that `ready_max` counts. Default: unlimited.
+    /// Requires feature level 9.
     pub ready_bytes_max: Option<u64>,
-    /// No message may wait for a consumer, whatever `ready_max` says. Needs feature level 10.
+    /// Allows no message to wait for a consumer, regardless of `ready_max`. Requires feature level 10.
     pub ready_max_zero: bool,
-    /// Only messages without a body may wait, whatever `ready_bytes_max` says. Needs feature level 10.
+    /// Allows only messages without a body to wait for a consumer, regardless of `ready_bytes_max`. Requires
+    /// feature level 10.
     pub ready_bytes_max_zero: bool,
-    /// Only the limits of ready messages evict; the others refuse sends. Needs feature level 10.
+    /// Evicts messages only at the limits on ready messages. At `length_max` and `bytes_max`, sends are
+    /// rejected instead. Requires feature level 10.
     pub evicts_only_ready: bool,
-    /// A change of `ttl` also applies to the messages that wait, unless they have a time to live of their own.
-    /// Needs feature level 9.
+    /// Applies a change of `ttl` to waiting messages too, unless they have their own time to live. Requires
+    /// feature level 9.
     pub ttl_retroactive: bool,
-    /// A receive takes all it can of the ordering groups that its consumer holds, before it takes another.
-    /// Received messages that come back behind a failed one wait until their leases would have ended.
-    /// Needs feature level 9.
+    /// Makes a receive take as many messages as it can from the ordering groups that its consumer holds,
+    /// before it starts another group.
+    ///
+    /// Messages that return to the queue behind a failed one wait until their leases would have ended.
+    /// Requires feature level 9.
     pub batch_by_group: bool,
-    /// A change of `delay` also applies to the messages that still wait for it. Needs feature level 10.
+    /// Applies a change of `delay` to messages that are still delayed too. Requires feature level 10.
     pub delay_retroactive: bool,
-    /// After this many deliveries by priority, the oldest message goes next, whatever its priority.
-    /// Default: never. Needs feature level 9.
+    /// Prevents starvation: after this many deliveries by priority, the oldest message goes next, whatever
+    /// its priority. Default: never. Requires feature level 9.
     pub priority_burst: Option<u64>,
-    /// Receives are served beside an exclusive or single active consumer, and do not hold it up.
-    /// Needs feature level 9.
+    /// Serves unary receives alongside an exclusive or single active consumer, without blocking that
+    /// consumer. Requires feature level 9.
     pub shared_receives: bool,
-    /// `backoff` also delays a message whose lease has expired. Needs feature level 9.
+    /// Applies `backoff` to messages whose leases have expired too. Requires feature level 9.
     pub backoff_on_expiry: bool,
-    /// The queue or topic to which every message goes when it is due. Messages wait while nothing has that
-    /// name. Needs feature level 9.
+    /// The queue or topic to which every message is forwarded when it is due. Messages wait while the target
+    /// does not exist. Requires feature level 9.
     pub forward_to: Option<String>,
-    /// With `dead_letter`: a message without an ordering key goes there. Needs feature level 9.
+    /// Sends messages without an ordering key to `dead_letter`, if that is set. Requires feature level 9.
     pub requires_group: bool,
-    /// Ordering keys are delivered, and order nothing. Fixed at creation. Needs feature level 9.
+    /// Delivers ordering keys as plain labels, which do not affect the order. It cannot be changed after
+    /// creation. Requires feature level 9.
     pub ignore_groups: bool,
-    /// Sends and delayed messages also keep the queue from expiring. Needs feature level 9.
+    /// Makes sends and delayed messages also keep the queue from expiring. Requires feature level 9.
     pub expires_counts_sends: bool,
-    /// The header whose value is the deduplication id of a message that is forwarded here. More headers may
-    /// follow after commas: the first of them that a message has is part of its id. Needs feature level 9.
+    /// The header whose value is the deduplication id of messages that are forwarded to this queue.
+    ///
+    /// More header names may follow, separated by commas. The first of those that a message has becomes part
+    /// of its id. Requires feature level 9.
     pub forward_dedup_by: Option<String>,
-    /// Spreads the queue over this many parts on different shards, at most 64. Order and deduplication then
-    /// hold within each ordering group, and limits for each part. Fixed at creation. Needs feature level 9.
+    /// Partitions the queue into this many parts on different shards, at most 64.
+    ///
+    /// Order and deduplication then hold within each ordering group, and limits apply to each part. It cannot
+    /// be changed after creation. Requires feature level 9.
     pub parts: Option<u32>,
-    /// Dead letters go to whatever has the name `dead_letter`, and attempts have no limit while nothing has
-    /// it. Messages become dead letters while nothing takes them under the name `forward_to`.
-    /// Needs feature level 10.
+    /// Resolves `dead_letter` and `forward_to` by name, so that these targets can be deleted and recreated.
+    ///
+    /// While the dead-letter target does not exist, delivery attempts are unlimited. While no `forward_to`
+    /// target accepts a message, the message is dead-lettered. Requires feature level 10.
     pub targets_by_name: bool,
-    /// Messages wait instead of going to `forward_to`. Needs feature level 10.
+    /// Pauses forwarding: messages wait instead of going to `forward_to`. Requires feature level 10.
     pub forward_paused: bool,
-    /// Queues that forward to it act as if it did not exist. Needs feature level 10.
+    /// Makes queues that forward to this one behave as if it did not exist. Requires feature level 10.
     pub refuses_forwarded: bool,
 }
 
-/// The settings of a subscription that [`SubscriptionSettings`] has no field for: see [`Extended`].
+/// The subscription settings for which [`SubscriptionSettings`] has no fields. See [`Extended`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ExtraSubscriptionSettings {
-    /// `backoff` also delays a message whose lease has expired. Needs feature level 9.
+    /// Applies `backoff` to messages whose leases have expired too. Requires feature level 9.
     pub backoff_on_expiry: bool,
-    /// A change of `ttl` also applies to the messages that wait, and they expire even while nobody consumes.
-    /// Needs feature level 9.
+    /// Applies a change of `ttl` to waiting messages too, and expires them even while there is no consumer.
+    /// Requires feature level 9.
     pub ttl_retroactive: bool,
-    /// Ordering keys are delivered, and order nothing. Fixed at creation. Needs feature level 9.
+    /// Delivers ordering keys as plain labels, which do not affect the order. It cannot be changed after
+    /// creation. Requires feature level 9.
     pub ignore_groups: bool,
-    /// The queue or topic to which every message goes when it is due. Messages wait while nothing has that
-    /// name. Needs feature level 9.
+    /// The queue or topic to which every message is forwarded when it is due. Messages wait while the target
+    /// does not exist. Requires feature level 9.
     pub forward_to: Option<String>,
-    /// With `dead_letter`: a message without an ordering key goes there. Needs feature level 9.
+    /// Sends messages without an ordering key to `dead_letter`, if that is set. Requires feature level 9.
     pub requires_group: bool,
-    /// Dead letters go to whatever has the name `dead_letter`, and attempts have no limit while nothing has
-    /// it. Messages become dead letters while nothing takes them under the name `forward_to`.
-    /// Needs feature level 10.
+    /// Resolves `dead_letter` and `forward_to` by name, so that these targets can be deleted and recreated.
+    ///
+    /// While the dead-letter target does not exist, delivery attempts are unlimited. While no `forward_to`
+    /// target accepts a message, the message is dead-lettered. Requires feature level 10.
     pub targets_by_name: bool,
-    /// Messages wait instead of going to `forward_to`. Needs feature level 10.
+    /// Pauses forwarding: messages wait instead of going to `forward_to`. Requires feature level 10.
     pub forward_paused: bool,
 }
 
-/// The settings of a topic that [`TopicSettings`] has no field for: see [`Extended`].
+/// The topic settings for which [`TopicSettings`] has no fields. See [`Extended`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ExtraTopicSettings {
-    /// In a compacted topic, a message that deletes its key stays at least this long, and for as long as it
-    /// is the last message. Default: only retention keeps it. Needs feature level 9.
+    /// The minimum time for which a compacted topic keeps a tombstone. A tombstone also stays for as long as
+    /// it is the last message. By default, only retention keeps it. Requires feature level 9.
     pub tombstone: Option<Duration>,
-    /// In a compacted topic, a key expires this long after its newest message. Default: never. Needs feature
+    /// How long after its latest message a key of a compacted topic expires. Default: never. Requires feature
     /// level 9.
     pub key_ttl: Option<Duration>,
-    /// In a compacted topic, the oldest keys expire while the newest messages of all keys have more payload
-    /// bytes than this. Default: no such limit. Needs feature level 9.
+    /// The maximum total payload size of the latest messages of all keys in a compacted topic, in bytes.
+    /// Beyond it, the oldest keys expire. Default: unlimited. Requires feature level 9.
     pub compacted_bytes: Option<u64>,
-    /// The topic keeps a delayed message until it is due, so that it can be peeked at and
-    /// [cancelled](crate::Client::cancel_scheduled). Fixed at creation. Needs feature level 9.
+    /// Keeps delayed messages in the topic until they are due, so that they can be peeked at and
+    /// [cancelled](crate::Client::cancel_scheduled). It cannot be changed after creation. Requires feature
+    /// level 9.
     pub keep_scheduled: bool,
-    /// The topic is deleted after this time without a send or a subscription. Default: never. Needs feature
+    /// Deletes the topic after this time without a send or a subscription. Default: never. Requires feature
     /// level 9.
     pub expires: Option<Duration>,
-    /// As [`ExtraQueueSettings::forward_dedup_by`].
+    /// The header whose value is the deduplication id of messages that are forwarded to this topic. See
+    /// [`ExtraQueueSettings::forward_dedup_by`].
     pub forward_dedup_by: Option<String>,
-    /// The longest time to live of a new message, in all subscriptions. Needs feature level 9.
+    /// The maximum time to live of new messages, in all subscriptions. Requires feature level 9.
     pub message_ttl: Option<Duration>,
-    /// Queues that forward to it act as if it did not exist. Needs feature level 10.
+    /// Makes queues that forward to this topic behave as if it did not exist. Requires feature level 10.
     pub refuses_forwarded: bool,
 }
 
@@ -318,10 +335,11 @@ impl ExtraTopicSettings {
     }
 }
 
-/// The protobuf form of settings, where 0 and empty texts stand for the default. `$own` are those that queues
-/// and subscriptions do not share.
+/// Converts settings to protobuf, where 0 and empty strings mean the default. `$own` lists the fields that
+/// queues and subscriptions do not share.
 ///
-/// Both have types of their own, here and in protobuf, so functions would list the shared settings twice.
+/// This is a macro because queues and subscriptions have separate types, here and in protobuf, so functions
+/// would list the shared settings twice.
 macro_rules! to_wire {
     ($settings:ident => $wire:ident { $($own:tt)* }) => {
         v1::$wire {
@@ -353,7 +371,7 @@ macro_rules! to_wire {
     };
 }
 
-/// The public type of settings in their protobuf form: the reverse of `to_wire`.
+/// Converts protobuf settings to the public type. It is the reverse of `to_wire`.
 macro_rules! from_wire {
     ($settings:ident => $public:ident { $($own:tt)* }) => {
         $public {

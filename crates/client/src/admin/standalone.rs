@@ -1,4 +1,4 @@
-//! Standalone subscriptions.
+//! Standalone subscriptions, which have their own names and outlive their topics.
 
 use phalanx_proto::v1;
 
@@ -10,44 +10,45 @@ use crate::client::topics_client;
 use crate::error::Error;
 use crate::limits;
 
-/// A subscription with a name of its own, which outlives its topic. As a queue it is called `/name`.
+/// A subscription that has its own name and outlives its topic. Its queue name is `/name`.
 ///
-/// To update, move or delete it, pass an empty topic to the calls for subscriptions.
+/// To update, seek or delete it, pass an empty topic name to the methods for subscriptions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StandaloneSubscription {
-    /// What every subscription has.
+    /// The definition and settings that it shares with ordinary subscriptions.
     pub subscription: Extended<Subscription>,
-    /// Its topic; `None`: that was deleted.
+    /// The subscription's topic, or `None` if the topic was deleted.
     pub topic: Option<TopicName>,
-    /// Uid of its topic, also of a deleted one.
+    /// The uid of the subscription's topic, even if the topic was deleted.
     pub topic_uid: u64,
 }
 
-/// A topic of any namespace.
+/// The name of a topic in any namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TopicName {
-    /// Its namespace; empty: that of the client.
+    /// The namespace of the topic. Empty means the client's namespace.
     pub namespace: String,
-    /// Its name.
+    /// The name of the topic.
     pub name: String,
 }
 
-/// The messages with which a standalone subscription begins.
+/// The initial backlog of a standalone subscription.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SubscriptionStart {
-    /// None.
+    /// Starts empty, and receives only messages that are published afterwards.
     Latest,
-    /// Those from a position of the log on.
+    /// Starts at a position in the topic's log.
     At(Place),
-    /// Exactly those that another subscription of the topic has not settled, by its queue name.
+    /// Starts with exactly the unsettled messages of another subscription of the topic, given by its queue
+    /// name.
     BacklogOf(String),
 }
 
 impl TopicName {
-    /// The topic `name` of a namespace.
+    /// Creates the name of a topic in `namespace`.
     pub fn new(namespace: impl Into<String>, name: impl Into<String>) -> Self {
         Self { namespace: namespace.into(), name: name.into() }
     }
@@ -64,11 +65,14 @@ impl StandaloneSubscription {
 }
 
 impl Admin {
-    /// Creates a standalone subscription, or returns the existing one if it is the same. Needs feature level
-    /// 9, the right to manage `/name`, and for the topic either `receive` and `browse`, or `manage`.
+    /// Creates a standalone subscription. If an identical one already exists, it is returned. Requires
+    /// feature level 9.
+    ///
+    /// The caller needs permission to manage `/name`, and for the topic either `manage` or both `receive` and
+    /// `browse`.
     ///
     /// # Errors
-    /// As [`Self::create_subscription_with`].
+    /// Returns the same errors as [`Self::create_subscription_with`].
     pub async fn create_standalone_subscription(
         &self,
         name: &str,
@@ -99,10 +103,10 @@ impl Admin {
         call.await.map(StandaloneSubscription::from_wire)
     }
 
-    /// A standalone subscription of the namespace. Linearizable.
+    /// Returns a standalone subscription of the namespace. The read is linearizable.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`], also while it is being deleted.
+    /// Returns [`Error::QueueNotFound`] if the subscription does not exist or is being deleted.
     pub async fn standalone_subscription(&self, name: &str) -> Result<StandaloneSubscription, Error> {
         let request = v1::GetSubscriptionRequest {
             namespace: self.namespace(),
@@ -116,11 +120,13 @@ impl Admin {
         call.await.map(StandaloneSubscription::from_wire)
     }
 
-    /// The standalone subscriptions of the namespace, by name. With a topic: its own, of all namespaces, the
-    /// oldest first; those that the caller may not observe have only their names and uids.
+    /// Returns the standalone subscriptions of the namespace, sorted by name.
+    ///
+    /// With a `topic`, it instead returns that topic's standalone subscriptions from all namespaces, oldest
+    /// first. Those that the caller may not observe have only their names and uids.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`] when the topic does not exist.
+    /// Returns [`Error::QueueNotFound`] if the topic does not exist.
     pub async fn list_standalone_subscriptions(
         &self,
         topic: Option<&str>,
@@ -137,10 +143,11 @@ impl Admin {
         }
     }
 
-    /// Up to `page_size` of these (at most 1,000). The first page has an empty token.
+    /// Returns one page of [`Self::list_standalone_subscriptions`], with up to `page_size` items (at most
+    /// 1,000). Pass an empty token for the first page.
     ///
     /// # Errors
-    /// As [`Self::list_standalone_subscriptions`].
+    /// Returns the same errors as [`Self::list_standalone_subscriptions`].
     pub async fn standalone_subscriptions_page(
         &self,
         topic: Option<&str>,

@@ -1,4 +1,4 @@
-//! A standby region: its lag, and its promotion.
+//! Disaster recovery with a standby region: its replication lag, and its promotion.
 
 use std::time::{Duration, SystemTime};
 
@@ -11,17 +11,17 @@ use crate::Id;
 use crate::call::Idempotency;
 use crate::error::Error;
 
-/// The standby nodes of a cluster, as one of them or a member sees them.
+/// The standby nodes of a cluster, as seen by one of them or by a member of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Standbys {
-    /// The cluster that they follow; `None`: the standby has not reached it yet.
+    /// The id of the cluster that the standbys follow, or `None` if the standby has not reached it yet.
     pub cluster_id: Option<Id>,
-    /// The node that answered is a standby.
+    /// Whether the responding node is a standby.
     pub is_standby: bool,
-    /// Empty if nobody follows the cluster.
+    /// The standby nodes. Empty if none follows the cluster.
     pub nodes: Vec<StandbyNode>,
-    /// From a standby: what hinders it, for people.
+    /// Human-readable descriptions of the problems of the responding standby.
     pub problems: Vec<String>,
 }
 
@@ -29,11 +29,12 @@ pub struct Standbys {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StandbyNode {
-    /// Its id in its own region.
+    /// The node's id in its own region.
     pub node: u64,
-    /// Its address for other nodes.
+    /// The address at which other nodes reach the node.
     pub peer_address: String,
-    /// Its replicas have all that was confirmed until so long ago; `None`: not known.
+    /// The replication lag, if it is known: the node's replicas have everything that was confirmed at least
+    /// this long ago.
     pub lag: Option<Duration>,
 }
 
@@ -43,9 +44,9 @@ pub struct StandbyNode {
 pub enum PromoteMode {
     /// Changes nothing, and reports what a promotion would do.
     DryRun,
-    /// Refuses if there are [objections](Promotion::objections).
+    /// Promotes unless there are [objections](Promotion::objections).
     Checked,
-    /// Promotes in spite of them.
+    /// Promotes despite any objections.
     Forced,
 }
 
@@ -53,44 +54,48 @@ pub enum PromoteMode {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Promotion {
-    /// What it waits for, for people; `None`: it is done, or this is a dry run.
+    /// A human-readable description of what the promotion is waiting for. `None` if it is complete, or if
+    /// this is a dry run.
     pub waits_for: Option<String>,
-    /// The new cluster, once it exists.
+    /// The id of the new cluster, once it exists.
     pub cluster_id: Option<Id>,
-    /// The cluster of the first region.
+    /// The id of the cluster that the standby region followed.
     pub former_cluster_id: Option<Id>,
-    /// The catalog and all shards.
+    /// The state of the catalog and of each shard.
     pub groups: Vec<PromotedGroup>,
-    /// Standbys that take no part. They join with an empty data directory.
+    /// The standbys that do not take part. They must join with an empty data directory.
     pub absent_nodes: Vec<u64>,
-    /// Of a dry run: why a promotion would have to be forced.
+    /// The reasons why a promotion would have to be forced. Only a dry run reports them.
     pub objections: Vec<String>,
 }
 
-/// What a promoted group may lack.
+/// The data that a promoted Raft group may have lost.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PromotedGroup {
-    /// 0 is the catalog.
+    /// Id of the Raft group. Group 0 is the catalog.
     pub group: u64,
-    /// It has all that was confirmed until then, by a standby's clock; `None`: it may lack everything.
+    /// The time, by a standby's clock, up to which the group has everything that was confirmed. `None` means
+    /// that it may lack everything.
     pub complete_until: Option<SystemTime>,
-    /// Up to 100 queues that were newer than the catalog, and are gone.
+    /// Up to 100 queues that were dropped because they were newer than the catalog.
     pub dropped_queues: Vec<String>,
-    /// How many there are in all.
+    /// The total number of dropped queues.
     pub dropped_count: u64,
-    /// Up to 100 queues that were between two shards, and have lost all their messages.
+    /// Up to 100 queues that lost all their messages because they were being moved between shards.
     pub emptied_queues: Vec<String>,
-    /// How many there are in all.
+    /// The total number of emptied queues.
     pub emptied_count: u64,
 }
 
 impl Admin {
-    /// The standby nodes and their lag. Members and standbys answer. A client for a standby is made with
-    /// [`build`](crate::ClientBuilder::build), because `connect` waits for a node that serves.
+    /// Returns the standby nodes and their replication lag.
+    ///
+    /// Both cluster members and standbys serve this call. Create a client for a standby with
+    /// [`build`](crate::ClientBuilder::build), because `connect` waits for a node that serves queues.
     ///
     /// # Errors
-    /// An error that [`is_unsupported`](Error::is_unsupported) for an older version.
+    /// Returns an [unsupported](Error::is_unsupported) error if the node runs an older version.
     pub async fn standbys(&self) -> Result<Standbys, Error> {
         let call =
             self.client.shared.call(self.to_any_node(Idempotency::Idempotent), |target, _| async move {
@@ -110,11 +115,13 @@ impl Admin {
         })
     }
 
-    /// Makes the standby region that this client calls a cluster of its own. That cannot be undone. Repeat
-    /// the call until [`Promotion::waits_for`] is `None`; later calls return the same report.
+    /// Promotes the standby region that this client is connected to into an independent cluster. This cannot
+    /// be undone.
+    ///
+    /// Call it repeatedly until [`Promotion::waits_for`] is `None`. Later calls return the same report.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the node is no standby, or the promotion is refused.
+    /// Returns [`Error::Invalid`] if the node is not a standby, or if the promotion is rejected.
     pub async fn promote(&self, mode: PromoteMode) -> Result<Promotion, Error> {
         let request =
             v1::PromoteRequest { dry_run: mode == PromoteMode::DryRun, force: mode == PromoteMode::Forced };
@@ -142,10 +149,11 @@ impl Admin {
         })
     }
 
-    /// Has the cluster stop reporting a standby that is gone. One that still follows is listed again.
+    /// Removes a decommissioned standby from the cluster's reports. A standby that still follows the cluster
+    /// is listed again.
     ///
     /// # Errors
-    /// As for deleting a record.
+    /// Returns the same errors as [`crate::Records::delete`].
     pub async fn forget_standby(&self, peer_address: &str) -> Result<(), Error> {
         let records = self.client.in_namespace("default").records();
         records.delete(STANDBY_RECORD_KIND, peer_address, None).await

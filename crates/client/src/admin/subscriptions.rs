@@ -1,4 +1,4 @@
-//! Subscriptions of topics.
+//! Creates, updates, lists and deletes the subscriptions of topics.
 
 use std::time::SystemTime;
 
@@ -15,34 +15,34 @@ use crate::client::topics_client;
 use crate::error::Error;
 use crate::limits;
 
-/// A subscription as the catalog describes it.
+/// The definition of a subscription.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subscription {
     /// Namespace of the subscription.
     pub namespace: String,
-    /// Topic of the subscription; empty for a [standalone](super::StandaloneSubscription) one.
+    /// Topic of the subscription. Empty for a [standalone](super::StandaloneSubscription) subscription.
     pub topic: String,
     /// Name of the subscription, unique within the topic.
     pub name: String,
-    /// `topic/name`: the name to use where a queue is expected, as in
+    /// The queue name of the subscription, `topic/name`. Use it wherever a queue is expected, as in
     /// [`Client::consumer`](crate::Client::consumer), [`Client::receiver`](crate::Client::receiver) and
     /// [`Admin::queue_info`].
     pub queue: String,
-    /// Unique id. A subscription that is created later under the same name has another one.
+    /// The unique id. A subscription that is recreated under the same name gets a new one.
     pub uid: u64,
-    /// Shard that holds the subscription: that of its topic.
+    /// The shard that holds the subscription and its topic.
     pub shard: u64,
-    /// Rises with each change of settings or annotations.
+    /// The version, which increases with each change of the settings or annotations.
     pub version: u64,
     /// Settings of the subscription.
     pub settings: SubscriptionSettings,
     /// When the subscription was created.
     pub created: SystemTime,
-    /// `creating`, `live` or `deleting`.
+    /// The lifecycle state: `creating`, `live` or `deleting`.
     pub state: String,
-    /// What programs keep with it. Phalanx does not read it.
+    /// Application-defined metadata, which Phalanx does not interpret.
     pub annotations: Annotations,
-    /// When an update last changed it, or when it was created.
+    /// When the subscription was last updated or, if it never was, created.
     pub updated: SystemTime,
 }
 
@@ -72,8 +72,8 @@ impl Subscription {
 }
 
 impl Admin {
-    /// Creates a subscription, which receives the messages that are published from then on. If the same
-    /// subscription exists already, returns that one.
+    /// Creates a subscription, which receives the messages that are published afterwards. If an identical
+    /// subscription already exists, it is returned.
     ///
     /// ```
     /// # phalanx_memory::example(async |client| {
@@ -92,8 +92,9 @@ impl Admin {
     /// ```
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`] when the topic does not exist; [`Error::Invalid`] for an invalid pattern or
-    /// filter, with the position of the mistake; [`Error::AlreadyExists`].
+    /// Returns [`Error::QueueNotFound`] if the topic does not exist, [`Error::Invalid`] with the position of
+    /// the mistake if the pattern or filter is invalid, and [`Error::AlreadyExists`] if the name is in use
+    /// with different settings.
     pub async fn create_subscription(
         &self,
         topic: &str,
@@ -103,12 +104,14 @@ impl Admin {
         self.create_subscription_with(topic, name, settings, None, Annotations::new()).await
     }
 
-    /// Like [`Self::create_subscription`], with annotations. If there are none, an existing subscription may
-    /// have any. `start` is the position of the first message; `None` starts with the next one that is
-    /// published.
+    /// Creates a subscription like [`Self::create_subscription`], with a start position and annotations.
+    ///
+    /// `start` is the position of the first message; `None` starts with the next message that is published.
+    /// If `annotations` is empty, an existing subscription matches whatever annotations it has.
     ///
     /// # Errors
-    /// As [`Self::create_subscription`] and [`Self::create_queue_with`].
+    /// Returns the errors of [`Self::create_subscription`], and those of [`Self::create_queue_with`] for the
+    /// annotations.
     pub async fn create_subscription_with(
         &self,
         topic: &str,
@@ -120,13 +123,15 @@ impl Admin {
         Ok(self.extended().create_subscription(topic, name, settings.into(), start, annotations).await?.base)
     }
 
-    /// Replaces the settings of a subscription. A new pattern or filter applies to messages that are
-    /// published from then on, and the backlog stays. With `if_version`, only if the subscription still has
-    /// that version.
-    /// Those that only [`Self::extended`] can name stay as they are.
+    /// Replaces the settings of a subscription. With `if_version`, it succeeds only if the subscription still
+    /// has that version.
+    ///
+    /// A new pattern or filter applies to messages that are published afterwards, and does not affect the
+    /// backlog. The [extra settings](Self::extended) are unchanged.
     ///
     /// # Errors
-    /// As [`Admin::create_subscription`]; [`Error::VersionMismatch`].
+    /// Returns the same errors as [`Admin::create_subscription`], and [`Error::VersionMismatch`] if the
+    /// subscription was modified concurrently.
     pub async fn update_subscription(
         &self,
         topic: &str,
@@ -137,10 +142,12 @@ impl Admin {
         self.update_subscription_with(topic, name, settings, None, if_version).await
     }
 
-    /// Like [`Self::update_subscription`], and replaces all annotations; `None` leaves them as they are.
+    /// Updates a subscription like [`Self::update_subscription`], and replaces all its annotations unless
+    /// `annotations` is `None`.
     ///
     /// # Errors
-    /// As [`Self::update_subscription`] and [`Self::create_queue_with`].
+    /// Returns the errors of [`Self::update_subscription`], and those of [`Self::create_queue_with`] for the
+    /// annotations.
     pub async fn update_subscription_with(
         &self,
         topic: &str,
@@ -154,11 +161,11 @@ impl Admin {
         Ok(update.await?.base)
     }
 
-    /// Deletes a subscription and its backlog. Other subscriptions are not affected. Returns when the name
-    /// can be used again.
+    /// Deletes a subscription and its backlog, and returns when the name can be reused. Other subscriptions
+    /// are not affected.
     ///
     /// # Errors
-    /// As [`Admin::delete_queue`].
+    /// Returns [`Error::QueueNotFound`] if the subscription does not exist.
     pub async fn delete_subscription(&self, topic: &str, name: &str) -> Result<(), Error> {
         let uid = self.resource_version(SUBSCRIPTION, &format!("{topic}/{name}")).await?.uid;
         let (namespace, topic, name) = (self.namespace(), topic.to_owned(), name.to_owned());
@@ -170,20 +177,20 @@ impl Admin {
         call.await.map(|_| ())
     }
 
-    /// The subscriptions of a topic that are not standalone, by name.
+    /// Returns the subscriptions of a topic, except standalone ones, sorted by name.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`].
+    /// Returns [`Error::QueueNotFound`] if the topic does not exist.
     pub async fn list_subscriptions(&self, topic: &str) -> Result<Vec<Subscription>, Error> {
         self.extended().list_subscriptions(topic).await.map(bases)
     }
 }
 
 impl ExtendedAdmin<'_> {
-    /// As [`Admin::create_subscription_with`].
+    /// Creates a subscription. Like [`Admin::create_subscription_with`], but includes the extra settings.
     ///
     /// # Errors
-    /// As there.
+    /// Returns the same errors as [`Admin::create_subscription_with`].
     pub async fn create_subscription(
         self,
         topic: &str,
@@ -212,10 +219,11 @@ impl ExtendedAdmin<'_> {
         Ok(Subscription::from_wire(call.await?))
     }
 
-    /// As [`Admin::update_subscription_with`].
+    /// Replaces the settings of a subscription. Like [`Admin::update_subscription_with`], but includes the
+    /// extra settings.
     ///
     /// # Errors
-    /// As there.
+    /// Returns the same errors as [`Admin::update_subscription_with`].
     pub async fn update_subscription(
         self,
         topic: &str,
@@ -251,10 +259,10 @@ impl ExtendedAdmin<'_> {
         Ok(Subscription::from_wire(update.await?))
     }
 
-    /// One subscription of a topic.
+    /// Returns one subscription of a topic, including its extra settings.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`].
+    /// Returns [`Error::QueueNotFound`] if the subscription does not exist.
     pub async fn subscription(self, topic: &str, name: &str) -> Result<Extended<Subscription>, Error> {
         let request = v1::GetSubscriptionRequest {
             namespace: self.admin.namespace(),
@@ -269,10 +277,11 @@ impl ExtendedAdmin<'_> {
         Ok(Subscription::from_wire(call.await?))
     }
 
-    /// As [`Admin::list_subscriptions`].
+    /// Returns the subscriptions of a topic. Like [`Admin::list_subscriptions`], but includes the extra
+    /// settings.
     ///
     /// # Errors
-    /// As there.
+    /// Returns the same errors as [`Admin::list_subscriptions`].
     pub async fn list_subscriptions(self, topic: &str) -> Result<Vec<Extended<Subscription>>, Error> {
         let mut subscriptions = Vec::new();
         let mut page_token = String::new();

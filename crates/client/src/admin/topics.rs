@@ -1,4 +1,4 @@
-//! Topics.
+//! Creates, updates, lists and deletes topics.
 
 use std::time::{Duration, SystemTime};
 
@@ -13,53 +13,53 @@ use crate::client::topics_client;
 use crate::error::Error;
 use crate::limits;
 
-/// A topic as the catalog describes it.
+/// The definition of a topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topic {
     /// Namespace of the topic.
     pub namespace: String,
     /// Name of the topic.
     pub name: String,
-    /// Unique id. A topic that is created later under the same name has another one.
+    /// The unique id. A topic that is recreated under the same name gets a new one.
     pub uid: u64,
     /// Shard that holds the topic and its subscriptions.
     pub shard: u64,
-    /// Rises with each change of settings or annotations.
+    /// The version, which increases with each change of the settings or annotations.
     pub version: u64,
     /// Settings of the topic.
     pub settings: TopicSettings,
     /// When the topic was created.
     pub created: SystemTime,
-    /// `creating`, `live` or `deleting`.
+    /// The lifecycle state: `creating`, `live` or `deleting`.
     pub state: String,
-    /// What programs keep with it. Phalanx does not read it.
+    /// Application-defined metadata, which Phalanx does not interpret.
     pub annotations: Annotations,
-    /// When an update last changed it, or when it was created.
+    /// When the topic was last updated or, if it never was, created.
     pub updated: SystemTime,
 }
 
 /// A topic and its counts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicInfo {
-    /// The topic.
+    /// The definition of the topic.
     pub topic: Topic,
-    /// Messages that the topic stores, for subscriptions or by retention.
+    /// The number of messages that the topic stores, for subscriptions or by retention.
     pub stored: u64,
-    /// Payload bytes of these messages.
+    /// The payload bytes of the stored messages.
     pub bytes: u64,
-    /// Age of the oldest of these messages; `None` when there is none.
+    /// The age of the oldest stored message, or `None` if there is none.
     pub oldest_age: Option<Duration>,
     /// Number of subscriptions.
     pub subscriptions: u64,
     /// Sequence that the next message will get.
     pub next_sequence: u64,
-    /// Idempotent producers that the topic remembers.
+    /// The number of idempotent producers that the topic remembers.
     pub producers: u64,
-    /// Messages that were published since the topic was created.
+    /// The number of messages published since the topic was created.
     pub published_total: u64,
     /// The node that leads the topic's shard.
     pub leader_node: u64,
-    /// Sequence from which on the topic has all messages.
+    /// The sequence from which the topic has all messages.
     pub first_sequence: u64,
 }
 
@@ -81,21 +81,21 @@ impl Topic {
 }
 
 impl Admin {
-    /// Creates a topic. If a topic with the same name and settings exists already, returns that one.
+    /// Creates a topic. If a topic with the same name and settings already exists, it is returned.
     ///
     /// # Errors
-    /// [`Error::AlreadyExists`] when the topic has other settings or is being deleted, or the name is that of
-    /// a queue.
+    /// Returns [`Error::AlreadyExists`] if the topic exists with different settings or is being deleted, or
+    /// if a queue has the name.
     pub async fn create_topic(&self, name: &str, settings: TopicSettings) -> Result<Topic, Error> {
         self.create_topic_beside(name, "", settings).await
     }
 
-    /// Like [`Self::create_topic`], on the same shard as a queue or another topic, so that both can take part
-    /// in one [transaction](crate::Transaction).
+    /// Creates a topic like [`Self::create_topic`], on the same shard as the queue or topic `beside`, so that
+    /// both can take part in one [transaction](crate::Transaction).
     ///
     /// # Errors
-    /// [`Error::Invalid`] when the other queue or topic does not exist; [`Error::AlreadyExists`] also when
-    /// the topic exists on another shard.
+    /// Returns the same errors as [`Self::create_topic`], [`Error::Invalid`] if `beside` does not exist, and
+    /// [`Error::AlreadyExists`] if the topic exists on another shard.
     pub async fn create_topic_beside(
         &self,
         name: &str,
@@ -105,10 +105,12 @@ impl Admin {
         self.create_topic_beside_with(name, beside, settings, Annotations::new()).await
     }
 
-    /// Like [`Self::create_topic`], with annotations. If there are none, an existing topic may have any.
+    /// Creates a topic like [`Self::create_topic`], with annotations. If `annotations` is empty, an existing
+    /// topic matches whatever annotations it has.
     ///
     /// # Errors
-    /// As [`Self::create_topic`] and [`Self::create_queue_with`].
+    /// Returns the errors of [`Self::create_topic`], and those of [`Self::create_queue_with`] for the
+    /// annotations.
     pub async fn create_topic_with(
         &self,
         name: &str,
@@ -118,10 +120,11 @@ impl Admin {
         self.create_topic_beside_with(name, "", settings, annotations).await
     }
 
-    /// Like [`Self::create_topic_beside`], with annotations.
+    /// Creates a colocated topic like [`Self::create_topic_beside`], with annotations.
     ///
     /// # Errors
-    /// As [`Self::create_topic_beside`] and [`Self::create_queue_with`].
+    /// Returns the errors of [`Self::create_topic_beside`], and those of [`Self::create_queue_with`] for the
+    /// annotations.
     pub async fn create_topic_beside_with(
         &self,
         name: &str,
@@ -132,11 +135,12 @@ impl Admin {
         Ok(self.extended().create_topic(name, beside, settings.into(), annotations).await?.base)
     }
 
-    /// Replaces the settings of a topic. With `if_version`, only if the topic still has that version.
-    /// Those that only [`Self::extended`] can name stay as they are.
+    /// Replaces the settings of a topic. With `if_version`, it succeeds only if the topic still has that
+    /// version. The [extra settings](Self::extended) are unchanged.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`]; [`Error::VersionMismatch`] when someone else changed the settings.
+    /// Returns [`Error::QueueNotFound`] if the topic does not exist, and [`Error::VersionMismatch`] if its
+    /// settings were modified concurrently.
     pub async fn update_topic(
         &self,
         name: &str,
@@ -146,10 +150,12 @@ impl Admin {
         self.update_topic_with(name, settings, None, if_version).await
     }
 
-    /// Like [`Self::update_topic`], and replaces all annotations; `None` leaves them as they are.
+    /// Updates a topic like [`Self::update_topic`], and replaces all its annotations unless `annotations` is
+    /// `None`.
     ///
     /// # Errors
-    /// As [`Self::update_topic`] and [`Self::create_queue_with`].
+    /// Returns the errors of [`Self::update_topic`], and those of [`Self::create_queue_with`] for the
+    /// annotations.
     pub async fn update_topic_with(
         &self,
         name: &str,
@@ -160,11 +166,11 @@ impl Admin {
         Ok(self.keeping_extras().update_topic(name, settings.into(), annotations, if_version).await?.base)
     }
 
-    /// Deletes a topic with all its subscriptions. Returns when the names can be used again.
-    /// [Standalone subscriptions](super::StandaloneSubscription) stay, with their messages.
+    /// Deletes a topic and its subscriptions, and returns when the names can be reused. [Standalone
+    /// subscriptions](super::StandaloneSubscription) remain, with their messages.
     ///
     /// # Errors
-    /// As [`Admin::delete_queue`].
+    /// Returns [`Error::QueueNotFound`] if the topic does not exist.
     pub async fn delete_topic(&self, name: &str) -> Result<(), Error> {
         let uid = self.resource_version(TOPIC, name).await?.uid;
         let request = v1::DeleteTopicRequest { namespace: self.namespace(), name: name.to_owned(), uid };
@@ -175,18 +181,20 @@ impl Admin {
         call.await.map(|_| ())
     }
 
-    /// Settings and counts of a topic. Linearizable.
+    /// Returns the settings and counts of a topic. The read is linearizable.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`].
+    /// Returns [`Error::QueueNotFound`] if the topic does not exist.
     pub async fn topic_info(&self, name: &str) -> Result<TopicInfo, Error> {
         Ok(self.extended().topic_info(name).await?.base)
     }
 
-    /// Up to `page_size` topics (at most 1,000), by name. The first page has an empty token.
+    /// Returns one page of up to `page_size` topics (at most 1,000), sorted by name. Pass an empty token for
+    /// the first page.
     ///
     /// # Errors
-    /// None specific to this call.
+    /// Returns only the errors that any call can return, such as [`Error::Unavailable`] and
+    /// [`Error::Denied`].
     pub async fn topics_page(
         &self,
         page_size: u32,
@@ -205,18 +213,20 @@ impl Admin {
         Ok(Page { items: topics.into_iter().map(Topic::from_wire).collect(), next_page_token })
     }
 
-    /// All topics of the namespace, by name.
+    /// Returns all topics of the namespace, sorted by name.
     ///
     /// # Errors
-    /// None specific to this call.
+    /// Returns only the errors that any call can return, such as [`Error::Unavailable`] and
+    /// [`Error::Denied`].
     pub async fn list_topics(&self) -> Result<Vec<Topic>, Error> {
         self.extended().list_topics().await.map(bases)
     }
 
-    /// How many messages of a topic with `keep_scheduled` are not due yet. Linearizable.
+    /// Returns the number of messages that are not due yet in a topic with `keep_scheduled`. The read is
+    /// linearizable.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`].
+    /// Returns [`Error::QueueNotFound`] if the topic does not exist.
     pub async fn scheduled_count(&self, topic: &str) -> Result<u64, Error> {
         Ok(self.get_topic(topic).await?.scheduled)
     }
@@ -234,10 +244,11 @@ impl Admin {
 }
 
 impl ExtendedAdmin<'_> {
-    /// As [`Admin::create_topic_beside_with`]. With an empty `beside`, the cluster chooses the shard.
+    /// Creates a topic. Like [`Admin::create_topic_beside_with`], but includes the extra settings. If
+    /// `beside` is empty, the cluster chooses the shard.
     ///
     /// # Errors
-    /// As there.
+    /// Returns the same errors as [`Admin::create_topic_beside_with`].
     pub async fn create_topic(
         self,
         name: &str,
@@ -261,10 +272,10 @@ impl ExtendedAdmin<'_> {
         Ok(Topic::from_wire(call.await?))
     }
 
-    /// As [`Admin::update_topic_with`].
+    /// Replaces the settings of a topic. Like [`Admin::update_topic_with`], but includes the extra settings.
     ///
     /// # Errors
-    /// As there.
+    /// Returns the same errors as [`Admin::update_topic_with`].
     pub async fn update_topic(
         self,
         name: &str,
@@ -296,10 +307,11 @@ impl ExtendedAdmin<'_> {
         Ok(Topic::from_wire(update.await?))
     }
 
-    /// As [`Admin::topic_info`].
+    /// Returns the settings and counts of a topic. Like [`Admin::topic_info`], but includes the extra
+    /// settings.
     ///
     /// # Errors
-    /// As there.
+    /// Returns the same errors as [`Admin::topic_info`].
     pub async fn topic_info(self, name: &str) -> Result<Extended<TopicInfo>, Error> {
         let info = self.admin.get_topic(name).await?;
         Ok(Topic::from_wire(info.topic.unwrap_or_default()).map(|topic| TopicInfo {
@@ -316,10 +328,10 @@ impl ExtendedAdmin<'_> {
         }))
     }
 
-    /// As [`Admin::list_topics`].
+    /// Returns all topics of the namespace. Like [`Admin::list_topics`], but includes the extra settings.
     ///
     /// # Errors
-    /// As there.
+    /// Returns the same errors as [`Admin::list_topics`].
     pub async fn list_topics(self) -> Result<Vec<Extended<Topic>>, Error> {
         let mut topics = Vec::new();
         let mut page_token = String::new();

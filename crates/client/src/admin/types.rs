@@ -9,7 +9,7 @@ use super::{Annotations, AppliedPolicy, Extended, Mark, NodeResources, Placement
 use crate::id::Id;
 
 pub(super) fn millis(duration: Option<Duration>) -> u64 {
-    // 0 stands for the default in requests, so the shortest time that can be set is 1 ms.
+    // In requests, 0 means the default, so the shortest time that can be set is 1 ms.
     duration.map_or(0, |d| u64::try_from(d.as_millis()).unwrap_or(u64::MAX).max(1))
 }
 
@@ -21,32 +21,32 @@ pub(crate) fn system_time(unix_ms: u64) -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_millis(unix_ms)
 }
 
-/// A queue as the catalog describes it.
+/// The definition of a queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Queue {
     /// Namespace of the queue.
     pub namespace: String,
     /// Name of the queue.
     pub name: String,
-    /// Unique id. A queue that is created later under the same name has another one.
+    /// The unique id. A queue that is recreated under the same name gets a new one.
     pub uid: u64,
     /// Shard that holds the queue.
     pub shard: u64,
-    /// Rises with each change of settings or annotations.
+    /// The version, which increases with each change of the settings or annotations.
     pub version: u64,
     /// Settings of the queue.
     pub settings: QueueSettings,
     /// When the queue was created.
     pub created: SystemTime,
-    /// `creating`, `live` or `deleting`.
+    /// The lifecycle state: `creating`, `live` or `deleting`.
     pub state: String,
-    /// Policies that the queue takes settings from, highest precedence first.
+    /// The policies from which the queue inherits settings, highest precedence first.
     pub policies: Vec<AppliedPolicy>,
-    /// What programs keep with it. Phalanx does not read it.
+    /// Application-defined metadata, which Phalanx does not interpret.
     pub annotations: Annotations,
-    /// When an update last changed it, or when it was created.
+    /// When the queue was last updated or, if it never was, created.
     pub updated: SystemTime,
-    /// The queue with which this one is deleted; empty: none.
+    /// The queue whose deletion also deletes this one. Empty if there is none.
     pub owner: String,
 }
 
@@ -73,57 +73,57 @@ impl Queue {
 /// A queue with its counts and consumers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueueInfo {
-    /// The queue.
+    /// The definition of the queue.
     pub queue: Queue,
-    /// Messages that wait for a consumer, including delayed ones.
+    /// The number of messages that wait for a consumer, including delayed ones.
     pub ready: u64,
-    /// Messages in flight.
+    /// The number of messages in flight.
     pub leased: u64,
-    /// Delayed messages. Also counted in `ready`.
+    /// The number of delayed messages, which `ready` includes.
     pub delayed: u64,
-    /// Payload bytes of the messages.
+    /// The payload bytes of the queue's messages.
     pub bytes: u64,
-    /// Ordering groups that have messages.
+    /// The number of ordering groups that have messages.
     pub groups: u64,
-    /// Age of the oldest message; `None` when the queue is empty.
+    /// The age of the oldest message, or `None` if the queue is empty.
     pub oldest_age: Option<Duration>,
     /// Sequence that the next message will get.
     pub next_sequence: u64,
-    /// Idempotent producers that the queue remembers.
+    /// The number of idempotent producers that the queue remembers.
     pub producers: u64,
-    /// Messages sent since the queue was created.
+    /// The number of messages sent since the queue was created.
     pub sent_total: u64,
-    /// Messages acknowledged since the queue was created.
+    /// The number of messages acknowledged since the queue was created.
     pub acked_total: u64,
-    /// Deliveries since the queue was created.
+    /// The number of deliveries since the queue was created.
     pub delivered_total: u64,
-    /// Deliveries of messages that had been delivered before.
+    /// The number of redeliveries since the queue was created.
     pub redelivered_total: u64,
-    /// The consumers.
+    /// The queue's consumers.
     pub consumers: Vec<ConsumerInfo>,
     /// The node that leads the queue's shard.
     pub leader_node: u64,
-    /// For a subscription that was moved back: older messages that were not compared with its pattern and
-    /// filter yet.
+    /// The number of older messages that a subscription has not yet matched against its pattern and filter,
+    /// after a backward seek.
     pub unseen: u64,
-    /// For a subscription: its marks.
+    /// The marks of a subscription. Empty for a queue.
     pub marks: Vec<Mark>,
-    /// Messages that have expired since the queue was created.
+    /// The number of messages that have expired since the queue was created.
     pub expired_total: u64,
-    /// Messages that are hidden from consumers until they are redriven. Not counted in `ready`.
+    /// The number of messages that are hidden from consumers until they are redriven. `ready` excludes them.
     pub parked: u64,
-    /// Messages in transit to another queue. Not counted in `ready`.
+    /// The number of messages in transit to another queue. `ready` excludes them.
     pub leaving: u64,
-    /// Messages that went to the dead-letter target since the queue was created.
+    /// The number of messages that went to the dead-letter target since the queue was created.
     pub dead_lettered_total: u64,
-    /// Each priority of which a message could be delivered now, highest first.
+    /// The priorities that have a deliverable message, highest first.
     pub priorities: Vec<PriorityInfo>,
-    /// Messages that were dropped because the queue was full, since it was created.
+    /// The number of messages that were dropped because the queue was full, since it was created.
     pub dropped_total: u64,
-    /// While no consumer is attached: the one whose stream ended last. Known only if that was at the present
-    /// leader.
+    /// The consumer whose stream ended last, if no consumer is attached. It is known only if that stream was
+    /// connected to the current leader.
     pub last_consumer: Option<ConsumerInfo>,
-    /// When that stream ended, by the cluster's clock.
+    /// When the stream of `last_consumer` ended, by the cluster's clock.
     pub last_consumer_left: Option<SystemTime>,
 }
 
@@ -132,7 +132,7 @@ pub struct QueueInfo {
 pub struct PriorityInfo {
     /// The priority, 0 to 255.
     pub priority: u32,
-    /// Time since the next message of this priority was sent.
+    /// The age of the next message with this priority.
     pub oldest_age: Duration,
 }
 
@@ -181,32 +181,32 @@ impl QueueInfo {
 
 /// A consumer of a queue.
 ///
-/// `user`, `address`, `since` and `acked_total` describe its stream to the present leader, and begin anew
-/// when it connects again. They are empty for a consumer without a stream, such as a
+/// `user`, `address`, `since` and `acked_total` describe the consumer's stream to the current leader, and are
+/// reset when it reconnects. They are empty for a consumer without a stream, such as a
 /// [`Receiver`](crate::Receiver), and if the leader runs an older version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerInfo {
-    /// Id of the consumer; `None` if the server sent no valid one.
+    /// The id of the consumer, or `None` if the server sent no valid id.
     pub consumer_id: Option<Id>,
-    /// Name of the consumer, for people.
+    /// The human-readable name of the consumer.
     pub name: String,
     /// Whether the consumer is connected, and has not [retired](crate::EncodedStream::retire).
     pub attached: bool,
-    /// Messages that the consumer has in flight.
+    /// The number of messages that the consumer has in flight.
     pub in_hand: u32,
-    /// Most messages that it may have in flight.
+    /// The maximum number of messages that the consumer may have in flight.
     pub window_messages: u32,
-    /// Priority on a queue with a single active consumer: the highest is active.
+    /// The consumer's priority. On a queue with a single active consumer, the one with the highest is active.
     pub priority: u32,
-    /// Whether the consumer waits for another one, which is active.
+    /// Whether the consumer is on standby while another consumer is active.
     pub stands_by: bool,
-    /// Who opened the stream, such as `user:ann`; empty without access control.
+    /// The user who opened the stream, such as `user:ann`. Empty if the cluster has no access control.
     pub user: String,
-    /// Where the stream comes from, such as `10.0.4.17:51234`; empty for a gateway in a node.
+    /// The client's address, such as `10.0.4.17:51234`. Empty for a gateway that runs inside a node.
     pub address: String,
     /// When the consumer attached, by the cluster's clock.
     pub since: Option<SystemTime>,
-    /// Messages that it has acknowledged since then.
+    /// The number of messages that the consumer has acknowledged since it attached.
     pub acked_total: u64,
 }
 
@@ -231,36 +231,37 @@ impl ConsumerInfo {
 /// The cluster as one node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterStatus {
-    /// Id of the cluster; `None` while the node knows none.
+    /// The id of the cluster, or `None` if the node does not know it yet.
     pub cluster_id: Option<Id>,
-    /// The node that answered.
+    /// The id of the responding node.
     pub node: u64,
-    /// Version of that node.
+    /// The software version of the responding node.
     pub version: String,
-    /// All nodes.
+    /// All nodes of the cluster.
     pub nodes: Vec<NodeStatus>,
-    /// The catalog (0) and all shards of which that node has a replica.
+    /// The Raft groups of which the responding node has a replica: the catalog (group 0) and shards.
     pub groups: Vec<GroupStatus>,
-    /// Where the replicas of each Raft group should be.
+    /// The desired placement of each Raft group's replicas.
     pub placements: Vec<Placement>,
     /// Whether replicas and leaders are being rebalanced.
     pub rebalancing: bool,
     /// Feature level of the cluster. See [`Admin::upgrade`](super::Admin::upgrade).
     pub feature_level: u32,
-    /// Clock of the node that answered.
+    /// The clock of the responding node.
     pub clock: ClockStatus,
-    /// What the node that answered uses of its machine; `None`: it runs an older version.
+    /// The resource usage of the responding node, or `None` if it is too old to report it.
     pub resources: Option<NodeResources>,
 }
 
-/// A node's clock. The cluster's time of day, which `deliver_at` and schedules use, is the median of the wall
-/// clocks of all nodes.
+/// The state of a node's clock. The cluster's time of day, which `deliver_at` and schedules use, is the
+/// median of all nodes' wall clocks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClockStatus {
-    /// Difference between the node's wall clock and that median, milliseconds. Positive: the clock is ahead.
+    /// How far the node's wall clock is ahead of that median, in milliseconds. It is negative if the clock is
+    /// behind.
     pub ahead_ms: i64,
-    /// When the time of day was last corrected, and by how many milliseconds; `None`: not since the node
-    /// started.
+    /// When the time of day was last corrected, and by how many milliseconds. `None` if it has not been
+    /// corrected since the node started.
     pub step: Option<(SystemTime, i64)>,
 }
 
@@ -293,26 +294,26 @@ impl ClusterStatus {
 pub struct NodeStatus {
     /// Id of the node.
     pub node: u64,
-    /// Address for clients.
+    /// The address at which clients reach the node.
     pub client_address: String,
-    /// Address for other nodes.
+    /// The address at which other nodes reach the node.
     pub peer_address: String,
     /// Failure domain of the node.
     pub zone: String,
-    /// Whether the answering node can reach it.
+    /// Whether the responding node can reach this node.
     pub reachable: bool,
-    /// `up`, `joining`, `draining`, `drained` or `lost`.
+    /// The membership state: `up`, `joining`, `draining`, `drained` or `lost`.
     pub state: String,
-    /// Replicas of shards that the node has, will get, or is removing.
+    /// The number of shard replicas that the node has, will get, or is removing.
     pub replicas: u32,
     /// Id of the node's disk.
     pub disk: Option<Id>,
-    /// Version that the node runs, from its last answer; empty if it never answered.
+    /// The software version from the node's last response. Empty if it has never responded.
     pub version: String,
-    /// Since when the answering node has not reached it.
+    /// Since when the responding node has been unable to reach this node.
     pub silent_since: Option<SystemTime>,
-    /// About when its replicas are created on other nodes if it stays silent. `None`: it is not silent, the
-    /// repair is switched off, or no node can take any of them.
+    /// Approximately when the node's replicas will be recreated on other nodes if it stays unreachable.
+    /// `None` if it is reachable, automatic repair is off, or no node can take any of its replicas.
     pub repair_at: Option<SystemTime>,
 }
 
@@ -337,21 +338,22 @@ impl NodeStatus {
 /// A Raft group, as one node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupStatus {
-    /// Id of the Raft group; 0: the catalog.
+    /// Id of the Raft group. Group 0 is the catalog.
     pub group: u64,
-    /// The leader; `None` if the replica knows none, does not hear from it, or leads without a quorum.
+    /// The leader's node. `None` if the replica knows no leader, does not hear from it, or is a leader
+    /// without a quorum.
     pub leader_node: Option<u64>,
     /// Latest known term.
     pub term: u64,
     /// Nodes with a voting replica.
     pub voter_nodes: Vec<u64>,
-    /// Index of the last entry that the answering node's replica has applied.
+    /// Index of the last entry that the responding node's replica has applied.
     pub applied_index: u64,
-    /// Index of the last entry in the answering node's replica.
+    /// Index of the last entry in the log of the responding node's replica.
     pub last_index: u64,
-    /// State digest of the answering node's replica at `applied_index`.
+    /// State digest of the responding node's replica at `applied_index`.
     pub digest: u64,
-    /// `healthy`, or the problem.
+    /// The replica's health: `healthy`, or a description of the problem.
     pub state: String,
 }
 
@@ -370,12 +372,12 @@ impl GroupStatus {
     }
 }
 
-/// Addresses of all nodes, and the leader of the queue's shard.
+/// The addresses of all nodes, and the leader of a queue's shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topology {
-    /// All nodes.
+    /// All nodes of the cluster.
     pub nodes: Vec<NodeAddress>,
-    /// The leader; `None` if unknown.
+    /// The leader's node, or `None` if it is unknown.
     pub leader_node: Option<u64>,
 }
 
@@ -390,21 +392,21 @@ impl Topology {
     }
 }
 
-/// Address of a node for clients.
+/// The address at which clients reach a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeAddress {
     /// Id of the node.
     pub node: u64,
-    /// `host:port`.
+    /// The node's address, as `host:port`.
     pub client_address: String,
 }
 
-/// A part of a list.
+/// One page of a paginated list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Page<T> {
-    /// There may be fewer than requested, although more follow.
+    /// The items of the page. There may be fewer than requested, although more follow.
     pub items: Vec<T>,
-    /// Asks for the next page; empty: this is the last one.
+    /// The token for the next page. Empty if this is the last page.
     pub next_page_token: String,
 }

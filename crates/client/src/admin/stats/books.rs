@@ -1,4 +1,4 @@
-//! The books: where the messages of queues, topics and subscriptions went.
+//! The books, which account for every message that a queue, topic or subscription has accepted.
 
 use std::time::{Duration, SystemTime};
 
@@ -12,66 +12,67 @@ use crate::end_reason::EndReason;
 use crate::error::Error;
 use crate::message::to_millis;
 
-/// Where the messages of a queue, topic or subscription went: `accepted = settled + here + unread`. A topic
-/// counts records.
+/// An account of what happened to the messages of a queue, topic or subscription:
+/// `accepted = settled + here + unread`. A topic counts records instead of messages.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct Books {
-    /// The name of the queue, topic or subscription. It is empty in a sum.
+    /// The name of the queue, topic or subscription. It is empty in totals.
     pub name: String,
-    /// Its uid, which tells it from earlier ones with that name.
+    /// The uid, which distinguishes the resource from earlier ones with the same name.
     pub uid: u64,
     /// Whether these are the books of a topic.
     pub is_topic: bool,
-    /// Messages that it has taken.
+    /// The number of messages that were accepted.
     pub accepted: u64,
-    /// Messages that were acknowledged or passed on.
+    /// The number of messages that were acknowledged or passed on.
     pub settled: u64,
-    /// Messages that it still has, in any state.
+    /// The number of messages that are still stored, in any state.
     pub here: u64,
-    /// Messages that ended unread.
+    /// The number of messages that were removed unread.
     pub unread: u64,
     /// The part of `unread` that was [discarded](EndReason::is_discard).
     pub discarded: u64,
-    /// `settled` and `unread` by reason. Reasons that are newer than this client are left out.
+    /// The breakdown of `settled` and `unread` by reason. It omits reasons that this client does not know.
     pub ends: Vec<EndCount>,
-    /// Messages that ended before this time without an ack are in no count, because the cluster was below
-    /// feature level 10. `None`: the books are complete.
+    /// The time from which the books are complete, or `None` if they always were. Messages that were removed
+    /// earlier without an ack are in no count, because the cluster was below feature level 10.
     pub since: Option<SystemTime>,
-    /// When it was deleted.
+    /// When the queue, topic or subscription was deleted, if it was.
     pub deleted_at: Option<SystemTime>,
-    /// What a consumer group has missed may be counted too high, and what has aged out too low by as much,
-    /// because offsets had to stand for records.
+    /// Whether offsets had to be used to estimate records. The count of what a consumer group has missed may
+    /// then be too high, and the count of what has aged out too low by the same amount.
     pub is_upper_bound: bool,
 }
 
-/// The messages that ended for one reason. Those that were settled have only a count.
+/// Statistics of the messages that left a queue for one reason. Settled messages have only a count.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct EndCount {
-    /// Why they ended.
+    /// The reason why the messages left.
     pub reason: EndReason,
-    /// How many have ended.
+    /// The total number of messages.
     pub count: u64,
-    /// When the last one ended.
+    /// When the last message left for this reason.
     pub last_at: Option<SystemTime>,
-    /// How many ended in the last 5 to 10 minutes.
+    /// The number of messages in the last 5 to 10 minutes.
     pub recent: u64,
-    /// The average over that time.
+    /// The average rate over the period of `recent`.
     pub per_second: f64,
 }
 
-/// Which books [`Admin::list_books`] returns.
+/// The filter for [`Admin::list_books`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct BooksQuery {
-    /// Only these names, also in the totals. Empty: all. At most 1,000.
+    /// Restricts the books and the totals to these names, at most 1,000. Empty matches all.
     pub names: Vec<String>,
-    /// Only books with a message that was discarded within this time. `None`: all that have accepted one.
+    /// Selects books with a message that was discarded within this time. `None` selects all books that have
+    /// accepted a message.
     pub discarded_within: Option<Duration>,
-    /// The most books to return, up to 1,000. 0 stands for 100.
+    /// The maximum number of books to return, up to 1,000. 0 means 100.
     pub limit: u32,
-    /// Asks for [`BooksPage::other_namespaces`]. It needs `discarded_within`.
+    /// Whether to fill in [`BooksPage::other_namespaces`]. It requires `discarded_within`.
     pub with_other_namespaces: bool,
 }
 
@@ -79,21 +80,22 @@ pub struct BooksQuery {
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct BooksPage {
-    /// The books by their recent discards, then by all their discards, the most first.
+    /// The books, in descending order of recent discards, and then of total discards.
     pub books: Vec<Books>,
-    /// How many books match the query, whatever its limit.
+    /// The number of books that match the query, regardless of its limit.
     pub matching: u64,
-    /// The sum of all books that match the query, whatever its limit. A message counts in each queue, topic
-    /// and subscription that has accepted it.
+    /// The sum of all books that match the query, regardless of its limit. A message counts once in each
+    /// queue, topic and subscription that has accepted it.
     pub totals: Books,
-    /// Shards whose leader did not answer in time. Their queues are in no row and in no total.
+    /// The shards whose leaders did not respond in time. Their queues are missing from the books and totals.
     pub missing_shards: Vec<u64>,
-    /// The first 1,000 other namespaces with a discard of that time, also if their last queue was deleted.
+    /// The first 1,000 other namespaces with a discard within `discarded_within`, even if their last queue
+    /// was deleted.
     pub other_namespaces: Vec<String>,
 }
 
 impl Books {
-    /// How many messages have ended for this reason.
+    /// Returns the number of messages that left for this reason.
     #[must_use]
     pub fn count(&self, reason: EndReason) -> u64 {
         self.ends.iter().find(|end| end.reason == reason).map_or(0, |end| end.count)
@@ -134,12 +136,13 @@ impl EndCount {
 }
 
 impl Admin {
-    /// Where the messages of a queue, topic or subscription went. Linearizable; a partitioned queue has the
-    /// sum of its parts.
+    /// Returns the books of a queue, topic or subscription, which show what happened to its messages. The
+    /// read is linearizable. For a partitioned queue, the result is the sum of its parts.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`]: [`Self::list_books`] has the books of what was deleted.
-    /// [`Error::needs_feature_level`] below level 10, or [`Error::is_unsupported`] from an older node.
+    /// Returns [`Error::QueueNotFound`] if the resource does not exist; [`Self::list_books`] also has the
+    /// books of deleted ones. Returns an error for which [`Error::needs_feature_level`] is true below feature
+    /// level 10 or from an older node.
     pub async fn books(&self, name: &str) -> Result<Books, Error> {
         let key = self.client.key(name);
         let request = v1::GetBooksRequest { namespace: self.namespace(), name: name.to_owned() };
@@ -151,11 +154,12 @@ impl Admin {
         books.await.map(Books::from_wire)
     }
 
-    /// The books of the namespace that the caller may observe, with those of internal queues and of what was
-    /// deleted within the last day.
+    /// Returns the namespace's books that the caller may observe, including those of internal queues and of
+    /// resources that were deleted within the last day.
     ///
     /// # Errors
-    /// [`Error::needs_feature_level`] below level 10, or [`Error::is_unsupported`] from an older node.
+    /// Returns an error for which [`Error::needs_feature_level`] is true below feature level 10 or from an
+    /// older node.
     pub async fn list_books(&self, query: &BooksQuery) -> Result<BooksPage, Error> {
         let request = v1::ListBooksRequest {
             namespace: self.namespace(),

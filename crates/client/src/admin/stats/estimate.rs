@@ -1,4 +1,4 @@
-//! Makes the row of a queue from what older nodes know of it, and from earlier reads.
+//! Estimates a queue's statistics from what older nodes report, and from earlier reads.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -22,7 +22,7 @@ pub(super) struct ListedQueue {
     pub(super) name: String,
     pub(super) is_subscription: bool,
     pub(super) is_dead_letter_target: bool,
-    /// Most messages and bytes; those of a subscription are its topic's.
+    /// The limits on messages and bytes. A subscription has those of its topic.
     pub(super) limits: (Option<u64>, Option<u64>),
 }
 
@@ -50,7 +50,7 @@ struct ReadTotals {
 }
 
 impl EarlierReads {
-    /// The row of a queue, without its schedules.
+    /// Estimates the statistics of a queue, except its number of schedules.
     pub(super) fn estimate(&mut self, queue: &ListedQueue, info: &QueueInfo, now: Instant) -> v1::QueueStats {
         let totals = ReadTotals {
             at: now,

@@ -1,4 +1,4 @@
-//! The last hour of a queue or a namespace.
+//! The last hour of statistics of a queue or a namespace.
 
 use std::time::SystemTime;
 
@@ -6,34 +6,35 @@ use phalanx_proto::v1;
 
 use crate::admin::system_time;
 
-/// The last hour. Nodes keep it in memory, so it reaches back to their start at most.
+/// The last hour of statistics. Nodes keep it in memory, so it does not reach back beyond their start.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct History {
-    /// Oldest first, 30 s apart, only as far back as is known. The last one is for now.
+    /// The samples, oldest first and 30 s apart, as far back as they are known. The last one is for the
+    /// current time.
     pub samples: Vec<HistorySample>,
-    /// Shards whose leader did not answer within a second. Their queues are in no sample.
+    /// The shards whose leaders did not respond within a second. Their queues are missing from all samples.
     pub missing_shards: Vec<u64>,
 }
 
-/// Counts at one time, and rates since the sample before. The sample for now has the rates of the last
-/// minute.
+/// The counts at one point in time, and the rates since the previous sample. The last sample has the rates of
+/// the last minute.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct HistorySample {
-    /// When it was taken.
+    /// When the sample was taken.
     pub at: SystemTime,
-    /// Messages sent.
+    /// Messages sent per second.
     pub sent_per_second: f64,
-    /// Deliveries, including repeated ones.
+    /// Deliveries per second, including redeliveries.
     pub delivered_per_second: f64,
-    /// Messages acknowledged.
+    /// Messages acknowledged per second.
     pub acked_per_second: f64,
-    /// Messages that waited for a consumer, without delayed ones.
+    /// The number of messages waiting for a consumer, excluding delayed ones.
     pub waiting: u64,
-    /// Messages in flight.
+    /// The number of messages in flight.
     pub in_flight: u64,
-    /// Consumers.
+    /// The number of consumers.
     pub consumers: u64,
 }
 
@@ -59,7 +60,7 @@ impl HistorySample {
 }
 
 impl Default for HistorySample {
-    /// All zero, at the Unix epoch.
+    /// Returns a sample of zeros at the Unix epoch.
     fn default() -> Self {
         Self::from_wire(v1::HistorySample::default())
     }

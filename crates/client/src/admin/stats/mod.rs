@@ -1,4 +1,4 @@
-//! Numbers of many queues at once, their last hour, and the namespaces.
+//! Statistics: of many queues at once, of their last hour, and the list of namespaces.
 
 mod books;
 mod estimate;
@@ -23,8 +23,10 @@ use crate::limits;
 use crate::router::Target;
 
 impl Admin {
-    /// One page of the namespace's queues and subscriptions with their numbers, chosen and ordered by the
-    /// cluster. The caller gets only those that it may observe. The numbers may be 2 s old.
+    /// Returns one page of statistics for the namespace's queues and subscriptions, filtered and sorted by
+    /// the cluster.
+    ///
+    /// The page has only queues that the caller may observe. The statistics may be up to 2 s old.
     ///
     /// ```
     /// # phalanx_memory::example(async |client| {
@@ -40,8 +42,9 @@ impl Admin {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Invalid`] for a name or pattern of more than 1,024 bytes. [`Error::is_unsupported`] while a
-    /// node of an older version answers or leads a shard: [`QueueStatsReader`] works then, too.
+    /// Returns [`Error::Invalid`] if a name or pattern is longer than 1,024 bytes. Returns an
+    /// [unsupported](Error::is_unsupported) error if an older node responds or leads a shard;
+    /// [`QueueStatsReader`] also works in that case.
     pub async fn queue_stats(&self, query: &QueueStatsQuery) -> Result<QueueStatsPage, Error> {
         let request = query.to_wire(self.namespace());
         let page = self.client.shared.call(self.to_any_node(Idempotency::ReadOnly), |target, _| {
@@ -51,10 +54,11 @@ impl Admin {
         page.await.map(QueueStatsPage::from_wire)
     }
 
-    /// The numbers of one queue or subscription. Linearizable.
+    /// Returns the statistics of one queue or subscription. The read is linearizable.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`], also for a topic or binding; [`Error::is_unsupported`].
+    /// Returns [`Error::QueueNotFound`] if the name is not that of a queue or subscription, and an
+    /// [unsupported](Error::is_unsupported) error if the node is too old.
     pub async fn queue_stats_of(&self, name: &str) -> Result<QueueStats, Error> {
         let key = self.client.key(name);
         let request = v1::GetQueueStatsRequest { namespace: self.namespace(), name: name.to_owned() };
@@ -66,10 +70,10 @@ impl Admin {
         row.await.map(QueueStats::from_wire)
     }
 
-    /// The last hour of one queue or subscription.
+    /// Returns the last hour of statistics of one queue or subscription.
     ///
     /// # Errors
-    /// As [`Self::queue_stats_of`].
+    /// Returns the same errors as [`Self::queue_stats_of`].
     pub async fn queue_history(&self, name: &str) -> Result<History, Error> {
         let key = self.client.key(name);
         let request = v1::QueueHistoryRequest { namespace: self.namespace(), name: name.to_owned() };
@@ -81,11 +85,11 @@ impl Admin {
         history.await.map(History::from_wire)
     }
 
-    /// The last hour of the namespace: the sum of the queues and subscriptions that it has now, and that the
-    /// caller may observe.
+    /// Returns the last hour of statistics of the namespace, summed over its current queues and subscriptions
+    /// that the caller may observe.
     ///
     /// # Errors
-    /// [`Error::is_unsupported`].
+    /// Returns an [unsupported](Error::is_unsupported) error if a node is too old.
     pub async fn cluster_history(&self) -> Result<History, Error> {
         let request = v1::ClusterHistoryRequest { namespace: self.namespace() };
         let history = self.client.shared.call(self.to_any_node(Idempotency::ReadOnly), |target, _| {
@@ -95,11 +99,12 @@ impl Admin {
         history.await.map(History::from_wire)
     }
 
-    /// The namespaces with a queue or topic that the caller may observe, by name.
+    /// Returns the namespaces that have a queue or topic which the caller may observe, sorted by name.
     ///
     /// # Errors
-    /// [`Error::Denied`] if the caller has no right in the client's namespace, nor in any that has a queue or
-    /// topic; [`Error::is_unsupported`].
+    /// Returns [`Error::Denied`] if the caller has no permission in the client's namespace, nor in any
+    /// namespace that has a queue or topic. Returns an [unsupported](Error::is_unsupported) error if the node
+    /// is too old.
     pub async fn list_namespaces(&self) -> Result<Vec<String>, Error> {
         let (namespace, page_size) = (self.namespace(), limits::PAGE_SIZE);
         let mut request = v1::ListNamespacesRequest { namespace, page_size, page_token: String::new() };

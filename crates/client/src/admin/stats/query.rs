@@ -1,81 +1,84 @@
-//! Which queues a page has, and in which order.
+//! The filter and sort order for a page of queue statistics.
 
 use phalanx_proto::v1;
 
-/// What [`Admin::queue_stats`](crate::Admin::queue_stats) asks for. The default: the first 100 queues by
-/// name.
+/// The filter, sort order and page for [`Admin::queue_stats`](crate::Admin::queue_stats). The default selects
+/// the first 100 queues by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct QueueStatsQuery {
-    /// A part of the name, in any case. With `*`, which stands for any characters: the whole name. Empty:
-    /// all.
+    /// A case-insensitive substring of the name. If it contains `*`, which matches any characters, it must
+    /// match the whole name. Empty matches all.
     pub name: String,
-    /// The pattern of a policy: words between dots, `*` for one word, `#` for any number. Empty: all.
+    /// A pattern for the name, as in a policy: words separated by dots, where `*` matches one word and `#`
+    /// any number of words. Empty matches all.
     pub pattern: String,
-    /// Only queues of which this is true.
+    /// The condition that a queue must meet.
     pub filter: QueueFilter,
-    /// What the queues are ordered by.
+    /// The sort order.
     pub order: QueueOrder,
-    /// Turns the order around. Equal queues still come by name.
+    /// Reverses the sort order. Ties are still sorted by name.
     pub reverse: bool,
-    /// Rows to skip.
+    /// The number of rows to skip.
     pub offset: u32,
-    /// Most rows of the page, at most 1,000; 0: 100.
+    /// The maximum number of rows, up to 1,000. 0 means 100.
     pub limit: u32,
-    /// Queues whose names begin with this are in no row and in no total. Empty: none. Older nodes ignore it.
+    /// Excludes queues with this name prefix from the rows and totals. Empty excludes none. Older nodes
+    /// ignore it.
     pub hidden_prefix: String,
-    /// Queues whose names begin with this have a row, and count as queues, only while they are in trouble.
-    /// Their messages are in every total. Empty: none. Older nodes ignore it.
+    /// Marks queues with this name prefix as internal: they have a row and count as queues only while they
+    /// are in trouble, but their messages always count in the totals. Empty marks none. Older nodes ignore
+    /// it.
     pub internal_prefix: String,
 }
 
-/// Which queues a page has.
+/// A condition by which [`QueueStatsQuery`] selects queues.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum QueueFilter {
-    /// All of them.
+    /// All queues.
     #[default]
     All,
-    /// Those in any condition but [`Well`](crate::QueueCondition::Well).
+    /// Queues in any condition other than [`Well`](crate::QueueCondition::Well).
     InTrouble,
-    /// Those to which [`NoConsumer`](crate::QueueCondition::NoConsumer) applies, also if they are nearly
-    /// full.
+    /// Queues to which [`NoConsumer`](crate::QueueCondition::NoConsumer) applies, even if they are also
+    /// nearly full.
     NoConsumer,
-    /// Those with parked messages.
+    /// Queues with parked messages.
     Parked,
-    /// Those that are [`NearlyFull`](crate::QueueCondition::NearlyFull).
+    /// Queues that are [`NearlyFull`](crate::QueueCondition::NearlyFull).
     NearlyFull,
-    /// The dead-letter targets of queues and subscriptions, also empty ones.
+    /// The dead-letter targets of queues and subscriptions, including empty ones.
     DeadLetters,
-    /// Those with schedules.
+    /// Queues with schedules.
     Scheduled,
 }
 
-/// The order of a page. Names rise; all other orders begin with the largest or worst. Equal queues come by
-/// name.
+/// The sort order of queue statistics. Names ascend, and all other orders begin with the largest or worst.
+/// Ties are sorted by name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum QueueOrder {
-    /// By name.
+    /// Sorts by name.
     #[default]
     Name,
-    /// By condition, then by waiting messages, then by the rate of sends.
+    /// Sorts by condition, then by waiting messages, then by send rate.
     Condition,
-    /// By waiting messages.
+    /// Sorts by the number of waiting messages.
     Waiting,
-    /// By the age of the oldest message.
+    /// Sorts by the age of the oldest message.
     OldestAge,
-    /// By messages in flight.
+    /// Sorts by the number of messages in flight.
     InFlight,
-    /// By parked messages.
+    /// Sorts by the number of parked messages.
     Parked,
-    /// By messages sent per second.
+    /// Sorts by messages sent per second.
     SentRate,
-    /// By messages acknowledged per second.
+    /// Sorts by messages acknowledged per second.
     AckedRate,
-    /// By the number of consumers.
+    /// Sorts by the number of consumers.
     Consumers,
-    /// By how full they are.
+    /// Sorts by [fullness](crate::QueueStats::fullness).
     Fullness,
 }
 

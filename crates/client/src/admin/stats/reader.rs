@@ -1,4 +1,4 @@
-//! Numbers of queues from a cluster of any version.
+//! Reads queue statistics from a cluster of any version.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,33 +14,33 @@ use super::{QueueFilter, QueueStats, QueueStatsPage, QueueStatsQuery};
 use crate::admin::Admin;
 use crate::error::Error;
 
-/// Most queues whose numbers an estimate reads. Further ones are only counted.
+/// Maximum number of queues whose statistics an estimate reads. Further queues are only counted.
 const QUEUES_MAX: usize = 500;
 /// Concurrent calls of an estimate.
 const CALLS_MAX: usize = 16;
-/// Begins the names of the queues that transactions make for themselves.
+/// The name prefix of the internal outbox queues of transactions.
 const OUTBOX_PREFIX: &str = "~outbox.";
 
-/// Reads [`Admin::queue_stats`], and estimates the same while nodes of an older version cannot answer that,
-/// as during a rolling upgrade.
+/// Reads [`Admin::queue_stats`], and falls back to an estimate while older nodes cannot serve that call, as
+/// during a rolling upgrade.
 ///
-/// An estimate asks for each queue on its own. It has at most 500 queues, first those whose names fit the
-/// query; of the totals, only `queues` counts the others. Its rates are averages since an earlier read, so
-/// keep the reader. It has no trends, never finds a queue falling behind, and counts schedules only for
-/// [`QueueFilter::Scheduled`] and [`Self::read_one`].
+/// An estimate queries each queue separately. It covers at most 500 queues, preferring those whose names
+/// match the query, and of the totals only `queues` includes the others. Its rates are averages since an
+/// earlier read, so reuse the reader. It has no trends, never reports a queue as falling behind, and counts
+/// schedules only for [`QueueFilter::Scheduled`] and [`Self::read_one`].
 ///
-/// Clones share what they remember. One reader may serve several callers and namespaces of one cluster: each
-/// gets only the queues that it may observe.
+/// Clones share the earlier reads. One reader may serve several callers and namespaces of one cluster: each
+/// caller gets only the queues that it may observe.
 #[derive(Clone, Debug, Default)]
 pub struct QueueStatsReader {
     earlier: Arc<Mutex<EarlierReads>>,
 }
 
 impl QueueStatsReader {
-    /// As [`Admin::queue_stats`].
+    /// Returns one page of statistics like [`Admin::queue_stats`], or an estimate if nodes are too old.
     ///
     /// # Errors
-    /// As there, but never [`Error::is_unsupported`].
+    /// Returns the same errors as [`Admin::queue_stats`], except [unsupported](Error::is_unsupported) ones.
     pub async fn read(&self, admin: &Admin, query: &QueueStatsQuery) -> Result<QueueStatsPage, Error> {
         match admin.queue_stats(query).await {
             Err(error) if error.is_unsupported() => self.estimate_page(admin, query).await,
@@ -48,10 +48,12 @@ impl QueueStatsReader {
         }
     }
 
-    /// As [`Admin::queue_stats_of`].
+    /// Returns the statistics of one queue like [`Admin::queue_stats_of`], or an estimate if nodes are too
+    /// old.
     ///
     /// # Errors
-    /// As there, but never [`Error::is_unsupported`].
+    /// Returns the same errors as [`Admin::queue_stats_of`], except [unsupported](Error::is_unsupported)
+    /// ones.
     pub async fn read_one(&self, admin: &Admin, name: &str) -> Result<QueueStats, Error> {
         match admin.queue_stats_of(name).await {
             Err(error) if error.is_unsupported() => {}
@@ -60,7 +62,7 @@ impl QueueStatsReader {
         if let Some(queue) = list_all(admin).await?.into_iter().find(|queue| queue.name == name) {
             return self.estimate_row(admin, &queue, true).await.map(QueueStats::from_wire);
         }
-        // The cluster says whether it is missing or forbidden.
+        // The lookup's error says whether the queue is missing or forbidden.
         admin.lookup(name).await?;
         Err(Error::QueueNotFound { message: format!("{name:?} is no queue or subscription") })
     }
@@ -111,7 +113,7 @@ impl QueueStatsReader {
         if with_schedules && !queue.is_subscription {
             row.schedules = match admin.schedules(&queue.name).await {
                 Ok(schedules) => schedules.len() as u32,
-                // Listing them needs more rights than observing the queue.
+                // Listing schedules needs more permissions than observing the queue.
                 Err(Error::Denied { .. }) => 0,
                 Err(error) => return Err(error),
             };

@@ -1,4 +1,4 @@
-//! The numbers of queues, one by one and together.
+//! The statistics of individual queues, and their totals.
 
 use std::fmt;
 use std::time::{Duration, SystemTime};
@@ -8,132 +8,139 @@ use phalanx_proto::v1;
 use crate::admin::system_time;
 use crate::admin::types::non_zero;
 
-/// One page of queues with their numbers.
+/// One page of queue statistics.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct QueueStatsPage {
-    /// Queues and subscriptions, in the order of the query.
+    /// The statistics of queues and subscriptions, in the order of the query.
     pub queues: Vec<QueueStats>,
-    /// Queues that match the query, on all pages.
+    /// The number of queues that match the query, across all pages.
     pub matching: u64,
-    /// Of all queues of the namespace that the caller may observe, whatever the query.
+    /// The totals of all queues in the namespace that the caller may observe, regardless of the query.
     pub totals: QueueTotals,
-    /// Shards whose leader did not answer within a second. Their queues are in no row and in no total.
+    /// The shards whose leaders did not respond within a second. Their queues are missing from the rows and
+    /// totals.
     pub missing_shards: Vec<u64>,
-    /// [`QueueStatsReader`](crate::QueueStatsReader) has made the page from the answers of older nodes.
+    /// Whether [`QueueStatsReader`](crate::QueueStatsReader) estimated the page from the responses of older
+    /// nodes.
     pub is_estimate: bool,
 }
 
-/// The numbers of many queues together.
+/// Statistics summed over many queues.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct QueueTotals {
-    /// Queues and subscriptions.
+    /// The number of queues and subscriptions.
     pub queues: u64,
-    /// Those in any condition but [`QueueCondition::Well`].
+    /// The number of queues in any condition other than [`QueueCondition::Well`].
     pub in_trouble: u64,
-    /// Messages that wait for a consumer, without delayed ones.
+    /// The number of messages waiting for a consumer, excluding delayed ones.
     pub waiting: u64,
-    /// Messages in flight.
+    /// The number of messages in flight.
     pub in_flight: u64,
-    /// Parked messages.
+    /// The number of parked messages.
     pub parked: u64,
-    /// Messages in dead-letter targets.
+    /// The number of messages in dead-letter targets.
     pub dead_letters: u64,
-    /// Messages sent. A message of a topic counts once for each subscription that gets it.
+    /// Messages sent per second. A topic's message counts once for each subscription that receives it.
     pub sent_per_second: f64,
-    /// Messages acknowledged.
+    /// Messages acknowledged per second.
     pub acked_per_second: f64,
 }
 
-/// The numbers of a queue or subscription. Rates are averages over the last 60 to 90 s, or over the life of a
-/// younger queue.
+/// The statistics of a queue or subscription. Rates are averages over the last 60 to 90 s, or over the
+/// lifetime of a younger queue.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct QueueStats {
-    /// Name of the queue; of a subscription: `topic/name`.
+    /// The name of the queue, or `topic/name` for a subscription.
     pub name: String,
-    /// Unique id. A queue that is created later under the same name has another one.
+    /// The unique id. A queue that is recreated under the same name gets a new one.
     pub uid: u64,
     /// Shard that holds the queue.
     pub shard: u64,
-    /// Whether it is a subscription.
+    /// Whether this is a subscription.
     pub is_subscription: bool,
-    /// Messages that wait for a consumer, without delayed ones.
+    /// The number of messages waiting for a consumer, excluding delayed ones.
     pub waiting: u64,
-    /// Messages that wait for a time.
+    /// The number of delayed messages.
     pub delayed: u64,
-    /// Messages in flight.
+    /// The number of messages in flight.
     pub in_flight: u64,
-    /// Messages that are hidden from consumers until they are redriven.
+    /// The number of messages that are hidden from consumers until they are redriven.
     pub parked: u64,
-    /// Of `parked`: messages that a consumer will ask for. They are no trouble. 0 below feature level 10.
+    /// The number of parked messages that were deferred. A consumer will ask for them, so they do not count
+    /// as a problem. It is 0 below feature level 10.
     pub deferred: u64,
-    /// Payload bytes of the messages.
+    /// The payload bytes of the queue's messages.
     pub bytes: u64,
-    /// Ordering groups that have messages.
+    /// The number of ordering groups that have messages.
     pub groups: u64,
-    /// Age of the oldest message; `None` when the queue is empty.
+    /// The age of the oldest message, or `None` if the queue is empty.
     pub oldest_age: Option<Duration>,
-    /// Attached consumers, and programs that poll and hold messages or have just had some.
+    /// The number of attached consumers, plus polling clients that have messages in flight or recently had
+    /// some.
     pub consumers: u32,
-    /// Messages sent.
+    /// Messages sent per second.
     pub sent_per_second: f64,
-    /// Deliveries, including repeated ones.
+    /// Deliveries per second, including redeliveries.
     pub delivered_per_second: f64,
-    /// Messages acknowledged.
+    /// Messages acknowledged per second.
     pub acked_per_second: f64,
-    /// 0 to 1: the largest share used of `length_max`, `bytes_max`, `ready_max` and `ready_bytes_max`. A
-    /// subscription has the limits of its topic.
+    /// The highest utilisation of any of `length_max`, `bytes_max`, `ready_max` and `ready_bytes_max`, from 0
+    /// to 1. A subscription has the limits of its topic.
     pub fullness: f64,
-    /// Number of its schedules.
+    /// The number of schedules.
     pub schedules: u32,
-    /// Where its dead letters go; empty: nowhere.
+    /// The dead-letter target. Empty if there is none.
     pub dead_letter: String,
-    /// Whether it takes the dead letters of some queue or subscription.
+    /// Whether this is the dead-letter target of any queue or subscription.
     pub is_dead_letter_target: bool,
-    /// How it is doing.
+    /// The health of the queue.
     pub condition: QueueCondition,
-    /// Waiting messages over the known part of the last hour: at most 24 points, the last one now.
+    /// The number of waiting messages over the known part of the last hour, in at most 24 points. The last
+    /// point is the current value.
     pub trend: Vec<u64>,
-    /// While it has no consumer: when the last one was seen, if one was.
+    /// When a consumer was last seen. `None` if the queue has a consumer, or if none was seen.
     pub no_consumer_since: Option<SystemTime>,
-    /// Since when the backlog has grown, if it does.
+    /// Since when the backlog has been growing, if it is.
     pub growing_since: Option<SystemTime>,
-    /// Messages sent since the queue was created.
+    /// The number of messages sent since the queue was created.
     pub sent_total: u64,
-    /// Deliveries since the queue was created.
+    /// The number of deliveries since the queue was created.
     pub delivered_total: u64,
-    /// Messages acknowledged since the queue was created.
+    /// The number of messages acknowledged since the queue was created.
     pub acked_total: u64,
-    /// When these numbers were read. With the totals, two reads give rates over the time between them.
+    /// When these statistics were read. Together with the totals, it lets you compute rates between two
+    /// reads.
     pub read_at: Option<SystemTime>,
 }
 
-/// How a queue is doing, from best to worst. It has the worst condition that applies to it.
+/// The health of a queue, ordered from best to worst. A queue has the worst condition that applies to it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum QueueCondition {
-    /// None of the others applies.
+    /// The queue is healthy: no other condition applies.
     #[default]
     Well,
-    /// A dead-letter target that has messages.
+    /// The queue is a dead-letter target and has messages.
     DeadLetters,
-    /// It has parked messages.
+    /// The queue has parked messages.
     Parked,
-    /// It has consumers, but its backlog has grown for two minutes, and a message has waited for one.
+    /// The queue has consumers, but its backlog has grown for two minutes, and a message has waited for one
+    /// minute.
     FallingBehind,
-    /// It has consumers and messages for them, but nothing was acknowledged for a minute.
+    /// The queue has consumers and deliverable messages, but nothing was acknowledged for a minute.
     Stalled,
-    /// A message has waited for 10 s, it has no consumer, and nothing was delivered in the last minute. A
-    /// dead-letter target needs no consumer.
+    /// The queue has no consumer, a message has waited for 10 s, and nothing was delivered in the last
+    /// minute. This does not apply to dead-letter targets.
     NoConsumer,
-    /// Its fullness is 0.8 or more, and it refuses sends when it is full.
+    /// The queue's fullness is 0.8 or more, and it rejects sends when it is full.
     NearlyFull,
 }
 
 impl fmt::Display for QueueCondition {
-    /// In words, such as `no consumer`.
+    /// Writes the condition in words, such as `no consumer`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
             Self::Well => "well",
