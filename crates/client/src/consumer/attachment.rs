@@ -1,4 +1,5 @@
-//! A consumer's task and deliveries for one queue, or for one part of a partitioned queue.
+//! A consumer's background task and buffered deliveries for one queue, or for one part of a partitioned
+//! queue.
 
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
@@ -25,7 +26,8 @@ pub(super) struct Attachment {
 }
 
 impl ConsumerBuilder {
-    /// Parts deliver nothing until their shared window is set, so a failure here leaves no lease behind.
+    /// Attaches to the queue, or to each of its `count` parts. Parts deliver nothing until their shared
+    /// window is set, so a failure here leaves no lease behind.
     pub(super) async fn attach_parts(&self, count: u32, consumer_id: Id) -> Result<Vec<Attachment>, Error> {
         let window = (count != 0).then(Arc::<SharedWindow>::default);
         let parts = self.for_parts(count)?.into_iter();
@@ -90,7 +92,7 @@ impl Attachment {
 
     pub(super) async fn close(mut self) -> Result<(), Error> {
         if self.auto_ack {
-            // In this mode closing returns no messages, so release them here.
+            // With auto-ack, closing does not return messages to the queue, so release the unread ones here.
             self.settle_queue.release(self.in_flight.take_ready());
         }
         self.in_flight.close();

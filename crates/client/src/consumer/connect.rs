@@ -1,4 +1,5 @@
-//! One stream of a consumer, from its attach until it breaks: frames, grants, and the watch on its node.
+//! One `Consume` stream, from its attach until it breaks. It reads and writes frames, exchanges memory
+//! grants, and detects an unresponsive node.
 
 use std::time::Duration;
 
@@ -19,16 +20,17 @@ use crate::stream::frames_from;
 
 const CONSUME_PATH: &str = "/phalanx.v1.Messages/Consume";
 
-/// Room for one request.
+/// A reserved slot for one request in the stream's outgoing channel.
 pub(super) type Permit = mpsc::OwnedPermit<v1::ConsumeRequest>;
 
 pub(super) struct AttachedStream {
     pub(super) target: Target,
     pub(super) frames: mpsc::Sender<v1::ConsumeRequest>,
     pub(super) grants: Option<Grants>,
-    /// 0 from an older node.
+    /// The uid of the queue, or 0 if the node is too old to report it.
     pub(super) queue_uid: u64,
     responses: Streaming<v1::ConsumeResponse>,
+    /// The frame that confirmed the attach, until `next` has returned it.
     first: Option<v1::ConsumeResponse>,
     is_close_sent: bool,
     stall: Stall,
@@ -37,26 +39,30 @@ pub(super) struct AttachedStream {
     leader_probe: Mutex<LeaderProbe<'static>>,
 }
 
-/// What the owner of a stream waits for, in addition to frames.
+/// The events that the owner of a stream waits for, in addition to incoming frames.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Interest {
+    /// Whether the owner has a request to send.
     pub(super) has_request: bool,
-    /// The node owes a reply, so its silence breaks the stream.
+    /// Whether a response is outstanding, so that a silent node counts as a failure.
     pub(super) awaits_reply: bool,
 }
 
+/// The next event on a stream.
 pub(super) enum Step {
+    /// A frame from the server.
     Frame(v1::ConsumeResponse),
-    /// A request must be sent with it, if only an empty one: it may have to carry a grant.
+    /// The stream can take a request. The owner must send one, even if it is empty, because the request may
+    /// have to carry a memory grant.
     Writable(Permit),
-    /// The server has ended the stream after a close.
+    /// The server has ended the stream in response to a close.
     Closed,
-    /// The stream broke, and another one will be attached.
+    /// The stream broke. Unless the consumer has ended, `StreamCore` reconnects.
     Broken,
 }
 
 impl AttachedStream {
-    /// Makes one attempt, on the best node.
+    /// Makes one attempt to attach, on the queue's leader or on a node that forwards to it.
     pub(super) async fn connect(
         options: &ConsumerBuilder,
         first: v1::ConsumeRequest,
@@ -96,6 +102,7 @@ impl AttachedStream {
         }))
     }
 
+    /// Waits for the next frame, or for room to send a request. Returns `Err` if the stream breaks or stalls.
     /// Cancel safe.
     pub(super) async fn next(&mut self, interest: Interest) -> Result<Step, Failure> {
         let awaits_reply = interest.awaits_reply || self.is_close_sent;
@@ -123,7 +130,7 @@ impl AttachedStream {
                 () = leader_probe.leader_changed(), if awaits_reply => {
                     return Err(Failure::leader_changed(address));
                 }
-                // This fails if the call has ended. The responses say why.
+                // Reserving fails if the call has ended. The response stream then carries the error.
                 Ok(permit) = room, if has_request && !self.is_close_sent => return Ok(Step::Writable(permit)),
                 Some(()) = OptionFuture::from(self.grants.as_mut().map(Grants::work)) => {}
             }

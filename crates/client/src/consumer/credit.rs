@@ -1,28 +1,29 @@
-//! Turns the credit that an application gives into the absolute counts of one stream after the other.
+//! Credit accounting: converts the application's credit into the absolute delivery counts that the protocol
+//! uses. The counts restart with each stream.
 //!
-//! Invariants: no credit is sent while a drain is unanswered. A drain is complete only if the server has
-//! answered one that was sent after the application's last change.
+//! Invariants: no credit is sent while a drain is outstanding. A drain is complete only when the server has
+//! responded to one that was sent after the application's last change.
 
 use phalanx_proto::v1;
 
-/// Credit that no stream uses up.
+/// An amount of credit that no stream can use up.
 const UNLIMITED: u64 = u64::MAX / 2;
 
 #[derive(Default)]
 pub(super) struct CreditState {
-    /// Messages that the application may still be given.
+    /// The remaining credit: how many more messages the application may be given.
     left: u64,
     drain: DrainState,
-    /// Deliveries that the stream has carried.
+    /// The number of deliveries received on the current stream.
     received: u64,
-    /// The count up to which the server may deliver on it.
+    /// The delivery count up to which the server may deliver on the current stream.
     until: u64,
     awaits_drained: bool,
-    /// Deliveries may be on their way.
+    /// Whether deliveries may be in transit.
     is_flowing: bool,
 }
 
-/// The application's drain.
+/// The progress of a drain that the application has requested.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum DrainState {
     #[default]
@@ -33,7 +34,7 @@ enum DrainState {
 }
 
 impl CreditState {
-    /// `u32::MAX` is no limit.
+    /// Replaces the credit and cancels a drain. `u32::MAX` means unlimited.
     pub(super) fn set(&mut self, messages: u32) {
         self.left = if messages == u32::MAX { UNLIMITED } else { messages.into() };
         self.drain = DrainState::None;
@@ -43,14 +44,15 @@ impl CreditState {
         self.drain = DrainState::Wanted;
     }
 
-    /// Uses credit for up to `buffered` messages, and returns for how many.
+    /// Spends credit on up to `buffered` messages, and returns how many it covers.
     pub(super) fn take(&mut self, buffered: usize) -> usize {
         let count = self.left.min(buffered as u64);
         self.left -= count;
         count as usize
     }
 
-    /// Completes the application's drain if it is due. Call it when no buffered message can be taken.
+    /// Completes the application's drain if the server has confirmed it or the credit is used up, and returns
+    /// whether it did. Call it only when no buffered message can be taken.
     pub(super) fn finish_drain(&mut self) -> bool {
         let is_due = self.drain == DrainState::Answered || self.drain != DrainState::None && self.left == 0;
         if is_due {
@@ -59,7 +61,8 @@ impl CreditState {
         is_due
     }
 
-    /// The credit to send now. `must_stop`: none, with a drain that shows when no more is on its way.
+    /// The credit update to send, if any. With `must_stop`, it revokes all credit and asks for a drain, whose
+    /// response shows that no more deliveries are in transit.
     pub(super) fn to_send(&self, must_stop: bool) -> Option<v1::Credit> {
         let until = self.received + if must_stop { 0 } else { self.left };
         let drain = self.drain == DrainState::Wanted || must_stop;
@@ -78,7 +81,7 @@ impl CreditState {
 
     pub(super) fn received(&mut self, frame: &v1::ConsumeResponse) {
         self.received += frame.deliveries.len() as u64;
-        // Leases of an earlier process come without credit.
+        // The leases of an earlier process with the same consumer id are delivered without credit.
         self.is_flowing |= !frame.deliveries.is_empty();
         if !frame.drained {
             return;
@@ -91,7 +94,8 @@ impl CreditState {
         }
     }
 
-    /// A new stream begins without credit. It brings again what the old one lost on its way.
+    /// Resets the counts for a new stream, which starts without credit and redelivers what was lost in
+    /// transit.
     pub(super) fn restart(&mut self) {
         let drain = if self.drain == DrainState::None { DrainState::None } else { DrainState::Wanted };
         *self = Self { left: self.left, drain, is_flowing: true, ..Self::default() };

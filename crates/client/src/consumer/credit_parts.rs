@@ -1,7 +1,10 @@
-//! Spreads an application's credit over the parts of a queue.
+//! Distributes an application's credit over the parts of a partitioned queue.
 //!
-//! Parts that may have messages take turns. Each gets some of the credit with a drain, so that it gives back
-//! at once what it cannot use. Invariant: the parts never have more credit together than the application.
+//! Parts that may have messages take turns. Each turn is a pull: some of the credit together with a drain, so
+//! that the part immediately returns the credit that it cannot use. Empty parts are probed until they have
+//! messages.
+//!
+//! Invariant: the parts together never have more credit than the application has given.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -16,17 +19,18 @@ use super::shared_window::PULL_WAIT;
 use crate::error::Error;
 use crate::parts::Pace;
 
-/// A part that was too slow gets twice the time for its next turn, up to this.
+/// Maximum timeout of a pull. A part whose pull timed out gets twice the time for its next one.
 const PULL_WAIT_MAX: Duration = Duration::from_secs(8);
 
-/// Its methods are those of [`EncodedStream`](super::EncodedStream).
+/// The implementation of [`EncodedStream`](super::EncodedStream) for a partitioned queue. The methods are
+/// documented there.
 pub(super) struct PartStreams {
     parts: Vec<PartStream>,
-    /// Indexes of the parts that wait for credit.
+    /// The indexes of the parts that are waiting for credit, in FIFO order.
     line: VecDeque<usize>,
-    /// At most one for each part.
+    /// The tasks that wait for an empty part to get messages, at most one for each part.
     probes: JoinSet<(usize, Pace)>,
-    /// Messages that the application may still be given.
+    /// The remaining credit: how many more messages the application may be given.
     credit: u32,
     is_draining: bool,
 }
@@ -39,7 +43,7 @@ struct PartStream {
     is_probed: bool,
 }
 
-/// Credit that a part has not answered yet.
+/// An outstanding pull: credit that was lent to a part, whose drain has not completed yet.
 #[derive(Clone, Copy)]
 struct Pull {
     asked: u32,
@@ -84,7 +88,7 @@ impl PartStreams {
         }
     }
 
-    /// Asks each part anew, because a probe may be behind.
+    /// Starts a drain. It pulls from every part, because a probe's result may be stale.
     pub(super) fn drain(&mut self) {
         self.is_draining = true;
         for index in 0..self.parts.len() {
@@ -111,6 +115,8 @@ impl PartStreams {
                     if let Some(pull) = &mut self.parts[index].pull {
                         pull.got += count;
                     }
+                    // Report the uid of the partitioned queue. A part's uid is that uid plus the part's
+                    // number.
                     for message in &mut messages {
                         message.queue_uid = message.queue_uid.saturating_sub(index as u64 + 1);
                     }
@@ -150,7 +156,7 @@ impl PartStreams {
         self.parts.iter().all(|part| part.stream.is_settled())
     }
 
-    /// Cancel safe.
+    /// Waits for an event of any part, the result of a probe, or the timeout of a pull. Cancel safe.
     async fn next_event(&mut self) -> Result<Event, Error> {
         let overdue_at = self.parts.iter().filter_map(|part| Some(part.pull?.overdue_at)).min();
         let events: Vec<_> = self.parts.iter_mut().map(|part| Box::pin(part.stream.next())).collect();
@@ -165,6 +171,7 @@ impl PartStreams {
         })
     }
 
+    /// The credit that outstanding pulls have not used yet.
     fn lent(&self) -> u32 {
         self.parts.iter().filter_map(|part| part.pull).map(|pull| pull.asked - pull.got).sum()
     }
@@ -196,12 +203,12 @@ impl PartStreams {
         for index in 0..self.parts.len() {
             let part = &mut self.parts[index];
             if let Some(pull) = part.pull.as_mut().filter(|_| part.stream.core.lacks_memory()) {
-                // The part has answered, and another one would wait for the same memory.
+                // The part is waiting for memory, not slow. Another part would wait for the same memory.
                 pull.overdue_at = Instant::now() + part.pull_wait;
             } else if part.pull.is_some_and(|pull| pull.overdue_at <= Instant::now()) {
                 part.take_credit_back();
                 part.pull_wait = PULL_WAIT_MAX.min(2 * part.pull_wait);
-                // A drain says that no part has more, so it must hear from this one.
+                // A completed drain means that no part has messages, so this part must be pulled again.
                 if self.is_draining { self.join_line(index) } else { self.probe(index) }
             }
         }

@@ -1,7 +1,7 @@
-//! Deliveries of one queue or part by credit, over reconnects and leader changes.
+//! Credit-based delivery from one queue or part, across reconnects and leader changes.
 //!
-//! Invariant: the application gets rising tokens. So the last of them tells a new stream which leases to
-//! deliver again, and what a broken stream has brought behind it can be forgotten.
+//! Invariant: the application sees tokens in increasing order. The last token therefore tells a new stream
+//! which leases to redeliver, and any later delivery from a broken stream can be discarded.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,19 +18,20 @@ use crate::id::Id;
 use crate::parts::Pace;
 use crate::settle::{Action, SettleItem};
 
-/// Its methods are those of [`EncodedStream`](super::EncodedStream).
+/// The implementation of [`EncodedStream`](super::EncodedStream) for one queue or part. The methods are
+/// documented there.
 pub(super) struct QueueStream {
     pub(super) core: StreamCore,
     pub(super) settles: TokenSettles,
     credit: CreditState,
     knows_credit: bool,
-    /// Deliveries of the last frame that the application has not got.
+    /// The deliveries of the last frame that have not been handed to the application yet.
     buffered: Vec<EncodedDelivery>,
-    /// Tokens to release: those that came beyond the credit, and all behind them, to keep the order.
+    /// The tokens to release: deliveries that exceeded the credit and, to preserve the order, all later ones.
     surplus: BTreeSet<u64>,
-    /// All that is on its way is surplus.
+    /// Whether a stop is in progress, so that all deliveries in transit are surplus.
     is_stopping: bool,
-    /// Of the last delivery that the application has got, or that was released.
+    /// The token of the last delivery that was handed to the application or released.
     last_token: u64,
     is_window_changed: bool,
     must_extend: bool,
@@ -44,12 +45,12 @@ enum Retirement {
     Sent,
 }
 
-/// How the streams of a consumer begin.
+/// The initial settings of a consumer's streams.
 #[derive(Clone, Copy)]
 pub(super) struct StreamMode {
     pub(super) reconnect: Reconnect,
     pub(super) first_credit: u32,
-    /// Below feature level 9 nodes do not, and the window stands in for it.
+    /// Whether the nodes support credit. Below feature level 9 they do not, and the window emulates it.
     pub(super) knows_credit: bool,
 }
 
@@ -126,7 +127,8 @@ impl QueueStream {
     }
 
     pub(super) fn rewind(&mut self, first_token: u64, last_token: u64) -> bool {
-        // A later delivery that is being released would come again, too, and then lose its lease.
+        // Do not rewind during a stop: a later delivery that is being released would be redelivered too, and
+        // then lose its lease.
         let is_possible = self.core.stream().is_none() && !self.is_stopping && self.last_token == last_token;
         if is_possible {
             self.last_token = first_token.saturating_sub(1);
@@ -170,7 +172,7 @@ impl QueueStream {
         std::mem::take(&mut self.buffered).iter().for_each(|delivery| self.give_back(delivery.token()));
     }
 
-    /// Writes or reads one frame. Cancel safe.
+    /// Writes or reads one frame, and returns the event for the application, if any. Cancel safe.
     async fn step(&mut self) -> Result<Option<StreamEvent>, Error> {
         let was_settled = self.is_settled();
         self.continue_stop();
@@ -206,6 +208,7 @@ impl QueueStream {
         Ok((!was_settled && self.is_settled()).then_some(StreamEvent::Settled))
     }
 
+    /// Advances a stop in progress, and releases the surplus deliveries once all have arrived.
     fn continue_stop(&mut self) {
         if !self.is_stopping {
             return;
@@ -213,10 +216,11 @@ impl QueueStream {
         if let Some(grants) = self.core.stream().and_then(|stream| stream.grants.as_mut()) {
             grants.release_waiting();
         }
-        // Only when nothing is on its way: a later delivery of the same group would overtake the released.
+        // Release only once nothing is in transit. Otherwise a later delivery of the same group could
+        // overtake the released messages.
         if !self.credit.is_flowing() {
             self.is_stopping = false;
-            // The later ones of a group go first, because a return also ends the leases behind it.
+            // Release in reverse order, because returning a message also ends the later leases of its group.
             while let Some(token) = self.surplus.pop_last() {
                 self.last_token = self.last_token.max(token);
                 self.settles.push(SettleItem::release(token));
@@ -224,12 +228,14 @@ impl QueueStream {
         }
     }
 
-    /// What it returns must be back in the queue before the next consumer takes over.
+    /// Whether the retirement can be sent. The messages that this consumer returns must be back in the queue
+    /// before the next consumer takes over.
     fn may_retire(&self) -> bool {
         self.retirement == Some(Retirement::Wanted) && !self.is_stopping && self.settles.is_empty()
     }
 
-    /// A drain waits for memory, or it would be incomplete again.
+    /// The credit update to send, if any. A drain is held back while memory is short, because it would be
+    /// incomplete again.
     fn credit_to_send(&self) -> Option<v1::Credit> {
         self.credit.to_send(self.is_stopping).filter(|credit| !(credit.drain && self.core.lacks_memory()))
     }
@@ -240,11 +246,11 @@ impl QueueStream {
         if self.may_retire() {
             request.retire = true;
             self.retirement = Some(Retirement::Sent);
-            // The response to this empty settle confirms it.
+            // The response to this empty settle confirms the retirement.
             self.settles.push_frame();
         }
-        // A stop goes ahead of the settles, so that what they return does not come here again. New credit
-        // goes behind them, so that what they return comes first.
+        // Send a stop before the settles, so that the messages they return are not redelivered here. Send new
+        // credit after the settles, so that the messages they return are delivered first.
         if !(self.is_stopping && request.credit.is_some()) {
             request.settle = self.settles.next_frame();
             request.credit = request.credit.filter(|_| !self.settles.has_unsent() && !self.is_closing);
@@ -264,7 +270,8 @@ impl QueueStream {
         self.core.send(permit, request);
     }
 
-    /// Opens or closes the window instead. The answer to the next settle stands for that to a drain.
+    /// Emulates credit for older nodes by opening or closing the window. The response to the next settle
+    /// takes the place of the response to a drain.
     fn replace_credit(&mut self, request: &mut v1::ConsumeRequest) {
         if request.credit.is_some() || request.window.is_some() {
             let window = self.core.options.window;
@@ -276,7 +283,8 @@ impl QueueStream {
         }
     }
 
-    /// Returns the tokens that the application has got, and whose leases have ended.
+    /// Applies a frame from the server. Returns the tokens of the application's deliveries whose leases have
+    /// ended.
     fn read(&mut self, mut frame: v1::ConsumeResponse) -> Vec<u64> {
         let uids = [self.core.queue_uid, frame.attached.as_ref().map_or(0, |attached| attached.queue_uid)];
         if uids[0] != uids[1] && !uids.contains(&0) {

@@ -1,4 +1,4 @@
-//! Deliveries by credit, from an ordinary queue or from all parts of a partitioned one.
+//! The [`CreditStream`]: credit-based delivery from an ordinary or a partitioned queue.
 
 use std::fmt;
 
@@ -11,11 +11,12 @@ use crate::id::Id;
 use crate::limits;
 use crate::receive::ReceivedMessage;
 
-/// A stream that brings as many messages as it has credit for, however many are settled. From
-/// [`ConsumerBuilder::open_with_credit`].
+/// A consumer with credit-based flow control: it delivers as many messages as it has credit for, whether or
+/// not earlier ones are settled. Created by [`ConsumerBuilder::open_with_credit`].
 ///
-/// It works only while [`next`](Self::next) is polled, so keep polling it, also without credit. No lease is
-/// extended, and leases outlast the stream. Settle with [`settle_as`](crate::Client::settle_as).
+/// The stream makes progress only while [`next`](Self::next) is polled, so keep polling it, even without
+/// credit. Leases are not extended automatically, and they outlive the stream. Settle deliveries with
+/// [`settle_as`](crate::Client::settle_as).
 ///
 /// ```
 /// # phalanx_memory::example(async |client| {
@@ -36,22 +37,25 @@ pub struct CreditStream {
     stream: EncodedStream,
 }
 
-/// What [`CreditStream::next`] returns.
+/// An event returned by [`CreditStream::next`].
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum CreditEvent {
-    /// At least one message, with rising tokens within a queue or part. Each has used one credit.
+    /// One or more messages, each of which has used one credit. Tokens increase within a queue or part.
     Deliveries(Vec<ReceivedMessage>),
     /// The [drain](CreditStream::drain) is complete, and the credit is 0.
     Drained,
 }
 
 impl ConsumerBuilder {
-    /// Attaches a consumer that gets messages only for the credit it gives, at first none. The
-    /// [window](Self::window) still limits what is in flight. Needs feature level 9.
+    /// Attaches a consumer with credit-based flow control. It starts without credit, so call
+    /// [`CreditStream::set_credit`] to receive messages.
+    ///
+    /// The [window](Self::window) still limits the messages in flight. Requires feature level 9.
     ///
     /// # Errors
-    /// As [`open`](Self::open). [`Error::Invalid`] with [`auto_ack`](Self::auto_ack).
+    /// Returns the same errors as [`open`](Self::open), and [`Error::Invalid`] if
+    /// [`auto_ack`](Self::auto_ack) is set.
     pub async fn open_with_credit(self) -> Result<CreditStream, Error> {
         if self.auto_ack {
             return Err(Error::Invalid { message: String::from("auto_ack: is not for open_with_credit") });
@@ -61,29 +65,32 @@ impl ConsumerBuilder {
 }
 
 impl CreditStream {
-    /// The id of the consumer.
+    /// Returns the id of the consumer.
     #[must_use]
     pub fn id(&self) -> Id {
         self.stream.id()
     }
 
-    /// Allows `messages` more than [`next`](Self::next) has returned so far, in place of the credit that is
-    /// left. Calls off a drain. What arrives beyond a lowered credit is released, and is no attempt.
+    /// Replaces the remaining credit, so that [`next`](Self::next) returns up to `messages` more messages. It
+    /// also cancels a drain.
+    ///
+    /// If you lower the credit, excess deliveries are released, which does not count as an attempt.
     pub fn set_credit(&mut self, messages: u32) {
         self.stream.set_credit(messages);
     }
 
-    /// Uses the credit for the messages that are ready, and gives up the rest. [`CreditEvent::Drained`]
-    /// follows the last of them.
+    /// Uses the credit for the messages that are ready now, and discards the rest of the credit.
+    /// [`CreditEvent::Drained`] follows the last of those messages.
     pub fn drain(&mut self) {
         self.stream.drain();
     }
 
-    /// The next event. Dropping the future loses nothing.
+    /// Waits for the next event. This method is cancel safe: dropping the future loses no event.
     ///
     /// # Errors
-    /// Why the stream has ended for good: a refusal such as [`Error::is_hold_lost`], or no node has served it
-    /// for the [`open_deadline`](ConsumerBuilder::open_deadline).
+    /// Returns the error that ended the stream permanently: either the server rejected the consumer, for
+    /// example with [`Error::is_hold_lost`], or no node could serve it within the
+    /// [`open_deadline`](ConsumerBuilder::open_deadline).
     pub async fn next(&mut self) -> Result<CreditEvent, Error> {
         loop {
             match self.stream.next().await? {
@@ -96,18 +103,20 @@ impl CreditStream {
         }
     }
 
-    /// Ends the stream, and releases the deliveries that [`next`](Self::next) has not returned.
+    /// Closes the stream, and releases the deliveries that [`next`](Self::next) has not returned yet.
     ///
     /// # Errors
-    /// As `next`; [`Error::OutcomeUnknown`] after 5 s. Those deliveries then return when their leases end.
+    /// Returns the same errors as [`next`](Self::next), and [`Error::OutcomeUnknown`] after a timeout of 5 s.
+    /// The unread deliveries then return to the queue when their leases end.
     pub async fn close(mut self) -> Result<(), Error> {
         self.stop().await
     }
 
-    /// As [`close`](Self::close), but the stream stays attached, without credit.
+    /// Sets the credit to 0 and releases the unread deliveries like [`close`](Self::close), but keeps the
+    /// stream attached.
     ///
     /// # Errors
-    /// As `close`.
+    /// Returns the same errors as [`close`](Self::close).
     pub async fn stop(&mut self) -> Result<(), Error> {
         self.stream.stop([]);
         let release = async {
@@ -119,11 +128,13 @@ impl CreditStream {
         close_in_time(Box::pin(release)).await
     }
 
-    /// Ends the consumer: all its unsettled deliveries are released, and the queue does not wait for it to
-    /// come back. So an exclusive or single active consumer makes way at once.
+    /// Removes the consumer from the queue, and releases all its unsettled deliveries.
+    ///
+    /// The queue does not wait for a reconnect, so another consumer can immediately take over from an
+    /// exclusive or single active one.
     ///
     /// # Errors
-    /// As [`close`](Self::close).
+    /// Returns the same errors as [`close`](Self::close).
     pub async fn detach(self) -> Result<(), Error> {
         close_in_time(Box::pin(self.stream.detach())).await
     }

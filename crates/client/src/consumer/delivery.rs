@@ -26,7 +26,7 @@ use crate::router::QueueKey;
 use crate::settle::Action;
 use crate::trace::TraceParent;
 
-/// Why a lease of a message ended.
+/// The reason why a message's lease ended and the message returned to its queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ReturnReason {
@@ -36,16 +36,16 @@ pub enum ReturnReason {
     Nacked,
     /// The lease expired.
     Expired,
-    /// The consumer disconnected and did not come back in time.
+    /// The consumer disconnected and did not reconnect in time.
     ConsumerLost,
-    /// An earlier message of its group was returned.
+    /// An earlier message of the same ordering group was returned.
     GroupReturned,
     /// The consumer was closed or released the message.
     ConsumerClosed,
 }
 
 impl ReturnReason {
-    /// The reason of a redelivery; `None` for a first delivery.
+    /// Decodes the reason for a redelivery. Returns `None` for a first delivery.
     pub(crate) fn of_redelivery(reason: i32) -> Option<Self> {
         (reason != v1::ReturnReason::Unspecified as i32).then(|| Self::from_wire(reason))
     }
@@ -64,24 +64,25 @@ impl ReturnReason {
 
 /// A received message and its lease.
 ///
-/// Settle it with [`ack`](Self::ack), [`nack`](Self::nack) or [`reject`](Self::reject). If it is dropped
-/// instead, its lease is no longer extended, and the message is delivered again when the lease ends.
+/// Settle it with [`ack`](Self::ack), [`nack`](Self::nack) or [`reject`](Self::reject). If you drop it
+/// instead, the client stops extending its lease, and the message is redelivered when the lease ends.
 ///
-/// While the application holds a delivery of a [`Consumer`](crate::Consumer), the client extends its lease,
-/// up to `max_processing`. If two workers must never process the message at the same time, watch
-/// [`lost`](Self::lost), and store the [`token`](Self::token) with the data that you change: a later delivery
-/// has a higher token.
+/// While the application holds a delivery from a [`Consumer`](crate::Consumer), the client extends its lease
+/// automatically, for up to [`max_processing`](crate::ConsumerBuilder::max_processing). If two workers must
+/// never process the message at the same time, watch [`lost`](Self::lost), and store the fencing
+/// [`token`](Self::token) with the data that you change: a later delivery has a higher token.
 #[must_use = "a delivery that is dropped is delivered again when its lease ends"]
 pub struct Delivery {
     /// Boxed, because it is large and a delivery is moved many times on its way to the application.
     received: Box<ReceivedMessage>,
     lease: Arc<Lease>,
     settle_queue: Arc<SettleQueue>,
-    /// Keeps the task of a receiver alive, which this delivery can outlive.
+    /// Keeps the settle task of a `Receiver` alive, because the delivery can outlive the receiver.
     settle_task: Option<Arc<AbortOnDropHandle<()>>>,
-    /// Whether it was acknowledged before the application saw it: at-most-once mode.
+    /// Whether the delivery was acknowledged before the application saw it, in at-most-once mode.
     is_acked: bool,
-    /// Counts the deliveries that wait for a handler. Tokens of different parts do not tell which came first.
+    /// The position in the order of arrival, for `for_each_concurrent`. Tokens cannot serve, because those of
+    /// different parts are not ordered.
     pub(super) arrival: u64,
 }
 
@@ -95,8 +96,8 @@ impl Delivery {
         Self { received, lease, settle_queue, settle_task, is_acked: false, arrival: 0 }
     }
 
-    /// Returns the delivery if its message matches its checksum. Otherwise gives the message back to the
-    /// queue, which parks it after too many attempts.
+    /// Returns the delivery if its message matches its checksum. Otherwise nacks the message, which the queue
+    /// parks after too many attempts.
     pub(crate) fn nack_if_damaged(self) -> Option<Self> {
         if !self.received.is_damaged {
             return Some(self);
@@ -120,82 +121,84 @@ impl Delivery {
         self
     }
 
-    /// The message.
+    /// Returns the message.
     #[must_use]
     pub fn message(&self) -> &Message {
         &self.received.message
     }
 
-    /// Takes the message out and leaves an empty one, so that a delivery which is held for long keeps only
+    /// Moves the message out of the delivery and leaves an empty one, so that a long-held delivery keeps only
     /// its lease in memory.
     pub fn take_message(&mut self) -> Message {
         std::mem::take(&mut self.received.message)
     }
 
-    /// Of a [`Receiver`](crate::Receiver): messages that were still ready after the receive, without delayed
-    /// ones. Of a consumer: 0.
+    /// Returns the number of messages that were still ready after the receive, excluding delayed ones. Only a
+    /// [`Receiver`](crate::Receiver) reports it; for a consumer's delivery it is 0.
     #[must_use]
     pub fn ready_count(&self) -> u64 {
         self.received.ready_count
     }
 
-    /// The body of the message.
+    /// Returns the body of the message.
     #[must_use]
     pub fn body(&self) -> &Bytes {
         &self.received.message.body
     }
 
-    /// The fencing token. It rises with every delivery of the queue.
+    /// Returns the fencing token, which increases with every delivery of the queue.
     #[must_use]
     pub fn token(&self) -> u64 {
         self.lease.token
     }
 
-    /// The queue that has delivered it: in a partitioned queue, one of the parts.
+    /// Returns the name of the queue that delivered the message. For a partitioned queue, it is the name of
+    /// the part.
     #[must_use]
     pub fn source(&self) -> &Arc<str> {
         &self.settle_queue.holder.0.name
     }
 
-    /// Position of the message in its queue.
+    /// Returns the message's position in its queue.
     #[must_use]
     pub fn sequence(&self) -> u64 {
         self.received.sequence
     }
 
-    /// Number of this delivery attempt, from 1.
+    /// Returns the number of this delivery attempt, starting at 1.
     #[must_use]
     pub fn attempt(&self) -> u32 {
         self.received.attempt
     }
 
-    /// When the message was sent, by the cluster's clock.
+    /// Returns when the message was sent, by the cluster's clock.
     #[must_use]
     pub fn enqueued(&self) -> SystemTime {
         system_time(self.received.enqueued_ms)
     }
 
-    /// Why the previous attempt ended; `None` for a first delivery.
+    /// Returns the reason why the previous attempt ended, or `None` for a first delivery.
     #[must_use]
     pub fn redelivery(&self) -> Option<ReturnReason> {
         self.received.redelivery
     }
 
-    /// The state that a consumer stored with the message's ordering group, by
-    /// [`Transaction::ack_and_keep`](crate::Transaction::ack_and_keep); empty if there is none. It dates from
-    /// when the server sent the delivery. If this message was prefetched, the state may be older than the one
-    /// that the previous message stored.
+    /// Returns the state that [`Transaction::ack_and_keep`](crate::Transaction::ack_and_keep) stored with the
+    /// message's ordering group. It is empty if there is none.
+    ///
+    /// The state is a snapshot from when the server sent the delivery. If this message was prefetched, the
+    /// state may be older than the one stored for the previous message.
     #[must_use]
     pub fn group_state(&self) -> &Bytes {
         &self.received.group_state
     }
 
-    /// The trace context of the message; `None` if it has none or it is malformed.
+    /// Returns the trace context of the message, or `None` if it is missing or malformed.
     ///
     /// [`Consumer::for_each_concurrent`](crate::Consumer::for_each_concurrent) runs each handler in a span
-    /// with the ids as its fields `trace_id` and `parent_id`. To join the trace with the crate
-    /// `tracing-opentelemetry`, a handler passes `message().traceparent` to
-    /// `TraceContextPropagator::extract`, and the result to `tracing::Span::current().set_parent`.
+    /// that has these ids in its fields `trace_id` and `parent_id`. To join the trace with the
+    /// `tracing-opentelemetry` crate, pass `message().traceparent` to `TraceContextPropagator::extract` in
+    /// the handler, and the result to `tracing::Span::current().set_parent`.
     #[must_use]
     pub fn traceparent(&self) -> Option<TraceParent> {
         self.received.message.traceparent.parse().ok()
@@ -206,13 +209,13 @@ impl Delivery {
         (&self.settle_queue.holder.0, self.settle_queue.holder.1)
     }
 
-    /// The remaining time of the lease, by the local clock.
+    /// Returns the time left on the lease, by the local clock.
     #[must_use]
     pub fn lease_left(&self) -> Duration {
         self.lease.deadline().saturating_duration_since(Instant::now())
     }
 
-    /// Whether the lease has ended. The message is then delivered again, so stop working on it.
+    /// Returns `true` if the lease has ended. The message will be redelivered, so stop processing it.
     #[must_use]
     pub fn is_lost(&self) -> bool {
         self.lease.is_lost(Instant::now())
@@ -225,51 +228,57 @@ impl Delivery {
 
     /// Acknowledges the message, which removes it from the queue.
     ///
-    /// The client sends the settle even if you drop the returned future, which resolves to its result.
+    /// The returned future resolves to the result. The client sends the ack even if you drop the future.
     pub fn ack(self) -> Settlement {
         self.settle(Action::Ack)
     }
 
-    /// An [`ack`](Self::ack) of a message that was not processed: the [`Books`](crate::Books) count it under
-    /// `reason`. Below feature level 10 it is a plain ack.
+    /// Acknowledges a message that was not processed. The [`Books`](crate::Books) count it under `reason`.
+    /// Below feature level 10 it is a plain [`ack`](Self::ack).
     pub fn discard(self, reason: EndReason) -> Settlement {
         self.settle(Action::Discard(reason))
     }
 
-    /// Returns the message to its position in the queue, to be delivered again after `delay`, at most 12 h.
-    /// With zero the queue's back-off applies, or the message is available at once if the queue has none.
-    /// Sent like [`ack`](Self::ack).
+    /// Returns the message to its position in the queue, to be redelivered after `delay` (at most 12 h).
+    ///
+    /// With a delay of zero, the queue's back-off applies; if the queue has none, the message is available
+    /// immediately. The nack is sent even if you drop the returned future.
     pub fn nack(self, delay: Duration) -> Settlement {
         self.settle(Action::nack(delay))
     }
 
-    /// Returns the message at once, without counting the delivery as an attempt: for messages that were not
-    /// processed. Sent like [`ack`](Self::ack).
+    /// Returns an unprocessed message to the queue immediately, without counting the delivery as an attempt.
+    /// The release is sent even if you drop the returned future.
     pub fn release(self) -> Settlement {
         self.settle(Action::Release)
     }
 
-    /// Parks the message until somebody receives it by its [`sequence`](Self::sequence), with
-    /// [`Receiver::receive_parked`](crate::Receiver::receive_parked). Its ordering group continues without
-    /// it. Sent like [`ack`](Self::ack).
+    /// Parks the message until a consumer requests it by its [`sequence`](Self::sequence), with
+    /// [`Receiver::receive_parked`](crate::Receiver::receive_parked).
+    ///
+    /// Its ordering group continues without it. The settle is sent even if you drop the returned future.
     pub fn defer(self) -> Settlement {
         self.settle(Action::Defer)
     }
 
-    /// Parks a message that has failed, until an operator redrives it. Unlike a deferred one, it counts as
-    /// trouble of its queue. Sent like [`ack`](Self::ack).
+    /// Parks a failed message until an operator redrives it.
+    ///
+    /// Unlike a deferred message, it counts as a problem in the queue's health. The settle is sent even if
+    /// you drop the returned future.
     pub fn park(self) -> Settlement {
         self.settle(Action::Park)
     }
 
-    /// Rejects the message for good: it goes to the dead-letter target, or is dropped if the queue has none.
-    /// Sent like [`ack`](Self::ack).
+    /// Rejects the message permanently: it goes to the dead-letter target, or is dropped if the queue has
+    /// none. The reject is sent even if you drop the returned future.
     pub fn reject(self) -> Settlement {
         self.settle(Action::Reject)
     }
 
-    /// Like [`reject`](Self::reject), and the dead letter says why. With headers beyond the limits of
-    /// [`RejectDetails`] the result is [`Error::Invalid`], and the lease runs out.
+    /// Rejects the message like [`reject`](Self::reject), and records the reason in the dead letter.
+    ///
+    /// If the headers exceed the limits of [`RejectDetails`], the result is [`Error::Invalid`], and the lease
+    /// is left to expire.
     pub fn reject_with(mut self, details: RejectDetails) -> Settlement {
         Settlement { _settle_task: self.settle_task.take(), ..self.reject_by_ref(details) }
     }
@@ -281,9 +290,10 @@ impl Delivery {
         }
     }
 
-    /// Extends the lease to `lease` from now; `None`: to its original length.
+    /// Extends the lease to `lease` from now, or to its original length if `lease` is `None`.
     ///
-    /// A delivery of a [`Consumer`](crate::Consumer) needs this only beyond `max_processing`.
+    /// A [`Consumer`](crate::Consumer) extends leases automatically, so its deliveries need this only beyond
+    /// `max_processing`.
     pub fn extend(&self, lease: Option<Duration>) -> Settlement {
         let receiver = self.settle_queue.extend(&self.lease, millis_or_default(lease), true);
         let settle_task = self.settle_task.clone();
@@ -309,12 +319,13 @@ impl Delivery {
         }
         self.lease.mark_settling();
         let receiver = Some(self.settle_queue.settle_with(&self.lease, action, details));
-        // Only now, so that the settle goes ahead of the request for the next message.
+        // Free the room only after queueing the settle, so that the settle is sent before the request for the
+        // next message.
         self.lease.free_room();
         Settlement { token: self.token(), receiver, _settle_task: None }
     }
 
-    /// Stops extending the lease, which then runs out.
+    /// Stops extending the lease, which then expires.
     pub(super) fn abandon(&self) {
         self.lease.abandon();
     }
@@ -343,12 +354,13 @@ impl fmt::Debug for Delivery {
     }
 }
 
-/// The result of a settle: `Ok` when the server has carried it out.
+/// A future for the result of a settle or lease extension. It resolves to `Ok` when the server has applied
+/// it. Dropping the future does not cancel the settle.
 ///
-/// [`Error::LeaseOver`]: the lease had already ended, and nothing was changed. [`Error::OutcomeUnknown`]:
-/// there was no reply before the deadline, although the client keeps repeating the settle while its consumer
-/// lives; or a repetition found that the lease had ended, which may be due to the first attempt. Dropping
-/// this future does not cancel the settle.
+/// - [`Error::LeaseOver`] means that the lease had already ended, so the settle had no effect.
+/// - [`Error::OutcomeUnknown`] means that no response arrived before the deadline; the client keeps retrying
+///   the settle while its consumer is open. It can also mean that a retry found the lease ended, possibly by
+///   the first attempt.
 #[derive(Debug)]
 pub struct Settlement {
     token: u64,
@@ -357,8 +369,8 @@ pub struct Settlement {
 }
 
 impl Settlement {
-    /// Whether an earlier settle of the same consumer is answered before this one. Between the parts of a
-    /// partitioned queue, there is no such order.
+    /// Returns `true` if this settle is guaranteed to complete after `earlier`, an earlier settle of the same
+    /// consumer. Settles for different parts of a partitioned queue have no such order.
     #[must_use]
     pub fn follows(&self, earlier: &Self) -> bool {
         parts::of_token(self.token, u32::MAX) == parts::of_token(earlier.token, u32::MAX)

@@ -1,4 +1,4 @@
-//! A delivery whose message is still in the form in which nodes store it.
+//! A delivery whose message is still in the encoding in which nodes store it.
 
 use std::fmt;
 use std::time::Duration;
@@ -10,12 +10,12 @@ use super::ReturnReason;
 use crate::message::Message;
 use crate::receive::ReceivedMessage;
 
-/// A delivery of an [`EncodedStream`](super::EncodedStream). Its message matches its checksum, and its clones
-/// share the bytes.
+/// An undecoded delivery from an [`EncodedStream`](super::EncodedStream). Its checksum has been verified, and
+/// its clones share the bytes.
 #[derive(Clone)]
 pub struct EncodedDelivery {
     wire: v1::Delivery,
-    /// 0 from an older node.
+    /// The uid of the queue, or 0 if the node is too old to report it.
     pub(super) queue_uid: u64,
 }
 
@@ -29,46 +29,47 @@ impl EncodedDelivery {
         is_intact.then_some(delivery)
     }
 
-    /// See [`ReceivedMessage::token`].
+    /// Returns the fencing token. See [`ReceivedMessage::token`].
     #[must_use]
     pub fn token(&self) -> u64 {
         self.wire.token
     }
 
-    /// See [`ReceivedMessage::attempt`].
+    /// Returns the number of this delivery attempt, starting at 1.
     #[must_use]
     pub fn attempt(&self) -> u32 {
         self.wire.attempt
     }
 
-    /// See [`ReceivedMessage::redelivery`].
+    /// Returns the reason why the previous attempt ended, or `None` for a first delivery.
     #[must_use]
     pub fn redelivery(&self) -> Option<ReturnReason> {
         ReturnReason::of_redelivery(self.wire.redelivery)
     }
 
-    /// See [`ReceivedMessage::lease_left`].
+    /// Returns the time that was left on the lease when the delivery arrived.
     #[must_use]
     pub fn lease_left(&self) -> Duration {
         Duration::from_millis(self.wire.lease_left_ms)
     }
 
-    /// The size of the encoded message, bytes.
+    /// Returns the size of the encoded message, in bytes.
     #[must_use]
     pub fn size(&self) -> usize {
         self.wire.message.as_ref().map_or(0, |message| message.len())
     }
 
-    /// Reads the message where it lies; `None` if only [`decode`](Self::decode) can read its form.
+    /// Returns a zero-copy view of the message, or `None` if its encoding can be read only by
+    /// [`decode`](Self::decode).
     #[must_use]
     pub fn view(&self) -> Option<MessageView<'_>> {
         MessageView::parse(self.wire.message.as_deref().unwrap_or_default())
     }
 
-    /// The message, with all that is known of its delivery.
+    /// Decodes the message and the metadata of its delivery.
     ///
     /// # Panics
-    /// Never: it was checked when it arrived.
+    /// Never panics in practice, because the encoding was validated on arrival.
     #[must_use]
     pub fn decode(&self) -> ReceivedMessage {
         let received = ReceivedMessage::read(self.wire.clone()).expect("it was checked when it arrived");

@@ -1,4 +1,4 @@
-//! Deliveries without handles and without decoding, from an ordinary queue or from all parts of one.
+//! The [`EncodedStream`]: undecoded deliveries without handles, from an ordinary or a partitioned queue.
 
 use std::fmt;
 use std::time::Duration;
@@ -17,10 +17,11 @@ use crate::limits;
 use crate::message::millis_or_default;
 use crate::settle::SettleItem;
 
-/// A stream for programs that pass many messages on, from [`ConsumerBuilder::open_encoded`].
+/// A stream of undecoded deliveries, for gateways and other high-volume proxies. Created by
+/// [`ConsumerBuilder::open_encoded`].
 ///
-/// It is a [`CreditStream`](super::CreditStream) that outlasts any outage, and also carries settles. Its
-/// methods take effect while [`next`](Self::next) is polled, so keep polling it.
+/// It works like a [`CreditStream`](super::CreditStream), but reconnects indefinitely and also carries
+/// settles. Its methods take effect only while [`next`](Self::next) is polled, so keep polling it.
 pub struct EncodedStream {
     consumer_id: Id,
     streams: Streams,
@@ -31,28 +32,30 @@ enum Streams {
     Parts(Box<PartStreams>),
 }
 
-/// What [`EncodedStream::next`] returns.
+/// An event returned by [`EncodedStream::next`].
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum StreamEvent {
-    /// At least one delivery, with rising tokens within a queue or part. Each has used one credit.
+    /// One or more deliveries, each of which has used one credit. Tokens increase within a queue or part.
     Deliveries(Vec<EncodedDelivery>),
     /// The drain is complete, and the credit is 0.
     Drained,
-    /// The server has ended the leases with these tokens, which rise.
+    /// The server has ended the leases with these tokens, which are in increasing order.
     LeasesEnded(Vec<u64>),
-    /// The stream broke, and is attached again. Leases that end meanwhile are not reported.
+    /// The stream broke and is reconnecting. Leases that end in the meantime are not reported.
     Interrupted,
     /// [`EncodedStream::is_settled`] may have become true, and there is no other event to report.
     Settled,
 }
 
 impl ConsumerBuilder {
-    /// Attaches a consumer with this first credit. Any credit but `u32::MAX`, which is no limit, needs
-    /// feature level 9.
+    /// Attaches a consumer that yields undecoded deliveries, with `credit` as its initial credit.
+    ///
+    /// `u32::MAX` means unlimited credit. Any other value requires feature level 9.
     ///
     /// # Errors
-    /// As [`open`](Self::open). [`Error::Invalid`] with [`auto_ack`](Self::auto_ack).
+    /// Returns the same errors as [`open`](Self::open), and [`Error::Invalid`] if
+    /// [`auto_ack`](Self::auto_ack) is set.
     pub async fn open_encoded(self, credit: u32) -> Result<EncodedStream, Error> {
         if self.auto_ack {
             return Err(Error::Invalid { message: String::from("auto_ack: is not for open_encoded") });
@@ -78,6 +81,7 @@ impl ConsumerBuilder {
     }
 
     async fn open_parts(&self, count: u32, consumer_id: Id, mode: StreamMode) -> Result<Streams, Error> {
+        // Parts start without credit, because `PartStreams` distributes it among them.
         let own = if count == 0 { mode } else { StreamMode { first_credit: 0, ..mode } };
         let opens: Vec<_> = self
             .for_parts(count)?
@@ -95,26 +99,28 @@ impl ConsumerBuilder {
 }
 
 impl EncodedStream {
-    /// The id of the consumer.
+    /// Returns the id of the consumer.
     #[must_use]
     pub fn id(&self) -> Id {
         self.consumer_id
     }
 
-    /// Uid of the queue that had the name; `None` from an older node, and for a partitioned queue.
+    /// Returns the uid of the queue, or `None` if the queue is partitioned or the node is too old to report
+    /// it.
     #[must_use]
     pub fn queue_uid(&self) -> Option<u64> {
         let Streams::Queue(stream) = &self.streams else { return None };
         Some(stream.core.queue_uid).filter(|uid| *uid != 0)
     }
 
-    /// Whether the queue has parts. They share the credit, but each has the whole window.
+    /// Returns `true` if the queue is partitioned. Its parts share the credit, but each has a full window.
     #[must_use]
     pub fn is_partitioned(&self) -> bool {
         matches!(self.streams, Streams::Parts(_))
     }
 
-    /// As [`CreditStream::set_credit`](super::CreditStream::set_credit). `u32::MAX` is no limit.
+    /// Replaces the remaining credit, like [`CreditStream::set_credit`](super::CreditStream::set_credit).
+    /// `u32::MAX` means unlimited.
     pub fn set_credit(&mut self, messages: u32) {
         match &mut self.streams {
             Streams::Queue(stream) => stream.set_credit(messages),
@@ -122,7 +128,8 @@ impl EncodedStream {
         }
     }
 
-    /// As [`CreditStream::drain`](super::CreditStream::drain).
+    /// Uses the credit for the messages that are ready now and discards the rest, like
+    /// [`CreditStream::drain`](super::CreditStream::drain).
     pub fn drain(&mut self) {
         match &mut self.streams {
             Streams::Queue(stream) => stream.drain(),
@@ -130,7 +137,7 @@ impl EncodedStream {
         }
     }
 
-    /// Changes the window: 1 to 65,536 messages, and payload bytes.
+    /// Changes the window to `messages` messages (1 to 65,536) and `bytes` payload bytes.
     pub fn set_window(&mut self, messages: u32, bytes: u64) {
         let messages = messages.clamp(1, limits::CONSUMER_WINDOW_MESSAGES_MAX);
         self.all()
@@ -138,24 +145,26 @@ impl EncodedStream {
             .for_each(|stream| stream.set_window(v1::Window { messages, bytes: bytes.max(1) }));
     }
 
-    /// Changes the lease of later deliveries, by attaching again.
+    /// Changes the lease of future deliveries. The stream reconnects to apply it.
     pub fn set_lease(&mut self, lease: Duration) {
         self.all().into_iter().for_each(|stream| stream.set_lease(millis_or_default(Some(lease))));
     }
 
-    /// Makes one attempt to extend all leases to their original length.
+    /// Extends all leases to their original length. The extension is attempted once and not retried.
     pub fn extend_leases(&mut self) {
         self.all().into_iter().for_each(QueueStream::extend_leases);
     }
 
-    /// Settles a delivery. Settles keep their order, and are retried until the server has answered them.
-    /// For their outcomes, use [`settle_as`](crate::Client::settle_as) instead.
+    /// Settles a delivery, without reporting the outcome. Settles are sent in order, and retried until the
+    /// server responds. If you need the outcome, use [`settle_as`](crate::Client::settle_as) instead.
     pub fn settle(&mut self, item: SettleItem) {
         self.stream_of(item.token()).settles.push(item);
     }
 
-    /// Sets the credit to 0, and releases the deliveries with these tokens and all that are on their way.
-    /// That is no attempt, and they keep their order. New credit may be given at once.
+    /// Sets the credit to 0, and releases the deliveries with `unused_tokens` and all that are in transit.
+    ///
+    /// The released messages keep their order, and the deliveries do not count as attempts. You may give new
+    /// credit immediately.
     pub fn stop(&mut self, unused_tokens: impl IntoIterator<Item = u64>) {
         match &mut self.streams {
             Streams::Queue(stream) => stream.stop(),
@@ -164,25 +173,29 @@ impl EncodedStream {
         unused_tokens.into_iter().for_each(|token| self.stream_of(token).give_back(token));
     }
 
-    /// [Stops](Self::stop) permanently, and keeps the deliveries that the application has. Once the stream
-    /// [is settled](Self::is_settled), it no longer counts as a consumer: it is neither exclusive nor the
-    /// single active one, and an `auto_delete` queue without another consumer is deleted. Below feature level
-    /// 10 it only stops.
+    /// [Stops](Self::stop) the stream permanently, but keeps the leases of the deliveries that the
+    /// application has.
+    ///
+    /// Once the stream [is settled](Self::is_settled), it stops counting as a consumer: it is neither
+    /// exclusive nor the single active consumer, and an `auto_delete` queue without another consumer is
+    /// deleted. Below feature level 10 the stream only stops.
     pub fn retire(&mut self) {
         self.stop([]);
         self.all().into_iter().for_each(QueueStream::retire);
     }
 
-    /// Right after [`StreamEvent::Interrupted`]: takes the latest deliveries back. Those whose leases have
-    /// survived come again unchanged, and use credit again. `false`: nothing was done, because the queue has
-    /// parts, or later deliveries were released.
+    /// Rewinds the stream over its latest deliveries, from `first_token` to `last_token`. Call it directly
+    /// after [`StreamEvent::Interrupted`].
+    ///
+    /// The deliveries whose leases have survived arrive again unchanged, and use credit again. Returns
+    /// `false` and does nothing if the queue is partitioned, or if later deliveries were released.
     #[must_use]
     pub fn rewind(&mut self, first_token: u64, last_token: u64) -> bool {
         let Streams::Queue(stream) = &mut self.streams else { return false };
         stream.rewind(first_token, last_token)
     }
 
-    /// Whether the server has carried out all settles and stops.
+    /// Returns `true` if the server has applied all settles and stops.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         match &self.streams {
@@ -191,10 +204,11 @@ impl EncodedStream {
         }
     }
 
-    /// The next event. Dropping the future loses nothing.
+    /// Waits for the next event. This method is cancel safe: dropping the future loses no event.
     ///
     /// # Errors
-    /// Why the server has refused the consumer permanently, for example because the queue was deleted.
+    /// Returns an error if the server rejects the consumer permanently, for example because the queue was
+    /// deleted.
     pub async fn next(&mut self) -> Result<StreamEvent, Error> {
         match &mut self.streams {
             Streams::Queue(stream) => stream.next().await,
@@ -202,11 +216,11 @@ impl EncodedStream {
         }
     }
 
-    /// Sends the last settles, and ends the consumer as [`CreditStream::detach`](super::CreditStream::detach)
-    /// does. It has no time limit.
+    /// Sends the remaining settles, and removes the consumer from the queue like
+    /// [`CreditStream::detach`](super::CreditStream::detach). It has no timeout.
     ///
     /// # Errors
-    /// As [`next`](Self::next).
+    /// Returns the same errors as [`next`](Self::next).
     pub async fn detach(mut self) -> Result<(), Error> {
         let detaches: Vec<_> = self.all().into_iter().map(QueueStream::detach).collect();
         join_all(detaches).await.into_iter().collect()

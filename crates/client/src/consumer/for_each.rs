@@ -1,4 +1,5 @@
-//! `for_each_concurrent`: runs a handler for each delivery, many at a time, but one at a time within a group.
+//! `for_each_concurrent`, which runs a handler for each delivery: concurrently across ordering groups, and
+//! sequentially within each.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -10,26 +11,27 @@ use super::nack::Nack;
 use crate::error::Error;
 
 impl Consumer {
-    /// Runs `handler` for up to `limit` deliveries at a time, each in its own task, and settles each delivery
-    /// by the handler's result: `Ok` acknowledges it, an error [returns or rejects](Nack) it. Runs until
-    /// `stop` resolves or the consumer ends. `limit` is at least 1.
+    /// Runs `handler` for up to `limit` deliveries concurrently, until `stop` resolves or the consumer ends.
     ///
-    /// Deliveries of one group are processed one after the other, in order. Different groups, and messages
+    /// Each handler runs in its own task, and its result settles the delivery: `Ok` acknowledges it, and an
+    /// error [returns or rejects](Nack) it. A `limit` of 0 is treated as 1.
+    ///
+    /// Deliveries of one ordering group are processed sequentially, in order. Different groups, and messages
     /// without a group, are processed in parallel. A `strict` queue is a single group. When a message is
-    /// returned, later messages of its group wait until it has been delivered again.
+    /// returned, the later messages of its group wait until it has been redelivered.
     ///
     /// - A handler that loses its lease is *cancelled*: its future is dropped at its current await point, and
-    ///   the message is delivered again. Use [`Delivery::token`] to protect work that must not be done twice
-    ///   at the same time.
+    ///   the message is redelivered. Use [`Delivery::token`] to fence work that must not run twice at the
+    ///   same time.
     /// - If a handler panics, the client logs an error, reports it to [`Metrics`](crate::Metrics), and
     ///   returns the message with a delay of 1 s. Other handlers continue.
     /// - An acknowledgement that arrives after the lease has ended has no effect, and the message is
-    ///   delivered again. `Metrics` reports it; this call does not fail.
+    ///   redelivered. This is reported to `Metrics`, and does not make the call fail.
     ///
-    /// Once `stop` has resolved, no more handlers start. Deliveries without a handler are returned at once,
-    /// which does not count as an attempt. Running handlers finish, their deliveries are settled, and the
-    /// consumer is [closed](Self::close). Handlers have no time limit of their own: add one if a slow handler
-    /// must not delay the end. Dropping this future drops all handlers.
+    /// When `stop` resolves, the consumer shuts down gracefully. No more handlers start, and waiting
+    /// deliveries are released immediately, which does not count as an attempt. Running handlers finish,
+    /// their deliveries are settled, and the consumer is [closed](Self::close). Handlers have no timeout, so
+    /// add one if a slow handler must not delay the shutdown. Dropping this future cancels all handlers.
     ///
     /// ```no_run
     /// # async fn example(consumer: phalanx_client::Consumer) -> Result<(), phalanx_client::Error> {
@@ -46,9 +48,9 @@ impl Consumer {
     /// ```
     ///
     /// # Errors
-    /// The error that ended the consumer, such as [`Error::QueueGone`] or [`Error::ConsumerReplaced`]. All
-    /// leases end with the consumer, and so do the handlers. [`Error::OutcomeUnknown`] when closing the
-    /// consumer was not confirmed.
+    /// Returns the error that ended the consumer, such as [`Error::QueueGone`] or
+    /// [`Error::ConsumerReplaced`]. All leases end with the consumer, which cancels the handlers. Returns
+    /// [`Error::OutcomeUnknown`] if the server did not confirm the close.
     pub async fn for_each_concurrent<H, F>(
         self,
         limit: usize,

@@ -1,7 +1,10 @@
-//! Reserves memory for deliveries before the server sends them.
+//! Memory-based flow control: reserves memory for deliveries before the server sends them.
 //!
-//! An idle stream has no grant: the server says what its next delivery needs. A busy one is granted ahead,
-//! mostly in frames that it sends anyway. Invariant: a stream that waits for memory holds no grant.
+//! A grant tells the server how many bytes it may send. An idle stream has no grant, so the server first
+//! reports what its next delivery needs. A busy stream grants memory in advance, mostly in frames that it
+//! sends anyway.
+//!
+//! Invariant: a stream that waits for memory holds no grant.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,42 +16,47 @@ use phalanx_proto::{grant, v1};
 
 use crate::stall::Stall;
 
-/// A busy stream is granted so many times its largest frame ahead, within the next two limits.
+/// A busy stream grants this multiple of its largest frame in advance, clamped to the range from
+/// `AHEAD_BYTES_MIN` to `AHEAD_BYTES_MAX`.
 const AHEAD_FRAMES: usize = 8;
 const AHEAD_BYTES_MIN: usize = 16 * 1024;
 const AHEAD_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// After this time without a delivery, a stream gives its grant up.
+/// After this time without a delivery, a stream revokes its grant.
 const IDLE_AFTER: Duration = Duration::from_millis(500);
 
-/// The memory for a consumer's deliveries: see [`ConsumerBuilder::memory`](crate::ConsumerBuilder::memory).
+/// A memory budget for a consumer's deliveries. See
+/// [`ConsumerBuilder::memory`](crate::ConsumerBuilder::memory).
 ///
-/// A delivery counts with its encoded message, its group state and 256 bytes more. Messages that arrive
-/// together share an allocation, and count until the last body, header value or ordering key of them is
-/// dropped.
+/// Each delivery is charged the size of its encoded message and its group state, plus 256 bytes. Messages
+/// that arrive together share an allocation, and stay charged until the last of their bodies, header values
+/// and ordering keys is dropped.
 pub trait DeliveryMemory: Send + Sync {
-    /// Waits for at least `bytes_min`, which the next delivery needs, and returns how much it has reserved.
-    /// All deliveries that wait need `bytes_max`. The future may be dropped.
+    /// Waits until at least `bytes_min` can be reserved, and returns the number of bytes reserved.
+    ///
+    /// The next delivery needs `bytes_min`, and all waiting deliveries together need `bytes_max`. The client
+    /// may drop the future before it completes.
     fn reserve(self: Arc<Self>, bytes_min: usize, bytes_max: usize) -> BoxFuture<'static, usize>;
 
-    /// Reserves 0 to `bytes_max` for deliveries that are likely to come, which saves them a round trip.
+    /// Reserves from 0 to `bytes_max` bytes without waiting, and returns the number of bytes reserved. The
+    /// memory is for deliveries that are likely to come, and saves them a round trip.
     fn reserve_ahead(&self, bytes_max: usize) -> usize;
 
-    /// Counts deliveries that have arrived without a reservation, because an older node has sent them.
+    /// Charges `bytes` for deliveries that arrived without a reservation, because an older node sent them.
     fn overdraw(&self, bytes: usize);
 
-    /// Frees bytes that any of the other methods has counted.
+    /// Frees bytes that any of the other methods has reserved or charged.
     fn free(&self, bytes: usize);
 }
 
 pub(super) struct Grants {
-    /// Reserved, and neither used nor returned by the server.
+    /// The memory that is reserved, and that the server has neither used nor returned.
     left: Reserved,
-    /// Whether the server keeps to grants.
+    /// Whether the server honours grants.
     is_supported: bool,
     unsent: Option<v1::Grant>,
-    /// Never locked: the mutex only makes the public streams `Sync`.
+    /// The reservation in progress, if any. Never locked: the mutex only makes the public streams `Sync`.
     reserving: Option<Mutex<BoxFuture<'static, usize>>>,
-    /// What `left` is filled up to; 0 while the stream is idle.
+    /// The level to which `left` is topped up. It is 0 while the stream is idle.
     ahead_bytes: usize,
     idle: Stall,
     is_revoked: bool,
@@ -92,7 +100,7 @@ impl Grants {
         self.unsent.take()
     }
 
-    /// Has the server release the deliveries that wait for memory.
+    /// Asks the server to release the deliveries that wait for memory.
     pub(super) fn release_waiting(&mut self) {
         self.ahead_bytes = 0;
         if self.reserving.take().is_some() {
@@ -100,7 +108,7 @@ impl Grants {
         }
     }
 
-    /// Resolves when there is a new request. Cancel safe.
+    /// Resolves when there is a new grant or revocation to send. Cancel safe.
     pub(super) async fn work(&mut self) {
         if let Some(reserving) = &mut self.reserving {
             let bytes = reserving.get_mut().await;
@@ -118,7 +126,7 @@ impl Grants {
         self.unsent.get_or_insert_default().revoke = true;
     }
 
-    /// Moves the memory for the deliveries of a frame into their messages.
+    /// Charges a frame's deliveries to the grant, and ties that memory to the lifetime of their messages.
     pub(super) fn count(&mut self, frame: &mut v1::ConsumeResponse) {
         let bytes = grant::bytes_of(&frame.deliveries);
         if bytes > 0 {
@@ -134,13 +142,14 @@ impl Grants {
         }
         if let Some(status) = frame.grant {
             drop(self.left.split_off(self.left.bytes.min(status.returned_bytes as usize)));
-            // What is still left is on its way to the server, which reports again if that is too little.
+            // Any remaining grant is in transit to the server, which reports again if it is too small.
             self.reserving = (status.next_bytes > 0 && self.left.bytes == 0).then(|| {
                 let bytes_max = status.waiting_bytes.max(status.next_bytes) as usize;
                 Mutex::new(Arc::clone(&self.left.memory).reserve(status.next_bytes as usize, bytes_max))
             });
             if self.left.bytes > 0 {
-                // More small grants could keep one on its way for ever, and none would be enough.
+                // Stop granting in advance. Otherwise a small grant could always be in transit, and none
+                // would be enough.
                 self.ahead_bytes = 0;
             }
         } else if bytes > 0 && self.left.bytes < self.ahead_bytes / 2 {

@@ -1,9 +1,10 @@
-//! Chooses the next delivery to process, one at a time and in order within each group.
+//! Schedules deliveries for `for_each_concurrent`: oldest first, and one at a time within each ordering
+//! group.
 //!
 //! When a message is returned, the leases of all later messages of its group end, even if the client has not
-//! been told yet. These deliveries must not be processed. So after a return the group *needs a lease check*:
-//! the server must confirm the lease of its next delivery. Tokens rise, so all deliveries behind a confirmed
-//! one are newer than the return, too.
+//! been told yet. These deliveries must not be processed. After a return, the group therefore *needs a lease
+//! check*: the server must confirm the lease of its next delivery. Tokens increase, so all deliveries after a
+//! confirmed one are also newer than the return.
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
@@ -12,14 +13,14 @@ use bytes::Bytes;
 
 use super::delivery::Delivery;
 
-/// Idle groups that need a lease check and are remembered individually. Beyond this number every new group is
-/// checked, which costs a round trip for its first delivery but never the order.
+/// Maximum number of idle groups that are individually marked for a lease check. Beyond this number, every
+/// new group is checked, which costs a round trip for its first delivery but never breaks the order.
 const GROUPS_TO_CHECK_MAX: usize = 16_384;
 
-/// Waiting deliveries before the first sweep for ended leases.
+/// The number of waiting deliveries at which those with ended leases are first swept out.
 const SWEEP_MIN: usize = 1_024;
 
-/// The ordering group of a delivery; `None` if it has none.
+/// The ordering group of a delivery, or `None` if it has none.
 pub(super) type GroupKey = Option<Bytes>;
 
 /// The next delivery to process.
@@ -35,16 +36,16 @@ pub(super) struct GroupQueues {
     /// Deliveries without a group.
     ungrouped: VecDeque<Arc<Delivery>>,
     groups: HashMap<Bytes, GroupQueue>,
-    /// Arrival of the first delivery of each group that is not being processed.
+    /// The groups that are ready to run, keyed by the arrival of their first waiting delivery.
     heads: BTreeMap<u64, Bytes>,
     /// Idle groups, which have no entry in `groups`, that need a lease check.
     groups_to_check: HashSet<Bytes>,
     check_all_groups: bool,
     arrivals: u64,
-    /// Deliveries in `ungrouped` and `groups`.
+    /// The number of deliveries in `ungrouped` and `groups`.
     waiting_count: usize,
-    /// When `waiting_count` exceeds this, deliveries with ended leases are dropped. So there are at most
-    /// twice as many as live ones.
+    /// When `waiting_count` exceeds this, deliveries with ended leases are dropped. This keeps the count at
+    /// no more than twice the number of live deliveries.
     sweep_at: usize,
 }
 
@@ -53,12 +54,12 @@ struct GroupQueue {
     deliveries: VecDeque<Arc<Delivery>>,
     is_busy: bool,
     needs_lease_check: bool,
-    /// The arrival under which the group is in `heads`.
+    /// The key under which the group is in `heads`, if it is.
     head: Option<u64>,
 }
 
 impl GroupQueues {
-    /// Adds a delivery. `strict`: the whole queue is one group.
+    /// Adds a delivery. If `strict` is set, the whole queue is one group.
     pub(super) fn push(&mut self, mut delivery: Delivery, strict: bool) {
         self.arrivals += 1;
         delivery.arrival = self.arrivals;
@@ -84,7 +85,7 @@ impl GroupQueues {
         self.update_head(key);
     }
 
-    /// The oldest delivery that may be processed. Its group is busy until `finished`.
+    /// Takes the oldest delivery that may be processed. Its group is busy until `finished` is called.
     pub(super) fn next(&mut self) -> Option<NextDelivery> {
         let ungrouped = self.ungrouped.front().map(|delivery| delivery.arrival);
         let head = self.heads.first_key_value().map(|(arrival, _)| *arrival);
@@ -103,14 +104,15 @@ impl GroupQueues {
         Some(NextDelivery { delivery, needs_lease_check: group.needs_lease_check, key: Some(key) })
     }
 
-    /// The server has confirmed the lease of the group's current delivery.
+    /// Records that the server has confirmed the lease of the group's current delivery.
     pub(super) fn lease_confirmed(&mut self, key: &GroupKey) {
         if let Some(group) = key.as_ref().and_then(|key| self.groups.get_mut(key)) {
             group.needs_lease_check = false;
         }
     }
 
-    /// The group's current delivery is settled. `returned`: it, or an earlier one, will be delivered again.
+    /// Records that the group's current delivery is settled. `returned` means that this message or an earlier
+    /// one will be redelivered.
     pub(super) fn finished(&mut self, key: GroupKey, returned: bool) {
         let Some(key) = key else { return };
         if let Some(group) = self.groups.get_mut(&key) {
@@ -120,7 +122,7 @@ impl GroupQueues {
         }
     }
 
-    /// A message of the group that seemed settled will be delivered again.
+    /// Marks the group for a lease check, because a message that seemed settled will be redelivered.
     pub(super) fn require_lease_check(&mut self, key: GroupKey) {
         let Some(key) = key else { return };
         match self.groups.get_mut(&key) {
@@ -158,6 +160,7 @@ impl GroupQueues {
         self.sweep_at = SWEEP_MIN.max(2 * self.waiting_count);
     }
 
+    /// Updates the group's entry in `heads` after a change, and removes the group if it is idle.
     fn update_head(&mut self, key: Bytes) {
         let group = self.groups.get_mut(&key).expect("the caller checked that the group exists");
         let first = group.deliveries.front().map(|delivery| delivery.arrival);

@@ -1,4 +1,4 @@
-//! The running handlers of `for_each_concurrent`, and the replies to their settles.
+//! The running handlers of `for_each_concurrent`, and the responses to their settles.
 
 use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -59,32 +59,33 @@ impl Outcome {
 struct Job {
     delivery: Arc<Delivery>,
     key: GroupKey,
-    /// When the handler started; `None` if it never did.
+    /// When the handler started, or `None` if it has not.
     since: Option<Instant>,
     span: Span,
 }
 
-/// A reply from the server.
+/// The server's response to a lease check or a settle.
 enum SettleReply {
-    /// Whether the lease that was checked is still valid.
+    /// The result of a lease check: whether the lease is still valid.
     Confirmed(Job, bool),
     /// The delivery was returned, so its group may continue.
     Returned(GroupKey),
-    /// The delivery was settled. `lease_over`: the lease had ended, and the message will be delivered again.
+    /// The delivery was settled. `lease_over` means that the lease had ended, so the message will be
+    /// redelivered.
     Settled { key: GroupKey, lease_over: bool },
 }
 
 pub(super) struct RunningHandlers<H> {
     limit: usize,
     handler: H,
-    /// Whether no more handlers may start.
+    /// Whether the shutdown has begun, so that no more handlers may start.
     pub(super) is_stopped: bool,
     metrics: QueueMetrics,
     pub(super) groups: GroupQueues,
     tasks: JoinSet<Outcome>,
-    /// By the ids of their tasks.
+    /// The running jobs, by task id.
     jobs: HashMap<TaskId, Job>,
-    /// Lease checks that are not answered yet.
+    /// The number of outstanding lease checks. They count towards `limit`.
     confirming: usize,
     replies: FuturesUnordered<BoxFuture<'static, SettleReply>>,
 }
@@ -129,7 +130,7 @@ where
         }
     }
 
-    /// Checks with the server that the lease is valid: only then does it extend it.
+    /// Checks the lease by extending it, which the server does only if the lease is still valid.
     fn confirm(&mut self, job: Job) {
         self.confirming += 1;
         let extension = job.delivery.extend(None);
@@ -140,8 +141,8 @@ where
         job.since = Some(Instant::now());
         let span = trace::process_span(&self.metrics.queue, &job.delivery);
         job.span = span.clone();
-        // Unwind safety: state that a panic leaves inconsistent is visible to other handlers only if they
-        // share it, as with tasks.
+        // Unwind safety: as with a panicking task, other handlers see inconsistent state only if they share
+        // it with this one.
         let work =
             match catch_unwind(AssertUnwindSafe(|| span.in_scope(|| (self.handler)(job.delivery.clone())))) {
                 Ok(work) => work,
@@ -162,7 +163,7 @@ where
         self.jobs.insert(task.id(), job);
     }
 
-    /// Processes the end of one handler or one reply. May be dropped and called again.
+    /// Processes the completion of one handler, or one response. Cancel safe.
     pub(super) async fn step(&mut self) {
         tokio::select! {
             biased;
@@ -235,8 +236,8 @@ where
             Outcome::Lost(reason) => {
                 tracing::debug!(token, sequence, ?reason, "lease was lost");
                 if key.is_some() && !delivery.has_ended() {
-                    // By the server's clock the lease may last a moment longer. The next message of the group
-                    // must not start before it has ended.
+                    // By the server's clock the lease may last a moment longer. End it with a nack, because
+                    // the group's next message must not start before that.
                     self.hold_group(delivery.settle_by_ref(Action::nack(Duration::ZERO)), key);
                 } else {
                     delivery.abandon();
@@ -246,14 +247,14 @@ where
         }
     }
 
-    /// The delivery is done, so its group continues without waiting for the reply.
+    /// Lets the group continue after a final settle, without waiting for the server's response.
     fn continue_group(&mut self, settlement: Settlement, key: GroupKey) {
         self.groups.finished(key.clone(), false);
         let reply = async move { SettleReply::Settled { key, lease_over: settlement.await.is_err() } };
         self.replies.push(reply.boxed());
     }
 
-    /// The delivery is not done, so its group waits until the server has replied.
+    /// Blocks the group until the server has confirmed that the message was returned.
     fn hold_group(&mut self, settlement: Settlement, key: GroupKey) {
         let reply = async move {
             // The result does not matter: the lease of the group's next delivery is checked in any case.
@@ -263,8 +264,8 @@ where
         self.replies.push(reply.boxed());
     }
 
-    /// Waits for the running handlers, and meanwhile returns all other deliveries. If no handler is running,
-    /// closing the consumer returns them.
+    /// Waits for the running handlers, and meanwhile releases all other deliveries. If no handler is running,
+    /// it does nothing, because closing the consumer releases them.
     pub(super) async fn drain(&mut self, consumer: &mut Consumer) {
         if self.jobs.is_empty() {
             return;

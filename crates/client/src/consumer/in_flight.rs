@@ -1,8 +1,8 @@
-//! The deliveries that a consumer has in flight: those that wait for the application, and those that it
-//! processes.
+//! Tracks a consumer's deliveries in flight: those buffered for the application, and those it is processing.
 //!
-//! Invariant: every delivery that is neither settled nor lost is in `in_flight`, so that a reconnect can name
-//! it. Those that the application has not taken yet are also in `ready`, in the order of their arrival.
+//! Invariant: every delivery that is neither settled nor lost is in `in_flight`, so that a reconnect can
+//! report it to the server. Those that the application has not taken yet are also in `ready`, in the order of
+//! their arrival.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -23,9 +23,9 @@ use crate::limits;
 use crate::metrics::QueueMetrics;
 use crate::receive::ReceivedMessage;
 
-/// Most deliveries in flight; more can only come from a faulty server. Twice the largest window, for two
-/// reasons: a restarted consumer also gets the deliveries of its previous instance, and the server refills
-/// the window before the client hears that its settles were carried out.
+/// Maximum number of deliveries in flight, which only a faulty server exceeds. It is twice the largest window
+/// for two reasons: a restarted consumer also gets the deliveries of its previous instance, and the server
+/// refills the window before the client learns that its settles were applied.
 const IN_FLIGHT_MAX: usize = 2 * limits::CONSUMER_WINDOW_MESSAGES_MAX as usize;
 
 /// A message and its lease.
@@ -34,35 +34,37 @@ pub(super) type LeasedMessage = (Box<ReceivedMessage>, Arc<Lease>);
 pub(super) struct InFlight {
     state: Mutex<State>,
     waker: AtomicWaker,
-    /// How long leases are extended; `None`: never.
+    /// How long leases are extended automatically, or `None` if they are not.
     max_processing: Option<Duration>,
     metrics: QueueMetrics,
-    /// For a part of a partitioned queue.
+    /// The window that all parts share. `None` unless this is a part of a partitioned queue.
     pub(super) shared_window: Option<Arc<SharedWindow>>,
-    /// The server gives these messages to nobody else, so the application gets them even without a lease.
+    /// Whether the consumer is in at-most-once mode. The server never redelivers its messages, so the
+    /// application gets them even if their leases have ended.
     pub(super) is_auto_ack: bool,
 }
 
 struct State {
     in_flight: BTreeMap<u64, InFlightLease>,
     ready: VecDeque<LeasedMessage>,
-    /// The token of the delivery that arrived last; 0: none has.
+    /// The token of the latest delivery, or 0 if there was none.
     last_token: u64,
-    /// With 0 messages the consumer is paused.
+    /// The consumer's window. A window of 0 messages means that the consumer is paused.
     window: v1::Window,
     window_changed: bool,
-    /// Whether the consumer was paused when its stream was attached, and is since.
+    /// Whether the consumer was paused when its stream attached, and has stayed paused since.
     attached_paused: bool,
     lease: Duration,
     strict: bool,
     closing: bool,
+    /// `Some` once the consumer has ended. It holds the error until the application has read it.
     ended: Option<Option<Error>>,
 }
 
 struct InFlightLease {
     lease: Arc<Lease>,
     extend_until: Option<Instant>,
-    /// Whether an extension has been sent and not answered.
+    /// Whether an extension is outstanding.
     is_extending: bool,
 }
 
@@ -90,7 +92,7 @@ impl InFlight {
         }
     }
 
-    /// The next delivery for the application; `None` when there will be no more.
+    /// Polls for the next delivery for the application. Yields `None` when the consumer has ended.
     pub(super) fn poll_next(&self, cx: &mut Context<'_>) -> Poll<Option<Result<LeasedMessage, Error>>> {
         self.waker.register(cx.waker());
         let now = Instant::now();
@@ -100,6 +102,7 @@ impl InFlight {
                 lease.abandon();
                 continue;
             }
+            // Time in the buffer does not count towards `max_processing`.
             if let Some(entry) = state.in_flight.get_mut(&lease.token) {
                 entry.extend_until = self.max_processing.map(|max| now + max);
             }
@@ -118,8 +121,8 @@ impl InFlight {
         self.state.lock().ready.drain(..).map(|(_, lease)| lease).collect()
     }
 
-    /// Processes the first frame of a stream: drops the leases that were lost while the consumer was
-    /// disconnected, unless a settle is still unanswered.
+    /// Processes the first frame of a stream. Drops the leases that were lost while the consumer was
+    /// disconnected, except those with an outstanding settle.
     pub(super) fn stream_attached(&self, attached: &v1::ConsumerAttached) {
         let mut state = self.state.lock();
         state.lease = Duration::from_millis(attached.lease_ms);
@@ -140,9 +143,9 @@ impl InFlight {
         self.state.lock().strict
     }
 
-    /// Adds deliveries. Returns the leases of those that a paused consumer must release: they came because it
-    /// could not attach with a window of 0. `Err` if there are more than any window allows, or one cannot be
-    /// decoded.
+    /// Adds deliveries. Returns the leases that a paused consumer must release: they arrived because it
+    /// cannot attach with a window of 0. Fails if there are more deliveries than any window allows, or if one
+    /// cannot be decoded.
     pub(super) fn add(&self, deliveries: Vec<v1::Delivery>) -> Result<Vec<Arc<Lease>>, &'static str> {
         let now = Instant::now();
         let (mut added, mut unwanted) = (Vec::with_capacity(deliveries.len()), Vec::new());
@@ -151,7 +154,7 @@ impl InFlight {
         for delivery in deliveries {
             let deadline = now + Duration::from_millis(delivery.lease_left_ms);
             if let Some(entry) = state.in_flight.get(&delivery.token) {
-                // Sent again after a reconnect.
+                // The server resent a known delivery after a reconnect. Do not hand it out twice.
                 entry.lease.set_deadline(deadline);
                 continue;
             }
@@ -187,7 +190,7 @@ impl InFlight {
         result.map(|()| unwanted)
     }
 
-    /// The server has ended a lease.
+    /// Records that the server has ended a lease.
     pub(super) fn lease_ended(&self, ended: &v1::LeaseEnded) {
         let held = self.state.lock().in_flight.remove(&ended.token);
         if let Some(entry) = held {
@@ -196,7 +199,7 @@ impl InFlight {
         }
     }
 
-    /// The caller holds no lock.
+    /// Marks a lease as lost and reports it. Must be called without the lock, because it calls the metrics.
     fn mark_lost(&self, entry: &InFlightLease, reason: ReturnReason) {
         let was_in_use = entry.lease.is_in_use();
         entry.lease.mark_lost(reason);
@@ -205,7 +208,8 @@ impl InFlight {
         }
     }
 
-    /// The caller holds no lock.
+    /// Reports that `count` deliveries are out of flight. Must be called without the lock, because it calls
+    /// the metrics.
     fn report_left(&self, count: usize) {
         if count > 0 {
             self.metrics.report(|metrics, queue| metrics.in_hand(queue, -(count as i64)));
@@ -262,8 +266,8 @@ impl InFlight {
         (self.state.lock().lease / 6).clamp(Duration::from_millis(10), Duration::from_secs(5))
     }
 
-    /// Returns the leases to extend now: those past half of their time. Forgets deliveries that were dropped
-    /// and whose leases have ended.
+    /// Returns the leases that are due for extension, which is after half of their time. Also forgets
+    /// deliveries that were dropped and whose leases have ended.
     pub(super) fn sweep(&self) -> Vec<Arc<Lease>> {
         let now = Instant::now();
         let mut state = self.state.lock();
@@ -297,8 +301,8 @@ impl InFlight {
         state.attached_paused &= window.messages == 0;
     }
 
-    /// The window for the next attach, where 0 messages would stand for the default. So a paused consumer
-    /// asks for one message, and for none as soon as it is attached.
+    /// The window for the next attach. In an attach, 0 messages would mean the default window, so a paused
+    /// consumer asks for one message, and changes that to 0 as soon as it is attached.
     pub(super) fn window_for_attach(&self) -> v1::Window {
         let mut state = self.state.lock();
         let is_paused = state.window.messages == 0;
@@ -315,7 +319,7 @@ impl InFlight {
         self.state.lock().window_changed
     }
 
-    /// The application takes no more deliveries.
+    /// Starts a graceful close: the application gets no more deliveries.
     pub(super) fn close(&self) {
         let mut state = self.state.lock();
         state.closing = true;
@@ -328,7 +332,7 @@ impl InFlight {
         self.state.lock().closing
     }
 
-    /// Ends the consumer: all leases are lost. `None`: the application closed it.
+    /// Ends the consumer and marks all leases as lost. `error` is `None` if the application closed it.
     pub(super) fn end(&self, error: Option<Error>) {
         let mut state = self.state.lock();
         let closed_by_client = error.is_none();

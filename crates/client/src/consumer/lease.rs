@@ -1,4 +1,4 @@
-//! The lease of one delivery, shared by its holder and by the task of its consumer.
+//! The lease of one delivery, shared between the `Delivery` and the consumer's background task.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -12,23 +12,23 @@ use super::shared_window::Room;
 
 pub(crate) struct Lease {
     pub(crate) token: u64,
-    /// Original length of the lease, and the default of an extension.
+    /// The original length of the lease, which is also the default for an extension.
     pub(crate) granted: Duration,
-    /// By the local clock. For a new delivery this is a little later than the server's deadline, by the time
-    /// that the frame was on its way; after an extension it is a little earlier.
+    /// The end of the lease by the local clock. For a new delivery it is slightly later than the server's
+    /// deadline, by the frame's transit time. After an extension it is slightly earlier.
     deadline: Mutex<Instant>,
     lost_reason: Mutex<Option<ReturnReason>>,
     changed: Notify,
-    /// Nobody holds the delivery any more.
+    /// Whether the delivery was dropped or given up, so that the lease is not extended.
     is_abandoned: AtomicBool,
-    /// A settle has been requested.
+    /// Whether a settle has been requested.
     settling: AtomicBool,
-    /// In a partitioned queue: what the delivery takes of its consumer's window.
+    /// The delivery's share of the consumer's window. `None` unless the queue is partitioned.
     pub(super) room: Option<Room>,
 }
 
 impl Lease {
-    /// `granted` is the original length of the lease; `deadline` may be earlier than that from now.
+    /// Creates a lease of the original length `granted`. Less than that may be left until `deadline`.
     pub(crate) fn new(token: u64, deadline: Instant, granted: Duration) -> Self {
         Self {
             token,
@@ -51,7 +51,7 @@ impl Lease {
         self.changed.notify_waiters();
     }
 
-    /// The first reason is kept.
+    /// Marks the lease as lost. If it is called twice, the first reason is kept.
     pub(crate) fn mark_lost(&self, reason: ReturnReason) {
         self.lost_reason.lock().get_or_insert(reason);
         self.free_room();
@@ -62,13 +62,14 @@ impl Lease {
         self.lost_reason.lock().is_some() || self.deadline() <= now
     }
 
-    /// Whether the server ended the lease, as opposed to the local clock.
+    /// Whether the server has ended the lease, as opposed to the local deadline having passed.
     pub(crate) fn has_ended(&self) -> bool {
         self.lost_reason.lock().is_some()
     }
 
     pub(crate) async fn lost(&self) -> ReturnReason {
         loop {
+            // Register before checking, so that a change in between is not missed.
             let changed = self.changed.notified();
             tokio::pin!(changed);
             changed.as_mut().enable();
@@ -105,7 +106,7 @@ impl Lease {
         self.settling.load(Ordering::Acquire)
     }
 
-    /// Whether the application still works on the delivery, or will.
+    /// Whether the application is processing the delivery, or has yet to take it.
     pub(crate) fn is_in_use(&self) -> bool {
         !self.is_abandoned.load(Ordering::Acquire) && !self.is_settling()
     }

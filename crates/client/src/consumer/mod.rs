@@ -1,4 +1,9 @@
-//! Consumers: a stream of deliveries that survives reconnects and leader changes.
+//! Consumers: streams of deliveries that survive reconnects and leader changes.
+//!
+//! All kinds of consumer are built on `stream_core`, which keeps a stream attached. A `Consumer` adds a
+//! background `worker`, which tracks the deliveries that are `in_flight`, extends their leases, and sends the
+//! `settle_queue`. `DeliveryStream`, `CreditStream` and `EncodedStream` are for gateways: they have no
+//! worker, and make progress only while they are polled.
 
 mod attachment;
 mod connect;
@@ -52,7 +57,7 @@ use crate::parts::refuse_options;
 use crate::router::QueueKey;
 use attachment::Attachment;
 
-/// Configures a [`Consumer`].
+/// Configures and opens a [`Consumer`]. Created by [`Client::consumer`](crate::Client::consumer).
 ///
 /// ```
 /// # phalanx_memory::example(async |client| {
@@ -125,126 +130,151 @@ impl ConsumerBuilder {
         }
     }
 
-    /// Most messages in flight, including those that wait in the client. Settling one makes room for the
-    /// next. 1 to 65,536, default 256. With 1, messages are processed strictly in the order of the queue.
+    /// Sets the window (prefetch count): the maximum number of messages in flight, including those buffered
+    /// in the client. It ranges from 1 to 65,536. Default: 256.
+    ///
+    /// Settling a message makes room for the next. With 1, messages are processed strictly in queue order.
     pub fn window(mut self, messages: u32) -> Self {
         self.window.messages = messages.clamp(1, limits::CONSUMER_WINDOW_MESSAGES_MAX);
         self
     }
 
-    /// Most payload bytes in flight. One delivery is always allowed, whatever its size. Default 8 MiB.
+    /// Sets the maximum number of payload bytes in flight. An empty window accepts one delivery of any size.
+    /// Default: 8 MiB.
     pub fn window_bytes(mut self, bytes: u64) -> Self {
         self.window.bytes = bytes.max(1);
         self
     }
 
-    /// Most messages in flight of one ordering group. With a limit, the last quarter of the window is also
-    /// kept for groups that have none in flight, so that busy groups hold up no other. Default 0: no limit.
-    /// It has no effect below feature level 10.
+    /// Sets the maximum number of messages in flight for each ordering group. Default: 0, for no limit.
+    ///
+    /// With a limit, the last quarter of the window is also reserved for groups that have no message in
+    /// flight, so that busy groups cannot starve the others. It has no effect below feature level 10.
     pub fn group_window(mut self, messages: u32) -> Self {
         self.group_window = messages;
         self
     }
 
-    /// How ordering groups bind this consumer. Default: [`GroupMode::Ordered`].
+    /// Sets how strictly ordering groups constrain this consumer. Default: [`GroupMode::Ordered`].
     pub fn group_mode(mut self, mode: GroupMode) -> Self {
         self.group_mode = mode;
         self
     }
 
-    /// After a nack without a delay or a lost lease, the message goes behind those that wait, for at most a
-    /// minute. The queue's back-off does not apply. Default: off. It has no effect below feature level 10.
+    /// Requeues a message behind the waiting messages after a nack without a delay or a lost lease, instead
+    /// of at its original position. Default: off.
+    ///
+    /// The message stays behind them for at most a minute, and the queue's back-off does not apply. It has no
+    /// effect below feature level 10.
     pub fn returns_last(mut self, returns_last: bool) -> Self {
         self.returns_last = returns_last;
         self
     }
 
-    /// A hard limit in bytes: a delivery is sent only when `memory` has room for it. Not with
-    /// [`auto_ack`](Self::auto_ack). Default: only the window limits deliveries.
+    /// Puts a hard limit on the memory for deliveries: the server sends a delivery only after `memory` has
+    /// reserved room for it.
+    ///
+    /// It cannot be combined with [`auto_ack`](Self::auto_ack). By default, only the window limits
+    /// deliveries.
     pub fn memory(mut self, memory: Arc<dyn DeliveryMemory>) -> Self {
         self.memory = Some(memory);
         self
     }
 
-    /// How long deliveries wait for [memory](Self::memory), at most half of their lease. They are then
-    /// released, which is no attempt, and nothing is leased until there is room. Default 2 s.
+    /// Sets how long deliveries wait for [memory](Self::memory), capped at half of their lease. Default: 2 s.
+    ///
+    /// After that they are released, which does not count as an attempt, and no more messages are leased
+    /// until there is room.
     pub fn memory_wait(mut self, wait: Duration) -> Self {
         self.memory_wait = wait;
         self
     }
 
-    /// With [`keep_leases`](Self::keep_leases), for a receiver that extends each lease as its message
-    /// arrives. Once it has extended one, the deliveries behind the last that it has extended or settled are
-    /// released 5 s after the stream has ended. Extending the token `u64::MAX` confirms all. Default: off.
-    /// It has no effect below feature level 10.
+    /// Treats lease extensions as delivery receipts, so that messages which never reached the receiver are
+    /// redelivered early. Default: off.
+    ///
+    /// Use it with [`keep_leases`](Self::keep_leases) if the receiver extends each lease as its message
+    /// arrives. Once the receiver has extended a lease, the deliveries after the last one that it has
+    /// extended or settled are released 5 s after the stream ends. Extending the token `u64::MAX` confirms
+    /// all deliveries. It has no effect below feature level 10.
     pub fn receipts(mut self, receipts: bool) -> Self {
         self.receipts = receipts;
         self
     }
 
-    /// After a break, the consumer keeps its leases at least so long, also if the queue's `resume` is
-    /// shorter. At most 10 minutes. It has no effect below feature level 10.
+    /// Sets a minimum reconnect grace, of at most 10 minutes: after a disconnect, the consumer keeps its
+    /// leases for at least this long, even if the queue's `resume` is shorter. It has no effect below feature
+    /// level 10.
     ///
-    /// Such a grace does not end while the queue has no leader, or in about the first minute for which a node
-    /// is silent without being known to be dead.
+    /// This grace does not expire while the queue has no leader, or during about the first minute in which a
+    /// node is unresponsive but not known to be dead.
     pub fn resume_min(mut self, grace: Duration) -> Self {
         self.resume_min_ms = millis_or_default(Some(grace));
         self
     }
 
-    /// Lease of the deliveries, at most 12 h. Default: the queue's lease.
+    /// Sets the lease (visibility timeout) of the deliveries, at most 12 h. Default: the queue's lease.
     pub fn lease(mut self, lease: Duration) -> Self {
         self.lease_ms = millis_or_default(Some(lease));
         self
     }
 
-    /// A name for people, shown in listings.
+    /// Sets a human-readable name, which is shown in listings of consumers.
     pub fn name(mut self, name: impl Into<String>) -> Self {
         self.name = name.into();
         self
     }
 
-    /// For a gateway: where the client is that it consumes for. Shown in listings.
+    /// Sets the address of the client on whose behalf a gateway consumes. It is shown in listings of
+    /// consumers.
     pub fn client_address(mut self, address: Option<std::net::SocketAddr>) -> Self {
         self.client_address = address.map(|address| address.to_string()).unwrap_or_default();
         self
     }
 
-    /// A fixed id. A consumer that restarts with the same id takes over the deliveries of its previous
-    /// instance. Two consumers that run at the same time with one id keep replacing each other. Default:
-    /// random.
+    /// Sets a fixed consumer id, so that a restarted consumer takes over the deliveries of its previous
+    /// instance. Default: random.
+    ///
+    /// Two consumers that run at the same time with the same id keep replacing each other.
     pub fn consumer_id(mut self, id: Id) -> Self {
         self.consumer_id = Some(id);
         self
     }
 
-    /// How long the client extends leases automatically. The time runs from the arrival of a delivery, and
-    /// starts again when the application takes it. Default 1 h; `None`: never.
+    /// Sets how long the client automatically extends a delivery's lease, or disables automatic extension
+    /// with `None`. Default: 1 h.
+    ///
+    /// The time starts when the delivery arrives, and restarts when the application takes it from the stream.
     pub fn max_processing(mut self, limit: Option<Duration>) -> Self {
         self.max_processing = limit;
         self
     }
 
-    /// Time from a settle to its reply. After it the outcome is reported as unknown. Default 30 s.
+    /// Sets the timeout from a settle to its response. After it, the outcome is reported as unknown. Default:
+    /// 30 s.
     pub fn settle_deadline(mut self, deadline: Duration) -> Self {
         self.settle_deadline = deadline;
         self
     }
 
-    /// Time limit for `open`. Default 30 s.
+    /// Sets the timeout of [`open`](Self::open). Default: 30 s.
     pub fn open_deadline(mut self, deadline: Duration) -> Self {
         self.open_deadline = deadline;
         self
     }
 
-    /// Consumers with a lower priority get messages only while the window of this one is full; on a queue
-    /// with a single active consumer, none at all. Default 0.
+    /// Sets the consumer's priority. Default: 0.
+    ///
+    /// Consumers with a lower priority receive messages only while this consumer's window is full. On a queue
+    /// with a single active consumer, they receive none.
     pub fn priority(self, priority: u32) -> Self {
         self.signed_priority(priority.into())
     }
 
-    /// As [`priority`](Self::priority), from `-u32::MAX` to `u32::MAX`. With a negative one, this is a
-    /// fallback for consumers that name none. Below feature level 10 a negative one counts as 0.
+    /// Sets the consumer's [`priority`](Self::priority) in the range from `-u32::MAX` to `u32::MAX`.
+    ///
+    /// A negative priority makes this consumer a fallback for consumers with the default priority. Below
+    /// feature level 10, a negative priority counts as 0.
     pub fn signed_priority(mut self, priority: i64) -> Self {
         let magnitude = u32::try_from(priority.unsigned_abs()).unwrap_or(u32::MAX);
         self.priority = if priority > 0 { magnitude } else { 0 };
@@ -252,38 +282,44 @@ impl ConsumerBuilder {
         self
     }
 
-    /// Be the only consumer of the queue. [`open`](Self::open) fails if there is another one, and others are
-    /// refused until this one has closed or its reconnect grace is over. Default: off.
+    /// Makes this the only consumer of the queue. Default: off.
+    ///
+    /// [`open`](Self::open) fails if the queue has another consumer. Other consumers cannot attach until this
+    /// one has closed or its reconnect grace has expired.
     pub fn exclusive(mut self, exclusive: bool) -> Self {
         self.exclusive = exclusive;
         self
     }
 
-    /// When the consumer is dropped or lost, its leases last until their deadlines, so that any process can
-    /// still end them with [`settle_as`](crate::Client::settle_as). Default: off.
+    /// Keeps the leases until their deadlines when the consumer is dropped or disconnected, so that any
+    /// process can still settle them with [`settle_as`](crate::Client::settle_as). Default: off.
     pub fn keep_leases(mut self, keep_leases: bool) -> Self {
         self.keep_leases = keep_leases;
         self
     }
 
-    /// Only messages of the group that the [consumer](Self::consumer_id) [holds](crate::Client::hold_group).
-    /// The stream ends when the hold does. For [`open_with_credit`](Self::open_with_credit) and
-    /// [`open_stream`](Self::open_stream). Default: off.
+    /// Receives only messages of the group that the [consumer id](Self::consumer_id)
+    /// [holds](crate::Client::hold_group). The stream ends when the hold does. Default: off.
+    ///
+    /// Use it with [`open_with_credit`](Self::open_with_credit) or [`open_stream`](Self::open_stream);
+    /// [`open`](Self::open) does not support it.
     pub fn held_group(mut self, held_group: bool) -> Self {
         self.held_group = held_group;
         self
     }
 
-    /// Gets only messages that match this filter, such as `region = 'eu'` or `@correlation_id = 'a7'`. The
-    /// others stay where they are, and hold back the later ones of their ordering groups. Default: empty, for
-    /// all messages. Needs feature level 9; a fair queue refuses it.
+    /// Receives only messages that match a filter expression, such as `region = 'eu'` or
+    /// `@correlation_id = 'a7'`. Default: empty, which matches all messages.
+    ///
+    /// Other messages stay in the queue, and block the later messages of their ordering groups. Selectors
+    /// require feature level 9, and fair queues do not support them.
     pub fn selector(mut self, selector: impl Into<String>) -> Self {
         self.selector = selector.into();
         self
     }
 
-    /// At-most-once delivery: each message is acknowledged before you see it. Messages in flight are lost if
-    /// this process dies, and no message is delivered twice.
+    /// Enables at-most-once delivery: each message is acknowledged before you see it. No message is delivered
+    /// twice, but messages in flight are lost if this process dies.
     ///
     /// ```
     /// # phalanx_memory::example(async |client| {
@@ -299,11 +335,11 @@ impl ConsumerBuilder {
         self
     }
 
-    /// Attaches the consumer.
+    /// Attaches the consumer to its queue.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`] or another refusal by the server. [`Error::Unavailable`] when no node could
-    /// serve the consumer in time.
+    /// Returns [`Error::QueueNotFound`] or another error from the server if it rejects the consumer, and
+    /// [`Error::Unavailable`] if no node could serve the consumer in time.
     pub async fn open(self) -> Result<Consumer, Error> {
         if self.held_group {
             // A `Consumer` keeps a deadline for each delivery, and would not learn that the hold was renewed.
@@ -320,7 +356,7 @@ impl ConsumerBuilder {
         Ok(consumer)
     }
 
-    /// The same options for each queue that has the messages. `count`: its parts, if it has any.
+    /// Copies the options for each of the queue's `count` parts, or for the queue itself if `count` is 0.
     fn for_parts(&self, count: u32) -> Result<Vec<Self>, Error> {
         if count != 0 {
             refuse_options(&[
@@ -333,7 +369,7 @@ impl ConsumerBuilder {
         Ok(self.queue.all_parts(count).into_iter().map(|queue| Self { queue, ..self.clone() }).collect())
     }
 
-    /// The attach of a first stream, without its incarnation.
+    /// Builds the `ConsumerAttach` fields that come from the builder's options.
     fn attach_as(&self, consumer_id: Id) -> v1::ConsumerAttach {
         v1::ConsumerAttach {
             namespace: self.queue.namespace.to_string(),
@@ -359,8 +395,8 @@ impl ConsumerBuilder {
         }
     }
 
-    /// An earlier process may have attached with a fixed id. The wall clock gives this one a higher
-    /// incarnation.
+    /// The incarnation of the first attach. With a fixed id, an earlier process may have attached already, so
+    /// the wall clock is used to get a higher incarnation than it had.
     fn first_incarnation(&self) -> u64 {
         match self.consumer_id {
             None => 1,
@@ -369,40 +405,41 @@ impl ConsumerBuilder {
     }
 }
 
-/// A stream of deliveries of one queue.
+/// A stream of deliveries from one queue.
 ///
-/// The stream ends after [`close`](Self::close), or with an error when the server refuses the consumer for
-/// good, because the queue was deleted or another consumer took over its id. Lost connections and leader
-/// changes do not end it.
+/// The consumer reconnects automatically after lost connections and leader changes. The stream ends after
+/// [`close`](Self::close), or with an error if the server rejects the consumer permanently, for example
+/// because the queue was deleted or another consumer took over its id.
 ///
-/// Dropping the consumer stops its task at once: its leases run out, and unanswered settles may never have
-/// been sent. Use [`close`](Self::close) for a clean end.
+/// Dropping the consumer stops its background task immediately: its leases expire, and outstanding settles
+/// may never be sent. Use [`close`](Self::close) for a graceful shutdown.
 pub struct Consumer {
     consumer_id: Id,
-    /// One, or one for each part.
+    /// The queue's attachment, or one attachment for each part of a partitioned queue.
     attachments: Vec<Attachment>,
-    /// The one whose delivery the application gets first.
+    /// The index of the attachment to poll first. It rotates, so that no part starves.
     next: usize,
     metrics: QueueMetrics,
 }
 
 impl Consumer {
-    /// The next delivery; `None` when there will be no more. The same as `next` of `StreamExt`.
+    /// Waits for the next delivery. Returns `None` when the stream has ended. It is equivalent to
+    /// `StreamExt::next`.
     pub async fn next(&mut self) -> Option<Result<Delivery, Error>> {
         std::future::poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
     }
 
-    /// The id of the consumer.
+    /// Returns the id of the consumer.
     #[must_use]
     pub fn id(&self) -> Id {
         self.consumer_id
     }
 
-    /// Changes the window: at most 65,536 messages, and payload bytes. With a smaller one, deliveries in
-    /// flight stay, and fewer new ones arrive.
+    /// Changes the window to `messages` messages (at most 65,536) and `bytes` payload bytes. Shrinking the
+    /// window does not affect deliveries that are already in flight.
     ///
-    /// With 0 messages the consumer is paused: it keeps its stream and its deliveries, and gets no new ones
-    /// until the window is larger again.
+    /// A window of 0 messages pauses the consumer: it keeps its stream and its deliveries, but receives no
+    /// new ones until the window grows again.
     ///
     /// ```
     /// # phalanx_memory::example(async |client| {
@@ -427,11 +464,11 @@ impl Consumer {
         }
     }
 
-    /// Closes the consumer: waits until all settles are answered, then returns all other deliveries at once,
-    /// including those that wait in the client.
+    /// Closes the consumer gracefully. Waits until all settles have completed, then immediately returns all
+    /// unsettled deliveries to the queue, including those buffered in the client.
     ///
     /// # Errors
-    /// [`Error::OutcomeUnknown`] when this did not succeed within 5 s.
+    /// Returns [`Error::OutcomeUnknown`] if the server does not confirm the close within 5 s.
     pub async fn close(self) -> Result<(), Error> {
         self.share_window(v1::Window::default());
         let closes: Vec<_> = self.attachments.into_iter().map(Attachment::close).collect();
@@ -448,7 +485,7 @@ impl Stream for Consumer {
             self.next = if index + 1 == self.attachments.len() { 0 } else { index + 1 };
             let Poll::Ready(item) = self.attachments[index].poll_next(cx) else { continue };
             if !matches!(item, Some(Ok(_))) {
-                // The others end with it. `close` reports why.
+                // When one part ends, the whole consumer ends. Keep that part, so that `close` reports why.
                 self.attachments.swap(0, index);
                 self.attachments.truncate(1);
                 self.next = 0;

@@ -1,14 +1,14 @@
-//! The error type of handlers: what happens to a message that was not processed.
+//! The error type of handlers, which determines what happens to a message that was not processed.
 
 use std::fmt;
 use std::time::Duration;
 
 use crate::limits;
 
-/// Why a handler of [`Consumer::for_each_concurrent`](crate::Consumer::for_each_concurrent) did not process
-/// its message, and what happens to the message.
+/// The error type of a [`Consumer::for_each_concurrent`](crate::Consumer::for_each_concurrent) handler. It
+/// says why the message was not processed, and whether to retry, defer or reject it.
 ///
-/// Every error converts into a `Nack` that returns the message after 1 s, so `?` works in handlers:
+/// Every error converts into a `Nack` that retries the message after 1 s, so `?` works in handlers:
 ///
 /// ```
 /// use std::sync::Arc;
@@ -43,47 +43,49 @@ pub(super) enum NackAction {
 }
 
 impl Nack {
-    /// Returns the message to its position in the queue, to be delivered again after `delay`, at most 12 h.
-    /// Zero means at once.
+    /// Returns the message to its position in the queue, to be redelivered after `delay` (at most 12 h). With
+    /// zero, the queue's back-off applies; if the queue has none, the message is available immediately.
     pub fn after(delay: Duration) -> Self {
         Self { action: NackAction::Retry(delay), reason: None }
     }
 
-    /// Returns the message at once, without counting the delivery as an attempt: for failures of the worker,
-    /// not of the message. See [`Delivery::release`](crate::Delivery::release).
+    /// Returns the message immediately, without counting the delivery as an attempt. Use it when the worker
+    /// is at fault rather than the message. See [`Delivery::release`](crate::Delivery::release).
     pub fn release(reason: impl fmt::Display) -> Self {
         Self { action: NackAction::Release, reason: Some(reason.to_string()) }
     }
 
-    /// Parks the message until somebody receives it by its sequence. See
+    /// Parks the message until a consumer requests it by its sequence. See
     /// [`Delivery::defer`](crate::Delivery::defer).
     pub fn defer() -> Self {
         Self { action: NackAction::Defer, reason: None }
     }
 
-    /// Rejects the message for good: it goes to the dead-letter target, or is dropped if the queue has none.
+    /// Rejects the message permanently: it goes to the dead-letter target, or is dropped if the queue has
+    /// none.
     pub fn reject(reason: impl fmt::Display) -> Self {
         Self { action: NackAction::Reject, reason: Some(reason.to_string()) }
     }
 
-    /// Like [`Self::reject`], and the dead letter gets the reason as its header `phalanx-dead-letter-cause`.
+    /// Rejects the message like [`Self::reject`], and stores the reason in the dead letter's header
+    /// `phalanx-dead-letter-cause`.
     pub fn reject_with_cause(reason: impl fmt::Display) -> Self {
         Self { action: NackAction::RejectWithCause, reason: Some(reason.to_string()) }
     }
 
-    /// Sets the reason for the client's log. Only [`Self::reject_with_cause`] sends it to the server.
+    /// Sets the reason that the client logs. Only [`Self::reject_with_cause`] also sends it to the server.
     pub fn because(mut self, reason: impl fmt::Display) -> Self {
         self.reason = Some(reason.to_string());
         self
     }
 
-    /// The delay before the message is delivered again; `None` if it is released, rejected or deferred.
+    /// Returns the redelivery delay, or `None` if the message is released, rejected or deferred.
     #[must_use]
     pub fn delay(&self) -> Option<Duration> {
         if let NackAction::Retry(delay) = self.action { Some(delay) } else { None }
     }
 
-    /// The reason for the client's log.
+    /// Returns the reason that the client logs.
     #[must_use]
     pub fn reason(&self) -> Option<&str> {
         self.reason.as_deref()

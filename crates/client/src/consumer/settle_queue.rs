@@ -1,8 +1,8 @@
-//! Settles that are not answered yet: those that wait to be sent, and those that were sent.
+//! A consumer's outstanding settles: those that wait to be sent, and those that wait for a response.
 //!
-//! Invariants: settles are sent in the order in which they were requested, and answered in that order. When a
-//! stream breaks, its unanswered settles are sent again before all others; the server answers a repeated
-//! settle like the first one.
+//! Invariants: settles are sent in the order in which they were requested, and the server responds in that
+//! order. When a stream breaks, its outstanding settles are retried before all others. That is safe because
+//! settles are idempotent: a retry gets the same result as the first attempt.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -24,9 +24,9 @@ use crate::router::QueueKey;
 use crate::settle::Action;
 use crate::trace;
 
-/// Streams on which a settle may stay unanswered before the client gives it up.
+/// Maximum number of attempts of one settle, after which the client gives up on it.
 const SENDS_MAX: u32 = 10;
-/// Tokens that are processed of one outcome. No consumer has more in flight.
+/// Maximum number of tokens that are processed from one outcome. No consumer has more in flight.
 const OUTCOME_TOKENS_MAX: usize = limits::CONSUMER_WINDOW_MESSAGES_MAX as usize;
 
 type ReplySender = oneshot::Sender<Result<(), Error>>;
@@ -34,24 +34,24 @@ type ReplySender = oneshot::Sender<Result<(), Error>>;
 struct PendingSettle {
     lease: Arc<Lease>,
     action: Action,
-    /// Only of a reject.
+    /// The details of a reject. `None` for other actions.
     details: Option<Box<v1::RejectDetails>>,
     since: Instant,
-    /// Disabled if nobody waits for the result.
+    /// The `settle` span. It is disabled if nobody waits for the result.
     span: Span,
     reply_sender: Option<ReplySender>,
-    /// Of the extensions that this one has replaced.
+    /// The callers of earlier extensions that this one has replaced. They get the same result.
     earlier_senders: Vec<ReplySender>,
     sent_at: Instant,
     sends: u32,
 }
 
-/// What a result means for a delivery in flight.
+/// How the result of a settle changes a delivery in flight.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum LeaseUpdate {
-    /// The delivery is settled, or its lease has ended. `lost`: it was not settled by this request.
+    /// The delivery is settled or its lease has ended. `lost` means that this request did not settle it.
     Ended { token: u64, lost: bool },
-    /// The lease lasts `lease_ms` from `sent_at`; 0: its original length.
+    /// The lease lasts for `lease_ms` from `sent_at`. A `lease_ms` of 0 means its original length.
     Extended { token: u64, sent_at: Instant, lease_ms: u64 },
 }
 
@@ -67,7 +67,7 @@ pub(crate) struct SettleQueue {
 #[derive(Default)]
 struct State {
     unsent: VecDeque<PendingSettle>,
-    /// By token. A later extension replaces an earlier one that was not sent yet.
+    /// The unsent extensions, by token. A later extension replaces an earlier one.
     extensions: BTreeMap<u64, PendingSettle>,
     unanswered: VecDeque<PendingSettle>,
     closed: Option<Error>,
@@ -127,8 +127,8 @@ impl SettleQueue {
         receiver
     }
 
-    /// Returns messages that the application has not seen, given in the order of their arrival. The later
-    /// ones of a group must go first, because a return also ends the leases behind it.
+    /// Releases messages that the application has not seen. `leases` is in the order of arrival. They are
+    /// released in reverse, because returning a message also ends the later leases of its group.
     pub(super) fn release(&self, leases: Vec<Arc<Lease>>) {
         for lease in leases.iter().rev() {
             lease.mark_settling();
@@ -136,7 +136,7 @@ impl SettleQueue {
         }
     }
 
-    /// Requests an extension. `is_awaited`: the caller waits for the result.
+    /// Requests an extension. Returns a receiver for the result if `is_awaited` is set.
     pub(crate) fn extend(
         &self,
         lease: &Arc<Lease>,
@@ -183,7 +183,7 @@ impl SettleQueue {
         }
     }
 
-    /// Number of unanswered settles and extensions.
+    /// The number of outstanding settles and extensions, whether sent or not.
     pub(crate) fn len(&self) -> usize {
         let state = self.state.lock();
         state.unsent.len() + state.extensions.len() + state.unanswered.len()
@@ -205,7 +205,7 @@ impl SettleQueue {
         let (mut last, mut details_count) = (None, 0);
         let mut state = self.state.lock();
         for _ in 0..limits::SETTLES_PER_FRAME {
-            // Repeated settles come first, then extensions, because they are more urgent than new settles.
+            // Retries go first. Extensions come next, because they are more urgent than new settles.
             let mut op = state.unsent.pop_front_if(|op| op.sends > 0);
             if op.is_none() {
                 op = state.extensions.pop_first().map(|(_, op)| op);
@@ -220,8 +220,8 @@ impl SettleQueue {
         items
     }
 
-    /// The stream broke: queues its unanswered settles again. Returns the results of those that were given
-    /// up.
+    /// Requeues the outstanding settles of a broken stream for a retry. Returns the updates for those that
+    /// have exhausted their attempts.
     pub(crate) fn requeue_unanswered(&self) -> Vec<LeaseUpdate> {
         let mut state = self.state.lock();
         let mut updates = Vec::new();
@@ -238,15 +238,16 @@ impl SettleQueue {
         updates
     }
 
-    /// Marks the settles that were sent as repeated: the first attempt may have been carried out.
+    /// Marks the outstanding settles as retried, which means that an earlier attempt may have been applied.
     pub(crate) fn mark_repeated(&self) {
         for op in &mut self.state.lock().unanswered {
             op.sends = op.sends.max(2);
         }
     }
 
-    /// Applies outcomes. Each of their tokens answers the first settle of that token. The server answers
-    /// in order and skips unknown tokens, so earlier settles are resolved too: their leases have ended.
+    /// Applies the server's outcomes. Each token resolves the oldest outstanding settle of that token. The
+    /// server responds in order and skips unknown tokens, so earlier settles are resolved too: their leases
+    /// have ended.
     pub(crate) fn apply_outcomes(&self, outcomes: &[v1::SettleOutcome]) -> Vec<LeaseUpdate> {
         let mut state = self.state.lock();
         let State { unanswered, deferred_metrics, .. } = &mut *state;
@@ -267,7 +268,7 @@ impl SettleQueue {
         updates
     }
 
-    /// The server has ended the lease, so no settle of it was or will be carried out.
+    /// Fails all settles of a lease that the server has ended, because none of them was or will be applied.
     pub(crate) fn lease_ended(&self, token: u64) {
         let mut state = self.state.lock();
         let State { unsent, extensions, unanswered, deferred_metrics, .. } = &mut *state;
@@ -284,7 +285,8 @@ impl SettleQueue {
         self.unlock_and_report(state);
     }
 
-    /// The server has processed everything that was sent: the rest concerns leases that it no longer knows.
+    /// Fails the remaining outstanding settles after a complete response. The server skipped them, so their
+    /// leases have ended.
     pub(crate) fn finish_unanswered(&self) -> Vec<LeaseUpdate> {
         let mut state = self.state.lock();
         let State { unanswered, deferred_metrics, .. } = &mut *state;
@@ -293,7 +295,7 @@ impl SettleQueue {
         updates
     }
 
-    /// Reports overdue settles as unknown. They are still repeated.
+    /// Reports an unknown outcome to the callers whose settles have timed out. The settles are still retried.
     pub(crate) fn expire(&self, now: Instant) {
         let mut state = self.state.lock();
         let State { unsent, extensions, unanswered, .. } = &mut *state;
@@ -307,7 +309,7 @@ impl SettleQueue {
         }
     }
 
-    /// Fails all settles, now and later. Those that may have been carried out have an unknown outcome.
+    /// Fails all current and future settles. Those that may have been applied get an unknown outcome.
     pub(crate) fn close(&self, error: &Error) {
         let mut state = self.state.lock();
         state.closed.get_or_insert_with(|| error.clone());
@@ -368,7 +370,7 @@ impl PendingSettle {
         }
     }
 
-    /// The server no longer knows the lease.
+    /// Resolves a settle whose lease the server does not know.
     fn resolve_lease_over(self, deferred_metrics: &mut SettleMetrics) -> LeaseUpdate {
         let token = self.lease.token;
         let error = self.action.lease_over(token, self.sends > 1);
@@ -377,7 +379,8 @@ impl PendingSettle {
     }
 }
 
-/// Adds `op` to the frame, in the last range if its token is the next one.
+/// Adds `op` to the frame, and merges it into the last range if its token is the next one. `last` is the
+/// action of the frame's last item, if more tokens may join that item.
 fn add_to_frame(
     items: &mut Vec<v1::SettleItem>,
     last: &mut Option<Action>,
@@ -389,8 +392,8 @@ fn add_to_frame(
     op.sent_at = now;
     op.sends += 1;
     let range = v1::TokenRange { first: token, last: token };
-    // The server skips unknown tokens of a wider range, and reports the end of their leases instead. For a
-    // repeated settle that report may never come, so it gets a range, and thus a result, of its own.
+    // The server skips unknown tokens within a wider range, and reports the end of their leases separately.
+    // For a retried settle that report may never come, so it gets its own range, and thus its own result.
     let repeated = op.sends > 1;
     if op.details.is_some() {
         items.push(v1::SettleItem { details: op.details.clone(), ..op.action.into_wire(vec![range]) });
@@ -448,14 +451,14 @@ mod tests {
         settle_queue.next_frame();
         answer_over(&settle_queue);
         unknown(settled.await);
-        // After a repeated call.
+        // After a retried call.
         let (settle_queue, lease) = new_queue();
         let settled = settle_queue.settle(&lease, Action::Reject);
         settle_queue.next_frame();
         settle_queue.mark_repeated();
         settle_queue.finish_unanswered();
         unknown(settled.await);
-        // An extension has no lasting effect, so its result is certain whichever attempt was carried out.
+        // An extension has no lasting effect, so its result is certain whichever attempt was applied.
         let (settle_queue, lease) = new_queue();
         let extended = settle_queue.extend(&lease, 0, true).expect("somebody waits");
         settle_queue.next_frame();

@@ -1,7 +1,8 @@
-//! One window for a consumer's streams to all parts of a queue.
+//! One window that a consumer's streams to all parts of a partitioned queue share.
 //!
-//! The streams have no standing credit. One whose part has messages waits in line for room in the window, and
-//! asks for that many at once. So no part starves, and a busy consumer holds nothing that another could take.
+//! The streams have no standing credit. A stream whose part has messages queues for room in the window, and
+//! then pulls that many messages at once. So no part starves, and a busy consumer does not prefetch messages
+//! that another consumer could process.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,15 +16,16 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::worker::ConsumerWorker;
 use crate::parts::Pace;
 
-/// How long a part that does not answer keeps its room from the others.
+/// How long an unresponsive part may keep its reserved room from the other parts.
 pub(super) const PULL_WAIT: Duration = Duration::from_millis(500);
-/// How long a stream waits for enough of the window, before it takes less. Each request is a log entry.
+/// How long a stream waits for a larger share of the window before it settles for less. Small pulls are
+/// expensive, because each is a log entry.
 const GATHER_WAIT: Duration = Duration::from_millis(2);
 
 #[derive(Default)]
 pub(super) struct SharedWindow {
     usage: Mutex<Usage>,
-    /// First come, first served.
+    /// A fair lock, which serves the streams in the order in which they asked for room.
     line: tokio::sync::Mutex<()>,
     changed: Notify,
 }
@@ -35,7 +37,7 @@ struct Usage {
     bytes: u64,
 }
 
-/// Room for a delivery, or for those that were asked for. Dropping it frees the room.
+/// A share of the window, for one delivery or for one pull. Dropping it frees the share.
 pub(super) struct Room {
     window: Arc<SharedWindow>,
     messages: u32,
@@ -43,7 +45,7 @@ pub(super) struct Room {
     is_freed: AtomicBool,
 }
 
-/// What one stream has brought.
+/// The numbers of deliveries and completed drains on one stream.
 #[derive(Clone, Copy, Default)]
 pub(super) struct StreamProgress {
     deliveries: u64,
@@ -72,10 +74,11 @@ impl SharedWindow {
         Room { window: Arc::clone(self), messages, bytes, is_freed: AtomicBool::new(false) }
     }
 
-    /// Waits for room for 1 to `wanted` messages.
+    /// Waits until it can reserve room for 1 to `wanted` messages.
     ///
-    /// A stream takes at most half of the window, so that the application has work while the next request is
-    /// on its way. But it has one request at a time: if it `is_bottleneck`, that would halve the rate.
+    /// A stream takes at most half of the window, so that the application has work while the next pull is in
+    /// progress. But a stream has only one pull at a time, so if it `is_bottleneck`, that limit would halve
+    /// the throughput, and it may take the whole window.
     async fn reserve(self: &Arc<Self>, wanted: u32, is_bottleneck: bool) -> Room {
         let _first_in_line = self.line.lock().await;
         let mut gather_until = None;
@@ -95,7 +98,8 @@ impl SharedWindow {
         }
     }
 
-    /// Whether the application had nothing left when `got` deliveries came, and no other stream wants room.
+    /// Whether one stream is the bottleneck: the application was idle when its `got` deliveries arrived, and
+    /// no other stream wants room.
     fn waited_only_for(&self, got: u32) -> bool {
         self.usage.lock().messages <= got && self.line.try_lock().is_ok()
     }
@@ -105,7 +109,7 @@ impl SharedWindow {
         (window.messages, if bytes < window.bytes { window.messages.saturating_sub(messages) } else { 0 })
     }
 
-    /// Asks for the deliveries of one stream. Returns when its node does not answer.
+    /// Pulls the deliveries of one stream in a loop. Returns only if its node stops responding.
     pub(super) async fn pull(
         self: &Arc<Self>,
         worker: &ConsumerWorker,
@@ -127,7 +131,7 @@ impl SharedWindow {
                 Some(v1::Credit { until: before.deliveries + u64::from(room.messages), drain: true });
             {
                 let mut answered = std::pin::pin!(async {
-                    // These fail if the call has ended. Its responses say why.
+                    // Both steps fail if the call has ended. The response stream then carries the error.
                     let _ = frames.send(v1::ConsumeRequest { credit, ..v1::ConsumeRequest::default() }).await;
                     let _ = progress.wait_for(|now| now.drains > before.drains).await;
                 });

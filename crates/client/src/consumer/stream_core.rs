@@ -1,4 +1,9 @@
-//! The core of every kind of consumer: keeps one stream attached to one queue or part, over leader changes.
+//! The reconnect logic that all kinds of consumer share: keeps one stream attached to one queue or part,
+//! across lost connections and leader changes.
+//!
+//! [`StreamCore`] is a state machine that [`StreamCore::next`] drives. When the attached stream breaks, the
+//! core waits for the back-off delay, attaches again with a higher incarnation, and continues. The owner adds
+//! its own state to each attach, such as the deliveries in flight, so that the server knows what to resend.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -18,41 +23,47 @@ use crate::metrics::{QueueMetrics, StreamKind};
 use crate::settle::SettleItem;
 use crate::status::{ErrorClass, Failure};
 
-/// When a stream that broke is attached again.
+/// The policy for reconnecting after a stream breaks.
 #[derive(Clone, Copy)]
 pub(super) enum Reconnect {
     Never,
-    /// Until the server refuses it, or no node has served it for the `open_deadline`.
+    /// Reconnect until the server rejects the consumer, or no node has served it for the `open_deadline`.
     WithinDeadline,
-    /// Until the server refuses it permanently.
+    /// Reconnect until the server rejects the consumer permanently.
     Always,
 }
 
+/// A consumer's connection to one queue or part, which outlives the individual streams.
 pub(super) struct StreamCore {
     pub(super) options: Arc<ConsumerBuilder>,
     pub(super) consumer_id: Id,
-    /// Uid of the queue at the first attach; 0 from an older node.
+    /// The uid of the queue at the first attach, or 0 if the node is too old to report it.
     pub(super) queue_uid: u64,
-    /// Incarnation of the last attach. It must rise with each.
+    /// The incarnation of the last attach. It increases with each attempt, so that the server can tell a
+    /// delayed older attach from the current one.
     incarnation: u64,
     metrics: QueueMetrics,
     reconnect: Reconnect,
     connection: Connection,
     backoff: Backoff,
+    /// When the last attached stream broke. [`Reconnect::WithinDeadline`] counts from here.
     broken_at: Instant,
 }
 
+/// The state of the connection. A reconnect goes through the first three states in a cycle.
 enum Connection {
     Attached(Box<AttachedStream>),
+    /// Waiting for the back-off delay before the next attach.
     Pausing(Pin<Box<Sleep>>),
-    /// A task, so that the attempt goes on while nobody polls the stream.
+    /// An attach is in progress. It runs in a task, so that it continues while nobody polls the stream.
     Attaching(AbortOnDropHandle<Result<Box<AttachedStream>, Failure>>),
+    /// The consumer has ended permanently. Every further call of `next` returns this error.
     Ended(Error),
 }
 
 impl StreamCore {
-    /// Opens the first stream, which shows whether the queue can be consumed. `complete` adds to the attach
-    /// what only this kind of consumer knows.
+    /// Opens the first stream, with retries, so that opening a consumer fails if the queue cannot be
+    /// consumed. `fill_attach` adds the fields that are specific to this kind of consumer.
     pub(super) async fn open(
         options: ConsumerBuilder,
         consumer_id: Id,
@@ -61,6 +72,7 @@ impl StreamCore {
         complete: impl Fn(&mut v1::ConsumerAttach),
     ) -> Result<Self, Error> {
         let metrics = options.shared.queue_metrics(&options.queue);
+        // Each attempt increments the incarnation first, so start one below.
         let mut incarnation = options.first_incarnation().saturating_sub(1);
         let attempt = || {
             incarnation += 1;
@@ -84,7 +96,10 @@ impl StreamCore {
         })
     }
 
-    /// Cancel safe. After an error, the consumer has ended.
+    /// Waits for the next event on the stream, and reconnects first if the stream is broken. `fill_attach`
+    /// adds the owner's current state to each new attach.
+    ///
+    /// An error means that the consumer has ended. Cancel safe, because all progress is kept in `connection`.
     pub(super) async fn next(
         &mut self,
         interest: Interest,
@@ -94,6 +109,8 @@ impl StreamCore {
             match &mut self.connection {
                 Connection::Ended(error) => return Err(error.clone()),
                 Connection::Attached(stream) => {
+                    // Report a break before reconnecting, so that the owner can requeue its outstanding
+                    // settles.
                     return Ok(stream.next(interest).await.unwrap_or_else(|failure| {
                         self.fail(|_| failure);
                         Step::Broken
@@ -116,29 +133,33 @@ impl StreamCore {
                         self.connection = Connection::Attached(stream);
                     }
                     Ok(Err(failure)) => self.retry_after(failure),
+                    // The task panicked, or the runtime is shutting down.
                     Err(_) => self.end(Error::Closed),
                 },
             }
         }
     }
 
+    /// The attached stream, or `None` while reconnecting and after the end.
     pub(super) fn stream(&mut self) -> Option<&mut AttachedStream> {
         if let Connection::Attached(stream) = &mut self.connection { Some(stream) } else { None }
     }
 
+    /// Sends a request with the permit from a [`Step::Writable`].
     pub(super) fn send(&mut self, permit: Permit, request: v1::ConsumeRequest) {
         if let Some(stream) = self.stream() {
             stream.send(permit, request);
         }
     }
 
-    /// Whether deliveries wait for memory.
+    /// Whether deliveries are waiting for a memory reservation.
     pub(super) fn lacks_memory(&self) -> bool {
         let Connection::Attached(stream) = &self.connection else { return false };
         stream.grants.as_ref().is_some_and(Grants::lacks_memory)
     }
 
-    /// The deliveries that the application may see. `nack` gets what returns each damaged one.
+    /// Reports the deliveries to the metrics, and yields those that the application may see. For each damaged
+    /// delivery it calls `nack` with the settle that returns it to the queue.
     pub(super) fn screen(
         &self,
         deliveries: impl Iterator<Item = v1::Delivery>,
@@ -158,7 +179,8 @@ impl StreamCore {
         })
     }
 
-    /// Gives the present stream up. `failure_at` gets the address of its node.
+    /// Abandons the current stream as failed, and reconnects if the policy allows it. `failure_at` builds the
+    /// failure from the address of the stream's node.
     pub(super) fn fail(&mut self, failure_at: impl FnOnce(&str) -> Failure) {
         let Connection::Attached(stream) = &self.connection else { return };
         let failure = failure_at(&stream.target.address);
@@ -167,7 +189,7 @@ impl StreamCore {
         self.retry_after(failure);
     }
 
-    /// Replaces the stream by one that has the present options.
+    /// Reconnects in order to apply changed options. This does not count as a failure of the node.
     pub(super) fn restart(&mut self) {
         if !self.has_ended() {
             self.connection = Connection::Pausing(Box::pin(sleep(limits::BACKOFF_MIN)));
@@ -178,10 +200,12 @@ impl StreamCore {
         matches!(self.connection, Connection::Ended(_))
     }
 
+    /// Ends the consumer permanently with `error`.
     pub(super) fn end(&mut self, error: Error) {
         self.connection = Connection::Ended(error);
     }
 
+    /// Handles a broken stream or a failed attach: schedules the next attach, or ends the consumer.
     fn retry_after(&mut self, Failure { error, class, retry_after, .. }: Failure) {
         tracing::debug!(queue = %self.options.queue.name, %error, "stream of deliveries ended");
         self.metrics.report_stream_failure(StreamKind::Consumer, &error);
@@ -190,6 +214,7 @@ impl StreamCore {
         let is_late = self.broken_at.elapsed() >= self.options.open_deadline;
         match self.reconnect {
             Reconnect::Never => self.end(error),
+            // Some rejections are temporary, such as too many consumers or an exclusive one, and are retried.
             Reconnect::Always if is_refused && !error.is_retryable() => self.end(error),
             Reconnect::WithinDeadline if is_refused || is_late => self.end(match error {
                 // Opening a stream has no lasting effect, so its outcome cannot be unknown.
@@ -201,6 +226,7 @@ impl StreamCore {
     }
 }
 
+/// Builds the first frame of a stream.
 fn attach_request(
     options: &ConsumerBuilder,
     consumer_id: Id,

@@ -1,6 +1,6 @@
-//! Settles by token that travel in a stream, in runs, and whose results nobody asks for.
+//! Fire-and-forget settles by token, which are sent on the consumer's stream as ranges of tokens.
 //!
-//! Invariant: they are sent in order, and again on each new stream until they are answered.
+//! Invariant: the settles are sent in order, and retried on each new stream until the server responds.
 
 use std::collections::VecDeque;
 
@@ -9,16 +9,18 @@ use phalanx_proto::v1;
 use crate::limits;
 use crate::settle::{Action, SettleItem};
 
-/// No delivery has this token. A single token always gets an outcome, so it marks the end of a response.
+/// A sentinel token that no delivery has. The server always returns an outcome for a single token, so this
+/// one marks the end of the response to a frame.
 pub(super) const END: v1::TokenRange = v1::TokenRange { first: u64::MAX, last: u64::MAX };
-/// Tokens of a frame that ends with a run of nacks. A node takes so many ranges in one settle.
+/// Maximum number of tokens in a frame that ends with a run of nacks. It is the number of ranges that a node
+/// accepts in one settle.
 const NACKS_PER_FRAME: usize = 65_536;
 
 #[derive(Default)]
 pub(super) struct TokenSettles {
-    /// The unanswered frames, oldest first.
+    /// The frames without a response, oldest first.
     frames: VecDeque<SettleFrame>,
-    /// How many of them the present stream has carried.
+    /// How many of `frames` were sent on the current stream.
     sent_count: usize,
 }
 
@@ -29,12 +31,13 @@ struct SettleFrame {
 }
 
 impl SettleFrame {
-    /// A queue delivers after each frame. So nacks stay together, and their messages come in its order.
+    /// Whether `action` must go into a new frame. The queue delivers after each frame, so a run of nacks is
+    /// kept in one frame, and its messages are redelivered in queue order.
     fn is_full_for(&self, action: Action) -> bool {
         let continues_nacks = matches!(action, Action::Nack { .. })
             && self.runs.last().is_some_and(|(last, _)| *last == action);
         let count_max = if continues_nacks { NACKS_PER_FRAME } else { limits::SETTLES_PER_FRAME };
-        // The end mark takes a place too.
+        // The `END` marker counts as a token too.
         self.token_count + 1 >= count_max
     }
 }
@@ -67,7 +70,7 @@ impl TokenSettles {
         }
     }
 
-    /// Begins a frame, which is answered even if it stays empty.
+    /// Starts a new frame. The server responds to it even if it stays empty.
     pub(super) fn push_frame(&mut self) {
         self.frames.push_back(SettleFrame::default());
     }

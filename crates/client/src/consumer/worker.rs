@@ -1,4 +1,5 @@
-//! The consumer's task: keeps a stream attached, receives deliveries, and sends settles and extensions.
+//! The consumer's background task, which keeps a stream attached, buffers its deliveries, and sends settles
+//! and lease extensions.
 
 use std::sync::{Arc, OnceLock};
 
@@ -27,23 +28,24 @@ pub(super) struct ConsumerWorker {
     pub(super) settle_queue: Arc<SettleQueue>,
 }
 
-/// Whether the server has no consumer left to detach.
+/// Whether the error shows that the consumer is already gone on the server, so that there is nothing to
+/// close.
 fn is_detached(error: &Error) -> bool {
     matches!(error, Error::QueueNotFound { .. } | Error::QueueGone { .. } | Error::ConsumerReplaced { .. })
 }
 
 /// How a stream ended.
 enum ConnectionEnd {
-    /// The owner closed the consumer, and all settles are answered.
+    /// The application closed the consumer, and all settles have completed.
     Closed,
     Broken,
 }
 
 impl ConsumerWorker {
-    /// Adds to an attach what the consumer has in flight.
+    /// Adds the consumer's current window and its deliveries in flight to an attach.
     pub(super) fn complete(&self, attach: &mut v1::ConsumerAttach) {
-        // A consumer that is closing attaches only to say so. It asks for the smallest window, and must not
-        // acknowledge anything automatically.
+        // A closing consumer attaches only to send its last settles and the close. It asks for the smallest
+        // window, and must not acknowledge anything automatically.
         let is_closing = self.in_flight.is_closing();
         attach.window = Some(if is_closing {
             v1::Window { messages: 1, bytes: 1 }
@@ -59,9 +61,9 @@ impl ConsumerWorker {
         attach.with_credit = self.in_flight.shared_window.is_some();
     }
 
-    /// Runs until the consumer is closed or the server refuses it for good.
+    /// Runs until the consumer is closed or the server rejects it permanently.
     pub(super) async fn run(self, mut core: StreamCore) -> Result<(), Error> {
-        // Also if the task is dropped: holders of deliveries must learn that their leases are lost.
+        // A guard, so that the holders of deliveries learn of their lost leases even if the task is aborted.
         let close_guard =
             CloseOnDrop { in_flight: self.in_flight.clone(), settle_queue: self.settle_queue.clone() };
         let result = tokio::select! {
@@ -77,7 +79,7 @@ impl ConsumerWorker {
         result
     }
 
-    /// Extends leases, and reports overdue settles.
+    /// Periodically extends the leases that are due, and times out overdue settles.
     async fn sweep(&self) -> std::convert::Infallible {
         loop {
             tokio::time::sleep(self.in_flight.sweep_interval()).await;
@@ -88,6 +90,7 @@ impl ConsumerWorker {
         }
     }
 
+    /// Runs one stream after another, and retries the outstanding settles after each break.
     async fn run_streams(&self, core: &mut StreamCore) -> Result<(), Error> {
         loop {
             match self.run_stream(core).await {
@@ -104,6 +107,7 @@ impl ConsumerWorker {
         }
     }
 
+    /// Exchanges frames with the server until the stream breaks or is closed.
     async fn run_stream(&self, core: &mut StreamCore) -> Result<ConnectionEnd, Error> {
         let progress = watch::Sender::new(StreamProgress::default());
         let mut pull = None;
@@ -111,12 +115,14 @@ impl ConsumerWorker {
         loop {
             let has_unsent = self.settle_queue.has_unsent() || self.in_flight.has_changed_window();
             let awaits_reply = self.settle_queue.has_unanswered();
+            // The close returns all unsettled deliveries, so it must wait until every settle has completed.
             let close = self.in_flight.is_closing() && !has_unsent && !awaits_reply;
             let interest = Interest { has_request: has_unsent || close, awaits_reply };
             let step = tokio::select! {
                 biased;
                 step = core.next(interest, |attach| self.complete(attach)) => step?,
                 () = self.settle_queue.work.notified(), if !interest.has_request => continue,
+                // For a part of a partitioned queue: the pull loop returns only if the node has stalled.
                 Some(()) = OptionFuture::from(pull.as_mut()), if !close_sent => {
                     core.fail(|address| Failure::stalled(address, self.shared.settings.stall_timeout));
                     Step::Broken
@@ -154,7 +160,7 @@ impl ConsumerWorker {
         if !response.settled.is_empty() {
             self.in_flight.apply_updates(self.settle_queue.apply_outcomes(&response.settled));
         }
-        // Deliveries first: a frame can contain a delivery and the end of its lease.
+        // Apply deliveries before ended leases, because a frame can contain both for the same token.
         if !response.deliveries.is_empty() {
             self.settle_queue.release(self.in_flight.add(response.deliveries)?);
         }

@@ -1,4 +1,4 @@
-//! The result of a send, as the caller awaits it.
+//! The futures through which callers await the result of a send.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -10,15 +10,18 @@ use tokio::sync::oneshot;
 use crate::error::Error;
 use crate::message::Sent;
 
-/// Resolves when the message is on disk on a majority of the replicas, when it is certain that it never will
-/// be, or at the deadline.
+/// A future for the result of an enqueued message.
 ///
-/// [`Error::OutcomeUnknown`]: the message may have been appended, or may still be. Every other error: it was
-/// not.
+/// It resolves when the message is on disk on a majority of the replicas, when the send has definitely
+/// failed, or at the send deadline.
+///
+/// [`Error::OutcomeUnknown`] means that the message may have been appended, or may still be. Any other error
+/// means that it was not appended.
 #[derive(Debug)]
 pub struct Confirmation(pub(super) ConfirmationReceiver<Sent>);
 
-/// Like [`Confirmation`], for a batch: one [`Sent`] for each message.
+/// A future for the result of an enqueued batch. It works like [`Confirmation`], and yields one [`Sent`] for
+/// each message.
 #[derive(Debug)]
 pub struct BatchConfirmation(pub(super) ConfirmationReceiver<Vec<Sent>>);
 
@@ -38,7 +41,7 @@ impl Future for BatchConfirmation {
     }
 }
 
-/// The first error that no caller saw. `flush` reports it.
+/// The first error whose confirmation the caller dropped. `flush` returns it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct UnreportedError(Arc<Mutex<Option<Error>>>);
 
@@ -52,7 +55,7 @@ impl UnreportedError {
     }
 }
 
-/// The caller's half. An error that arrives but is never read is kept for `flush`.
+/// The receiving half of a confirmation. An error that arrives but is never read is kept for `flush`.
 #[derive(Debug)]
 pub(super) struct ConfirmationReceiver<T> {
     receiver: oneshot::Receiver<Result<T, Error>>,
@@ -71,8 +74,8 @@ impl<T> ConfirmationReceiver<T> {
 
 impl<T> Drop for ConfirmationReceiver<T> {
     fn drop(&mut self) {
-        // Closing first makes later errors fail to send, so the sender records them. An error that was sent
-        // before is still here.
+        // Close the channel first, so that no error is lost: a later one fails to send and is recorded by the
+        // sender, and an earlier one is still in the channel.
         self.receiver.close();
         if let Ok(Err(error)) = self.receiver.try_recv() {
             self.unreported.note(&error);
@@ -84,11 +87,11 @@ pub(super) fn producer_dropped() -> Error {
     Error::OutcomeUnknown { message: String::from("the producer was dropped before the confirmation came") }
 }
 
-/// The producer's half.
+/// The sending half of a confirmation, held by the producer.
 pub(super) enum ConfirmationSender {
     Single(oneshot::Sender<Result<Sent, Error>>),
     Batch(oneshot::Sender<Result<Vec<Sent>, Error>>),
-    /// Already resolved, at the deadline.
+    /// The caller already has its result, for example because the send timed out.
     Resolved,
 }
 
@@ -98,8 +101,8 @@ impl ConfirmationSender {
         !matches!(self, Self::Resolved)
     }
 
-    /// Resolves with the server's results, of which it takes `count`. Returns the sequence if it was a single
-    /// message. A caller that dropped its half needs no result.
+    /// Consumes `count` of the server's results and sends them to the caller, if it is still waiting. Returns
+    /// the sequence if this is a single message.
     pub(super) fn resolve(&mut self, sent: &mut dyn Iterator<Item = Sent>, count: usize) -> Option<u64> {
         match std::mem::replace(self, Self::Resolved) {
             Self::Single(sender) => {
@@ -112,13 +115,14 @@ impl ConfirmationSender {
                 None
             }
             Self::Resolved => {
+                // Skip this caller's results, so that the next caller in the batch gets its own.
                 let _skipped = sent.take(count).count();
                 None
             }
         }
     }
 
-    /// Resolves with an error. `false`: the caller has dropped its half.
+    /// Sends an error to the caller. Returns `false` if the caller has dropped its confirmation.
     pub(super) fn fail(&mut self, error: Error) -> bool {
         match std::mem::replace(self, Self::Resolved) {
             Self::Single(sender) => sender.send(Err(error)).is_ok(),

@@ -1,4 +1,4 @@
-//! Opens one stream of a producer.
+//! Opens one `SendStream` call for a producer.
 
 use phalanx_proto::v1;
 use tokio::sync::mpsc;
@@ -10,14 +10,14 @@ use crate::router::{QueueKey, Target};
 use crate::status::Failure;
 use crate::stream::frames_from;
 
-/// An open stream.
+/// An open `SendStream` call: the node, and the request and response halves.
 pub(super) struct OpenStream {
     pub(super) target: Target,
     pub(super) frames: mpsc::Sender<v1::SendStreamRequest>,
     pub(super) responses: Streaming<v1::SendStreamResponse>,
 }
 
-/// Opens a stream on the best node.
+/// Makes one attempt to open a stream, on the queue's leader or on a node that forwards to it.
 pub(super) async fn connect(
     shared: &Shared,
     queue: &QueueKey,

@@ -1,4 +1,4 @@
-//! Metric events, to be reported once no lock is held.
+//! Buffers metric events, so that the application's hooks are never called while the window is locked.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use crate::error::Error;
 
 pub(super) enum MetricEvent {
-    /// This number of messages left the window.
+    /// The given number of messages left the window.
     LeftWindow(usize),
     Sent {
         messages: usize,
@@ -20,11 +20,11 @@ pub(super) enum MetricEvent {
     },
 }
 
-/// The events since the last change of the window. They are reported after each change, so there are never
-/// more than messages in the window.
+/// The events since the last change of the window. The buffer is drained after each change, so its size is
+/// bounded by the size of the window.
 #[derive(Default)]
 pub(super) struct DeferredMetrics {
-    /// Whether the application has metrics.
+    /// Whether the application has registered metrics. If not, no events are buffered.
     pub(super) is_enabled: bool,
     pub(super) entries: Vec<MetricEvent>,
 }

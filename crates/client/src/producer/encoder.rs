@@ -1,7 +1,7 @@
-//! Encodes the messages of one producer. Small ones share an allocation.
+//! Encodes the messages of one producer. Small messages share a buffer, which saves allocations.
 //!
-//! Messages leave the window in the order in which they came, so a shared allocation is free soon after its
-//! last message was confirmed.
+//! Messages leave the window in FIFO order, so a shared buffer is freed soon after its last message is
+//! confirmed.
 
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
@@ -9,9 +9,9 @@ use parking_lot::Mutex;
 use crate::message::Message;
 use crate::router::QueueKey;
 
-/// Size of a shared allocation, bytes. A producer without messages keeps one.
+/// Size of a shared buffer, in bytes. An idle producer keeps one buffer.
 const BUFFER_BYTES: usize = 8 * 1024;
-/// A larger message gets an allocation of its own, bytes.
+/// Size in bytes above which a message gets its own allocation.
 const SHARING_BYTES_MAX: usize = BUFFER_BYTES / 8;
 
 #[derive(Default)]
@@ -20,7 +20,7 @@ pub(super) struct MessageEncoder {
 }
 
 impl MessageEncoder {
-    /// If the queue that the message goes to is given, the message gets a checksum.
+    /// Encodes a message, with a checksum if its destination queue is given in `checksum_for`.
     pub(super) fn encode(&self, message: Message, checksum_for: Option<&QueueKey>) -> Bytes {
         let fields = message.fields();
         let bytes = fields.encoded_len(message.header_pairs());

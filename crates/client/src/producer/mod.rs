@@ -1,4 +1,9 @@
-//! Producers: pipelined, idempotent sends with back-pressure.
+//! Producers, which send pipelined, idempotent batches with back-pressure.
+//!
+//! `Producer::enqueue` adds a message to the `window`, whose `state` holds the `unsent` messages and the
+//! numbered batches in flight. The `worker` task writes batches to a stream, and resends the unconfirmed ones
+//! after a reconnect. The server deduplicates them by producer id and batch number. `outcome` turns the
+//! server's responses into the results that callers await.
 
 mod confirmation;
 mod connect;
@@ -30,7 +35,7 @@ use crate::router::QueueKey;
 use parts::PartChoice;
 use window::{Window, WindowLimits};
 
-/// Configures a [`Producer`].
+/// Configures and opens a [`Producer`]. Created by [`Client::producer`](crate::Client::producer).
 ///
 /// ```
 /// # phalanx_memory::example(async |client| {
@@ -52,77 +57,88 @@ impl ProducerBuilder {
         Self { shared, queue, limits: WindowLimits::default(), open_deadline: limits::OPEN_DEADLINE }
     }
 
-    /// Most messages in the window, waiting and unconfirmed together; `enqueue` waits while it is full.
-    /// Default 1,024. Each part of a partitioned queue has such a window.
+    /// Sets the maximum number of messages in the window, counting both unsent and unconfirmed messages.
+    /// Default: 1,024.
+    ///
+    /// `enqueue` waits while the window is full. Each part of a partitioned queue has its own window.
     pub fn window(mut self, messages: usize) -> Self {
         self.limits.messages = messages.max(1);
         self
     }
 
-    /// Most payload bytes in the window, waiting and unconfirmed together. One message is always allowed,
-    /// whatever its size. Default 16 MiB.
+    /// Sets the maximum number of payload bytes in the window, counting both unsent and unconfirmed messages.
+    /// An empty window accepts one message of any size. Default: 16 MiB.
     pub fn window_bytes(mut self, bytes: usize) -> Self {
         self.limits.bytes = bytes.max(1);
         self
     }
 
-    /// Most messages that share a batch if they are waiting at the same moment. A batch is appended or
-    /// refused as a whole. 1 to 1,024, default 64. With 1 each message is a batch of its own.
+    /// Sets the maximum number of waiting messages that are combined into one batch, from 1 to 1,024.
+    /// Default: 64.
+    ///
+    /// A batch is appended or rejected as a whole. With 1, each message gets a batch of its own.
     pub fn coalesce(mut self, messages: usize) -> Self {
         self.limits.coalesce = messages.clamp(1, limits::BATCH_MESSAGES_MAX);
         self
     }
 
-    /// Most payload bytes that share a batch. 1 byte to 1 MiB, default 64 KiB. A message of more than 16 KiB
-    /// always gets a batch of its own.
+    /// Sets the maximum number of payload bytes that are combined into one batch, from 1 byte to 1 MiB. A
+    /// message of more than 16 KiB always gets a batch of its own. Default: 64 KiB.
     pub fn coalesce_bytes(mut self, bytes: usize) -> Self {
         self.limits.coalesce_bytes = bytes.clamp(1, limits::SOLO_BYTES);
         self
     }
 
-    /// How long a message may wait for others to share its batch. A longer time makes fewer and larger
-    /// batches. Default 0: messages share a batch only if they are waiting at the same moment. At most 1 s,
-    /// and at most half of the send deadline.
+    /// Sets how long a message may wait for others to join its batch. A longer time gives fewer and larger
+    /// batches, at the cost of latency.
     ///
-    /// A full batch is sent at once. So are waiting messages when the window is full, at
-    /// [`flush`](Producer::flush) and at [`close`](Producer::close).
+    /// The default is zero: only messages that are already waiting are combined. The time is capped at 1 s,
+    /// and at half of the send deadline.
+    ///
+    /// A full batch is sent immediately. Waiting messages are also sent immediately when the window is full,
+    /// and on [`flush`](Producer::flush) and [`close`](Producer::close).
     pub fn linger(mut self, linger: Duration) -> Self {
         self.limits.linger = linger.min(limits::LINGER_MAX);
         self
     }
 
-    /// Time from `enqueue` to the confirmation. After it the send fails: with an unknown outcome if the
-    /// message may have been sent, otherwise with [`Error::Unavailable`]. Default 30 s.
+    /// Sets the timeout from `enqueue` to the confirmation, including retries. Default: 30 s.
+    ///
+    /// A send that times out fails with [`Error::OutcomeUnknown`] if the message may have been sent, and
+    /// otherwise with [`Error::Unavailable`].
     pub fn send_deadline(mut self, deadline: Duration) -> Self {
         self.limits.send_deadline = deadline;
         self
     }
 
-    /// Time limit for `open`. Default 30 s.
+    /// Sets the timeout of [`open`](Self::open). Default: 30 s.
     pub fn open_deadline(mut self, deadline: Duration) -> Self {
         self.open_deadline = deadline;
         self
     }
 
-    /// For topics: refuses a batch unless each of its messages matches a subscription. The error is
-    /// [`Error::Unroutable`], or [`Error::BatchRefused`] if messages of several calls shared the batch. After
-    /// that each message gets a batch of its own, so sending them again shows which one is to blame.
+    /// Makes a topic reject a batch unless each of its messages matches a subscription.
+    ///
+    /// The error is [`Error::Unroutable`], or [`Error::BatchRefused`] if the batch combined messages of
+    /// several calls. After a `BatchRefused`, the producer gives each message a batch of its own, so sending
+    /// the messages again shows which one is unroutable.
     pub fn mandatory(mut self) -> Self {
         self.limits.mandatory = true;
         self
     }
 
-    /// Stops the producer at the first message that is refused or has an unknown outcome. The queue then has
-    /// all messages before that one and none after it, so the application can correct the cause and continue
-    /// from there.
+    /// Stops the producer at the first message that the server rejects or that has an unknown outcome.
     ///
-    /// The refused message fails with its own error. Later messages fail with [`Error::BatchRefused`], and
-    /// the producer is closed: open another one to continue.
+    /// The queue then has all messages before that one and none after it, so the application can fix the
+    /// cause and resume from there.
     ///
-    /// Only one batch at a time is unconfirmed, also across leader changes. To make up for that, a batch may
-    /// have up to 1,024 messages or 1 MiB. A refused batch is split in halves and sent again, so that only
-    /// the bad message fails. For smaller batches, call [`coalesce`](Self::coalesce) and
-    /// [`coalesce_bytes`](Self::coalesce_bytes) after this.
+    /// The rejected message fails with its own error. Later messages fail with [`Error::BatchRefused`], and
+    /// the producer is closed: open a new one to continue.
+    ///
+    /// In this mode only one batch at a time is unconfirmed, even across leader changes. To compensate, a
+    /// batch may have up to 1,024 messages or 1 MiB. A rejected batch is split in halves and retried, so that
+    /// only the offending message fails. For smaller batches, call [`coalesce`](Self::coalesce) and
+    /// [`coalesce_bytes`](Self::coalesce_bytes) after this method.
     pub fn stop_on_refusal(mut self) -> Self {
         self.limits.stop_on_refusal = true;
         self.limits.coalesce = limits::BATCH_MESSAGES_MAX;
@@ -133,9 +149,10 @@ impl ProducerBuilder {
     /// Opens the producer and its first stream.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`] or another refusal by the server. [`Error::Unavailable`] when no node could
-    /// serve the producer in time.
+    /// Returns [`Error::QueueNotFound`] or another error from the server if it rejects the producer, and
+    /// [`Error::Unavailable`] if no node could serve the producer in time.
     pub async fn open(mut self) -> Result<Producer, Error> {
+        // The linger time counts towards the send deadline, so leave time for the send itself.
         self.limits.linger = self.limits.linger.min(self.limits.send_deadline / 2);
         self.limits.checksums = self.shared.settings.checksums;
         self.shared.with_parts(&self.queue, |count| self.open_parts(count)).await
@@ -159,11 +176,13 @@ impl ProducerBuilder {
     }
 }
 
-/// Sends messages to one queue: in order, many at a time, and without duplicates.
+/// Sends messages to one queue or topic: in order, pipelined, and without duplicates.
 ///
-/// Cheap to clone. The order of the calls to [`enqueue`](Self::enqueue) is the order in the queue, also
-/// across reconnects and leader changes. The producer stops when its last clone is dropped, and unconfirmed
-/// messages then have an unknown outcome: call [`flush`](Self::flush) or [`close`](Self::close) first.
+/// Messages are stored in the order of the calls to [`enqueue`](Self::enqueue), even across reconnects and
+/// leader changes.
+///
+/// A producer is cheap to clone. It stops when its last clone is dropped, which leaves unconfirmed messages
+/// with an unknown outcome, so call [`flush`](Self::flush) or [`close`](Self::close) first.
 #[derive(Clone)]
 pub struct Producer {
     inner: Arc<Inner>,
@@ -172,38 +191,38 @@ pub struct Producer {
 /// A message that [`Producer::try_enqueue`] did not accept.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NotEnqueued {
-    /// The message.
+    /// The message, returned so that the caller can retry it.
     pub message: Message,
-    /// Why the message can never be accepted; `None`: the window is full now.
+    /// The reason why the message can never be accepted, or `None` if the window is only full at the moment.
     pub error: Option<Error>,
 }
 
 struct Inner {
-    /// One, or one for each part.
+    /// The queue's window, or one window for each part of a partitioned queue.
     windows: Vec<Arc<Window>>,
-    /// With several parts.
+    /// Routes messages to the parts. `None` unless the queue has several parts.
     choice: Option<PartChoice>,
     _tasks: Vec<AbortOnDropHandle<()>>,
 }
 
 impl Producer {
-    /// Sends a message and waits for its confirmation. Combines [`enqueue`](Self::enqueue) and the future
-    /// that it returns.
+    /// Sends a message and waits for its confirmation. This is [`enqueue`](Self::enqueue) followed by
+    /// awaiting the future that it returns.
     ///
     /// # Errors
-    /// See [`Confirmation`].
+    /// Returns the errors of [`enqueue`](Self::enqueue) and of [`Confirmation`].
     pub async fn send(&self, message: impl Into<Message>) -> Result<Sent, Error> {
         self.enqueue(message).await?.await
     }
 
-    /// Adds a message to the window, and waits while that is full. The returned future resolves when the
-    /// message is confirmed. If you drop that future, the message is sent all the same.
+    /// Adds a message to the window, waiting while the window is full. The returned future resolves when the
+    /// message is confirmed. The message is sent even if you drop that future.
     ///
-    /// If you drop the call before it returns, nothing is sent.
+    /// This method is cancel safe: if you drop the call before it returns, the message is not sent.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] when the window stayed full until the send deadline; [`Error::Invalid`] for a
-    /// message that no queue accepts; [`Error::Closed`].
+    /// Returns [`Error::Unavailable`] if the window stays full until the send deadline, [`Error::Invalid`] if
+    /// the message is too large for any queue, and [`Error::Closed`] if the producer is closed.
     pub async fn enqueue(&self, message: impl Into<Message>) -> Result<Confirmation, Error> {
         match &self.inner.choice {
             None => self.inner.windows[0].enqueue(message.into()).await,
@@ -211,10 +230,11 @@ impl Producer {
         }
     }
 
-    /// Adds a message to the window if there is room now.
+    /// Adds a message to the window if there is room, without waiting.
     ///
     /// # Errors
-    /// Returns the message. If it can never be accepted, also says why.
+    /// Returns the message in a [`NotEnqueued`] if the window is full, or if the message can never be
+    /// accepted. In the second case, it also holds the error.
     pub fn try_enqueue(&self, message: Message) -> Result<Confirmation, Box<NotEnqueued>> {
         match &self.inner.choice {
             None => self.inner.windows[0].try_enqueue(message),
@@ -222,12 +242,11 @@ impl Producer {
         }
     }
 
-    /// Adds a batch to the window, and waits while that is full. The queue appends the batch as a whole or
-    /// not at all.
+    /// Adds a batch to the window, waiting while the window is full. The queue appends the batch atomically.
     ///
     /// # Errors
-    /// As [`enqueue`](Self::enqueue); [`Error::Invalid`] also for an empty batch, and for more than 1,024
-    /// messages or 20 MiB.
+    /// Returns the same errors as [`enqueue`](Self::enqueue), and [`Error::Invalid`] if the batch is empty or
+    /// has more than 1,024 messages or 20 MiB.
     pub async fn enqueue_batch<I>(&self, messages: I) -> Result<BatchConfirmation, Error>
     where
         I: IntoIterator,
@@ -243,13 +262,13 @@ impl Producer {
     /// Sends the messages of a stream as fast as the window allows. Returns a stream with the result of each
     /// message, in the same order.
     ///
-    /// Messages are taken from `messages` only while the returned stream is polled, and at most one window
-    /// ahead of the results. An error is the result of its message, and later messages are still sent.
+    /// Messages are pulled from `messages` only while the returned stream is polled, and at most one window
+    /// ahead of the results. An error applies only to its own message, and later messages are still sent.
     ///
-    /// The stream ends early after an error that every later message would get too ([`Error::Closed`],
+    /// The stream stops pulling after an error that every later message would get too ([`Error::Closed`],
     /// [`Error::QueueGone`], [`Error::QueueNotFound`], [`Error::Denied`]), and with
-    /// [`stop_on_refusal`](ProducerBuilder::stop_on_refusal) after any error. It then still returns the
-    /// results of all messages that it has taken.
+    /// [`stop_on_refusal`](ProducerBuilder::stop_on_refusal) after any error. It still yields the results of
+    /// all messages that it has pulled.
     ///
     /// ```
     /// # phalanx_memory::example(async |client| {
@@ -272,11 +291,11 @@ impl Producer {
         SendAll::new(self.clone(), messages)
     }
 
-    /// Waits until all messages that were enqueued before are confirmed or have failed.
+    /// Waits until all messages that were enqueued before this call are confirmed or have failed.
     ///
     /// # Errors
-    /// The first error since the last flush that the application has not seen because it dropped the
-    /// confirmation. So you can drop all confirmations and check for errors here.
+    /// Returns the first error since the last flush whose confirmation the application dropped. You can
+    /// therefore drop all confirmations, and check for errors here.
     pub async fn flush(&self) -> Result<(), Error> {
         let flushes: Vec<_> = self.inner.windows.iter().map(|window| window.flush()).collect();
         join_all(flushes).await.into_iter().collect()
@@ -285,13 +304,13 @@ impl Producer {
     /// Flushes, then closes this producer and all its clones.
     ///
     /// # Errors
-    /// As [`flush`](Self::flush).
+    /// Returns the same errors as [`flush`](Self::flush).
     pub async fn close(self) -> Result<(), Error> {
         self.inner.windows.iter().for_each(|window| window.close());
         self.flush().await
     }
 
-    /// Number of messages in the window: waiting and unconfirmed.
+    /// Returns the number of unsent and unconfirmed messages in the window.
     #[must_use]
     pub fn in_window(&self) -> usize {
         self.inner.windows.iter().map(|window| window.used()).sum()

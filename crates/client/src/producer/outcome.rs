@@ -1,8 +1,8 @@
-//! What the server's results, and the end of a stream, mean for the batches in flight.
+//! Applies the server's confirmations, and the end of a stream, to the batches in flight.
 //!
-//! Invariant: a message is reported as not appended only in two cases: the server said so for its batch
-//! number, or it was never sent under a number that the server may have accepted. In all other cases its
-//! outcome is unknown.
+//! Invariant: a message is reported as not appended in only two cases: the server said so for its batch
+//! number, or the message was never sent under a number that the server may have accepted. In all other cases
+//! its outcome is unknown.
 
 use bytes::Bytes;
 use phalanx_proto::v1;
@@ -13,15 +13,15 @@ use crate::id::Id;
 use crate::message::sent_results;
 use crate::status::{ErrorClass, Failure};
 
-/// Streams in a row that may end with a gap in the batch numbers and without a confirmation. After that the
-/// server is assumed to have forgotten the producer.
+/// How many consecutive streams may end with a gap in the batch numbers and without a confirmation. After
+/// that, the client assumes that the server has forgotten the producer.
 const GAPS_MAX: u32 = 2;
 
 /// How a stream ended.
 #[derive(Clone, Debug)]
 pub(super) struct StreamEnd {
     pub(super) failure: Failure,
-    /// Whether the server refused the first batch in flight, as opposed to the whole stream.
+    /// Whether the server rejected the first batch in flight, as opposed to the whole stream.
     pub(super) refused_front: bool,
 }
 
@@ -32,7 +32,7 @@ impl From<Failure> for StreamEnd {
 }
 
 impl State {
-    /// Applies one confirmation. `Err`: it ends the stream.
+    /// Applies one confirmation to the first batch in flight. Returns `Err` if the stream must end.
     pub(super) fn confirm(&mut self, confirmation: v1::Confirmation, address: &str) -> Result<(), StreamEnd> {
         let protocol = |what| Err(Failure::broken_protocol(address, what).into());
         let Some(front) = self.in_flight.front() else { return Ok(()) };
@@ -53,6 +53,7 @@ impl State {
             }
             Some(v1::confirmation::Result::Failure(failure)) => {
                 let refusal = Failure::from_stream(&failure);
+                // The server still expects this batch number, so all later batches would leave a gap.
                 if !failure.consumed {
                     return Err(StreamEnd { failure: refusal, refused_front: true });
                 }
@@ -75,8 +76,10 @@ impl State {
         self.fail(&mut batch, &error);
     }
 
-    /// If several callers share the batch, it is not known whose message is invalid or unroutable. From now
-    /// on each message gets a batch of its own, so that such a one affects no others.
+    /// Chooses the error for the callers of a rejected batch.
+    ///
+    /// If several callers share the batch, the client cannot tell whose message is invalid or unroutable. It
+    /// then turns batching off, so that the next bad message fails alone.
     fn error_for_batch(&mut self, error: Error, callers: usize, messages: usize) -> Error {
         match error {
             Error::Invalid { message } | Error::Unroutable { message } if callers > 1 => {
@@ -87,6 +90,7 @@ impl State {
         }
     }
 
+    /// Removes the first batch in flight from the window. Returns it with its number of messages.
     fn take_front(&mut self) -> (Batch, usize) {
         let batch = self.in_flight.pop_front().expect("the caller checked that there is one");
         self.sent_count = self.sent_count.saturating_sub(1);
@@ -105,13 +109,13 @@ impl State {
     /// Processes the end of a stream, or a failed attempt to open one, and prepares for the next stream.
     pub(super) fn stream_ended(&mut self, end: &StreamEnd, new_id: impl FnOnce() -> Id) {
         let sent_count = std::mem::take(&mut self.sent_count);
-        // If the frame itself was refused and carried a single batch, that batch is the cause.
+        // If the server rejected a whole frame that carried a single batch, that batch is the cause.
         let refused_frame = sent_count == 1 && matches!(end.failure.error, Error::Invalid { .. });
         let refused_front = end.refused_front || refused_frame;
-        // Batches are accepted in order. So if the server refused the first unconfirmed batch, it also
-        // refused all later ones, because they would leave a gap, and no outcome is unknown. There is one
-        // exception: the server refused the batch before it reached the log, but an earlier stream had
-        // appended it. Then there was no gap, and the later ones may have been appended too.
+        // The server accepts batches in order. If it rejected the first unconfirmed batch, it also rejected
+        // all later ones, because they would leave a gap, so no outcome is unknown. There is one exception:
+        // the server rejected the batch before it reached the log, but an earlier stream had appended it.
+        // Then there was no gap, and the later batches may have been appended too.
         let front_may_be_appended = self.in_flight.front().is_some_and(|front| front.outcome_unknown);
         let had_no_gap = end.failure.class == ErrorClass::Retryable && front_may_be_appended;
         if !refused_front || had_no_gap || end.failure.class == ErrorClass::OutcomeUnknown {
@@ -121,8 +125,8 @@ impl State {
             return;
         }
         match &end.failure.error {
-            // A batch may have been lost between two nodes. The next stream sends all of them again; if the
-            // gap remains, that was not the cause.
+            // A batch may have been lost between a forwarding node and the leader. The next stream resends
+            // all batches. If the gap persists, the server has forgotten the producer.
             Error::SequenceGap { .. } if self.gap_count < GAPS_MAX => self.gap_count += 1,
             error @ (Error::SequenceGap { .. } | Error::ProducerForgotten { .. }) => {
                 self.restart_with_new_id(error, new_id())
@@ -132,11 +136,11 @@ impl State {
         }
     }
 
-    /// Handles the first batch in flight, which was refused without using up its number.
+    /// Handles a rejection of the first batch in flight that did not consume the batch's number.
     fn refuse_front(&mut self, error: Error, new_id: impl FnOnce() -> Id) {
         match self.in_flight.front() {
             None => {}
-            // An earlier stream may have appended it after all, so its number must not be reused for another
+            // An earlier stream may have appended this batch, so its number must not be reused for another
             // batch.
             Some(front) if front.outcome_unknown => self.restart_with_new_id(&error, new_id()),
             Some(front) => {
@@ -149,6 +153,7 @@ impl State {
         }
     }
 
+    /// Gives the batches in flight consecutive numbers from `next_number`, because the server allows no gaps.
     fn renumber(&mut self) {
         for batch in &mut self.in_flight {
             batch.number = self.next_number;
@@ -156,8 +161,8 @@ impl State {
         }
     }
 
-    /// The server no longer knows this producer. Batches that it may have appended have an unknown outcome;
-    /// the others are sent under a new producer id.
+    /// Switches to a new producer id, because the old one cannot be used safely. Batches that may have been
+    /// appended fail with an unknown outcome, and the others are resent under the new id.
     fn restart_with_new_id(&mut self, error: &Error, id: Id) {
         while let Some(mut batch) = self.in_flight.pop_front_if(|batch| batch.outcome_unknown) {
             self.release(&batch);
@@ -168,7 +173,7 @@ impl State {
         self.renumber();
     }
 
-    /// Fails everything in the window, because none of it can be sent.
+    /// Fails all messages in the window, after an error that would affect each of them.
     fn fail_everything(&mut self, error: &Error, id: Id) {
         while let Some(mut batch) = self.in_flight.pop_front() {
             self.release(&batch);
@@ -184,17 +189,18 @@ impl State {
     }
 }
 
-/// Implements [`ProducerBuilder::stop_on_refusal`](super::ProducerBuilder::stop_on_refusal). It relies on one
-/// batch at a time: nothing was ever sent behind the first batch in flight, to any leader.
+/// Implements [`ProducerBuilder::stop_on_refusal`](super::ProducerBuilder::stop_on_refusal). It relies on
+/// there being one unconfirmed batch at a time: no later batch was ever sent to any leader.
 impl State {
-    /// A message was not appended, or may not have been: fails all later ones without sending them.
+    /// With `stop_on_refusal`, closes the producer after a failed send, and fails all later messages without
+    /// sending them.
     pub(super) fn stop(&mut self) {
         if !self.stop_on_refusal {
             return;
         }
         (self.closed, self.has_stopped) = (true, true);
         let error = Error::BatchRefused { message: String::from("an earlier message was not stored") };
-        // The first batch may have been appended, and is repeated until that is known.
+        // If the first batch may have been appended, keep retrying it until its outcome is known.
         let unresolved_count = usize::from(
             self.sent_count > 0 || self.in_flight.front().is_some_and(|front| front.outcome_unknown),
         );
@@ -210,8 +216,8 @@ impl State {
         }
     }
 
-    /// Splits the first batch, which was refused as a whole, to find the message that caused it. `false`: the
-    /// batch is a single message.
+    /// With `stop_on_refusal`, splits the rejected first batch in halves, to find the offending message by
+    /// bisection. Returns `false` if it did not split the batch.
     fn split_front(&mut self) -> bool {
         let searches = self.stop_on_refusal && !self.has_stopped;
         let Some(mut first) = self.in_flight.pop_front_if(|front| searches && front.waiters.len() > 1) else {
@@ -255,8 +261,8 @@ mod tests {
         window.lock().stream_ended(&Failure::stream_ended("node").into(), new_id);
         let second = window.enqueue(Message::new("b")).await.unwrap();
         assert_eq!(window.lock().next_frame().len(), 2);
-        // The server refused the first batch of the second stream before it reached the log. It has that
-        // batch from the first stream, so there was no gap before the second batch.
+        // The server rejected the first batch of the second stream before it reached the log. It may have
+        // that batch from the first stream, in which case there was no gap before the second batch.
         window.lock().stream_ended(&refusal("OVERLOADED"), new_id);
         assert_eq!(window.lock().next_frame().len(), 2);
         window.lock().stream_ended(&refusal("INVALID_ARGUMENT"), new_id);

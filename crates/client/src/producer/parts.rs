@@ -1,4 +1,6 @@
-//! Chooses the part for each message of a producer. Parts are indexes here, from 0.
+//! Routes each message of a producer to a part of a partitioned queue.
+//!
+//! An `index` counts parts from 0, and a `number` from 1.
 
 use std::sync::Arc;
 
@@ -11,16 +13,17 @@ use crate::limits;
 use crate::message::Message;
 use crate::parts::only_part;
 
-/// Messages without a key stay with one part for so long, which keeps batches as large as with one queue.
+/// How many consecutive messages without a key go to the same part. Sticking to one part keeps batches as
+/// large as they are with an ordinary queue.
 const RUN_MESSAGES_MAX: usize = limits::BATCH_MESSAGES_MAX;
 
 pub(super) struct PartChoice {
     run: parking_lot::Mutex<Run>,
-    /// With `stop_on_refusal`: the only part that may have unconfirmed messages.
+    /// With `stop_on_refusal`, the index of the only part that may have unconfirmed messages.
     active: Mutex<usize>,
 }
 
-/// Where messages without a key go at present.
+/// The part that currently gets the messages without a key, and how many it has had.
 struct Run {
     index: usize,
     messages: usize,
@@ -77,6 +80,8 @@ impl PartChoice {
         windows[index].try_enqueue(message)
     }
 
+    /// Returns the index of the part for `messages` messages. `number` is the part that their key maps to, if
+    /// they have one.
     fn choose(&self, windows: &[Arc<Window>], number: Option<u32>, messages: usize) -> usize {
         if let Some(number) = number {
             return number as usize - 1;
@@ -84,7 +89,8 @@ impl PartChoice {
         let mut run = self.run.lock();
         let used = windows[run.index].used();
         if used == 0 || used >= windows[0].limits.messages || run.messages >= RUN_MESSAGES_MAX {
-            // The next one in turn, unless it is slow or has no leader.
+            // Choose the least loaded part, round-robin among equals. This skips a part that is slow or has
+            // no leader.
             let in_turn = (1..=windows.len()).map(|step| (run.index + step) % windows.len());
             let index = in_turn.min_by_key(|index| windows[*index].used()).unwrap_or(0);
             *run = Run { index, messages: 0 };
@@ -93,7 +99,7 @@ impl PartChoice {
         run.index
     }
 
-    /// With `stop_on_refusal`, waits until no other part can refuse an earlier message.
+    /// With `stop_on_refusal`, waits until no other part has an earlier message that could still be rejected.
     async fn activate(
         &self,
         windows: &[Arc<Window>],

@@ -13,16 +13,16 @@ use super::{NotEnqueued, Producer};
 use crate::error::Error;
 use crate::message::{Message, Sent};
 
-/// The result of each message of a stream, in the order of the stream. See [`Producer::send_all`].
+/// A stream of send results, in the order of the input messages. Created by [`Producer::send_all`].
 ///
-/// If you drop it, it takes no more messages. Those that it has taken are still sent, as long as a clone of
-/// the producer exists.
+/// Dropping it stops the pulling of messages. Messages that it has already enqueued are still sent, as long
+/// as a clone of the producer exists.
 #[must_use = "streams do nothing unless polled"]
 pub struct SendAll<S> {
     producer: Producer,
-    /// `None`: the stream has ended, or no more is taken from it.
+    /// The input stream, or `None` once it has ended or a fatal error has stopped the sending.
     input: Option<Pin<Box<S>>>,
-    /// A message that waits for room in the window.
+    /// The `enqueue` call of a message that is waiting for room in the window.
     pending_enqueue: Option<BoxFuture<'static, Result<Confirmation, Error>>>,
     results: VecDeque<PendingResult>,
     results_max: usize,
@@ -49,7 +49,7 @@ where
         }
     }
 
-    /// Takes messages until the window is full or the stream has none ready.
+    /// Pulls and enqueues messages until the window is full or the input has none ready.
     fn fill(&mut self, cx: &mut Context<'_>) {
         if self.producer.inner.windows.iter().any(|window| window.has_stopped()) {
             self.input = None;
@@ -92,7 +92,7 @@ where
         self.results.push_back(pending);
     }
 
-    /// Takes no more messages if each of them would fail with the same error.
+    /// Stops pulling messages if each of them would fail with the same error.
     fn stop_after(&mut self, error: &Error) {
         if error.ends_producer() {
             self.input = None;

@@ -1,8 +1,8 @@
-//! The state of a producer's window: messages that were not sent yet, and batches in flight.
+//! The state of a producer's window: the unsent messages and the batches in flight.
 //!
-//! Invariants: messages leave `unsent` in the order of their arrival, and batches leave `in_flight` in the
-//! order of their numbers, which are consecutive. `used_*` covers both. A batch with a number is sent until
-//! the server answers, even if its callers were told at the deadline that its outcome is unknown.
+//! Invariants: messages leave `unsent` in FIFO order, and batches leave `in_flight` in the order of their
+//! numbers, which are consecutive. `used_messages` and `used_bytes` cover both. A numbered batch is retried
+//! until the server responds, even if its callers have already timed out with an unknown outcome.
 
 use std::collections::VecDeque;
 
@@ -21,11 +21,12 @@ use crate::limits;
 /// Messages that are sent under one batch number.
 pub(super) struct Batch {
     pub(super) number: u64,
-    /// Encoded.
+    /// The encoded messages.
     pub(super) messages: Vec<Bytes>,
     pub(super) bytes: usize,
     pub(super) waiters: Vec<EnqueueWaiter>,
-    /// Whether it was sent on a stream that ended without a reply to it.
+    /// Whether the batch was sent on a stream that ended without confirming it, so that it may have been
+    /// appended.
     pub(super) outcome_unknown: bool,
 }
 
@@ -34,21 +35,21 @@ pub(super) struct State {
     pub(super) next_number: u64,
     pub(super) unsent: UnsentQueue,
     pub(super) in_flight: VecDeque<Batch>,
-    /// How many batches of `in_flight` were sent on the current stream.
+    /// How many batches at the front of `in_flight` were sent on the current stream.
     pub(super) sent_count: usize,
     pub(super) coalesce: usize,
     mandatory: bool,
-    /// See [`ProducerBuilder::stop_on_refusal`](super::ProducerBuilder::stop_on_refusal).
+    /// Whether [`ProducerBuilder::stop_on_refusal`](super::ProducerBuilder::stop_on_refusal) is set.
     pub(super) stop_on_refusal: bool,
-    /// Whether the producer stopped for that reason.
+    /// Whether a failed send has stopped the producer, because of `stop_on_refusal`.
     pub(super) has_stopped: bool,
     coalesce_bytes: usize,
-    /// Messages before this ordinal do not linger.
+    /// Messages with a lower ordinal are being flushed, and do not linger.
     flush_before: u64,
-    /// A caller found the window full. Lingering would be useless, because no message can join before one
-    /// leaves.
+    /// Whether a caller found the window full. Lingering is then useless, because no message can join a batch
+    /// before another leaves the window.
     window_full: bool,
-    /// Streams in a row that ended with a gap in the batch numbers.
+    /// The number of consecutive streams that ended with a gap in the batch numbers.
     pub(super) gap_count: u32,
     pub(super) used_messages: usize,
     pub(super) used_bytes: usize,
@@ -59,7 +60,7 @@ pub(super) struct State {
 }
 
 impl State {
-    /// `metered`: whether the application has metrics.
+    /// Creates an empty window state. `has_metrics` says whether metric events are collected.
     pub(super) fn new(limits: &WindowLimits, producer_id: Id, metered: bool) -> Self {
         Self {
             producer_id,
@@ -90,13 +91,15 @@ impl State {
         self.next_ordinal
     }
 
-    /// Whether the producer is closed and everything is answered.
+    /// Whether the producer is closed and its window is empty.
     pub(super) fn is_finished(&self) -> bool {
         self.closed && self.unsent.is_empty() && self.in_flight.is_empty()
     }
 
-    /// Whether the window has room for this much more. If not, waiting messages stop lingering.
+    /// Whether the window has room for `count` messages of `bytes` in total. If not, waiting messages stop
+    /// lingering.
     pub(super) fn has_room(&mut self, limits: &WindowLimits, count: usize, bytes: usize) -> bool {
+        // An empty window accepts any size. Otherwise a batch larger than the window would wait forever.
         let messages = self.used_messages == 0 || self.used_messages + count <= limits.messages;
         let bytes = self.used_bytes == 0 || self.used_bytes + bytes <= limits.bytes;
         self.window_full = !(messages && bytes);
@@ -111,7 +114,7 @@ impl State {
         self.unsent.push(item);
     }
 
-    /// Whether there is something to send on the current stream now.
+    /// Whether a batch can be sent on the current stream right now.
     pub(super) fn has_batch_to_send(&self, now: Instant) -> bool {
         if self.stop_on_refusal && self.sent_count > 0 {
             return false;
@@ -125,32 +128,34 @@ impl State {
         }
     }
 
-    /// Until when the first message lingers; `None` if it does not, or there is none.
+    /// When the first unsent message stops lingering. `None` if it does not linger, or if there is none.
     pub(super) fn lingers_until(&self) -> Option<Instant> {
         let first = self.unsent.front()?;
         let hurried = self.window_full || self.closed || first.waiter.ordinal < self.flush_before;
         (!self.has_full_batch() && !hurried).then_some(first.linger_until)
     }
 
-    /// Whether no further message can join the first batch of those that wait.
+    /// Whether the next batch is complete, so that waiting for more messages would gain nothing.
     pub(super) fn has_full_batch(&self) -> bool {
         self.unsent.len() >= self.coalesce
             || self.unsent.bytes() >= self.coalesce_bytes
             || self.unsent.has_solo()
     }
 
-    /// Whether a batch of this size may be sent behind the previous one: large batches are sent alone.
+    /// Whether a batch of this size may be pipelined behind the previous one. Large batches are sent alone,
+    /// so that a frame that is rejected for its size identifies the batch.
     fn can_follow(&self, bytes: usize) -> bool {
         let before = self.sent_count.checked_sub(1).and_then(|last| self.in_flight.get(last));
         before.is_none_or(|before| before.bytes <= limits::SOLO_BYTES && bytes <= limits::SOLO_BYTES)
     }
 
-    /// Whether a stream is needed at all.
+    /// Whether there is anything to send or resend, so that a stream is needed.
     pub(super) fn has_work(&self) -> bool {
         !self.in_flight.is_empty() || !self.unsent.is_empty()
     }
 
-    /// The next frame: first batches of earlier streams, then waiting messages, up to the size of a frame.
+    /// Builds the next frame, up to the target frame size: first the batches to resend from earlier streams,
+    /// then new batches of unsent messages.
     pub(super) fn next_frame(&mut self) -> Vec<v1::ProducerBatch> {
         let now = Instant::now();
         let mut frame = Vec::new();
@@ -171,7 +176,7 @@ impl State {
         frame
     }
 
-    /// Makes a batch of waiting messages.
+    /// Combines the first unsent messages into a new numbered batch.
     fn start_next_batch(&mut self) {
         let first = self.unsent.pop().expect("the caller checked that there is one");
         let can_share = first.can_share_batch();
@@ -211,7 +216,7 @@ impl State {
         }
     }
 
-    /// Removes a batch from the totals.
+    /// Frees the room that a batch takes in the window.
     pub(super) fn release(&mut self, batch: &Batch) {
         self.used_messages -= batch.messages.len();
         self.used_bytes -= batch.bytes;
@@ -226,24 +231,28 @@ impl State {
         item.waiter.fail(error, &mut self.deferred_metrics, &self.unreported);
     }
 
+    /// The ordinal of the oldest `enqueue` call that has no result yet.
     pub(super) fn oldest_unresolved(&self) -> Option<u64> {
         let is_unresolved = |waiter: &&EnqueueWaiter| waiter.confirmation.is_unresolved();
         let numbered = self.in_flight.iter().flat_map(|batch| &batch.waiters).find(is_unresolved);
         numbered.or_else(|| self.unsent.front().map(|item| &item.waiter)).map(|waiter| waiter.ordinal)
     }
 
+    /// The deadline of the oldest `enqueue` call that has no result yet.
     pub(super) fn next_deadline(&self) -> Option<Instant> {
         let is_unresolved = |waiter: &&EnqueueWaiter| waiter.confirmation.is_unresolved();
         let numbered = self.in_flight.iter().flat_map(|batch| &batch.waiters).find(is_unresolved);
         numbered.or_else(|| self.unsent.front().map(|item| &item.waiter)).map(|waiter| waiter.deadline)
     }
 
-    /// Fails all overdue sends; returns whether there were any. Deadlines rise in the order of enqueuing,
-    /// except for callers that waited for room.
+    /// Fails all sends whose deadline has passed, and returns whether there were any. Deadlines increase in
+    /// the order of enqueuing, except for callers that waited for room.
     pub(super) fn expire(&mut self, now: Instant) -> bool {
         let mut resolved = false;
         let unknown =
             || Error::OutcomeUnknown { message: String::from("no confirmation before the deadline") };
+        // The callers time out, but their batch stays in flight: dropping it would leave a gap in the
+        // numbers.
         for waiter in self.in_flight.iter_mut().flat_map(|batch| &mut batch.waiters) {
             if waiter.confirmation.is_unresolved() && waiter.deadline <= now {
                 waiter.fail(&unknown(), &mut self.deferred_metrics, &self.unreported);

@@ -1,4 +1,4 @@
-//! Messages that have no batch number yet, in the order of their arrival.
+//! The FIFO queue of messages that have no batch number yet.
 
 use std::collections::VecDeque;
 
@@ -16,35 +16,35 @@ use crate::trace;
 pub(super) struct UnsentMessages {
     pub(super) payload: Payload,
     pub(super) bytes: usize,
-    /// Too large to share a batch.
+    /// Whether the payload is too large to share a batch.
     pub(super) is_large: bool,
-    /// How long it may linger.
+    /// When the messages stop waiting for others to join their batch.
     pub(super) linger_until: Instant,
     pub(super) waiter: EnqueueWaiter,
 }
 
 /// Encoded messages.
 pub(super) enum Payload {
-    /// A message that may share a batch.
+    /// A single message, which may share a batch with others.
     Single(Bytes),
-    /// A batch of its own.
+    /// An explicit batch, which is never combined with other messages.
     Batch(Vec<Bytes>),
 }
 
-/// What the caller of `enqueue` waits for.
+/// The caller of one `enqueue`, who is waiting for its confirmation.
 pub(super) struct EnqueueWaiter {
     pub(super) count: usize,
-    /// Position in the order of enqueuing, for `flush`.
+    /// The call's position in the order of enqueuing, by which `flush` knows what to wait for.
     pub(super) ordinal: u64,
     pub(super) since: Instant,
-    /// Lasts from the call to the result.
+    /// The `send` span, which lasts from the call to its result.
     pub(super) span: Span,
     pub(super) deadline: Instant,
     pub(super) confirmation: ConfirmationSender,
 }
 
 impl EnqueueWaiter {
-    /// Resolves with an error, unless it is resolved already.
+    /// Fails the call, unless it already has a result.
     pub(super) fn fail(
         &mut self,
         error: &Error,
@@ -61,7 +61,7 @@ impl EnqueueWaiter {
         }
     }
 
-    /// Resolves with its part of the batch's result.
+    /// Confirms the call with its share of the batch's results.
     pub(super) fn resolve(
         &mut self,
         sent: &mut dyn Iterator<Item = Sent>,
@@ -77,13 +77,13 @@ impl EnqueueWaiter {
 }
 
 impl UnsentMessages {
-    /// Whether it may share a batch.
+    /// Whether the payload may be combined with others into one batch.
     pub(super) fn can_share_batch(&self) -> bool {
         matches!(self.payload, Payload::Single(_)) && !self.is_large
     }
 }
 
-/// The waiting messages. The totals show at once whether the first batch is full.
+/// The unsent messages, with running totals that show in constant time whether the next batch is full.
 #[derive(Default)]
 pub(super) struct UnsentQueue {
     items: VecDeque<UnsentMessages>,
@@ -102,7 +102,7 @@ impl UnsentQueue {
         self.pop_if(|_| true)
     }
 
-    /// Removes the first one if it meets the condition.
+    /// Removes the first item if it meets the condition.
     pub(super) fn pop_if(
         &mut self,
         condition: impl FnOnce(&UnsentMessages) -> bool,
@@ -134,7 +134,7 @@ impl UnsentQueue {
         self.bytes
     }
 
-    /// Whether there is one that cannot share a batch. No further message can then join those before it.
+    /// Whether any item needs a batch of its own. No later message can then join the items before it.
     pub(super) fn has_solo(&self) -> bool {
         self.solo_count > 0
     }

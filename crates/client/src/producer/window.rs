@@ -1,4 +1,5 @@
-//! A producer's window: adds messages, waits for room, and wakes the callers.
+//! A producer's window, which applies back-pressure: it admits messages in call order, makes callers wait
+//! while it is full, and wakes them when there is room.
 
 use std::time::Duration;
 
@@ -33,9 +34,9 @@ pub(super) struct WindowLimits {
     pub(super) coalesce_bytes: usize,
     pub(super) linger: Duration,
     pub(super) send_deadline: Duration,
-    /// For topics: whether each message must match a subscription.
+    /// Whether a topic must reject messages that match no subscription.
     pub(super) mandatory: bool,
-    /// See [`ProducerBuilder::stop_on_refusal`](super::ProducerBuilder::stop_on_refusal).
+    /// Whether [`ProducerBuilder::stop_on_refusal`](super::ProducerBuilder::stop_on_refusal) is set.
     pub(super) stop_on_refusal: bool,
     /// Whether messages get a checksum.
     pub(super) checksums: bool,
@@ -57,7 +58,7 @@ impl Default for WindowLimits {
     }
 }
 
-/// The start of one call to `enqueue`, and its span.
+/// The start time and span of one `enqueue` call.
 #[derive(Clone)]
 struct SendCall {
     since: Instant,
@@ -69,16 +70,16 @@ pub(super) struct Window {
     pub(super) metrics: QueueMetrics,
     trace_source: Option<TraceSource>,
     encoder: MessageEncoder,
-    /// Serves the callers of `enqueue` in the order of their calls.
+    /// A fair lock, which admits the callers of `enqueue` in the order of their calls.
     enqueue_lock: tokio::sync::Mutex<()>,
     state: Mutex<State>,
-    /// Shared with the confirmations.
+    /// The first error that no caller saw. Shared with the confirmations.
     unreported: UnreportedError,
-    /// Notified when something leaves the window.
+    /// Wakes the caller that waits for room, when messages leave the window.
     room: Notify,
-    /// Notified when something enters the window, or when it is closed.
+    /// Wakes the worker, when messages enter the window or should stop lingering, or the window is closed.
     pub(super) work: Notify,
-    /// Notified when a message is confirmed or has failed.
+    /// Wakes callers of `flush`, when a message is confirmed or has failed.
     progress: Notify,
 }
 
@@ -108,7 +109,8 @@ impl Window {
         self.state.lock()
     }
 
-    /// Encodes the message at once, so that the future, which is moved around, need not have space for it.
+    /// Adds a message to the window. It is encoded eagerly, which keeps the returned future small and cheap
+    /// to move.
     pub(super) fn enqueue(&self, mut message: Message) -> impl Future<Output = Result<Confirmation, Error>> {
         let call = self.start_send(std::slice::from_mut(&mut message));
         let size = message.size();
@@ -132,7 +134,7 @@ impl Window {
         let size = message.size();
         let (sender, receiver) = oneshot::channel();
         let room = check(&[size]).map_err(Some).and_then(|()| {
-            // Callers that already wait for room come first.
+            // Callers that are already waiting for room go first.
             let guard = self.enqueue_lock.try_lock().map_err(|_| None)?;
             let mut state = self.lock();
             if state.closed {
@@ -155,8 +157,9 @@ impl Window {
                 if let Some(error) = &error {
                     self.report_enqueued(1, &call, &Err(error.clone()));
                 }
-                // The window is full, so lingering would be useless.
+                // Wake the worker: the window is full, so waiting messages should stop lingering.
                 self.work.notify_one();
+                // Return the message as the caller passed it, without the trace context of this attempt.
                 if had_no_traceparent {
                     message.traceparent.clear();
                 }
@@ -197,7 +200,8 @@ impl Window {
         SendCall { since: Instant::now(), span }
     }
 
-    /// Reports whether the messages of a call entered the window.
+    /// Wakes the worker if the call's messages entered the window, and reports the result to metrics and
+    /// traces.
     fn report_enqueued(&self, count: usize, call: &SendCall, result: &Result<(), Error>) {
         match result {
             Ok(()) => {
@@ -206,7 +210,7 @@ impl Window {
             }
             Err(error) => {
                 if self.limits.stop_on_refusal {
-                    // Earlier messages are still sent, later ones are not.
+                    // Close the window: earlier messages are still sent, but later ones are not accepted.
                     self.lock().closed = true;
                 }
                 trace::record_error(&call.span, error);
@@ -232,13 +236,13 @@ impl Window {
         UnsentMessages { payload, bytes, is_large: bytes > shared_max, linger_until, waiter }
     }
 
-    /// Adds the item as soon as there is room. A cancelled call leaves nothing behind.
+    /// Adds the item as soon as there is room. Cancel safe: a dropped call enqueues nothing.
     async fn admit(&self, item: UnsentMessages) -> Result<(), Error> {
-        // Callers that already wait come first.
+        // The fast path is taken only if no other caller is waiting, which preserves the order of calls.
         let line = self.enqueue_lock.try_lock().ok();
         if line.is_some() {
-            // A caller that always finds room must let the producer's task run now and then. Before a batch
-            // is full, that would only split it.
+            // A caller that always finds room must yield to the worker now and then. It yields only when a
+            // batch is full, because yielding earlier would split the batch.
             if self.lock().has_full_batch() {
                 coop::consume_budget().await;
             }
@@ -248,11 +252,12 @@ impl Window {
                 return Ok(());
             }
         }
-        // Boxed, so that the future of every send need not have space for a timer.
+        // Box the slow path, so that its timer does not enlarge the future of every send.
         Box::pin(self.wait_for_room(item, line)).await
     }
 
-    /// `line`: the caller is first in line already.
+    /// Waits until the window has room for the item, or until the item's deadline. `guard` is `Some` if the
+    /// caller already holds `enqueue_lock`.
     async fn wait_for_room(
         &self,
         item: UnsentMessages,
@@ -262,7 +267,8 @@ impl Window {
         let admitted = tokio::time::timeout_at(deadline, async {
             let _line = match line {
                 Some(line) => line,
-                // A task that has used up its budget would yield before it has taken its place.
+                // Without `unconstrained`, a task that has used up its budget would yield before it has
+                // queued for the lock, and a later call could overtake it.
                 None => coop::unconstrained(self.enqueue_lock.lock()).await,
             };
             loop {
@@ -293,6 +299,7 @@ impl Window {
         self.unreported.take().map_or(Ok(()), Err)
     }
 
+    /// Waits until all messages that are in the window now have a result.
     pub(super) async fn wait_for_results(&self) {
         let target = {
             let mut state = self.lock();
@@ -300,6 +307,7 @@ impl Window {
         };
         self.work.notify_one();
         loop {
+            // Register before checking the state, so that a result in between is not missed.
             let progress = self.progress.notified();
             tokio::pin!(progress);
             progress.as_mut().enable();
@@ -331,7 +339,7 @@ impl Window {
         self.work.notify_one();
     }
 
-    /// Whether the producer was stopped by a failed message.
+    /// Whether a failed send has closed a producer with `stop_on_refusal`.
     pub(super) fn has_stopped(&self) -> bool {
         self.limits.stop_on_refusal && self.lock().closed
     }
@@ -340,7 +348,8 @@ impl Window {
         self.lock().used_messages
     }
 
-    /// Wakes callers after something left the window or was resolved. The caller must hold no lock.
+    /// Reports the buffered metrics and wakes waiting callers, after messages left the window or got a
+    /// result. Must be called without holding the state's lock.
     pub(super) fn notify_progress(&self) {
         if self.metrics.is_enabled() {
             let entries = std::mem::take(&mut self.lock().deferred_metrics.entries);
@@ -350,7 +359,7 @@ impl Window {
         self.progress.notify_waiters();
     }
 
-    /// Fails overdue sends; returns when to call it again.
+    /// Fails the sends whose deadline has passed. Returns when it should be called again.
     pub(super) fn expire(&self) -> Instant {
         let now = Instant::now();
         let mut state = self.lock();
@@ -365,7 +374,8 @@ impl Window {
 }
 
 impl Drop for Window {
-    /// Reports the remaining messages to the metrics as unknown, because their results will never arrive.
+    /// Reports the remaining messages to the metrics with an unknown outcome, because their results will
+    /// never arrive.
     fn drop(&mut self) {
         if self.metrics.is_enabled() {
             let state = self.state.get_mut();
@@ -387,7 +397,7 @@ pub(super) fn not_sent() -> Error {
     Error::Unavailable { message: String::from("the deadline passed before the message could be sent") }
 }
 
-/// Refuses a batch that no queue accepts, before it gets a number.
+/// Validates a batch's size before it gets a number, and rejects one that no queue would accept.
 fn check(sizes: &[usize]) -> Result<(), Error> {
     let bytes: usize = sizes.iter().sum();
     if sizes.is_empty() {

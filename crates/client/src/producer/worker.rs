@@ -1,5 +1,8 @@
-//! The producer's task: keeps a stream open while there is something to send, and repeats unconfirmed
-//! batches.
+//! The producer's background task, which moves batches from the window to the server.
+//!
+//! The worker writes batches to one stream and applies the confirmations that come back. When the stream
+//! breaks, stalls or loses its leader, the worker reconnects with exponential back-off and resends all
+//! unconfirmed batches. That is safe because the server deduplicates batches by producer id and number.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +22,7 @@ use crate::router::QueueKey;
 use crate::stall::Stall;
 use crate::status::Failure;
 
+/// The background task for one window, that is, for one queue or one part of a partitioned queue.
 pub(super) struct ProducerWorker {
     pub(super) shared: Arc<Shared>,
     pub(super) queue: QueueKey,
@@ -26,26 +30,31 @@ pub(super) struct ProducerWorker {
 }
 
 impl ProducerWorker {
-    /// Opens the first stream, which shows whether the queue accepts messages.
+    /// Opens the first stream, with retries, so that `ProducerBuilder::open` fails if the queue cannot be
+    /// used.
     pub(super) async fn open(&self, deadline: Duration) -> Result<OpenStream, Error> {
         let metrics = (StreamKind::Producer, &self.window.metrics);
         self.shared.open_first_stream(metrics, deadline, || self.connect()).await
     }
 
+    /// Makes one attempt to open a stream.
     async fn connect(&self) -> Result<OpenStream, Failure> {
+        // Read the id for each stream, because some errors make the producer switch to a new one.
         let producer_id = self.window.lock().producer_id;
         connect(&self.shared, &self.queue, producer_id).await
     }
 
-    /// Runs until the producer is closed and everything is answered.
+    /// Runs until the producer is closed and its window is empty.
     pub(super) async fn run(self, first: OpenStream) {
         tokio::select! {
             biased;
             () = self.run_streams(first) => {}
+            // Runs separately, so that sends also time out while no stream can be opened.
             () = self.expire() => {}
         }
     }
 
+    /// Fails sends as their deadlines pass. Never returns.
     async fn expire(&self) {
         loop {
             let next = self.window.expire();
@@ -53,6 +62,7 @@ impl ProducerWorker {
         }
     }
 
+    /// The reconnect loop: runs one stream after another, with back-off between them.
     async fn run_streams(&self, first: OpenStream) {
         let mut next_stream = Some(first);
         let mut backoff = Backoff::default();
@@ -60,6 +70,7 @@ impl ProducerWorker {
         loop {
             let stream = match next_stream.take() {
                 Some(stream) => Ok(stream),
+                // An idle producer does not reconnect until it has something to send.
                 None if !self.wait_for_work().await => return,
                 None => self.connect().await,
             };
@@ -77,6 +88,7 @@ impl ProducerWorker {
                 }
                 Err(failure) => failure.into(),
             };
+            // Decides for each unconfirmed batch whether it is resent or fails.
             self.window.lock().stream_ended(&end, || self.shared.entropy.id());
             self.window.notify_progress();
             tracing::debug!(queue = %self.queue.name, error = %end.failure.error, "stream of sends ended");
@@ -86,7 +98,8 @@ impl ProducerWorker {
         }
     }
 
-    /// `false`: the producer is closed, and there is nothing left to send.
+    /// Waits until there is something to send. Returns `false` if the producer is closed and its window is
+    /// empty.
     async fn wait_for_work(&self) -> bool {
         loop {
             {
@@ -102,7 +115,8 @@ impl ProducerWorker {
         }
     }
 
-    /// Sends and receives until the stream ends. `None`: the producer is closed, and everything is answered.
+    /// Sends batches and applies confirmations until the stream ends. Returns how it ended, or `None` if the
+    /// producer is closed and its window is empty.
     async fn run_stream(&self, stream: OpenStream, backoff: &mut Backoff) -> Option<StreamEnd> {
         let OpenStream { target, frames, mut responses } = stream;
         let mut stall = Stall::new(self.shared.settings.stall_timeout);
@@ -119,13 +133,15 @@ impl ProducerWorker {
                     state.lingers_until(),
                 )
             };
+            // A timer in the past would fire immediately, and spin this loop while the batch cannot be sent.
             let lingers_until = lingers_until.filter(|due| *due > now);
             if is_finished {
                 return None;
             }
+            // Silence is a failure only while a batch is unconfirmed. An idle stream may stay silent.
             stall.set_waiting(awaiting_reply);
             leader_probe.set_waiting(awaiting_reply);
-            // Read replies first, because they make room.
+            // Read responses first, because confirmations free room in the window.
             let end: StreamEnd = tokio::select! {
                 biased;
                 answer = responses.message() => match answer {
@@ -144,26 +160,32 @@ impl ProducerWorker {
                 () = stall.elapsed(), if awaiting_reply => {
                     Failure::stalled(&target.address, self.shared.settings.stall_timeout).into()
                 }
+                // A partitioned leader does not close the stream. The probe notices before the stall timeout.
                 () = leader_probe.leader_changed(), if awaiting_reply => Failure::leader_changed(&target.address).into(),
+                // Build the frame only once the transport has room, so that messages accumulate into larger
+                // batches meanwhile.
                 permit = frames.reserve(), if has_unsent && writable => {
                     match permit {
                         Ok(permit) => {
                             let batches = self.window.lock().next_frame();
                             permit.send(v1::SendStreamRequest { open: None, batches });
                         }
-                        // The call has ended. The response stream says why.
+                        // The call has ended. Keep reading, because the response stream carries the error.
                         Err(_) => writable = false,
                     }
                     continue;
                 }
+                // New messages, or the end of the linger time, may give the next iteration a batch to send.
                 () = self.window.work.notified(), if !has_unsent || !writable => continue,
                 () = until(lingers_until), if lingers_until.is_some() => continue,
             };
+            // Tell the router, so that the next stream goes to another node if this one is at fault.
             self.shared.update_router(Some(&self.queue), &target, &end.failure);
             return Some(end);
         }
     }
 
+    /// Applies the confirmations of one response. Returns `Err` at the first one that ends the stream.
     fn apply_confirmations(&self, response: v1::SendStreamResponse, address: &str) -> Result<(), StreamEnd> {
         let mut state = self.window.lock();
         let mut result = Ok(());
@@ -173,13 +195,14 @@ impl ProducerWorker {
                 break;
             }
         }
+        // Unlock first, because `notify_progress` locks the state and calls the application's metrics.
         drop(state);
         self.window.notify_progress();
         result
     }
 }
 
-/// Resolves at this time; never if there is none.
+/// Sleeps until `time`, or forever if it is `None`.
 async fn until(time: Option<Instant>) {
     match time {
         Some(time) => tokio::time::sleep_until(time).await,
