@@ -1,4 +1,4 @@
-//! Pauses between attempts, and the client's only source of randomness.
+//! Exponential back-off between retries, and the client's only source of randomness.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use rand::{Rng as _, SeedableRng as _};
 use crate::id::Id;
 use crate::limits::{BACKOFF_MAX, BACKOFF_MIN, RETRY_AFTER_MAX};
 
-/// Random ids and jitter. With a seed they are repeatable. Clones continue one sequence.
+/// The source of random ids and jitter. It is deterministic if seeded. Clones share one generator.
 #[derive(Clone)]
 pub(crate) struct Entropy(Arc<Mutex<SmallRng>>);
 
@@ -40,14 +40,15 @@ pub(crate) struct Backoff {
 }
 
 impl Backoff {
-    /// The next pause: the exponential one, or the one that the server asked for if that is longer.
+    /// Returns the delay before the next retry: the exponential delay or the server's `retry_after`,
+    /// whichever is longer, with jitter.
     pub(crate) fn next(&mut self, entropy: &Entropy, retry_after: Option<Duration>) -> Duration {
         let span = BACKOFF_MIN.saturating_mul(1 << self.attempts.min(16)).min(BACKOFF_MAX);
         self.attempts = self.attempts.saturating_add(1);
         entropy.jitter(span.max(retry_after.unwrap_or_default().min(RETRY_AFTER_MAX)))
     }
 
-    /// Starts again with the shortest pause, after a success.
+    /// Returns to the shortest delay. Call this after a success.
     pub(crate) fn reset(&mut self) {
         self.attempts = 0;
     }

@@ -1,4 +1,4 @@
-//! Configuration of a client.
+//! The builder that configures and connects a [`Client`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::request::SharedRequester;
 use crate::router::Router;
 use crate::trace::TraceSource;
 
-/// Deadlines and options that all handles of a client share.
+/// Timeouts and options that all handles of a client share.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) request_deadline: Duration,
@@ -84,9 +84,11 @@ impl Default for ClientBuilder {
 }
 
 impl ClientBuilder {
-    /// Addresses of some nodes, as `http://host:port`, `host:port`, or, with [`tls`](Self::tls),
-    /// `https://host:port`. One is enough; with several the client can also start while some nodes are down.
-    /// Default: the three nodes of `phalanx dev`, 127.0.0.1:7420 to 7422.
+    /// Adds the addresses of seed nodes, as `http://host:port`, `host:port` or, with [`tls`](Self::tls),
+    /// `https://host:port`.
+    ///
+    /// One address is enough, because the client discovers the other nodes. With several, the client can also
+    /// start while some nodes are down. Default: the three nodes of `phalanx dev`, 127.0.0.1:7420 to 7422.
     pub fn addresses<I>(mut self, addresses: I) -> Self
     where
         I: IntoIterator,
@@ -96,58 +98,61 @@ impl ClientBuilder {
         self
     }
 
-    /// The namespace of the queues. Default: `default`.
+    /// Sets the namespace in which queue and topic names are resolved. Default: `default`.
     pub fn namespace(mut self, namespace: impl Into<String>) -> Self {
         self.namespace = namespace.into();
         self
     }
 
-    /// Time limit for setting up one connection. Default 2 s.
+    /// Sets the timeout for establishing one connection. Default: 2 s.
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.channel.connect_timeout = timeout;
         self
     }
 
-    /// Sends a ping every `interval` and closes the connection if one is not answered within `timeout`.
-    /// Default 2 s and 2 s.
+    /// Configures keepalive: the client sends a ping every `interval`, and closes the connection if the ping
+    /// is not acknowledged within `timeout`. Default: 2 s for both.
     pub fn keepalive(mut self, interval: Duration, timeout: Duration) -> Self {
         self.channel.keepalive_interval = interval;
         self.channel.keepalive_timeout = timeout;
         self
     }
 
-    /// Time limit for one call, retries included. Default 30 s.
+    /// Sets the overall timeout of a call, including its retries. Default: 30 s.
     pub fn request_deadline(mut self, deadline: Duration) -> Self {
         self.settings.request_deadline = deadline;
         self
     }
 
-    /// How long a node may leave a stream without a reply before the client goes to another node; for a unary
-    /// call, twice as long. Default 3 s. The client leaves a silent leader sooner if another node reports a
-    /// new leader.
+    /// Sets how long the client waits for a response on a stream before it fails over to another node. An
+    /// attempt of a unary call may take twice as long. Default: 3 s.
+    ///
+    /// The client fails over sooner if another node reports a new leader.
     pub fn stall_timeout(mut self, timeout: Duration) -> Self {
         self.settings.stall_timeout = timeout;
         self
     }
 
-    /// Whether the client connects to the leader of a queue directly (default). With `false` it uses only the
-    /// given addresses, whose nodes forward: for clients behind a load balancer.
+    /// Sets whether the client connects directly to the leader of each queue. Default: `true`.
+    ///
+    /// Pass `false` if the cluster is behind a load balancer. The client then uses only the configured
+    /// addresses, and those nodes forward its calls.
     pub fn go_to_leader(mut self, direct: bool) -> Self {
         self.settings.go_to_leader = direct;
         self
     }
 
-    /// Replaces all settings of the connections, including those of
-    /// [`connect_timeout`](Self::connect_timeout) and [`keepalive`](Self::keepalive).
+    /// Replaces all connection settings, including those set by [`connect_timeout`](Self::connect_timeout)
+    /// and [`keepalive`](Self::keepalive).
     pub fn channel(mut self, settings: ChannelSettings) -> Self {
         self.channel = settings;
         self
     }
 
-    /// Configures TLS for each `https://` address. Without this, such addresses are refused.
+    /// Configures TLS for each `https://` address. Without it, `https://` addresses are rejected.
     ///
-    /// This crate has no TLS of its own. An application that needs it depends on `tonic` with one of its TLS
-    /// features and says which certificates it trusts:
+    /// This crate does not include a TLS implementation. To use TLS, depend on `tonic` with one of its TLS
+    /// features, and choose the certificates to trust:
     ///
     /// ```text
     /// let tls = ClientTlsConfig::new().with_enabled_roots();
@@ -156,9 +161,8 @@ impl ClientBuilder {
     ///     .tls(move |endpoint| endpoint.tls_config(tls.clone()))
     /// ```
     ///
-    /// An endpoint that the closure returns without TLS sends everything unencrypted. If one address is
-    /// https, all must be, including those that nodes advertise. An address without a scheme then counts as
-    /// https.
+    /// If the closure returns an endpoint without TLS, all traffic is unencrypted. If one address is https,
+    /// all must be, including those that nodes advertise. An address without a scheme then defaults to https.
     pub fn tls<F>(mut self, tls: F) -> Self
     where
         F: Fn(Endpoint) -> Result<Endpoint, tonic::transport::Error> + Send + Sync + 'static,
@@ -167,16 +171,17 @@ impl ClientBuilder {
         self
     }
 
-    /// Authenticates with a user name and a password, for a cluster with access rules. The client refuses to
-    /// send the password unencrypted to another machine.
+    /// Authenticates with a user name and password, for a cluster with access rules. The client never sends
+    /// the password to another machine over an unencrypted connection.
     pub fn user(mut self, name: impl Into<String>, password: impl Into<String>) -> Self {
         self.user = Some((name.into(), password.into()));
         self
     }
 
-    /// Authenticates with a signed token, for a cluster with access rules that trusts its issuer. `source` is
-    /// called before each call, so that it can replace a token before that expires. Without TLS the token is
-    /// only sent to this machine.
+    /// Authenticates with a signed token, for a cluster with access rules that trusts the token's issuer.
+    ///
+    /// `source` is called before each call, so it can refresh the token before it expires. Without TLS, the
+    /// token is sent only to loopback addresses.
     ///
     /// ```no_run
     /// # async fn example() -> Result<(), phalanx_client::Error> {
@@ -191,16 +196,18 @@ impl ClientBuilder {
         self
     }
 
-    /// Whether each message is sent with a checksum over its queue and body. A node refuses a message that
-    /// does not match its checksum, and the consumers of all clients return one to the queue. Costs about
-    /// 20 bytes per message and the names of its namespace and queue. Default: no.
+    /// Sets whether each message carries an end-to-end checksum of its queue name and body. Default: `false`.
+    ///
+    /// Nodes reject a message that does not match its checksum, and the consumers of all clients return such
+    /// a message to the queue. The overhead per message is about 20 bytes plus the names of its namespace and
+    /// queue.
     pub fn checksums(mut self, on: bool) -> Self {
         self.settings.checksums = on;
         self
     }
 
-    /// Adjusts each endpoint before it is used, for options that [`ChannelSettings`] does not cover. The
-    /// endpoint already has these settings, and TLS.
+    /// Customises each endpoint before it is used, for options that [`ChannelSettings`] does not cover. The
+    /// closure gets an endpoint to which those settings and TLS are already applied.
     ///
     /// ```
     /// use std::time::Duration;
@@ -216,26 +223,28 @@ impl ClientBuilder {
         self
     }
 
-    /// Replaces the function that opens channels. Default: TCP. A custom connector sets up TLS itself. If
-    /// tonic was built with TLS, it refuses an https endpoint without a `tls_config`, whichever connector is
-    /// used.
+    /// Replaces the [`Connector`] that opens channels. Default: TCP.
+    ///
+    /// A custom connector must set up TLS itself. If tonic was built with TLS, tonic rejects an https
+    /// endpoint that has no `tls_config`, whichever connector is used.
     pub fn connector(mut self, connector: impl Connector) -> Self {
         self.connector = Some(Arc::new(connector));
         self
     }
 
-    /// Reports what the client does to the application's metrics. Default: none.
+    /// Sets the [`Metrics`] implementation to which the client reports its events. Default: none.
     pub fn metrics(mut self, metrics: Arc<dyn Metrics>) -> Self {
         self.metrics = Some(metrics);
         self
     }
 
-    /// A source of W3C trace contexts for messages that are sent without a `traceparent`. It is called where
-    /// the application calls `send` or `enqueue`. If it returns `None` or a malformed context, the message is
-    /// sent without one.
+    /// Sets the source of W3C trace contexts for messages that have no `traceparent`.
     ///
-    /// The call runs inside the client's `send` span, so that this span becomes the parent of everything that
-    /// is done with the message. With the crate `tracing-opentelemetry`:
+    /// `source` is called on the task that calls `send` or `enqueue`. If it returns `None` or a malformed
+    /// context, the message is sent without a context.
+    ///
+    /// `source` runs inside the client's `send` span, so that span becomes the parent of all later processing
+    /// of the message. For example, with the `tracing-opentelemetry` crate:
     ///
     /// ```text
     /// .traceparent(|| {
@@ -252,27 +261,28 @@ impl ClientBuilder {
         self
     }
 
-    /// Draws all ids and all jitter from this seed, which makes a simulation repeatable. Two clients of one
-    /// cluster must never share a seed, because they would use the same ids.
+    /// Seeds the generator of all ids and jitter, which makes simulations reproducible. Two clients of one
+    /// cluster must never share a seed, because they would generate the same ids.
     pub fn seed(mut self, seed: u64) -> Self {
         self.seed = Some(seed);
         self
     }
 
-    /// Builds the client and waits until one of the addresses answers.
+    /// Builds the client and waits until one of the nodes responds.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for a malformed address, [`Error::Unavailable`] when no node answered in time.
+    /// Returns [`Error::Invalid`] if an address is malformed, and [`Error::Unavailable`] if no node responds
+    /// in time.
     pub async fn connect(self) -> Result<Client, Error> {
         let client = self.build()?;
         client.shared.probe(&client.namespace).await?;
         Ok(client)
     }
 
-    /// Builds the client without connecting: the first call connects. Must be called inside a tokio runtime.
+    /// Builds a client that connects lazily, on its first call. Must be called inside a tokio runtime.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for a malformed address.
+    /// Returns [`Error::Invalid`] if an address is malformed.
     pub fn build(self) -> Result<Client, Error> {
         let addresses = if self.addresses.is_empty() {
             limits::DEFAULT_ADDRESSES.iter().map(ToString::to_string).collect()

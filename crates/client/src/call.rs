@@ -1,8 +1,8 @@
-//! Unary calls with their retries.
+//! Unary calls and their retry loop.
 //!
-//! Invariants: a call that may have been carried out is repeated only if the server recognises the
-//! repetition. Once an attempt to change something may have been carried out, a later refusal no longer
-//! proves that nothing happened.
+//! Invariants: a call that may have been executed is retried only if it is idempotent. Once an attempt of a
+//! write may have been executed, a later rejection does not prove that nothing happened, so the outcome is
+//! reported as unknown.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -18,20 +18,20 @@ use crate::leader_probe::LeaderProbe;
 use crate::router::{QueueKey, Target};
 use crate::status::{ErrorClass, Failure};
 
-/// What happens when a call is repeated.
+/// Whether a call is safe to retry after an attempt that may have been executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Idempotency {
-    /// Nothing: the call changes nothing.
+    /// The call changes nothing.
     ReadOnly,
-    /// Nothing more: the server recognises the repetition, or the effect is that of one call.
+    /// The server deduplicates the retry, or two calls have the same effect as one.
     Idempotent,
-    /// The change is made again.
+    /// A retry would apply the change twice.
     NotIdempotent,
-    /// The caller decides that: the call is attempted only once, whatever its error.
+    /// The call is attempted once, whatever its error. The caller decides whether to retry.
     SingleAttempt,
 }
 
-/// Where a call goes, and how long it may take.
+/// The routing, retry policy and timeouts of one call.
 #[derive(Clone, Copy)]
 pub(crate) struct Call<'a> {
     pub(crate) queue: Option<&'a QueueKey>,
@@ -39,26 +39,26 @@ pub(crate) struct Call<'a> {
     pub(crate) only_target: Option<&'a Target>,
     pub(crate) idempotency: Idempotency,
     pub(crate) deadline: Instant,
-    /// Time limit for one attempt.
+    /// Timeout of one attempt.
     pub(crate) attempt_max: Duration,
-    /// Whether a node that is silent is suspicious. Not so for calls that wait for messages.
+    /// Whether a slow response suggests that the leader is lost. `false` for long polls.
     pub(crate) expects_prompt_reply: bool,
-    /// Set once an attempt may have been carried out but was not answered.
+    /// Set once an attempt may have been executed without a response.
     pub(crate) outcome_unknown: Option<&'a AtomicBool>,
 }
 
-/// The attempts so far.
+/// The retry state of one call.
 #[derive(Default)]
 struct Attempts {
     backoff: Backoff,
-    /// One of them may have been carried out.
+    /// Whether any attempt so far may have been executed.
     outcome_unknown: bool,
-    /// Why a node has turned down the last one.
+    /// The retryable error with which the previous attempt failed, if any.
     refusal: Option<Box<Error>>,
 }
 
 impl Shared {
-    /// Calls `rpc` until it succeeds, is refused, or reaches the deadline.
+    /// Calls `rpc` and retries it until it succeeds, fails permanently, or reaches the deadline.
     pub(crate) async fn call<T, F>(
         &self,
         call: Call<'_>,
@@ -88,11 +88,11 @@ impl Shared {
         }
     }
 
-    /// Waits until the call may be attempted again. Like every step that does not depend on the kind of call
-    /// it returns a boxed future, so that it is compiled only once.
+    /// Decides whether to retry, and sleeps for the back-off delay. Like every step that does not depend on
+    /// the RPC's types, it returns a boxed future, so that it is compiled only once.
     ///
     /// # Errors
-    /// The error to return to the caller, if the call must not be repeated.
+    /// Returns the error for the caller if the call must not be retried.
     fn prepare_retry<'a>(
         &'a self,
         call: Call<'a>,
@@ -114,7 +114,7 @@ impl Shared {
             };
             let pause = attempts.backoff.next(&self.entropy, failure.retry_after);
             if !may_retry || Instant::now() + pause >= call.deadline {
-                // The deadline may have left this attempt too little time to get the same refusal.
+                // The deadline may have cut this attempt short, so the previous error can be the real cause.
                 if let (Error::OutcomeUnknown { message }, Some(refusal)) =
                     (&mut failure.error, &attempts.refusal)
                 {
@@ -177,11 +177,12 @@ impl Shared {
 
 fn final_error(idempotency: Idempotency, outcome_unknown: bool, error: Error) -> Error {
     match error {
-        // A read changes nothing, so its outcome cannot be unknown: it got no reply.
+        // A read changes nothing, so a missing response only means that the cluster is unavailable.
         Error::OutcomeUnknown { message } if idempotency == Idempotency::ReadOnly => {
             Error::Unavailable { message }
         }
-        // An earlier attempt was refused, too, or has changed a queue that is gone.
+        // An earlier attempt was rejected for the same reason, or changed a queue that has since been
+        // deleted.
         error if error.is_partitioned() => error,
         error if outcome_unknown && idempotency != Idempotency::ReadOnly => error.into_unknown(),
         error => error,

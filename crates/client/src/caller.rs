@@ -1,8 +1,9 @@
-//! In whose name a client calls.
+//! Credentials, and clients that make calls on behalf of other users.
 //!
-//! Clients for several callers share their connections, so a call carries its caller's credentials itself.
-//! Invariants: credentials never go unencrypted to another machine, and a call whose credentials cannot be
-//! sent is refused, never made without them.
+//! Clients for different users share their connections, so each call carries its own credentials.
+//!
+//! Invariants: credentials are never sent unencrypted to another machine. A call whose credentials cannot be
+//! sent fails; it is never made anonymously.
 
 use std::sync::Arc;
 
@@ -17,36 +18,36 @@ use crate::client::{Client, Shared};
 use crate::request::SharedRequester;
 use crate::router::Target;
 
-/// Why a target gets no credentials.
+/// The error message for a node to which credentials must not be sent.
 pub(crate) const UNENCRYPTED: &str = "a password or token would go there in the clear: use https://";
 
-/// What proves who calls.
+/// The credentials with which a caller authenticates.
 #[derive(Clone, Default)]
 pub(crate) enum Credentials {
-    /// Nothing, or the certificate of the connection.
+    /// No credentials, or only the connection's client certificate.
     #[default]
     None,
     /// An `authorization` header.
     Header(Authorization),
-    /// They cannot be written into a header, for this reason.
+    /// Credentials that cannot be encoded as a header, with the reason.
     Invalid(Arc<str>),
 }
 
 impl Credentials {
-    /// A signed token, by RFC 6750.
+    /// A bearer token (RFC 6750).
     pub(crate) fn token(source: impl Fn() -> String + Send + Sync + 'static) -> Self {
         Self::Header(Arc::new(move || {
-            // Without the token, the node refuses the call. Without the header, it would take the caller for
-            // somebody else.
+            // Send an empty token rather than no header. The node rejects an empty token, but without the
+            // header it would treat the caller as a different identity.
             let header = sensitive_header(format!("Bearer {}", source().trim()));
             Some(header.unwrap_or_else(|_| HeaderValue::from_static("Bearer")))
         }))
     }
 
-    /// A user name and a password, by RFC 7617.
+    /// A user name and password (RFC 7617).
     ///
     /// # Errors
-    /// Why they cannot be sent.
+    /// Returns the reason if they cannot be encoded as a header.
     pub(crate) fn password(name: &str, password: &str) -> Result<Self, Arc<str>> {
         if name.contains(':') {
             return Err(format!("user name {name:?}: it must not contain a colon").into());
@@ -59,7 +60,7 @@ impl Credentials {
         matches!(self, Self::None)
     }
 
-    /// The node, to be called with these credentials.
+    /// Returns a target whose calls carry these credentials.
     pub(crate) fn apply(&self, target: Target) -> Target {
         let channel = match self {
             Self::None => return target,
@@ -88,12 +89,12 @@ fn refusing_channel(reason: Arc<str>) -> Channel {
 }
 
 impl Client {
-    /// The same client for another caller, who proves who it is with a signed token. `source` is called
-    /// before each call, as that of [`ClientBuilder::token`](crate::ClientBuilder::token).
+    /// Returns a client that makes calls on behalf of another user, who authenticates with a signed token. As
+    /// with [`ClientBuilder::token`](crate::ClientBuilder::token), `source` is called before each call.
     ///
-    /// The new client shares the connections of this one and what it knows of leaders, so a program that
-    /// serves many users can make one for each request. To a node without TLS on another machine it sends
-    /// nothing: such calls fail with [`Error::Invalid`](crate::Error::Invalid).
+    /// The new client shares this client's connections and leader cache, so a server can cheaply create one
+    /// for each request. It never sends the token to another machine without TLS: such calls fail with
+    /// [`Error::Invalid`](crate::Error::Invalid).
     ///
     /// ```
     /// # phalanx_memory::example(async |client| {
@@ -108,10 +109,10 @@ impl Client {
         self.with_credentials(Credentials::token(source))
     }
 
-    /// The same client for another caller, who has a user name and a password. Otherwise as
-    /// [`with_token`](Self::with_token).
+    /// Returns a client that makes calls on behalf of another user, who authenticates with a user name and
+    /// password. It otherwise behaves like [`with_token`](Self::with_token).
     ///
-    /// A user name with a colon is not valid: all calls of the new client fail with
+    /// The user name must not contain a colon. If it does, all calls of the new client fail with
     /// [`Error::Invalid`](crate::Error::Invalid).
     #[must_use]
     pub fn with_user(&self, name: impl Into<String>, password: impl Into<String>) -> Self {
@@ -119,10 +120,12 @@ impl Client {
         self.with_credentials(credentials.unwrap_or_else(Credentials::Invalid))
     }
 
-    /// The same client, with or without the guards that a tool for operators should have. With them, nodes
-    /// refuse to delete, purge, trim or send to what gateways keep for themselves, and to delete a part of
-    /// one of their objects, such as a partition. Such a call fails with
-    /// [`Error::Invalid`](crate::Error::Invalid). They are off by default, and older nodes have none.
+    /// Returns a client with guards turned on or off. Guards keep an operator's tool from damaging the
+    /// internal state of gateways.
+    ///
+    /// With guards on, nodes reject calls that delete, purge, trim or send to a gateway's internal resources,
+    /// and calls that delete one piece of a gateway's object, such as a partition. These calls fail with
+    /// [`Error::Invalid`](crate::Error::Invalid). Guards are off by default, and older nodes ignore them.
     #[must_use]
     pub fn with_guards(&self, is_guarded: bool) -> Self {
         let shared = Shared::clone(&self.shared);

@@ -1,4 +1,4 @@
-//! Channels: the settings of all connections, applied in one place.
+//! Connection settings, and the factory that applies them to every channel.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -15,9 +15,10 @@ use crate::error::Error;
 use crate::limits;
 use crate::replaced_clusters::ReplacedClusters;
 
-/// The settings of the connections to nodes, which all handles of a client share. The client opens one
-/// connection for each address, and more when a node has more than
-/// [`calls_per_connection`](Self::calls_per_connection) calls at once.
+/// Connection settings, shared by all handles of a client.
+///
+/// The client opens one connection to each address, and opens more when a node has more than
+/// [`calls_per_connection`](Self::calls_per_connection) concurrent calls.
 ///
 /// ```
 /// use phalanx_client::{ChannelSettings, Client};
@@ -31,25 +32,28 @@ use crate::replaced_clusters::ReplacedClusters;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ChannelSettings {
-    /// Time limit for setting up one connection. Default 2 s.
+    /// Timeout for establishing one connection. Default: 2 s.
     pub connect_timeout: Duration,
-    /// Interval between pings, on idle connections too. Default 2 s.
+    /// Interval between keepalive pings, which are also sent on idle connections. Default: 2 s.
     pub keepalive_interval: Duration,
-    /// How long a ping may stay unanswered before the connection is closed. Default 2 s.
+    /// How long to wait for a ping's acknowledgement before the connection is closed. Default: 2 s.
     pub keepalive_timeout: Duration,
-    /// HTTP/2 window of one stream, bytes: how far a node may send ahead of its reader. Default 4 MiB.
+    /// HTTP/2 flow-control window of one stream, in bytes: how far a node may send ahead of the reader.
+    /// Default: 4 MiB.
     pub stream_window_bytes: u32,
-    /// HTTP/2 window of one connection, bytes. Default 16 MiB.
+    /// HTTP/2 flow-control window of one connection, in bytes. Default: 16 MiB.
     pub connection_window_bytes: u32,
-    /// Largest response or frame that the client accepts, bytes. Default 64 MiB, which is more than a server
-    /// sends. What the client sends is bounded by the limits on messages and batches.
+    /// Maximum size of a response or stream frame that the client accepts, in bytes. Default: 64 MiB, which
+    /// is more than a server sends. The size of requests is bounded by the limits on messages and batches.
     pub decode_bytes_max: usize,
-    /// Concurrent calls on one connection, open producers and consumers included. Further calls use another
-    /// connection. Default 200. It must be less than `limits.streams` of the nodes (256 by default), because
-    /// calls beyond that limit wait in the transport without an error.
+    /// Maximum number of concurrent calls on one connection, including open producers and consumers.
+    /// Additional calls use another connection. Default: 200.
+    ///
+    /// Keep it below the nodes' `limits.streams` (256 by default), because calls beyond that limit wait in
+    /// the transport without an error.
     pub calls_per_connection: usize,
-    /// Name and version for the logs of servers and proxies. The transport appends its own. Default
-    /// `phalanx-rust/` and the version of this crate.
+    /// The `user-agent` header, which appears in the logs of servers and proxies. The transport appends its
+    /// own name. Default: `phalanx-rust/` followed by the version of this crate.
     pub user_agent: String,
 }
 
@@ -100,13 +104,13 @@ pub(crate) struct ChannelFactory {
     pub(crate) own_connector: bool,
     pub(crate) tls: Option<TlsHook>,
     pub(crate) endpoint: Option<EndpointHook>,
-    /// Whether the given addresses are https. All other addresses must then be, too.
+    /// Whether the configured addresses are https. If so, all discovered addresses must be https too.
     pub(crate) only_https: bool,
     pub(crate) replaced_clusters: Arc<ReplacedClusters>,
 }
 
 impl ChannelFactory {
-    /// The address as a URI. An address without a scheme gets that of the given addresses.
+    /// Converts an address to a URI. An address without a scheme gets the scheme of the configured addresses.
     pub(crate) fn uri(&self, address: &str) -> String {
         let scheme = if self.only_https { "https" } else { "http" };
         if address.contains("://") { address.to_owned() } else { format!("{scheme}://{address}") }
@@ -145,8 +149,8 @@ impl ChannelFactory {
         Ok(Channel::over(Connections::new(open, self.settings.calls_per_connection, replaced_clusters)))
     }
 
-    /// Whether nobody else can read what is sent to this address: it is encrypted, or stays on this machine.
-    /// For a connector of the application, the application answers for that.
+    /// Whether credentials may be sent to this address: the connection is encrypted or local. With a custom
+    /// connector, the application is responsible for that.
     pub(crate) fn keeps_secrets(&self, uri: &str) -> bool {
         let is_safe = |uri: Uri| uri.scheme() == Some(&Scheme::HTTPS) || is_loopback(&uri);
         self.own_connector || uri.parse().is_ok_and(is_safe)

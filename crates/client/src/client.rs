@@ -1,4 +1,4 @@
-//! The client: what all handles share, and the calls that need no handle.
+//! The [`Client`], the state that all its handles share, and unary sends.
 
 use std::fmt;
 use std::sync::Arc;
@@ -38,10 +38,10 @@ use crate::trace::{self, TraceSource};
 use crate::transaction::Transaction;
 use crate::transaction_home::HomeUids;
 
-/// A connection to a cluster. Cheap to clone; all clones share their connections.
+/// A client for a Phalanx cluster. It is cheap to clone, and all clones share their connections.
 ///
-/// It must be used inside a tokio runtime. A client needs no `close`: producers and consumers are closed one
-/// by one, and the connections close with the last handle that uses them.
+/// A client must be used inside a tokio runtime. It does not need to be closed: close each producer and
+/// consumer instead. The connections close when the last handle that uses them is dropped.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), phalanx_client::Error> {
@@ -60,7 +60,7 @@ pub struct Client {
     pub(crate) requester: SharedRequester,
 }
 
-/// What all handles of a client share. Clients for other callers have copies, which cost little.
+/// The state that all handles of a client share. A client for another user gets a cheap copy.
 #[derive(Clone)]
 pub(crate) struct Shared {
     pub(crate) router: Router,
@@ -68,7 +68,7 @@ pub(crate) struct Shared {
     pub(crate) settings: Settings,
     pub(crate) metrics: Option<Arc<dyn Metrics>>,
     pub(crate) traceparent: Option<TraceSource>,
-    /// The cluster has at least this level.
+    /// The highest feature level that the cluster has reported so far.
     pub(crate) feature_level: Arc<AtomicU32>,
     pub(crate) known_parts: Arc<KnownParts>,
     pub(crate) home_uids: Arc<HomeUids>,
@@ -76,12 +76,14 @@ pub(crate) struct Shared {
 }
 
 impl Client {
-    /// Connects to a cluster with default settings. `addresses` names one or more of its nodes, as
-    /// `http://host:port` or `host:port`. Without an address the client connects to the three nodes of
-    /// `phalanx dev` on this machine.
+    /// Connects to a cluster with default settings.
+    ///
+    /// `addresses` lists one or more of its nodes, as `http://host:port` or `host:port`. If it is empty, the
+    /// client connects to the three nodes of `phalanx dev` on this machine.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for a malformed address, [`Error::Unavailable`] when no node answered in time.
+    /// Returns [`Error::Invalid`] if an address is malformed, and [`Error::Unavailable`] if no node responds
+    /// in time.
     pub async fn connect<I>(addresses: I) -> Result<Self, Error>
     where
         I: IntoIterator,
@@ -90,12 +92,12 @@ impl Client {
         Self::builder().addresses(addresses).connect().await
     }
 
-    /// Starts a client with custom settings.
+    /// Returns a builder for a client with custom settings.
     pub fn builder() -> ClientBuilder {
         ClientBuilder::default()
     }
 
-    /// A client for another namespace. It shares the connections of this one.
+    /// Returns a client for another namespace, which shares this client's connections.
     #[must_use]
     pub fn in_namespace(&self, namespace: impl Into<String>) -> Self {
         Self {
@@ -105,55 +107,59 @@ impl Client {
         }
     }
 
-    /// The namespace of all queues and topics that this client names.
+    /// Returns the namespace in which this client resolves queue and topic names.
     #[must_use]
     pub fn namespace(&self) -> &str {
         &self.namespace
     }
 
-    /// A random id, drawn from the client's source of randomness.
+    /// Generates a random id, for use as a request id or consumer id.
     #[must_use]
     pub fn random_id(&self) -> Id {
         self.shared.entropy.id()
     }
 
-    /// Configures a producer: pipelined, idempotent sends with back-pressure. `open` starts it.
+    /// Returns a builder for a producer, which sends pipelined, idempotent batches with back-pressure. Call
+    /// [`open`](ProducerBuilder::open) to start it.
     pub fn producer(&self, queue: impl AsRef<str>) -> ProducerBuilder {
         ProducerBuilder::new(self.shared.clone(), self.key(queue))
     }
 
-    /// Configures a consumer: a stream of deliveries. `open` attaches it.
+    /// Returns a builder for a consumer, which is a stream of deliveries. Call
+    /// [`open`](ConsumerBuilder::open) to attach it to the queue.
     pub fn consumer(&self, queue: impl AsRef<str>) -> ConsumerBuilder {
         ConsumerBuilder::new(self.shared.clone(), self.key(queue))
     }
 
-    /// A receiver, which uses unary calls instead of a stream.
+    /// Returns a receiver, which polls for messages with unary calls instead of a stream.
     #[must_use]
     pub fn receiver(&self, queue: impl AsRef<str>) -> Receiver {
         Receiver::new(self.shared.clone(), self.key(queue))
     }
 
-    /// Starts a transaction. Its `commit` settles deliveries and sends messages atomically.
+    /// Starts a transaction, which settles deliveries and sends messages atomically when it is
+    /// [committed](Transaction::commit).
     pub fn transaction(&self) -> Transaction {
         Transaction::new(self.clone())
     }
 
-    /// Administration of queues and of the cluster.
+    /// Returns a handle for managing queues, topics and the cluster.
     #[must_use]
     pub fn admin(&self) -> Admin {
         Admin::new(self.clone())
     }
 
-    /// Sends a batch with one call. The batch is appended as a whole and in order, or not at all. Returns one
-    /// result for each message. In a partitioned queue, its ordering groups and deduplication ids must belong
-    /// to one part: see [`send_by_part`](Self::send_by_part).
+    /// Sends a batch of messages in one call, and returns one result for each message.
     ///
-    /// The call is retried until its deadline under one request id, so nothing is sent twice. For more than a
-    /// few messages use a [`Producer`](crate::Producer).
+    /// The batch is appended atomically and in order. In a partitioned queue, all its ordering groups and
+    /// deduplication ids must map to the same part: see [`send_by_part`](Self::send_by_part).
+    ///
+    /// The call is retried with the same request id until its deadline, so retries create no duplicates. To
+    /// send more than a few messages, use a [`Producer`](crate::Producer).
     ///
     /// # Errors
-    /// [`Error::OutcomeUnknown`] when no reply came and the batch may have been appended. Every other error
-    /// means that it was not.
+    /// Returns [`Error::OutcomeUnknown`] if no response arrived and the batch may have been appended. Any
+    /// other error means that the batch was not appended.
     pub async fn send<I>(&self, queue: impl AsRef<str>, messages: I) -> Result<Vec<Sent>, Error>
     where
         I: IntoIterator,
@@ -162,11 +168,12 @@ impl Client {
         self.send_with_id(queue, messages, self.random_id()).await
     }
 
-    /// Like [`Client::send`], but to a topic, which refuses the whole batch unless every message matches a
-    /// subscription.
+    /// Publishes a batch to a topic like [`Client::send`], but fails the whole batch unless every message
+    /// matches a subscription.
     ///
     /// # Errors
-    /// [`Error::Unroutable`] when a message matches no subscription; otherwise as [`Client::send`].
+    /// Returns [`Error::Unroutable`] if a message matches no subscription, and otherwise the same errors as
+    /// [`Client::send`].
     pub async fn send_mandatory<I>(&self, topic: impl AsRef<str>, messages: I) -> Result<Vec<Sent>, Error>
     where
         I: IntoIterator,
@@ -175,11 +182,13 @@ impl Client {
         Ok(self.send_once(topic, messages, self.random_id(), true).await?.sent)
     }
 
-    /// Like [`Client::send`], with a request id of your choice. Repeating the call with the same id, even
-    /// from another process, does not send again. The server remembers ids for at least two minutes.
+    /// Sends a batch like [`Client::send`], with a request id that you choose as the idempotency key.
+    ///
+    /// A retry with the same id does not append the batch again, even if it comes from another process. The
+    /// server remembers request ids for at least two minutes.
     ///
     /// # Errors
-    /// As [`Client::send`].
+    /// Returns the same errors as [`Client::send`].
     pub async fn send_with_id<I>(
         &self,
         queue: impl AsRef<str>,
@@ -193,11 +202,14 @@ impl Client {
         Ok(self.send_once(queue, messages, request_id, false).await?.sent)
     }
 
-    /// Like [`send_with_id`](Self::send_with_id), and says which queue has stored the messages. A queue that
-    /// is deleted and created again gives the same sequences again, but has another uid.
+    /// Sends a batch like [`send_with_id`](Self::send_with_id), and also returns the uid of the queue that
+    /// stored it.
+    ///
+    /// A queue that is deleted and recreated reuses its sequence numbers, so only the uid and the sequence
+    /// together identify a message.
     ///
     /// # Errors
-    /// As [`send`](Self::send).
+    /// Returns the same errors as [`send`](Self::send).
     pub async fn send_with_receipt<I>(
         &self,
         queue: impl AsRef<str>,
@@ -211,11 +223,11 @@ impl Client {
         self.send_once(queue, messages, request_id, false).await
     }
 
-    /// Like [`send_with_receipt`](Self::send_with_receipt), for messages that are encoded already. They get
-    /// no trace context from this client.
+    /// Sends messages that are already encoded, like [`send_with_receipt`](Self::send_with_receipt). The
+    /// client does not add a trace context to them.
     ///
     /// # Errors
-    /// As [`send`](Self::send).
+    /// Returns the same errors as [`send`](Self::send).
     pub async fn send_encoded(
         &self,
         queue: &str,
@@ -279,7 +291,7 @@ impl fmt::Debug for Client {
 }
 
 impl Shared {
-    /// Reports events of this queue to the application's metrics.
+    /// Returns a handle that reports the events of this queue to the application's metrics.
     pub(crate) fn queue_metrics(&self, queue: &QueueKey) -> QueueMetrics {
         QueueMetrics::new(queue.clone(), self.metrics.clone())
     }
@@ -316,8 +328,8 @@ impl Shared {
         }
     }
 
-    /// A unary attempt may take longer than a stream may stall, because the node itself may be waiting for an
-    /// election.
+    /// The timeout of one unary attempt. It is longer than a stream's stall timeout, because the node itself
+    /// may be waiting for an election.
     pub(crate) fn attempt_max(&self) -> Duration {
         self.settings.stall_timeout * 2
     }

@@ -1,9 +1,10 @@
-//! The connections to one node: as many as its calls need.
+//! The pool of connections to one node, which grows with the number of concurrent calls.
 //!
-//! A node accepts a limited number of concurrent calls on one connection. Further calls wait inside HTTP/2,
-//! without an error, until others end, but the calls of consumers and producers never end. So the client
-//! spreads its calls over several connections. Invariant: only idle connections are closed, and never the
-//! first.
+//! A node accepts a limited number of concurrent calls on one connection. Additional calls wait inside
+//! HTTP/2, without an error, until others end, but the streams of consumers and producers never end. The
+//! client therefore spreads its calls over several connections.
+//!
+//! Invariant: only idle connections are closed, and the first connection is never closed.
 
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
@@ -22,13 +23,13 @@ use crate::replaced_clusters::ReplacedClusters;
 type Request = http::Request<Body>;
 type Response = http::Response<Body>;
 
-/// Carries calls to one node. Clones share the connections.
+/// A connection pool for one node. Clones share the connections.
 #[derive(Clone)]
 pub(crate) struct Connections(Arc<Pool>);
 
 struct Pool {
     open_channel: Box<dyn Fn() -> Channel + Send + Sync>,
-    /// Concurrent calls on one connection.
+    /// Maximum number of concurrent calls on one connection.
     calls_max: usize,
     /// Never empty.
     connections: Mutex<Vec<Connection>>,
@@ -74,7 +75,7 @@ impl Connections {
     /// A connection with capacity for one more call. The call counts until the returned guard is dropped.
     fn acquire(&self) -> Result<(Channel, Arc<ActiveCall>), Status> {
         let mut connections = self.0.connections.lock();
-        // The first connection with capacity: so the later ones become idle when there are fewer calls.
+        // Prefer the first connection with capacity, so that later ones become idle when the load drops.
         let with_room = connections.iter().position(|connection| connection.calls() < self.0.calls_max);
         let index = match with_room {
             Some(index) => index,
@@ -97,7 +98,7 @@ impl Connections {
     }
 }
 
-/// Closes further connections that have been idle for a while. Ends when only the first is left.
+/// Closes additional connections that have been idle for a while. Returns when only the first is left.
 async fn close_idle(pool: Weak<Pool>) {
     loop {
         tokio::time::sleep(limits::CONNECTION_IDLE).await;

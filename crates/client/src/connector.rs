@@ -1,13 +1,13 @@
-//! How the client opens channels. Simulations and proxies put their own network here.
+//! The extension point for opening channels, through which simulations and proxies supply their own network.
 
 use phalanx_proto::channel::{Channel, tcp};
 use tonic::transport::Endpoint;
 
-/// Opens channels to nodes. The default opens TCP connections.
+/// Opens channels to nodes. The default, [`TcpConnector`], opens TCP connections.
 ///
-/// The endpoint carries the address and all settings: time limits, keepalive and windows. The channel must be
-/// *lazy*: it connects when it is first used, and again after its connection broke. The client asks for
-/// another channel to the same address when it has more concurrent calls than one connection takes.
+/// The endpoint carries the address and all settings: timeouts, keepalive and flow-control windows. The
+/// channel must be *lazy*: it connects on first use, and reconnects after its connection breaks. The client
+/// requests another channel to the same address when it has more concurrent calls than one connection allows.
 ///
 /// ```
 /// use tonic::transport::Endpoint;

@@ -1,4 +1,4 @@
-//! Messages in the form in which nodes store them, for programs that translate many messages.
+//! Messages in the encoding in which nodes store them, for gateways and other high-volume translators.
 
 use std::fmt;
 
@@ -9,8 +9,8 @@ use phalanx_proto::{checksum, parts};
 use crate::message::Message;
 use crate::router::QueueKey;
 
-/// A message for [`Client::send_encoded`](crate::Client::send_encoded). It is encoded once, however often it
-/// is sent, and its clones share the bytes.
+/// A pre-encoded message for [`Client::send_encoded`](crate::Client::send_encoded). It is encoded only once,
+/// however often it is sent, and its clones share the bytes.
 ///
 /// ```
 /// use phalanx_client::{EncodedMessage, Message, MessageFields};
@@ -24,7 +24,7 @@ use crate::router::QueueKey;
 pub struct EncodedMessage(Bytes);
 
 impl EncodedMessage {
-    /// Encodes a message from borrowed parts, with one allocation.
+    /// Encodes a message from borrowed fields and headers, with a single allocation.
     pub fn new<'h, H>(fields: &MessageFields<'_>, headers: H) -> Self
     where
         H: IntoIterator<Item = (&'h str, &'h [u8])> + Clone,
@@ -34,42 +34,43 @@ impl EncodedMessage {
         Self(buffer.into())
     }
 
-    /// Its size on the wire and in a queue, bytes.
+    /// Returns the size of the message on the wire and in a queue, in bytes.
     #[must_use]
     pub fn size(&self) -> usize {
         self.0.len()
     }
 
-    /// Reads its fields and headers.
+    /// Returns a zero-copy view of the message's fields and headers.
     ///
     /// # Panics
-    /// Never: it was encoded by this crate.
+    /// Never panics in practice, because only this crate encodes the bytes.
     #[must_use]
     pub fn view(&self) -> MessageView<'_> {
         MessageView::parse(&self.0).expect("the encoder writes the form that has a view")
     }
 
-    /// The message as a consumer would get it: without delay and time to live.
+    /// Decodes the message as a consumer would receive it, that is, without its delay and time to live.
     #[must_use]
     pub fn to_message(&self) -> Message {
         Message::from_view(&self.view(), &self.0)
     }
 
-    /// A message with these headers, and other fields.
+    /// Returns a message with the same headers and the given fields.
     #[must_use]
     pub fn with_fields(&self, fields: &MessageFields<'_>) -> Self {
         let as_text = |(name, value)| (str::from_utf8(name).unwrap_or_default(), value);
         Self::new(fields, self.view().headers().map(as_text))
     }
 
-    /// The part that it goes to in a partitioned queue of `count` parts, from 1; `None`: any.
+    /// Returns the part, counted from 1, to which the message is routed in a partitioned queue of `count`
+    /// parts. Returns `None` if it can go to any part.
     #[must_use]
     pub fn part(&self, count: u32) -> Option<u32> {
         let fields = self.view().fields;
         parts::of_message(fields.group, fields.deduplication_id, count)
     }
 
-    /// If the queue that the message goes to is given, the message gets a checksum.
+    /// Returns the encoded bytes, with a checksum if the destination `queue` is given.
     pub(crate) fn into_wire_for(self, queue: Option<&QueueKey>) -> Bytes {
         let Some(queue) = queue else { return self.0 };
         let sent_to = format!("{}/{}", queue.namespace, queue.name);

@@ -4,58 +4,59 @@ use std::fmt;
 
 use phalanx_proto::books::{FIRST_DISCARD_REASON, FIRST_UNREAD_REASON};
 
-/// Why a message left a queue, topic or subscription. [`Books`](crate::Books) count messages by it.
+/// The reason why a message left a queue, topic or subscription. [`Books`](crate::Books) count messages by
+/// this reason.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum EndReason {
-    /// A consumer acknowledged it.
+    /// A consumer acknowledged the message.
     #[default]
     Acked = 1,
-    /// It arrived in its dead-letter queue or topic.
+    /// The message arrived in its dead-letter queue or topic.
     DeadLettered = 2,
-    /// It was forwarded or moved to another queue or topic.
+    /// The message was forwarded or moved to another queue or topic.
     Moved = 3,
-    /// A topic gave it to its subscriptions, whose books say what became of it.
+    /// A topic routed the message to its subscriptions, whose own books track it from there.
     Routed = 4,
-    /// A topic retained it until its retention ended, or until the log was trimmed or deleted.
+    /// A topic retained the message until its retention ended, or until the log was trimmed or deleted.
     AgedOut = 5,
-    /// A seek took it back in order to offer it again, when it is accepted once more.
+    /// A seek withdrew the message in order to replay it. The replay counts as another accepted message.
     Rewound = 6,
-    /// Its sender cancelled it before it was due.
+    /// The sender cancelled the message before it was due.
     Cancelled = 32,
-    /// A newer message with its key replaced it.
+    /// A newer message with the same key replaced the message.
     Superseded = 33,
-    /// Its transaction was not committed.
+    /// The message's transaction was not committed.
     Aborted = 34,
-    /// It repeated a message that was accepted before.
+    /// The message was a duplicate of one that was accepted earlier.
     Duplicate = 35,
-    /// Its subscriber had asked not to get such messages.
+    /// The subscriber had asked not to receive such messages.
     Filtered = 36,
-    /// Its time to live ended.
+    /// The message's time to live expired.
     Expired = 64,
-    /// It was dropped because a queue was full.
+    /// The message was dropped because a queue was full.
     OverLimit = 65,
-    /// A consumer rejected it, and no dead-letter target took it.
+    /// A consumer rejected the message, and no dead-letter target accepted it.
     Rejected = 66,
-    /// It used up its delivery attempts, and no dead-letter target took it.
+    /// The message exhausted its delivery attempts, and no dead-letter target accepted it.
     OutOfAttempts = 67,
-    /// Its queue was purged.
+    /// The message's queue was purged.
     Purged = 68,
-    /// An operator or a program deleted it.
+    /// An operator or a program deleted the message.
     Deleted = 69,
-    /// It was deleted with its queue, topic or subscription.
+    /// The message was deleted together with its queue, topic or subscription.
     QueueDeleted = 70,
-    /// A seek moved its subscription past it.
+    /// A seek moved the subscription past the message.
     Skipped = 71,
-    /// Retention or a trim removed it before a consumer group had read it.
+    /// Retention or a trim removed the message before a consumer group had read it.
     Retention = 72,
-    /// It matched no subscription or binding, or its target could not take it.
+    /// The message matched no subscription or binding, or its target could not accept it.
     NoRoute = 73,
-    /// It would have gone round between queues forever.
+    /// The message would have looped between queues forever.
     Cycle = 74,
-    /// Its body was lost or could not be read.
+    /// The message's body was lost or could not be read.
     Damaged = 75,
-    /// A filter failed on it, and no dead-letter target took it.
+    /// Evaluating a filter on the message failed, and no dead-letter target accepted it.
     FilterFailed = 76,
 }
 
@@ -88,7 +89,7 @@ impl EndReason {
         Self::FilterFailed,
     ];
 
-    /// Its name in metrics and in JSON, such as `over_limit`.
+    /// Returns the reason's name in metrics and JSON, such as `over_limit`.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -119,13 +120,14 @@ impl EndReason {
         }
     }
 
-    /// Whether the message ended unread. Otherwise it was settled: acknowledged or passed on.
+    /// Returns `true` if the message was removed unread, and `false` if it was acknowledged or passed on.
     #[must_use]
     pub const fn is_unread(self) -> bool {
         self.to_wire() >= FIRST_UNREAD_REASON
     }
 
-    /// Whether the message ended unread although neither its sender nor its subscriber had withdrawn it.
+    /// Returns `true` if the message was removed unread although neither its sender nor its subscriber had
+    /// withdrawn it.
     #[must_use]
     pub const fn is_discard(self) -> bool {
         self.to_wire() >= FIRST_DISCARD_REASON

@@ -1,199 +1,204 @@
-//! Errors: what happened, and what the caller may do about it.
+//! The error type of the client. Each variant says what happened and what the caller can do about it.
 //!
-//! The most important rule: what may have happened is never reported as failed. [`Error::OutcomeUnknown`] is
-//! a variant of its own.
+//! Invariant: an operation that may have taken effect is never reported as failed. It is reported as
+//! [`Error::OutcomeUnknown`].
 
 use std::time::Duration;
 
-/// What went wrong.
+/// An error returned by the client.
 ///
-/// [`Error::is_retryable`] says whether the same call can succeed later; the text of an error says what to
-/// do. The client has already retried, up to the deadline of the call, whatever can be retried without risk.
+/// By the time you get an error, the client has already retried whatever is safe to retry, up to the call's
+/// deadline. [`Error::is_retryable`] tells you whether the same call can succeed later, and the error's
+/// message suggests what to do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// No node could serve the call in time. Nothing was done: try again later, and check that the addresses
-    /// are right and a majority of the nodes is up.
+    /// No node could serve the call before its deadline. The call had no effect. Retry later, and check that
+    /// the addresses are correct and that a majority of the nodes is up.
     #[error(
         "no node could serve the call in time: {message} (nothing was done; are the addresses right, and the nodes up?)"
     )]
     Unavailable {
-        /// The last attempt and how it ended.
+        /// A description of how the last attempt failed.
         message: String,
     },
-    /// The node that was called does not lead the queue, or a leader is being elected. Nothing was done: try
-    /// again. If the error persists, a majority of the queue's replicas is down.
+    /// The node that was called is not the queue's leader, or an election is in progress. The call had no
+    /// effect and can be retried. If the error persists, a majority of the queue's replicas is down.
     #[error("no leader served the call in time: {message} (nothing was done; try again)")]
     NotLeader {
-        /// The server's message.
+        /// The server's error message.
         message: String,
     },
-    /// The operation may have taken effect, or may still do so. Check before you repeat it, or repeat it in a
-    /// way that the server recognises: with [`Client::send_with_id`](crate::Client::send_with_id) and the
-    /// same id, or with a deduplication id on each message.
+    /// The operation may have taken effect, or may still do so.
+    ///
+    /// Check the state before you retry, or retry idempotently: with
+    /// [`Client::send_with_id`](crate::Client::send_with_id) and the same request id, or with a deduplication
+    /// id on each message.
     #[error("outcome is unknown: {message} (it may have happened; look before you do it again)")]
     OutcomeUnknown {
-        /// Why there was no reply.
+        /// The reason why no response arrived.
         message: String,
     },
-    /// The server is overloaded. Nothing was done: try again after `retry_after`, with less at a time.
+    /// The server is overloaded. The call had no effect. Retry after `retry_after`, and reduce the load.
     #[error("server is overloaded: {message} (nothing was done; try again in {} ms, with less at a time)", .retry_after.as_millis())]
     Overloaded {
-        /// The server's message.
+        /// The server's error message.
         message: String,
-        /// When to try again.
+        /// How long to wait before retrying.
         retry_after: Duration,
     },
-    /// The queue has reached its limit of messages or bytes. Nothing was appended: send again when consumers
-    /// have made room, or raise the limit.
+    /// The queue has reached its limit of messages or bytes. Nothing was appended. Retry when consumers have
+    /// freed space, or raise the limit.
     #[error("{message} (nothing was sent; make room, or raise the limit)")]
     QueueFull {
-        /// The server's message.
+        /// The server's error message.
         message: String,
-        /// When to try again.
+        /// How long to wait before retrying.
         retry_after: Duration,
     },
-    /// The queue cannot remember more deduplication or request ids. Nothing was appended: try again after
+    /// The queue cannot store any more deduplication ids or request ids. Nothing was appended. Retry after
     /// `retry_after`, or send without the id.
     #[error("{message} (nothing was sent; there is room again when ids expire)")]
     DedupFull {
-        /// The server's message.
+        /// The server's error message.
         message: String,
-        /// When to try again.
+        /// How long to wait before retrying.
         retry_after: Duration,
     },
-    /// The message shared a batch with one that was refused. Nothing of the batch was appended: send this
-    /// message again.
+    /// The message was in a batch with another message that the server rejected. No message of the batch was
+    /// appended, so send this message again.
     #[error("refused along with its batch: {message} (nothing was sent; send this one again)")]
     BatchRefused {
-        /// Why the batch was refused.
+        /// The reason why the batch was rejected.
         message: String,
     },
-    /// A field, a message or a batch is malformed or over a limit. Nothing was done, and the same call will
-    /// fail again: correct what `message` names.
+    /// A field, message or batch is malformed or exceeds a limit. The call had no effect, and a retry would
+    /// fail in the same way. Correct the problem that `message` describes.
     #[error("not valid: {message}")]
     Invalid {
-        /// The rule that was broken.
+        /// The rule that was violated.
         message: String,
     },
-    /// The queue does not exist. Nothing was done: create it, or correct the name or the namespace.
+    /// The queue does not exist. The call had no effect. Create the queue, or correct its name or namespace.
     #[error("queue not found: {message} (are its name and namespace right?)")]
     QueueNotFound {
-        /// The server's message.
+        /// The server's error message.
         message: String,
     },
-    /// The queue was deleted. A queue that was created later under the same name is another queue: if you
-    /// mean that one, open a new producer or consumer.
+    /// The queue was deleted. A queue that is recreated under the same name is a different queue: to use it,
+    /// open a new producer or consumer.
     #[error("queue was deleted meanwhile: {message} (one of the same name is another: open it anew)")]
     QueueGone {
-        /// The server's message.
+        /// The server's error message.
         message: String,
     },
-    /// The name is taken by a queue with other settings, or by one that is being deleted. Nothing was done:
-    /// use the queue as it is, update it, or wait until it is deleted.
+    /// A queue of this name exists with different settings, or is still being deleted. The call had no
+    /// effect. Use the existing queue, update it, or wait until it is deleted.
     #[error("name is taken: {message} (use the queue as it is, update it, or wait until it is deleted)")]
     AlreadyExists {
-        /// The server's message.
+        /// The server's error message.
         message: String,
     },
-    /// Someone else changed the settings, the record or the key in the meantime. Nothing was done: read them
-    /// again, then decide.
+    /// The settings, record or key were modified concurrently. The call had no effect. Read the current value
+    /// before you decide whether to retry.
     #[error("changed meanwhile by someone else: {message} (nothing was done; read it again, then decide)")]
     VersionMismatch {
-        /// The server's message.
+        /// The server's error message.
         message: String,
     },
-    /// A message that was sent as mandatory matches no subscription of its topic. Nothing of its batch was
-    /// sent: create the subscription, or correct the routing key or the headers.
+    /// A mandatory message matches no subscription of its topic. No message of its batch was sent. Create the
+    /// subscription, or correct the routing key or headers.
     #[error(
         "a mandatory message matches no subscription: {message} (nothing was sent; check the topic's subscriptions)"
     )]
     Unroutable {
-        /// The server's message.
+        /// The server's error message.
         message: String,
     },
-    /// The server has handled this batch before, but no longer remembers the result. It was not appended
-    /// again: do not send it again.
+    /// The server has already processed this batch, but has since discarded the result. The batch was not
+    /// appended a second time. Do not send it again.
     #[error("sent before, with a result that is no longer remembered: {message} (do not send it again)")]
     Duplicate {
-        /// The server's message.
+        /// The server's error message.
         message: String,
     },
-    /// The server lacks an earlier batch of this producer. Nothing was appended. The client resends the
-    /// missing batches itself, so if you see this error, please report it.
+    /// The server is missing an earlier batch of this producer. Nothing was appended. The client resends
+    /// missing batches automatically, so please report this error as a bug if you see it.
     #[error(
         "the server lacks an earlier batch of this producer: {message} (nothing was sent; open a new producer)"
     )]
     SequenceGap {
-        /// The server's message.
+        /// The server's error message.
         message: String,
     },
-    /// The server no longer knows this producer, so it cannot tell whether earlier, unconfirmed sends were
-    /// appended. The client continues under a new producer id. For each unconfirmed send, decide whether a
-    /// duplicate or a loss is worse.
+    /// The server has discarded this producer's state, so it cannot tell whether earlier, unconfirmed sends
+    /// were appended. The client continues with a new producer id. For each unconfirmed send, decide whether
+    /// you would rather risk a duplicate or a loss.
     #[error(
         "the server has forgotten this producer: {message} (whether unconfirmed sends were appended cannot be known)"
     )]
     ProducerForgotten {
-        /// The server's message.
+        /// The server's error message.
         message: String,
     },
-    /// The lease had already ended: the settle changed nothing, and the message is delivered again. Undo any
-    /// work that must not be done twice, or protect it with the fencing token. If this happens often, use a
-    /// longer lease or a smaller window.
+    /// The lease had already ended, so the settle had no effect and the message will be redelivered.
+    ///
+    /// Undo any work that must not be done twice, or protect it with the fencing token. If this happens
+    /// often, use a longer lease or a smaller window.
     #[error("the lease of delivery {token} was over (nothing was changed; the message is delivered again)")]
     LeaseOver {
         /// The delivery's fencing token.
         token: u64,
     },
-    /// A newer consumer with the same id took over, together with the messages in flight. If you did not
-    /// intend that, two programs use the same id.
+    /// A newer consumer with the same id took over, together with the messages in flight. If that was not
+    /// intended, two programs are using the same consumer id.
     #[error("another consumer with the same id took over: {message} (does another program use this id?)")]
     ConsumerReplaced {
-        /// The server's message.
+        /// The server's error message.
         message: String,
     },
-    /// The queue has reached its limit of consumers. Close some, and try again.
+    /// The queue has reached its limit of consumers. Close some of them and retry.
     #[error("too many consumers: {message} (close some, and try again)")]
     TooManyConsumers {
-        /// The server's message.
+        /// The server's error message.
         message: String,
     },
-    /// The queue is exclusive, and another consumer uses it. Wait until that consumer is gone, or use a queue
-    /// of your own.
+    /// Another consumer has exclusive use of the queue. Wait until that consumer is gone, or use a different
+    /// queue.
     #[error(
         "the queue is exclusive and in use: {message} (wait until its consumer is gone, or use another queue)"
     )]
     Exclusive {
-        /// The server's message.
+        /// The server's error message.
         message: String,
     },
-    /// The access rules do not allow this. Nothing was done: ask the administrator of the cluster.
+    /// The caller is not authenticated, or lacks permission for the call. The call had no effect. Ask the
+    /// cluster's administrator for access.
     #[error("not allowed: {message} (ask the administrator of the cluster)")]
     Denied {
-        /// The server's message.
+        /// The server's error message.
         message: String,
     },
-    /// The application closed the producer or consumer. Nothing was done: open another one.
+    /// The application has closed the producer or consumer. The call had no effect. Open a new one.
     #[error("the producer or consumer was closed: nothing was done (open another one)")]
     Closed,
-    /// An error that this version of the client does not know. Look up `reason` in the server's list of
-    /// errors to find out whether anything was done.
+    /// An error that has no variant of its own, or that this version of the client does not know. Look up
+    /// `reason` in the server's list of errors to find out whether the call had an effect.
     #[error("{reason}: {message}")]
     Other {
         /// The server's machine-readable reason, or the name of the gRPC code.
         reason: String,
-        /// The server's message.
+        /// The server's error message.
         message: String,
-        /// When to try again; `None` if that does not help.
+        /// How long to wait before retrying, or `None` if a retry would not help.
         retry_after: Option<Duration>,
     },
 }
 
 impl Error {
-    /// Whether the same call can succeed later.
+    /// Returns `true` if a later retry of the same call can succeed.
     ///
-    /// `false` for [`Error::OutcomeUnknown`]: repeating the call may do it twice, which only the caller can
-    /// judge.
+    /// Returns `false` for [`Error::OutcomeUnknown`]: a retry may apply the operation twice, and only the
+    /// caller can judge whether that is acceptable.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         match self {
@@ -223,8 +228,8 @@ impl Error {
         }
     }
 
-    /// A name for logs and metrics, such as `queue_full`: that of the variant. [`Error::Other`] gives the
-    /// server's reason instead.
+    /// Returns the variant's name in snake case, such as `queue_full`, for logs and metrics. For
+    /// [`Error::Other`] it returns the server's reason.
     #[must_use]
     pub fn name(&self) -> &str {
         match self {
@@ -254,68 +259,73 @@ impl Error {
         }
     }
 
-    /// Whether the outcome is unknown: the operation may have taken effect.
+    /// Returns `true` if the operation may have taken effect despite the error.
     #[must_use]
     pub fn is_outcome_unknown(&self) -> bool {
         matches!(self, Self::OutcomeUnknown { .. })
     }
 
-    /// Whether the cluster is too old for the call: a node does not know it, or its feature level is too low.
-    /// Nothing was done.
+    /// Returns `true` if the cluster is too old for the call: a node does not implement it, or the cluster's
+    /// feature level is too low. The call had no effect.
     #[must_use]
     pub fn is_unsupported(&self) -> bool {
         matches!(self, Self::Other { reason, .. } if reason == "UNSUPPORTED" || reason == "UNIMPLEMENTED")
     }
 
-    /// Whether the call works only after the cluster's [upgrade](crate::Admin::upgrade), or on newer nodes.
-    /// Nothing was done. Beside what [is unsupported](Self::is_unsupported), this covers settings and options
-    /// that are refused as [`Error::Invalid`] below their feature level.
+    /// Returns `true` if the call needs newer nodes or a cluster [upgrade](crate::Admin::upgrade). The call
+    /// had no effect.
+    ///
+    /// In addition to [`is_unsupported`](Self::is_unsupported), this covers settings and options that are
+    /// rejected with [`Error::Invalid`] below their feature level.
     #[must_use]
     pub fn needs_feature_level(&self) -> bool {
-        // Released nodes give these refusals no reason of their own, so only their words tell them apart.
+        // Released nodes have no separate reason code for these errors, so only the message identifies them.
         self.is_unsupported()
             || matches!(self, Self::Invalid { message } if message.contains("feature level"))
     }
 
-    /// Whether the call cannot serve a [partitioned](crate::ExtraQueueSettings::parts) queue.
+    /// Returns `true` if the call failed because it does not support
+    /// [partitioned](crate::ExtraQueueSettings::parts) queues.
     #[must_use]
     pub fn is_partitioned(&self) -> bool {
         matches!(self, Self::Other { reason, .. } if reason == "QUEUE_PARTITIONED")
     }
 
-    /// Whether the queue, topic or subscription does not exist, or was deleted meanwhile.
+    /// Returns `true` if the queue, topic or subscription does not exist or has been deleted.
     #[must_use]
     pub fn is_queue_missing(&self) -> bool {
         matches!(self, Self::QueueNotFound { .. } | Self::QueueGone { .. })
     }
 
-    /// Whether a batch of [`TopicLog::append`](crate::TopicLog::append) was refused because its producer has
-    /// appended with a higher epoch.
+    /// Returns `true` if [`TopicLog::append`](crate::TopicLog::append) rejected a batch because its producer
+    /// is fenced, that is, has already appended with a higher epoch.
     #[must_use]
     pub fn is_producer_fenced(&self) -> bool {
         matches!(self, Self::Other { reason, .. } if reason == "PRODUCER_FENCED")
     }
 
-    /// Whether a batch was refused because of its
-    /// [`if_no_subscriptions`](crate::AppendBatch::if_no_subscriptions).
+    /// Returns `true` if a batch with [`if_no_subscriptions`](crate::AppendBatch::if_no_subscriptions) was
+    /// rejected because the topic has subscriptions.
     #[must_use]
     pub fn has_subscriptions(&self) -> bool {
         matches!(self, Self::Other { reason, .. } if reason == "HAS_SUBSCRIPTIONS")
     }
 
-    /// Whether [`hold_group`](crate::Client::hold_group) was refused because another consumer has the group.
+    /// Returns `true` if [`hold_group`](crate::Client::hold_group) failed because another consumer has the
+    /// group.
     #[must_use]
     pub fn is_group_held(&self) -> bool {
         matches!(self, Self::Other { reason, .. } if reason == "GROUP_HELD")
     }
 
-    /// Whether the call needs a hold, and the consumer has none: it has expired, or was released.
+    /// Returns `true` if the call needs a hold on an ordering group, but the consumer's hold has expired or
+    /// was released.
     #[must_use]
     pub fn is_hold_lost(&self) -> bool {
         matches!(self, Self::Other { reason, .. } if reason == "HOLD_LOST")
     }
 
-    /// How long the server asks to wait before the next attempt.
+    /// Returns how long the server asks the client to wait before retrying, if it gave a delay.
     #[must_use]
     pub fn retry_after(&self) -> Option<Duration> {
         match self {
@@ -332,8 +342,8 @@ impl Error {
         self.is_queue_missing() || matches!(self, Self::Closed | Self::Denied { .. })
     }
 
-    /// The same error without a claim about whether it happened, and without the advice that rests on that
-    /// claim.
+    /// Converts the error to [`Error::OutcomeUnknown`]. Keeps the cause, but drops the claim that the call
+    /// had no effect and the advice that rests on that claim.
     pub(crate) fn into_unknown(self) -> Self {
         match self {
             unknown @ Self::OutcomeUnknown { .. } => unknown,
@@ -341,7 +351,7 @@ impl Error {
         }
     }
 
-    /// What happened, without consequences and advice.
+    /// Describes the cause, without consequences or advice.
     fn cause(&self) -> String {
         let what = self.name().replace('_', " ");
         match self {

@@ -1,4 +1,4 @@
-//! Asks for the cluster's feature level before a call sets fields that older nodes would ignore.
+//! Checks the cluster's feature level before a call uses fields that older nodes would silently ignore.
 
 use std::sync::atomic::Ordering;
 
@@ -11,16 +11,16 @@ use crate::client::{Client, Shared, cluster_client, queues_client};
 use crate::error::Error;
 use crate::router::QueueKey;
 
-/// From this level on, all nodes know holds, credit, changed headers and every settle in a transaction.
+/// The level from which all nodes support holds, credit, header changes and all settles in a transaction.
 pub(crate) const HOLDS_LEVEL: u32 = 9;
-/// From this level on, all nodes know a seek that restarts the time to live.
+/// The level from which all nodes support a seek that restarts the time to live.
 pub(crate) const ENDS_LEVEL: u32 = 10;
-/// From this level on, all nodes know selectors.
+/// The level from which all nodes support selectors.
 const SELECTORS_LEVEL: u32 = 9;
 
 impl Shared {
-    /// Fails unless the cluster is at the level that `what` needs. A level never falls, so this makes no call
-    /// once it has succeeded.
+    /// Fails unless the cluster has reached the level that the feature `what` needs. The level never
+    /// decreases, so after the first success the cached level is enough.
     pub(crate) fn require_level<'a>(
         &'a self,
         queue: &'a QueueKey,
@@ -36,7 +36,7 @@ impl Shared {
         })
     }
 
-    /// An older node would ignore a selector, and deliver every message.
+    /// Fails if there is a selector that an older node would ignore, and thus deliver every message.
     pub(crate) async fn require_selectors(&self, queue: &QueueKey, selector: &str) -> Result<(), Error> {
         if selector.is_empty() {
             return Ok(());
@@ -68,7 +68,8 @@ impl Shared {
 }
 
 impl Client {
-    /// As [`Shared::require_level`] if `is_needed`, for the settings of something that may not exist yet.
+    /// Like [`Shared::require_level`], but for the settings of a queue or topic that may not exist yet. Does
+    /// nothing unless `is_needed`.
     pub(crate) fn require_settings_level(&self, is_needed: bool) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
             let shared = &self.shared;
@@ -81,7 +82,7 @@ impl Client {
                 async move { cluster_client(&target).topology(request).await }
             });
             match call.await?.feature_level {
-                // That node knows the settings, and the cluster is just being founded or joined.
+                // The node supports the settings, but is still bootstrapping or joining its cluster.
                 Some(0) => Ok(()),
                 level => shared.check_level(level.unwrap_or(0), HOLDS_LEVEL, "one of these settings"),
             }

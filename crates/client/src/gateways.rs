@@ -1,5 +1,6 @@
-//! Both ends of `phalanx.v1.Gateways`, for the console, the command line and the gateways themselves. The
-//! bodies are theirs, so this module is no part of the stable API.
+//! Both ends of the `phalanx.v1.Gateways` service, used by the console, the command line and the gateways.
+//!
+//! Those programs define the message bodies, so this module is not part of the stable API.
 
 use std::time::Duration;
 
@@ -21,20 +22,20 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::router::Target;
 
-/// A part of an answer, bytes: below the lowest `limits.request_bytes` that a node may have.
+/// Size of one chunk of a response, in bytes. It is below the lowest `limits.request_bytes` of a node.
 const PART_BYTES: usize = 48 * 1024;
-/// Longer than a node waits for a gateway.
+/// Timeout of one attempt. It is longer than a node waits for a gateway.
 const ASK_ATTEMPT_MAX: Duration = Duration::from_secs(20);
 
-/// A process that takes questions from one node.
+/// A gateway process's connection to one node, over which it receives queries.
 pub struct Attachment {
-    /// Ends when the node stops, or the connection breaks.
+    /// The queries from the node. The stream ends when the node stops or the connection breaks.
     pub questions: BoxStream<'static, GatewayQuestion>,
-    /// Takes the id of a question, with its outcome and the body of its answer.
+    /// The channel for responses: the id of the query, the outcome, and the response body.
     pub answers: mpsc::Sender<(u64, GatewayOutcome, Bytes)>,
 }
 
-/// The protocols that are attached to any node.
+/// Lists the protocols whose gateways are attached to any node.
 pub fn list(client: &Client) -> BoxFuture<'_, Result<ListGatewaysResponse, Error>> {
     let call = client.shared.to_any_node(Idempotency::ReadOnly);
     Box::pin(client.shared.call(call, |target, _| async move {
@@ -42,7 +43,7 @@ pub fn list(client: &Client) -> BoxFuture<'_, Result<ListGatewaysResponse, Error
     }))
 }
 
-/// Asks one gateway, or all. A change that may have arrived is not repeated.
+/// Queries one gateway or all of them. A change that may have been applied is not retried.
 pub fn ask<'a>(
     client: &'a Client,
     request: &'a AskGatewayRequest,
@@ -55,7 +56,7 @@ pub fn ask<'a>(
     }))
 }
 
-/// Attaches gateways to any node.
+/// Attaches the gateways for `protocols` to any node.
 pub fn attach<'a>(client: &'a Client, protocols: &'a [String]) -> BoxFuture<'a, Result<Attachment, Error>> {
     let call = client.shared.to_any_node(Idempotency::ReadOnly);
     Box::pin(client.shared.call(call, move |target, _| async move {

@@ -1,23 +1,27 @@
-//! How far ordering groups bind a consumer.
+//! The ordering guarantees that a consumer chooses for ordering groups.
 
 use phalanx_proto::v1;
 
-/// How ordering groups bind a consumer. It has no effect below feature level 10.
+/// How strictly ordering groups constrain a consumer. It has no effect below feature level 10.
 ///
-/// A queue with `strict`, `latest_only`, `exhausted_block`, `batch_by_group` or `requires_group` grants
-/// [`KeepLeases`](Self::KeepLeases) in place of the last two modes.
+/// A queue with `strict`, `latest_only`, `exhausted_block`, `batch_by_group` or `requires_group` uses
+/// [`KeepLeases`](Self::KeepLeases) instead of [`Sticky`](Self::Sticky) and [`Labels`](Self::Labels).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum GroupMode {
-    /// A returned message ends the later leases of its group, so all of them come again in order.
+    /// Returning a message also ends the leases of the later messages of its group, so that all of them are
+    /// redelivered in order.
     #[default]
     Ordered,
-    /// A returned message ends no other lease, and comes before those of its group that wait.
+    /// Returning a message ends no other lease. The message is redelivered before the waiting messages of its
+    /// group.
     KeepLeases,
-    /// As `KeepLeases`, but priorities and selectors reach into a group, and a message that is returned with
-    /// a delay lets the others pass. A stream without a selector keeps its last 2,048 groups until it ends.
+    /// Like `KeepLeases`, but priorities and selectors also apply within a group, and later messages overtake
+    /// one that was returned with a delay. A stream without a selector stays the owner of its last 2,048
+    /// groups until it ends.
     Sticky,
-    /// As `Sticky`, but the consumer keeps no other from a group, not even while it has leases.
+    /// Like `Sticky`, but the consumer never owns a group: other consumers can receive the group's messages
+    /// even while this one has some in flight.
     Labels,
 }
 

@@ -1,18 +1,18 @@
-//! Changes of a message's headers, made by the consumer that settles it.
+//! Changes that a consumer makes to a message's headers when it settles the message.
 
 use bytes::Bytes;
 use phalanx_proto::v1;
 
 /// Headers to set and to remove, for [`Client::settle_with_headers`](crate::Client::settle_with_headers).
 ///
-/// All changes of one message have at most 256 KiB, with 64 bytes added for each name. The
-/// [headers that nodes write](crate::headers::dead_letter) cannot be changed. Of two changes of one name, the
-/// later counts.
+/// The changes of one message are limited to 256 KiB in total, counting 64 extra bytes for each name. The
+/// [headers that nodes write](crate::headers::dead_letter) cannot be changed. If a name is changed twice, the
+/// later change wins.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct HeaderChanges(v1::HeaderChanges);
 
 impl HeaderChanges {
-    /// No changes.
+    /// Creates an empty set of changes.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -34,7 +34,7 @@ impl HeaderChanges {
         self
     }
 
-    /// Whether nothing is set or removed.
+    /// Returns `true` if no header is set or removed.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.set.is_empty() && self.0.remove.is_empty()

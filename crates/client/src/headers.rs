@@ -1,14 +1,14 @@
-//! The registry of reserved headers, and the rule for who may write them.
+//! The registry of reserved header names, and the rules for writing them.
 //!
-//! Nodes and gateways keep what they know about a message in its headers: why it is a dead letter, who sent
-//! it, the types of its attributes. These headers are *private*. All others are a user's.
+//! Nodes and gateways store metadata about a message in its headers, such as why it was dead-lettered, who
+//! sent it, and the types of its attributes. These headers are *private*. All others are user headers.
 //!
-//! **Only its owner writes a private header.** A gateway stores each header of its clients under
-//! [`stored_name`], which escapes reserved names, and shows its clients [`user_headers`], which has them
-//! under their own names again and leaves out all private ones.
+//! **Only its owner writes a private header.** A gateway stores each user header under [`stored_name`], which
+//! escapes reserved names. It shows its clients [`user_headers`], which removes the escaping and omits all
+//! private headers.
 //!
-//! The API stores headers as they are given, so that programs can copy messages without losing anything. So
-//! whoever reads a private header must not rely on its form.
+//! The API stores headers unchanged, so that programs can copy messages without losing anything. Code that
+//! reads a private header must therefore not assume that it is well-formed.
 //!
 //! ```
 //! use phalanx_client::{Message, headers};
@@ -20,7 +20,7 @@
 //! assert_eq!(shown, [("phalanx-dead-letter-reason", &"what a user wrote".into())]);
 //! ```
 //!
-//! Every name here is a stored format: names are added, never changed.
+//! These names are part of the storage format: names are added, but never changed.
 
 use std::borrow::Cow;
 
@@ -28,23 +28,23 @@ use bytes::Bytes;
 
 use crate::Message;
 
-/// Stands before the stored name of a user's header whose own name is reserved. It is the same for all
-/// protocols, and has this spelling because messages and filters of the first gateway have it.
+/// The prefix that escapes a user header whose name is reserved. All protocols use it. It mentions SQS
+/// because stored messages and filters of that gateway depend on this spelling.
 pub const ESCAPE_PREFIX: &str = "sqs-attribute-";
 
-/// The headers that belong to one writer.
+/// The header names that one owner reserves.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Reservation {
-    /// Its module here, such as `dead_letter`.
+    /// The name of the owner's submodule, such as `dead_letter`.
     pub owner: &'static str,
-    /// Gateways escape the names that begin with one of these.
+    /// The reserved prefixes. Gateways escape user headers whose names begin with one of them.
     pub prefixes: &'static [&'static str],
-    /// The private headers.
+    /// The names of the owner's private headers.
     pub names: &'static [&'static str],
 }
 
-/// Makes a module of constants for each entry, and the list of all entries.
+/// Generates a module of constants for each owner, and the list of all owners.
 macro_rules! registry {
     ($(
         $(#[$owner_doc:meta])*
@@ -64,118 +64,126 @@ macro_rules! registry {
     };
 }
 
-// A new protocol reserves `phalanx-NAME-`. The clients of older gateways can write such a name, but only
-// beside its escaped twin (see `add_unescaped`), by which its reader can tell it from its own header.
+// A new protocol reserves `phalanx-NAME-`. Clients of older gateways can write such a name, but only together
+// with its escaped twin (see `add_unescaped`), which lets the owner tell it from its own header.
 registry! {
-    /// What nodes say about a dead letter.
+    /// Headers that nodes add to a dead letter.
     dead_letter reserves ["phalanx-"] {
-        /// The queue that it left last.
+        /// The queue from which the message was last dead-lettered.
         QUEUE = "phalanx-dead-letter-queue",
-        /// `rejected`, `max-deliveries`, `expired` or `overflow`.
+        /// The reason for dead-lettering: `rejected`, `max-deliveries`, `expired` or `overflow`.
         REASON = "phalanx-dead-letter-reason",
-        /// When it left that queue, ms since 1970.
+        /// When the message left that queue, in milliseconds since the Unix epoch.
         TIME_MS = "phalanx-dead-letter-time-ms",
-        /// Its deliveries in that queue.
+        /// The number of delivery attempts in that queue.
         ATTEMPTS = "phalanx-dead-letter-attempts",
-        /// What the consumer said that rejected it.
+        /// The cause that the consumer gave when it rejected the message.
         CAUSE = "phalanx-dead-letter-cause",
-        /// The name of the consumer that rejected it, or had its last delivery.
+        /// The name of the consumer that rejected the message or received its last delivery.
         CONSUMER = "phalanx-dead-letter-consumer",
-        /// The uid of the queue that it was sent to, its sequence there, and the time in ms since 1970.
+        /// The uid of the message's original queue, its sequence there, and the time in milliseconds since
+        /// the Unix epoch.
         ORIGIN = "phalanx-dead-letter-origin",
-        /// When it was first delivered, ms since 1970.
+        /// When the message was first delivered, in milliseconds since the Unix epoch.
         FIRST_DELIVERY_MS = "phalanx-dead-letter-first-delivery-ms",
-        /// A line for each queue that it has left, oldest first: time, reason, attempts, queue.
+        /// One line for each queue that the message has left, oldest first: time, reason, attempts, queue.
         HISTORY = "phalanx-dead-letter-history",
     }
 
-    /// What a sender asks of the nodes for a delayed message.
+    /// Headers with which a sender controls how nodes treat a delayed message.
     schedule reserves ["phalanx-"] {
-        /// With any value: see [`Message::enqueue_when_due`](crate::Message::enqueue_when_due).
+        /// Enqueues the message when it is due. The value is ignored. See
+        /// [`Message::enqueue_when_due`](crate::Message::enqueue_when_due).
         ENQUEUE_WHEN_DUE = "phalanx-enqueue-when-due",
-        /// With any value: see [`Message::allow_overtaking`](crate::Message::allow_overtaking).
+        /// Lets later messages of the group overtake the message. The value is ignored. See
+        /// [`Message::allow_overtaking`](crate::Message::allow_overtaking).
         ALLOW_OVERTAKING = "phalanx-allow-overtaking",
     }
-    /// What a sender asks of the nodes for a message with a deduplication id, from feature level 10 on.
+    /// Headers with which a sender controls the deduplication of a message that has a deduplication id. They
+    /// take effect from feature level 10.
     deduplication reserves ["phalanx-"] {
-        /// With any value: it is a duplicate only while its original waits in the queue or is in flight.
+        /// Treats the message as a duplicate only while its original is waiting in the queue or in flight.
+        /// The value is ignored.
         WHILE_QUEUED = "phalanx-dedup-while-queued",
-        /// Its id also counts after the window, while it is among the queue's last 20,000 with this value.
+        /// Keeps the id beyond the deduplication window, for as long as it is among the queue's last 20,000
+        /// ids with the same value of this header.
         KEEP_RECENT = "phalanx-dedup-keep-recent",
-        /// When a relayed message was first sent, ms since 1970. Only what was sent within a window of that
-        /// time is its duplicate.
+        /// When a relayed message was first sent, in milliseconds since the Unix epoch. Only messages that
+        /// were sent within one deduplication window of that time count as duplicates.
         SENT_MS = "phalanx-dedup-sent-ms",
-        /// Names the message that a relay has copied. In the window, the same id and source are a duplicate.
+        /// Identifies the message that a relay has copied. Within the deduplication window, a message with
+        /// the same id and source is always a duplicate.
         SOURCE = "phalanx-dedup-source",
-        /// Another id that makes it a duplicate: the first 32 hex digits of that id's SHA-256.
+        /// A second id that also makes the message a duplicate, as the first 32 hex digits of its SHA-256.
         ALIAS = "phalanx-dedup-alias",
-        /// With any value: as a duplicate it is not dropped, but fails its transaction with an
-        /// [`Error::Invalid`](crate::Error::Invalid) that names this header.
+        /// Makes a duplicate fail its transaction instead of being dropped. The error is an
+        /// [`Error::Invalid`](crate::Error::Invalid) that names this header. The value is ignored.
         ROLL_BACK = "phalanx-dedup-roll-back",
     }
-    /// What the gateway for Amazon SQS and SNS keeps.
+    /// Headers of the gateway for Amazon SQS and SNS.
     sqs reserves ["sqs-", "sns-"] {
-        /// Types of the attributes that are no plain texts: a JSON object.
+        /// The types of the attributes that are not plain strings, as a JSON object.
         TYPES = "sqs-types",
-        /// `AWSTraceHeader`.
+        /// The system attribute `AWSTraceHeader`.
         TRACE = "sqs-trace",
-        /// Who sent the message.
+        /// The identity of the sender.
         SENDER = "sqs-sender",
-        /// Shows that a gateway has written [`SENDER`], for a message with this body.
+        /// Proof that a gateway wrote [`SENDER`] for a message with this body.
         SENDER_PROOF = "sqs-sender-proof",
-        /// The message group in a standard queue. The queue delivers round robin over its values.
+        /// The message group in a standard queue. The queue delivers round-robin across the groups.
         TENANT = "sqs-tenant",
-        /// The deduplication id, if the message has a hash of it and the group.
+        /// The original deduplication id, if the message's own is a hash of that id and the group.
         DEDUPLICATION_ID = "sqs-deduplication-id",
-        /// ARN of the topic that the message was published to.
+        /// The ARN of the topic to which the message was published.
         TOPIC = "sns-topic",
-        /// Id that the publisher was given.
+        /// The message id that was returned to the publisher.
         TOPIC_MESSAGE_ID = "sns-message-id",
-        /// Subject of a published message.
+        /// The subject of a published message.
         SUBJECT = "sns-subject",
-        /// The texts for other subscribers than queues: a JSON object, by protocol.
+        /// The message bodies for subscribers other than queues, as a JSON object keyed by protocol.
         TEXTS = "sns-texts",
-        /// The form in which a subscription has delivered the message: a JSON object.
+        /// The format in which a subscription delivered the message, as a JSON object.
         DELIVERY = "sns-delivery",
-        /// Which bindings take the message (`+`) or leave it (`-`) by their filter policies, each as a hash.
+        /// The bindings whose filter policies accept (`+`) or exclude (`-`) the message, each as a hash.
         VERDICTS = "sns-verdicts",
     }
 
-    /// What the gateway for AMQP 0-9-1 keeps.
+    /// Headers of the gateway for AMQP 0-9-1.
     amqp091 reserves ["amqp-properties", "amqp-exchange", "phalanx-amqp-"] {
-        /// The properties as they were published.
+        /// The message's properties, as they were published.
         PROPERTIES = "amqp-properties",
         /// The exchange that the message was published to.
         EXCHANGE = "amqp-exchange",
-        /// The queues that a dead letter left since a client last published or rejected it, one a line.
+        /// The queues that a dead letter has left since a client last published or rejected it, one per line.
         TRAIL = "phalanx-amqp-trail",
-        /// The routing keys of the header `BCC`, which also route a dead letter: a JSON array.
+        /// The routing keys of the `BCC` header, which also route a dead letter, as a JSON array.
         BLIND_KEYS = "phalanx-amqp-bcc",
-        /// How a message goes on when its delayed exchange lets it go: a JSON object.
+        /// How the message is routed when its delayed exchange releases it, as a JSON object.
         DELAYED_ROUTE = "phalanx-amqp-delayed",
-        /// The targets that have a message which waits for others: 8 bytes of each name's SHA-256.
+        /// The targets that have already received a message which still waits for other targets, each as 8
+        /// bytes of the SHA-256 of its name.
         SERVED = "phalanx-amqp-served",
-        /// How often a client has returned the message for a retry that counts as no attempt.
+        /// How often a client has returned the message for a retry that does not count as an attempt.
         RETRIES = "phalanx-amqp-retries",
         /// The property `message_id`, for the receivers of other protocols.
         MESSAGE_ID = "phalanx-amqp-message-id",
     }
 
-    /// What the gateway for Apache Kafka keeps.
+    /// Headers of the gateway for Apache Kafka.
     kafka reserves ["~kafka"] {
-        /// What a record has and a message cannot say, such as nulls and the order of headers.
+        /// The details of a record that a message cannot represent, such as nulls and the order of headers.
         EXTRAS = "~kafka",
     }
 
-    /// What the gateway for Google Cloud Pub/Sub keeps.
+    /// Headers of the gateway for Google Cloud Pub/Sub.
     pubsub reserves ["phalanx-pubsub-"] {
-        /// The attributes whose keys are too long for a header: an encoded `PubsubMessage`.
+        /// The attributes whose keys are too long for a header name, as an encoded `PubsubMessage`.
         LONG_KEYS = "phalanx-pubsub-long-keys",
     }
 
-    /// What the gateways for AMQP 1.0 keep.
+    /// Headers of the gateways for AMQP 1.0.
     amqp10 reserves ["phalanx-amqp10-", "phalanx-amqp-"] {
-        /// The property `message-id`, as text. It is the same header as in AMQP 0-9-1.
+        /// The property `message-id`, as a string. AMQP 0-9-1 uses the same header.
         MESSAGE_ID = "phalanx-amqp-message-id",
         /// The property `to`.
         TO = "phalanx-amqp10-to",
@@ -187,83 +195,95 @@ registry! {
         REPLY_TO_GROUP_ID = "phalanx-amqp10-reply-to-group-id",
         /// The property `group-sequence`, for selectors.
         GROUP_SEQUENCE = "phalanx-amqp10-group-sequence",
-        /// The property `creation-time`, ms since 1970.
+        /// The property `creation-time`, in milliseconds since the Unix epoch.
         CREATION_TIME = "phalanx-amqp10-creation-time",
-        /// The field `priority`, for selectors, where it has no effect on the order.
+        /// The field `priority`, stored for selectors in cases where it does not affect the delivery order.
         PRIORITY = "phalanx-amqp10-priority",
-        /// The property `user-id`, which a gateway has compared with the sender's login.
+        /// The property `user-id`, which a gateway has verified against the sender's login.
         USER_ID = "phalanx-amqp10-user-id",
-        /// `PERSISTENT` or `NON_PERSISTENT`. Messages of Azure's SDKs and of other protocols have none.
+        /// The delivery mode: `PERSISTENT` or `NON_PERSISTENT`. Messages from Azure's SDKs and from other
+        /// protocols do not have it.
         DELIVERY_MODE = "phalanx-amqp10-delivery-mode",
-        /// The annotations that receivers have added with the outcome `modified`: an encoded AMQP map.
+        /// The annotations that receivers have added with the outcome `modified`, as an encoded AMQP map.
         ANNOTATIONS = "phalanx-amqp10-annotations",
-        /// How many attempts were no failures, behind the sequence and the time of the message that had them.
+        /// The message's sequence and time, followed by the number of its attempts that were requeues rather
+        /// than failures.
         REQUEUES = "phalanx-amqp10-requeues",
-        /// Stands for the client id and the connection that published to a topic, for `noLocal`.
+        /// Identifies the client id and connection that published to a topic, for `noLocal`.
         PUBLISHER = "phalanx-amqp10-publisher",
-        /// Empty. Its topic string is the name of a topic, whose access rules hold for this copy too.
+        /// An empty marker: the message's topic string names a topic, whose access rules also apply to this
+        /// copy.
         TOPIC_COPY = "phalanx-amqp10-topic-copy",
-        /// The routing key under which the topic of all topic strings has got this message too.
+        /// The routing key with which the message was also published to the topic that carries all topic
+        /// strings.
         TREE_KEY = "phalanx-amqp10-tree-key",
-        /// `string`, `binary` or `sections`, unless the body is one `data` section.
+        /// The kind of body: `string`, `binary` or `sections`. Absent if the body is one `data` section.
         BODY = "phalanx-amqp10-body",
-        /// What no other header or field has: an encoded AMQP message without a body.
+        /// Everything that no other header or field holds, as an encoded AMQP message without a body.
         SECTIONS = "phalanx-amqp10-sections",
     }
 
-    /// The types of users' headers, for filters and for protocols that have types.
+    /// Headers that record the types of user headers, for filters and for protocols with typed headers.
     types reserves ["phalanx-type"] {
-        /// A line `TYPE NAME` for each header that is no string. A line feed in a name is the byte 0xFF.
+        /// One line `TYPE NAME` for each header that is not a string. A line feed in a name is stored as the
+        /// byte 0xFF.
         LIST = "phalanx-types",
-        /// With a name behind it: the type of a header that was set after the send. It overrides [`LIST`].
+        /// Followed by a header's name, this prefix forms the header that stores the type of a header that
+        /// was set after the send. It overrides [`LIST`].
         PREFIX = "phalanx-type-",
-        /// For filters, the properties whose names are too long for a header: the type, name and text of
-        /// each, behind their lengths in four bytes, big-endian.
+        /// The properties whose names are too long for a header name, stored for filters: the type, name and
+        /// string value of each, prefixed by their lengths as 4-byte big-endian integers.
         LONG_NAMES = "phalanx-typed-long-names",
-        /// For filters, a correlation id that is too long for its field.
+        /// A correlation id that is too long for its field, stored for filters.
         LONG_CORRELATION_ID = "phalanx-typed-long-correlation-id",
-        /// For filters, a reply address that is too long for its field.
+        /// A reply address that is too long for its field, stored for filters.
         LONG_REPLY_TO = "phalanx-typed-long-reply-to",
-        /// For filters, a content type that is too long for its field.
+        /// A content type that is too long for its field, stored for filters.
         LONG_CONTENT_TYPE = "phalanx-typed-long-content-type",
     }
 
-    /// What the gateway for Azure Service Bus keeps.
+    /// Headers of the gateway for Azure Service Bus.
     servicebus reserves ["phalanx-servicebus-"] {
         /// The annotation `x-opt-partition-key`.
         PARTITION_KEY = "phalanx-servicebus-partition-key",
-        /// What the client got instead of a sequence, for a message that it scheduled in a transaction.
+        /// The ticket that the client received instead of a sequence number, for a message that it scheduled
+        /// in a transaction.
         SCHEDULE_TICKET = "phalanx-servicebus-schedule-ticket",
-        /// The time to live that a rule has set, ms; 0 if it has removed it.
+        /// The time to live that a rule has set, in milliseconds, or 0 if the rule has removed it.
         TTL_MS = "phalanx-servicebus-ttl-ms",
-        /// The same for the scheduled time, ms since 1970.
+        /// The scheduled time that a rule has set, in milliseconds since the Unix epoch, or 0 if the rule has
+        /// removed it.
         SCHEDULED_MS = "phalanx-servicebus-scheduled-ms",
     }
 }
 
-/// Whether a node or a gateway owns the header with this name.
+/// Returns `true` if a node or a gateway owns the header with this name.
 #[must_use]
 pub fn is_private(name: &str) -> bool {
     let is_listed = || REGISTRY.iter().any(|reservation| reservation.names.contains(&name));
     is_reserved(name) && (is_listed() || name.starts_with(types::PREFIX))
 }
 
-/// Whether this is one of the headers that nodes give a [dead letter](dead_letter).
+/// Returns `true` if this is one of the headers that nodes add to a [dead letter](dead_letter).
 #[must_use]
 pub fn is_of_dead_letter(name: &str) -> bool {
     name.starts_with("phalanx-dead-letter-")
 }
 
-/// The name under which a user's header is stored. Unless it is reserved, that is its own, so that filters
-/// find it. An escaped name may be longer than [the limit](crate::limits::HEADER_NAME_BYTES_MAX).
+/// Returns the name under which a user header is stored.
+///
+/// A name that is not reserved is stored unchanged, so that filters can match it. A reserved name is escaped,
+/// and may then exceed [the limit](crate::limits::HEADER_NAME_BYTES_MAX).
 #[must_use]
 pub fn stored_name(name: &str) -> Cow<'_, str> {
     if is_reserved(name) { format!("{ESCAPE_PREFIX}{name}").into() } else { name.into() }
 }
 
-/// Repeats the escaped headers under their own names, unless those are private, while the message has at most
-/// `count_max` headers of `bytes_max`. Version 0.1 stored the headers of Kafka and AMQP 0-9-1 without the
-/// escape, so there are filters and programs for either name.
+/// Adds an unescaped copy of each escaped header whose original name is not private, as long as the message
+/// stays within `count_max` headers and `bytes_max` header bytes.
+///
+/// Version 0.1 stored Kafka and AMQP 0-9-1 headers without escaping, so existing filters and programs may use
+/// either name.
 pub fn add_unescaped(message: &mut Message, count_max: usize, bytes_max: usize) {
     let twins = message.headers.iter().filter_map(|(stored, value)| {
         let name = stored.strip_prefix(ESCAPE_PREFIX).filter(|name| may_have_twin(name))?;
@@ -278,9 +298,9 @@ pub fn add_unescaped(message: &mut Message, count_max: usize, bytes_max: usize) 
     }
 }
 
-/// The headers that users gave a message, under the names that they gave. No name comes twice.
+/// Returns the user headers of a message under their original, unescaped names. No name appears twice.
 pub fn user_headers(message: &Message) -> impl Iterator<Item = (&str, &Bytes)> {
-    // Through the API, a message can get a name both as it is and escaped.
+    // Through the API, a message can get both the plain and the escaped form of a name.
     let is_free = |name: &&str| is_private(name) || !message.headers.contains_key(*name);
     let shown = message.headers.iter().filter(move |(stored, value)| {
         let twin = stored.strip_prefix(ESCAPE_PREFIX).filter(|name| may_have_twin(name));

@@ -1,4 +1,6 @@
-//! Holds: one ordering group for one consumer. The consumer's id names the hold, in any process.
+//! Holds: exclusive access to one ordering group, like a session lock in Service Bus.
+//!
+//! A hold is identified by its consumer id, so any process that knows the id can use it.
 
 use std::time::Duration;
 
@@ -14,29 +16,30 @@ use crate::limits;
 use crate::message::{millis_or_default, to_millis};
 use crate::router::QueueKey;
 
-/// Options of [`Client::hold_group`].
+/// Options for [`Client::hold_group`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HoldOptions {
-    /// The ordering key; the group needs no messages. Default: the next free group with a message ready.
+    /// The ordering key of the group to hold, which need not have any messages. Default: the next free group
+    /// that has a message ready.
     pub group: Option<Bytes>,
     /// How long the hold lasts unless it is renewed, at most 12 h. Default: the queue's lease.
     pub lease: Option<Duration>,
-    /// How long to wait for the next free group. Default: not at all. A named group is never waited for.
+    /// How long to wait for a free group. Default: zero. Ignored if `group` is set.
     pub wait: Duration,
 }
 
-/// A consumer's hold on an ordering group.
+/// A consumer's exclusive hold on an ordering group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupHold {
-    /// The ordering key.
+    /// The ordering key of the held group.
     pub group: Bytes,
-    /// How long the hold lasts from the arrival of this answer.
+    /// The time left on the hold when the response arrived.
     pub lease_left: Duration,
-    /// When it ends, by the cluster's clock: milliseconds since 1970.
+    /// When the hold expires by the cluster's clock, in milliseconds since the Unix epoch.
     pub deadline_ms: u64,
-    /// The group's state; empty if there is none.
+    /// The state stored with the group. Empty if there is none.
     pub state: Bytes,
 }
 
@@ -48,9 +51,12 @@ impl GroupHold {
 }
 
 impl Client {
-    /// Gives `consumer` an ordering group for itself, until it releases the hold or fails to renew it.
-    /// Returns `None` if no group was free in time. Use a new consumer id for each hold: a repetition with
-    /// the same id gets the same group. Nothing runs in the background. Needs feature level 9.
+    /// Gives `consumer` exclusive access to an ordering group, until it releases the hold or fails to renew
+    /// it. Returns `None` if no group became free in time.
+    ///
+    /// Use a new consumer id for each hold, because a retry with the same id returns the same group. The
+    /// client does not renew the hold automatically: call [`renew_hold`](Self::renew_hold). Requires feature
+    /// level 9.
     ///
     /// ```
     /// # phalanx_memory::example(async |client| {
@@ -74,8 +80,9 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`Error::is_group_held`] if another consumer has the named group; [`Error::QueueNotFound`]. After
-    /// [`Error::OutcomeUnknown`], or if you drop the future, there may be a hold: call again, or release it.
+    /// Returns an error for which [`Error::is_group_held`] is true if another consumer has the named group,
+    /// and [`Error::QueueNotFound`] if the queue does not exist. After [`Error::OutcomeUnknown`], or if you
+    /// drop the future, the hold may exist: retry the call, or release the hold.
     pub async fn hold_group(
         &self,
         queue: impl AsRef<str>,
@@ -102,13 +109,15 @@ impl Client {
         }
     }
 
-    /// Makes the hold last for its lease from now, and with it the leases of its deliveries.
+    /// Renews the hold, and the leases of its deliveries, for a full lease from now.
     ///
     /// # Errors
-    /// [`Error::is_hold_lost`]; [`Error::QueueNotFound`].
+    /// Returns an error for which [`Error::is_hold_lost`] is true if the hold has ended, and
+    /// [`Error::QueueNotFound`] if the queue does not exist.
     pub async fn renew_hold(&self, queue: impl AsRef<str>, consumer: Id) -> Result<GroupHold, Error> {
         let key = self.key(queue);
-        // As for a read, a refusal is certain whatever an earlier attempt did: that hold has ended too.
+        // Treated as a read, because a rejection is definite whatever an earlier attempt did: a hold that was
+        // renewed then has ended too.
         let call = self.shared.call(self.shared.to_queue(&key, Idempotency::ReadOnly), |target, _| {
             let request = hold_request(&key, consumer);
             async move { holds_client(&target).renew_hold(request).await }
@@ -119,10 +128,11 @@ impl Client {
         })
     }
 
-    /// Reads the hold and its group's state. Linearizable.
+    /// Returns the hold and the state of its group. The read is linearizable.
     ///
     /// # Errors
-    /// [`Error::is_hold_lost`]; [`Error::QueueNotFound`].
+    /// Returns an error for which [`Error::is_hold_lost`] is true if the hold has ended, and
+    /// [`Error::QueueNotFound`] if the queue does not exist.
     pub async fn get_hold(&self, queue: impl AsRef<str>, consumer: Id) -> Result<GroupHold, Error> {
         let key = self.key(queue);
         let call = self.shared.call(self.shared.to_queue(&key, Idempotency::ReadOnly), |target, _| {
@@ -132,11 +142,12 @@ impl Client {
         call.await.map(GroupHold::from_wire)
     }
 
-    /// Replaces the state of the held group, which outlasts the hold and the messages. At most 1 MiB, or
-    /// 256 KiB below feature level 10; an empty state removes it.
+    /// Replaces the state of the held group. The state outlives the hold and the group's messages, and an
+    /// empty state removes it. It is limited to 1 MiB, or 256 KiB below feature level 10.
     ///
     /// # Errors
-    /// [`Error::is_hold_lost`], and as [`Transaction::commit`](crate::Transaction::commit).
+    /// Returns an error for which [`Error::is_hold_lost`] is true if the hold has ended, and otherwise the
+    /// same errors as [`Transaction::commit`](crate::Transaction::commit).
     pub async fn set_group_state(
         &self,
         queue: impl AsRef<str>,
@@ -147,10 +158,12 @@ impl Client {
         self.transaction().set_group_state(queue, consumer, state).commit().await.map(drop)
     }
 
-    /// Ends the consumer's hold, if it has one. Its deliveries return in order, and do not count as attempts.
+    /// Releases the consumer's hold, if it has one. Its unsettled deliveries return to the queue in order,
+    /// and do not count as attempts.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`]; [`Error::OutcomeUnknown`] when no reply came.
+    /// Returns [`Error::QueueNotFound`] if the queue does not exist, and [`Error::OutcomeUnknown`] if no
+    /// response arrived.
     pub async fn release_hold(&self, queue: impl AsRef<str>, consumer: Id) -> Result<(), Error> {
         let key = self.key(queue);
         let call = self.shared.call(self.shared.to_queue(&key, Idempotency::Idempotent), |target, _| {

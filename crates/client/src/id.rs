@@ -1,22 +1,22 @@
-//! Ids that clients choose: of producers, consumers and requests.
+//! Client-generated ids of producers, consumers and requests.
 
 use std::fmt;
 use std::str::FromStr;
 
 use bytes::Bytes;
 
-/// A 128-bit id, random unless the application has a reason to choose it.
+/// A 128-bit id of a producer, consumer or request. Ids are random unless the application chooses them.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Id(u128);
 
 impl Id {
-    /// The id with this value. Zero is not a valid id and becomes one.
+    /// Creates an id from its value. Zero is not a valid id, and is mapped to 1.
     #[must_use]
     pub const fn from_u128(value: u128) -> Self {
         Self(if value == 0 { 1 } else { value })
     }
 
-    /// The value of the id.
+    /// Returns the value of the id.
     #[must_use]
     pub const fn to_u128(self) -> u128 {
         self.0
@@ -43,7 +43,7 @@ impl fmt::Debug for Id {
     }
 }
 
-/// The text is not 32 hexadecimal digits, or all of them are zero.
+/// The error from parsing an [`Id`]: the string is not 32 hexadecimal digits, or all digits are zero.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("an id is 32 hexadecimal digits, not all zero")]
 pub struct ParseIdError;

@@ -1,9 +1,9 @@
-//! Detects that a silent leader has lost its leadership.
+//! Detects that an unresponsive leader has been replaced.
 //!
 //! A partitioned leader neither rejects calls nor closes connections, so a client would wait for the full
-//! timeout. Other nodes elect a new leader much earlier. After a short silence the client therefore asks
-//! them, one after the other, who leads. Only a leader of a later term ends the wait: a leader that is merely
-//! slow is not left.
+//! timeout, although the other nodes elect a new leader much earlier. After a short wait, the client
+//! therefore asks the other nodes in turn who the leader is. It fails over only to a leader of a later term,
+//! so a leader that is merely slow is not abandoned.
 
 use std::borrow::Cow;
 use std::future::Future;
@@ -13,7 +13,7 @@ use crate::limits;
 use crate::router::{QueueKey, Router, Target};
 use crate::stall::Stall;
 
-/// Watches one node while it owes the client a reply about one queue.
+/// Watches one node while a response about one queue is outstanding.
 pub(crate) struct LeaderProbe<'a> {
     router: Cow<'a, Router>,
     queue: Cow<'a, QueueKey>,
@@ -21,7 +21,7 @@ pub(crate) struct LeaderProbe<'a> {
     /// Whether the node was called as the queue's leader. A node that only forwards is not probed.
     leads: bool,
     silence: Stall,
-    /// The question that is under way.
+    /// The probe request in progress, if any.
     probe: Option<Pin<Box<dyn Future<Output = bool> + Send>>>,
 }
 
@@ -38,7 +38,7 @@ impl<'a> LeaderProbe<'a> {
         }
     }
 
-    /// For a stream that keeps its probe.
+    /// Removes the borrows, so that a stream can store the probe.
     pub(crate) fn into_owned(self) -> LeaderProbe<'static> {
         LeaderProbe {
             router: Cow::Owned(self.router.into_owned()),
@@ -55,13 +55,13 @@ impl<'a> LeaderProbe<'a> {
         self.silence.set_waiting(is_waiting);
     }
 
-    /// A reply came.
+    /// Records that a response has arrived.
     pub(crate) fn progress(&mut self) {
         self.silence.progress();
     }
 
-    /// Resolves when another node is known to lead. Call it while a reply is outstanding; it may be dropped
-    /// and called again.
+    /// Resolves when another node is known to be the leader. Call it while a response is outstanding. Cancel
+    /// safe.
     pub(crate) async fn leader_changed(&mut self) {
         if !self.leads {
             return std::future::pending().await;

@@ -1,28 +1,34 @@
-//! The Rust client of Phalanx.
+//! The Rust client for Phalanx, a replicated message queue.
 //!
-//! A [`Client`] connects to a cluster by the addresses of some of its nodes. It finds the leader of each
-//! queue and calls it directly; if it cannot, any other node forwards the call. Leader changes, lost
-//! connections and lost replies neither lose nor repeat an operation.
+//! A [`Client`] connects to a cluster through the addresses of one or more of its nodes. It discovers the
+//! leader of each queue and calls it directly; if it cannot reach the leader, another node forwards the call.
+//! Calls are retried automatically, and leader changes, lost connections and lost responses neither lose nor
+//! duplicate an operation.
 //!
-//! - [`Producer`]: pipelined, idempotent sends with back-pressure. A send resolves when its message is on
-//!   disk on a majority of the replicas. [`linger`](ProducerBuilder::linger) makes batches larger,
-//!   [`send_all`](Producer::send_all) sends a stream of messages.
-//! - [`Consumer`]: a [`Stream`](futures::Stream) of [`Delivery`]. Each delivery is settled on its own, and
-//!   the client extends its lease until then. [`for_each_concurrent`](Consumer::for_each_concurrent) runs a
-//!   handler for each delivery and keeps the order within each group.
-//! - [`Receiver`]: receives with unary calls instead of a stream. [`Client::send`] sends with one.
-//! - For gateways and other programs that serve the users of others: [`Client::with_token`] calls in another
-//!   caller's name, and [`Client::receive_as`] and [`Client::settle_as`] need no handle in between.
-//! - [`Client::hold_group`]: one ordering group for one consumer, with its state.
-//! - [`CreditStream`]: as many deliveries as were asked for, settled or not.
-//! - [`headers`]: the header names that nodes and gateways reserve, such as those of a dead letter.
-//! - [`blocking`]: producers, consumers and the administration of queues for programs without async.
-//! - [`Admin`]: administration of queues and of the cluster.
-//! - [`Records`]: small values that programs share, with a stream of their changes.
-//! - [`ClientBuilder`]: deadlines, connections, TLS, [`Metrics`] and trace contexts ([`TraceParent`]).
+//! - [`Producer`] sends messages: pipelined, idempotent and with back-pressure. A send resolves when its
+//!   message is on disk on a majority of the replicas. Use [`linger`](ProducerBuilder::linger) for larger
+//!   batches, and [`send_all`](Producer::send_all) to send a stream of messages.
+//! - [`Consumer`] is a [`Stream`](futures::Stream) of [`Delivery`] values. You settle (ack, nack or reject)
+//!   each delivery individually, and the client extends its lease until you do.
+//!   [`for_each_concurrent`](Consumer::for_each_concurrent) runs a handler for each delivery and preserves
+//!   the order within each ordering group.
+//! - [`Receiver`] polls for messages with unary calls instead of a stream. [`Client::send`] is the unary way
+//!   to send.
+//! - [`Client::with_token`] makes calls on behalf of another user, and [`Client::receive_as`] and
+//!   [`Client::settle_as`] keep no state between a receive and its settle. They are meant for gateways and
+//!   other proxies.
+//! - [`Client::hold_group`] gives one consumer exclusive access to an ordering group and its stored state.
+//! - [`CreditStream`] uses credit-based flow control: it delivers as many messages as you ask for, whether or
+//!   not earlier ones are settled.
+//! - [`headers`] lists the header names that nodes and gateways reserve, such as those of a dead letter.
+//! - [`blocking`] offers producers, consumers and queue administration to synchronous programs.
+//! - [`Admin`] manages queues, topics and the cluster.
+//! - [`Records`] is a key-value store for small shared values, with a stream of changes.
+//! - [`ClientBuilder`] configures timeouts, connections, TLS, [`Metrics`] and trace propagation
+//!   ([`TraceParent`]).
 //!
-//! The client creates spans of the `tracing` crate with the fields of OpenTelemetry's conventions for
-//! messaging: `send`, `receive` and `process` at level `INFO`, `settle` at `DEBUG`.
+//! The client emits `tracing` spans that follow OpenTelemetry's semantic conventions for messaging: `send`,
+//! `receive` and `process` at level `INFO`, and `settle` at level `DEBUG`.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), phalanx_client::Error> {
@@ -47,8 +53,8 @@
 //! # }
 //! ```
 //!
-//! This crate knows the public API (`phalanx.v1`) and nothing of the server behind it. All its queues are
-//! bounded, and every task that it starts ends with the handle that the task serves.
+//! This crate depends only on the public API (`phalanx.v1`), not on the server's internals. All its buffers
+//! are bounded, and every background task ends with the handle that it serves.
 #![deny(missing_docs)]
 
 mod admin;
@@ -103,11 +109,11 @@ mod transaction_home;
 pub use admin::GroupState;
 pub use admin::MessageState;
 pub use admin::ResourceKind;
-/// The old name of [`SelectionAction`].
+/// An alias of [`SelectionAction`], kept for compatibility.
 pub use admin::SelectionAction as SiftAction;
-/// The old name of [`SelectionJob`].
+/// An alias of [`SelectionJob`], kept for compatibility.
 pub use admin::SelectionJob as Sift;
-/// The old name of [`SelectionProgress`].
+/// An alias of [`SelectionProgress`], kept for compatibility.
 pub use admin::SelectionProgress as Sifted;
 pub use admin::{
     Access, AccessAction, AccessKey, AccessNames, AccessRule, Admin, Annotations, AppliedPolicy, Backoff,

@@ -11,7 +11,7 @@ use prost::Message as _;
 use crate::encoded_message::EncodedMessage;
 use crate::router::QueueKey;
 
-/// A message: a body, headers and fields.
+/// A message, which consists of a body, headers and fields.
 ///
 /// ```
 /// use phalanx_client::Message;
@@ -23,40 +23,41 @@ use crate::router::QueueKey;
 pub struct Message {
     /// The payload, which the server does not interpret. At most 1 MiB, unless the queue allows more.
     pub body: Bytes,
-    /// Headers of the application. Filters of subscriptions can use them.
+    /// Application-defined headers. Subscription filters can match on them.
     pub headers: BTreeMap<String, Bytes>,
-    /// The media type of the body, such as `application/json`. Free text.
+    /// The media type of the body, such as `application/json`. It is not validated.
     pub content_type: String,
-    /// Ordering key. Messages with the same key are settled in order, and only one consumer at a time has
-    /// messages with that key. Empty: none.
+    /// The ordering key, or empty for none. Messages with the same key form an ordering group: they are
+    /// settled in order, and only one consumer at a time has messages of the group in flight.
     pub group: Bytes,
-    /// Deduplication id. The queue drops a message whose id it has seen within its deduplication window. At
-    /// most 256 bytes. Empty: none.
+    /// The deduplication id, or empty for none. At most 256 bytes. The queue drops a message whose id it has
+    /// already seen within its deduplication window.
     pub deduplication_id: String,
-    /// Connects a reply to its request. For applications.
+    /// An application-defined id that matches a reply to its request.
     pub correlation_id: String,
-    /// The queue that expects a reply. For applications.
+    /// The queue to which the receiving application should send its reply.
     pub reply_to: String,
-    /// W3C trace context.
+    /// The W3C trace context.
     pub traceparent: String,
-    /// For topics: words separated by dots, which the patterns of subscriptions match. At most 255 bytes.
+    /// The routing key, which a topic matches against the patterns of its subscriptions. It consists of words
+    /// separated by dots, and has at most 255 bytes.
     pub routing_key: String,
-    /// How long the message stays hidden from consumers after it was sent. `None`: the queue's setting. Never
-    /// set in a received message, so that forwarding it does not delay it again.
+    /// How long the message stays hidden from consumers after it is sent. `None` uses the queue's setting.
+    /// Never set in a received message, so that forwarding the message does not delay it again.
     pub delay: Option<Duration>,
-    /// The message stays hidden from consumers until this time, by the cluster's clock. If `delay` is set
-    /// too, the later time counts. Never set in a received message.
+    /// The time, by the cluster's clock, until which the message stays hidden from consumers. If `delay` is
+    /// also set, the later time applies. Never set in a received message.
     pub deliver_at: Option<SystemTime>,
-    /// Time to live, from when the message could first be delivered. After it the message expires. `None`:
-    /// the queue's setting; if both are set, the shorter one counts. Never set in a received message.
+    /// The time to live, counted from when the message first becomes deliverable. `None` uses the queue's
+    /// setting; if both are set, the shorter one applies. Never set in a received message.
     pub ttl: Option<Duration>,
-    /// Messages with a higher priority are delivered first; 0 to 255. Priority never changes the order within
-    /// an ordering group.
+    /// The priority, from 0 to 255. Messages with a higher priority are delivered first, but priority never
+    /// changes the order within an ordering group.
     pub priority: u32,
 }
 
 impl Message {
-    /// Creates a message with this body and nothing else.
+    /// Creates a message with the given body, no headers and default fields.
     #[must_use]
     pub fn new(body: impl Into<Bytes>) -> Self {
         Self { body: body.into(), ..Self::default() }
@@ -97,7 +98,7 @@ impl Message {
         self
     }
 
-    /// Sets the queue that expects a reply.
+    /// Sets the queue to which the reply should be sent.
     #[must_use]
     pub fn reply_to(mut self, value: impl Into<String>) -> Self {
         self.reply_to = value.into();
@@ -111,45 +112,50 @@ impl Message {
         self
     }
 
-    /// Sets the routing key, for a topic.
+    /// Sets the routing key, by which a topic routes the message to its subscriptions.
     #[must_use]
     pub fn routing_key(mut self, value: impl Into<String>) -> Self {
         self.routing_key = value.into();
         self
     }
 
-    /// Hides the message from consumers for this long. Zero delivers it at once, whatever the queue's
-    /// setting.
+    /// Hides the message from consumers for `delay`. Zero overrides the queue's default delay, and makes the
+    /// message available immediately.
     #[must_use]
     pub fn delay(mut self, delay: Duration) -> Self {
         self.delay = Some(delay);
         self
     }
 
-    /// With a `delay` or `deliver_at`: the message enters its queue or topic when it is due, as if it were
-    /// sent then. It gets a new sequence behind the backlog, and reaches the subscriptions that match at that
-    /// time. Below feature level 10, and in a compacted topic, it waits in place like any delayed message.
+    /// Makes a message with a `delay` or `deliver_at` enter its queue or topic only when it is due, as if it
+    /// were sent at that time.
+    ///
+    /// The message then gets a new sequence behind the backlog, and reaches the subscriptions that match at
+    /// that time. Below feature level 10, and in a compacted topic, it keeps its position like any other
+    /// delayed message.
     #[must_use]
     pub fn enqueue_when_due(self) -> Self {
         self.header(crate::headers::schedule::ENQUEUE_WHEN_DUE, Bytes::new())
     }
 
-    /// With a `delay` or `deliver_at`: later messages of its ordering group do not wait for it, whatever the
-    /// settings of its queue or subscription say. With a `ttl` of 1 ms, it expires without being offered.
-    /// Takes effect from feature level 10 on.
+    /// Lets later messages of the same ordering group overtake a message with a `delay` or `deliver_at`,
+    /// regardless of the settings of its queue or subscription.
+    ///
+    /// With a `ttl` of 1 ms, such a message expires without being delivered. It has no effect below feature
+    /// level 10.
     #[must_use]
     pub fn allow_overtaking(self) -> Self {
         self.header(crate::headers::schedule::ALLOW_OVERTAKING, Bytes::new())
     }
 
-    /// Hides the message from consumers until this time.
+    /// Hides the message from consumers until `time`.
     #[must_use]
     pub fn deliver_at(mut self, time: SystemTime) -> Self {
         self.deliver_at = Some(time);
         self
     }
 
-    /// Sets the time to live, at least 1 ms. It begins when the message could first be delivered.
+    /// Sets the time to live, at least 1 ms. It is counted from when the message first becomes deliverable.
     #[must_use]
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.ttl = Some(ttl);
@@ -163,7 +169,8 @@ impl Message {
         self
     }
 
-    /// The size that counts in windows: the body plus headers and fields, bytes.
+    /// Returns the size that counts towards producer and consumer windows: the body plus headers and fields,
+    /// in bytes.
     #[must_use]
     pub fn size(&self) -> usize {
         self.body.len()
@@ -212,7 +219,7 @@ impl Message {
         }
     }
 
-    /// The protobuf form. If the queue that the message goes to is given, the message gets a checksum.
+    /// Converts the message to protobuf, with a checksum if the destination `queue` is given.
     pub(crate) fn into_wire_for(self, queue: Option<&QueueKey>) -> v1::Message {
         let mut message = self.into_wire();
         if let Some(queue) = queue {
@@ -222,7 +229,8 @@ impl Message {
         message
     }
 
-    /// All but the headers, for [`EncodedMessage::new`](crate::EncodedMessage::new).
+    /// Borrows the body and all fields except the headers, for
+    /// [`EncodedMessage::new`](crate::EncodedMessage::new).
     #[must_use]
     pub fn fields(&self) -> MessageFields<'_> {
         let mut fields = MessageFields::default();
@@ -241,17 +249,18 @@ impl Message {
         fields
     }
 
-    /// The headers, for [`EncodedMessage::new`](crate::EncodedMessage::new).
+    /// Iterates over the headers as name-value pairs, for
+    /// [`EncodedMessage::new`](crate::EncodedMessage::new).
     pub fn header_pairs(&self) -> impl Iterator<Item = (&str, &[u8])> + Clone {
         self.headers.iter().map(|(name, value)| (name.as_str(), &value[..]))
     }
 
-    /// The encoded form that a producer's batch carries.
+    /// Encodes the message for a producer's batch.
     pub(crate) fn encode(self, checksum_for: Option<&QueueKey>) -> Bytes {
         EncodedMessage::from(&self).into_wire_for(checksum_for)
     }
 
-    /// Decodes the message of a delivery. `None`: it does not match its checksum.
+    /// Decodes the message of a delivery. Returns `None` if it does not match its checksum.
     pub(crate) fn decode(encoded: Bytes) -> Result<Option<Self>, prost::DecodeError> {
         if let Some(view) = MessageView::parse(&encoded) {
             return Ok(view.fields.is_intact().then(|| Self::from_view(&view, &encoded)));
@@ -307,25 +316,25 @@ pub(crate) fn to_millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// A time in requests, where 0 stands for the default.
+/// Converts an optional duration to a request field, in which 0 means the default.
 pub(crate) fn millis_or_default(time: Option<Duration>) -> u64 {
     time.map_or(0, |time| to_millis(time).max(1))
 }
 
-/// Milliseconds since 1970. Earlier times become 1, because 0 means that no time is set.
+/// Milliseconds since the Unix epoch. Earlier times become 1, because 0 means that no time is set.
 pub(crate) fn nonzero_unix_ms(time: SystemTime) -> u64 {
     crate::unix_ms(time).max(1)
 }
 
-/// The result for one message that is on disk on a majority of the replicas.
+/// The result of sending one message, which is now on disk on a majority of the replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sent {
-    /// Position of the message in the queue. For a duplicate, the position of the original message. 0 if a
+    /// The message's position in the queue. For a duplicate, it is the position of the original. It is 0 if a
     /// transaction sent the message to another shard, where it has not arrived yet.
     pub sequence: u64,
-    /// The queue had seen the deduplication id, and did not append the message again.
+    /// Whether the message was dropped as a duplicate, because the queue had seen its deduplication id.
     pub duplicate: bool,
-    /// For a topic: the number of subscriptions that matched, summed over all messages of the batch.
+    /// The number of subscriptions that matched, summed over all messages of the batch. Only topics set it.
     pub matched: u64,
 }
 
@@ -335,7 +344,7 @@ pub struct Sent {
 pub struct SendReceipt {
     /// One result for each message, in order.
     pub sent: Vec<Sent>,
-    /// Uid of the queue or topic; `None` from a node of version 0.1.
+    /// The uid of the queue or topic that stored the messages. `None` if the node runs version 0.1.
     pub queue_uid: Option<u64>,
 }
 
@@ -348,7 +357,7 @@ impl SendReceipt {
     }
 }
 
-/// One [`Sent`] for each message of a batch, from the server's reply for the whole batch.
+/// Expands the server's response for a batch into one [`Sent`] for each message.
 pub(crate) fn sent_results(response: &v1::SendResponse, messages: usize) -> impl Iterator<Item = Sent> + '_ {
     let mut duplicates = response.duplicates.iter().peekable();
     let (mut next, matched) = (response.first_sequence, response.matched);
@@ -356,7 +365,7 @@ pub(crate) fn sent_results(response: &v1::SendResponse, messages: usize) -> impl
         Some(duplicate) => Sent { sequence: duplicate.original_sequence, duplicate: true, matched },
         None => {
             let sequence = next;
-            // 0: the batch is on its way to another shard, so no positions are known.
+            // Sequence 0 means that the batch is in transit to another shard, so no positions are known.
             next += u64::from(next != 0);
             Sent { sequence, duplicate: false, matched }
         }

@@ -10,8 +10,10 @@ use crate::consumer::ReturnReason;
 use crate::error::Error;
 use crate::router::QueueKey;
 
-/// Receives events from a client, to connect it to the application's own metrics. Set it with
-/// [`ClientBuilder::metrics`](crate::ClientBuilder::metrics). By default every method does nothing.
+/// Hooks through which the client reports events to the application's metrics.
+///
+/// Register an implementation with [`ClientBuilder::metrics`](crate::ClientBuilder::metrics). All methods do
+/// nothing by default.
 ///
 /// The client calls these methods from its tasks, without holding a lock. They must return quickly, because a
 /// slow one delays sends and deliveries.
@@ -52,47 +54,48 @@ use crate::router::QueueKey;
 /// ```
 #[expect(unused_variables, reason = "the names are documentation")]
 pub trait Metrics: Send + Sync + 'static {
-    /// A `send`, `enqueue` or `enqueue_batch` was confirmed. `latency` is the time from the call to the
-    /// confirmation.
+    /// Called when a `send`, `enqueue` or `enqueue_batch` is confirmed. `latency` is the time from the call
+    /// to the confirmation.
     fn sent(&self, queue: QueueName<'_>, messages: usize, latency: Duration) {}
 
-    /// A `send`, `enqueue` or `enqueue_batch` failed, or its outcome is unknown
+    /// Called when a `send`, `enqueue` or `enqueue_batch` fails, or ends with an unknown outcome
     /// ([`Error::is_outcome_unknown`]).
     fn send_failed(&self, queue: QueueName<'_>, messages: usize, error: &Error, latency: Duration) {}
 
-    /// The number of messages in the windows of producers, waiting or unconfirmed, changed by `change`.
+    /// Called when the number of unsent and unconfirmed messages in producer windows changes by `change`.
     fn unconfirmed(&self, queue: QueueName<'_>, change: i64) {}
 
-    /// A unary call failed with this error and will be retried. `queue` is `None` for calls that concern no
-    /// queue.
+    /// Called when an attempt of a unary call has failed and will be retried. `queue` is `None` for calls
+    /// that do not concern a queue.
     fn retried(&self, queue: Option<QueueName<'_>>, error: &Error) {}
 
-    /// A producer or consumer opened a stream. `again`: it had one before.
+    /// Called when a producer or consumer has opened a stream. `again` is `true` for a reconnect.
     fn stream_opened(&self, queue: QueueName<'_>, kind: StreamKind, again: bool) {}
 
-    /// A stream broke, or could not be opened.
+    /// Called when a stream breaks or cannot be opened.
     fn stream_failed(&self, queue: QueueName<'_>, kind: StreamKind, error: &Error) {}
 
-    /// A delivery arrived. `redelivery` says why the previous attempt ended; `None` for a first delivery.
+    /// Called when a delivery arrives. `redelivery` is the reason why the previous attempt ended, or `None`
+    /// for a first delivery.
     fn delivered(&self, queue: QueueName<'_>, redelivery: Option<ReturnReason>) {}
 
-    /// The number of messages that consumers have in flight, including those that wait in the client, changed
-    /// by `change`.
+    /// Called when the number of messages that consumers have in flight changes by `change`. Messages that
+    /// are buffered in the client count as in flight.
     fn in_hand(&self, queue: QueueName<'_>, change: i64) {}
 
-    /// A settle or an extension got its result; automatic extensions are included. [`Error::LeaseOver`] means
-    /// that it came too late. `latency` is the time from the call to the reply.
+    /// Called when a settle or a lease extension completes, including automatic extensions.
+    /// [`Error::LeaseOver`] means that it came too late. `latency` is the time from the call to the response.
     fn settled(&self, queue: QueueName<'_>, kind: SettleKind, result: Result<(), &Error>, latency: Duration) {
     }
 
-    /// The lease of a message in flight was lost before the message was settled.
+    /// Called when the lease of a message is lost before the message was settled.
     fn lease_lost(&self, queue: QueueName<'_>, reason: ReturnReason) {}
 
-    /// A handler of `for_each_concurrent` ended. `duration` is the time that it ran.
+    /// Called when a handler of `for_each_concurrent` ends. `duration` is how long it ran.
     fn handled(&self, queue: QueueName<'_>, outcome: HandlerOutcome, duration: Duration) {}
 }
 
-/// The queue that an event is about.
+/// The queue to which a metrics event refers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct QueueName<'a> {
@@ -112,33 +115,33 @@ pub enum StreamKind {
     Consumer,
 }
 
-/// How a delivery was settled, or that its lease was extended.
+/// The kind of settle or lease extension that [`Metrics::settled`] reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum SettleKind {
-    /// Acknowledged: the message is done.
+    /// The message was acknowledged.
     Ack,
-    /// Returned to the queue, released or deferred.
+    /// The message was returned to the queue, released or deferred.
     Nack,
-    /// Rejected for good.
+    /// The message was rejected permanently.
     Reject,
     /// The lease was extended.
     Extend,
 }
 
-/// How a handler ended.
+/// How a handler of [`for_each_concurrent`](crate::Consumer::for_each_concurrent) ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum HandlerOutcome {
-    /// It returned `Ok`.
+    /// The handler returned `Ok`.
     Done,
-    /// It returned an error, and the message went back to the queue.
+    /// The handler returned an error, and the message went back to the queue.
     Returned,
-    /// It returned an error that rejects the message.
+    /// The handler returned an error that rejects the message.
     Rejected,
-    /// It panicked.
+    /// The handler panicked.
     Panicked,
-    /// It was dropped because its lease was lost.
+    /// The handler was cancelled because its lease was lost.
     LeaseLost,
 }
 

@@ -1,4 +1,4 @@
-//! Receives with one call, for programs that keep no handle.
+//! Stateless receives: one unary call, and no handle to keep between the receive and the settle.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -20,7 +20,7 @@ use crate::router::QueueKey;
 use crate::settle::SettleItem;
 use crate::trace;
 
-/// Options of [`Client::receive_as`].
+/// Options for [`Client::receive_as`].
 ///
 /// ```
 /// use std::time::Duration;
@@ -34,49 +34,57 @@ use crate::trace;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ReceiveOptions {
-    /// A repetition of the call under the same id gets what the first one leased, as far as those leases
-    /// last. The server remembers ids for at least two minutes. Default: random.
+    /// The idempotency key of the call. A retry with the same id returns the messages that the first attempt
+    /// leased, if their leases are still valid. The server remembers ids for at least two minutes. Default:
+    /// random.
     pub request_id: Option<Id>,
-    /// No call has had this `request_id` before, so the parts of a partitioned queue need not be searched.
+    /// Promises that no earlier call used this `request_id`, so that the client need not search the parts of
+    /// a partitioned queue for an earlier attempt.
     pub is_first_attempt: bool,
-    /// Most messages, 1 to 1,024. Default 1.
+    /// The maximum number of messages to receive, from 1 to 1,024. Default: 1.
     pub messages: u32,
-    /// How long to wait for the first message, at most 20 s. Default: not at all.
+    /// How long to wait for the first message, at most 20 s. Default: zero.
     pub wait: Duration,
-    /// Lease of the deliveries, at most 12 h. Default: the queue's lease.
+    /// The lease of the deliveries, at most 12 h. Default: the queue's lease.
     pub lease: Option<Duration>,
-    /// At most once: the server acknowledges messages as it delivers them. If the response is lost, so are
-    /// its messages.
+    /// Enables at-most-once delivery: the server acknowledges messages as it delivers them. If the response
+    /// is lost, so are its messages.
     pub auto_ack: bool,
-    /// Receives the parked messages with these sequences, at most 1,024, instead of those that are ready;
-    /// `messages` then does not count, and `wait` must be zero. Messages that are no longer parked are left
-    /// out, and so are those of an ordering group that has another message in flight.
+    /// The sequences of parked messages to receive instead of ready ones, at most 1,024. If it is set,
+    /// `messages` is ignored and `wait` must be zero.
+    ///
+    /// A message is skipped if it is not parked, or if its ordering group has another message in flight.
     pub sequences: Vec<u64>,
     /// How long the server remembers `request_id`, from two to five minutes. Below feature level 9 it is
-    /// always two.
+    /// always two minutes.
     pub remember_for: Option<Duration>,
-    /// How ordering groups bind the consumer. It keeps its mode while it has leases.
+    /// How strictly ordering groups constrain the consumer. A consumer keeps its mode while it has leases.
     pub group_mode: GroupMode,
-    /// Failed messages go [behind those that wait](crate::ConsumerBuilder::returns_last).
+    /// Requeues failed messages [behind the waiting ones](crate::ConsumerBuilder::returns_last).
     pub returns_last: bool,
-    /// Only messages of the group that the consumer [holds](Client::hold_group). Their leases last as long as
-    /// the hold. Needs feature level 9, like the next two.
+    /// Receives only messages of the group that the consumer [holds](Client::hold_group). Their leases last
+    /// as long as the hold. Requires feature level 9.
     pub held_group: bool,
-    /// With `sequences`: a parked message is parked again when it is returned or its lease ends.
+    /// Parks a message again when it is returned or its lease ends. Applies only with `sequences`. Requires
+    /// feature level 9.
     pub keep_parked: bool,
-    /// With `sequences`: also messages that are ready, unless their ordering group holds them back.
+    /// Also receives ready messages by their sequence, unless their ordering group blocks them. Applies only
+    /// with `sequences`. Requires feature level 9.
     pub include_ready: bool,
-    /// A message that has had all its attempts becomes a dead letter when such a receive comes to it, and not
-    /// when a lease of such a receive ends. Until then a [late ack](SettleItem::late_ack) removes it. Not
-    /// with `sequences` or `selector`. Ignored below feature level 10, like the next two.
+    /// Dead-letters a message that has exhausted its attempts when the next receive with this option reaches
+    /// it, instead of when its last lease ends. Until then, a [late ack](SettleItem::late_ack) can still
+    /// remove it.
+    ///
+    /// It cannot be combined with `sequences` or `selector`, and is ignored below feature level 10.
     pub dead_letter_at_receive: bool,
-    /// A repetition under the same `request_id` starts the leases anew. It shortens none.
+    /// Restarts the leases when the call is retried with the same `request_id`. No lease is shortened.
+    /// Ignored below feature level 10.
     pub renew_on_repeat: bool,
-    /// With `sequences`: a deferred message keeps its expiry. If that has passed, it expires now, and is left
-    /// out.
+    /// Makes a deferred message keep its expiry: if that has passed, the message expires and is skipped.
+    /// Applies only with `sequences`. Ignored below feature level 10.
     pub expire_deferred: bool,
-    /// Only messages that match this [selector](crate::ConsumerBuilder::selector).
-    /// Not with `sequences`. Default: empty, for all messages.
+    /// Receives only messages that match this [selector](crate::ConsumerBuilder::selector). It cannot be
+    /// combined with `sequences`. Default: empty, which matches all messages.
     pub selector: String,
 }
 
@@ -104,38 +112,39 @@ impl Default for ReceiveOptions {
     }
 }
 
-/// A message and what is known of its delivery.
+/// A received message with the metadata of its delivery.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ReceivedMessage {
-    /// The fencing token. It rises with every delivery of the queue, and names this one in
-    /// [`Client::settle_as`].
+    /// The fencing token, which identifies this delivery in [`Client::settle_as`]. It increases with every
+    /// delivery of the queue.
     pub token: u64,
-    /// Position of the message in its queue.
+    /// The message's position in its queue.
     pub sequence: u64,
-    /// Number of this delivery attempt, from 1.
+    /// The number of this delivery attempt, starting at 1.
     pub attempt: u32,
-    /// When the message was sent, by the cluster's clock: milliseconds since 1970.
+    /// When the message was sent by the cluster's clock, in milliseconds since the Unix epoch.
     pub enqueued_ms: u64,
-    /// When the message expires, by the same clock. `None`: never, or the node is too old to say.
+    /// When the message expires by the cluster's clock, in milliseconds since the Unix epoch. `None` if it
+    /// never expires, or if the node is too old to report it.
     pub expires_ms: Option<u64>,
-    /// How long the lease lasts from the arrival of this message.
+    /// The time left on the lease when the message arrived.
     pub lease_left: Duration,
-    /// When the lease ends, by the cluster's clock: milliseconds since 1970.
+    /// When the lease ends by the cluster's clock, in milliseconds since the Unix epoch.
     pub deadline_ms: u64,
-    /// Why the previous attempt ended; `None` for a first delivery.
+    /// The reason why the previous attempt ended, or `None` for a first delivery.
     pub redelivery: Option<ReturnReason>,
     /// The message.
     pub message: Message,
-    /// The state that a consumer stored with the message's ordering group; empty if there is none.
+    /// The state that a consumer stored with the message's ordering group. Empty if there is none.
     pub group_state: Bytes,
-    /// Messages that were still ready after the receive that brought this one, without delayed ones.
+    /// The number of messages that were still ready after this receive, excluding delayed ones.
     pub ready_count: u64,
-    /// Uid of the queue that had the name; `None` from a node of version 0.1.
+    /// The uid of the queue that delivered the message. `None` if the node runs version 0.1.
     pub queue_uid: Option<u64>,
-    /// When the first attempt of the message began, milliseconds since 1970, if the server knows it.
+    /// When the message was first delivered, in milliseconds since the Unix epoch, if the server knows it.
     pub first_delivered_ms: Option<u64>,
-    /// The message does not match its checksum. The application must not see it.
+    /// Whether the message fails its checksum, in which case the application must not see it.
     pub(crate) is_damaged: bool,
 }
 
@@ -162,19 +171,21 @@ impl ReceivedMessage {
 }
 
 impl Client {
-    /// Receives messages as consumer `consumer`, with one call. Returns an empty list if none came in time.
+    /// Receives messages on behalf of `consumer` in one call. Returns an empty list if no message arrived in
+    /// time.
     ///
-    /// This is for programs that answer requests of others, such as gateways, where the settle comes minutes
-    /// later and maybe at another process: keep the consumer's id and the tokens, and call
-    /// [`settle_as`](Self::settle_as). Nothing runs in the background: no lease is extended, and nothing is
-    /// returned when you drop the messages. Programs that process messages themselves use a
-    /// [`Consumer`](crate::Consumer) or a [`Receiver`](crate::Receiver).
+    /// This is meant for gateways and other proxies, where the settle may come minutes later and in another
+    /// process: keep the consumer id and the tokens, and call [`settle_as`](Self::settle_as). Nothing runs in
+    /// the background, so leases are not extended, and dropping the messages does not return them. To process
+    /// messages in your own program, use a [`Consumer`](crate::Consumer) or a [`Receiver`](crate::Receiver).
     ///
-    /// Any number of processes may share a consumer id. Messages of one ordering group may be leased to the
-    /// same consumer together, so give each worker that must get them one after the other an id of its own.
+    /// Any number of processes may share a consumer id. However, one consumer can have several messages of an
+    /// ordering group in flight at once, so give each worker its own id if a group's messages must be
+    /// processed one at a time.
     ///
-    /// Dropping the future ends the call on the server too. What it may have leased by then comes with a
-    /// repetition under the same [`request_id`](ReceiveOptions::request_id), or else when the leases end.
+    /// Dropping the future also cancels the call on the server. Messages that it has already leased are
+    /// returned by a retry with the same [`request_id`](ReceiveOptions::request_id), or are redelivered when
+    /// their leases end.
     ///
     /// ```
     /// # phalanx_memory::example(async |client| {
@@ -191,8 +202,9 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`]; [`Error::Invalid`] for an option beyond its limit. [`Error::OutcomeUnknown`]
-    /// when no reply came: messages may have been leased.
+    /// Returns [`Error::QueueNotFound`] if the queue does not exist, and [`Error::Invalid`] if an option
+    /// exceeds its limit. Returns [`Error::OutcomeUnknown`] if no response arrived, in which case messages
+    /// may have been leased.
     pub async fn receive_as(
         &self,
         queue: impl AsRef<str>,
@@ -212,7 +224,7 @@ impl Client {
             tracing::error!(queue = %key.name, ?sequences, "messages that do not match their checksums are returned to the queue");
             let nack = |one: &ReceivedMessage| SettleItem::nack(one.token, Some(limits::DAMAGED_NACK_DELAY));
             let items: Vec<SettleItem> = damaged.iter().map(nack).collect();
-            // If this fails, they return when their leases end.
+            // If the nack fails, the messages return to the queue when their leases end.
             let _ = self.settle_as(&key.name, consumer, &items).await;
         }
         Ok(whole)
@@ -220,8 +232,8 @@ impl Client {
 }
 
 impl Shared {
-    /// Calls `Receive`, and repeats it under one request id until it is answered. Messages that do not match
-    /// their checksums are among the result.
+    /// Calls `Receive`, and retries it with the same request id until it gets a response. The result includes
+    /// messages that fail their checksums.
     pub(crate) async fn receive_from(
         &self,
         queue: &QueueKey,
@@ -256,7 +268,7 @@ impl Shared {
             selector: options.selector.clone(),
             probe: false,
         };
-        // Set once an earlier attempt may have been carried out.
+        // Set once an earlier attempt may have been executed.
         let repeated = AtomicBool::new(false);
         let wait = options.wait;
         let until = Instant::now() + wait;

@@ -1,4 +1,4 @@
-//! Receives with unary calls, without a stream.
+//! The [`Receiver`], which polls for messages with unary calls instead of a stream.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -24,16 +24,16 @@ use crate::receive::ReceiveOptions;
 use crate::router::QueueKey;
 use crate::trace;
 
-/// Settles that may be unanswered before `receive` waits for their replies.
+/// The number of outstanding settles above which `receive` waits for their responses.
 const SETTLES_WAITING_MAX: usize = 16 * 1024;
-/// How often `receive` checks whether they were answered.
+/// How often `receive` checks whether those settles have completed.
 const SETTLES_POLL: Duration = Duration::from_millis(20);
 
-/// Receives messages with unary calls.
+/// Polls a queue for messages with unary calls. Created by [`Client::receiver`](crate::Client::receiver).
 ///
-/// The client does *not* extend the leases of these deliveries; call [`Delivery::extend`]. A background task
-/// sends the settles. It lives as long as the receiver, its deliveries, and the futures that their settles
-/// returned.
+/// The client does *not* extend the leases of these deliveries automatically: call [`Delivery::extend`]. A
+/// background task sends the settles. It runs for as long as the receiver, one of its deliveries, or one of
+/// their settle futures exists.
 ///
 /// ```
 /// # phalanx_memory::example(async |client| {
@@ -50,9 +50,9 @@ pub struct Receiver {
     shared: Arc<Shared>,
     queue: QueueKey,
     consumer_id: Id,
-    /// What all its receives have in common.
+    /// The options that all receives share.
     options: ReceiveOptions,
-    /// Of the queue, or of each of its parts, from the first delivery on.
+    /// One settler for the queue or for each of its parts, started on the first delivery.
     settlers: Box<Mutex<BTreeMap<QueueKey, Settler>>>,
 }
 
@@ -94,7 +94,8 @@ impl Receiver {
         Settler { settle_queue, task }
     }
 
-    /// For gateways: replaces the random [`id`](Self::id). It has no effect after the first delivery.
+    /// Replaces the random consumer [`id`](Self::id), for gateways. It has no effect after the first
+    /// delivery.
     #[doc(hidden)]
     #[must_use]
     pub fn consumer_id(mut self, id: Id) -> Self {
@@ -111,37 +112,39 @@ impl Receiver {
         self
     }
 
-    /// At most once: the server acknowledges messages as it delivers them. If a response is lost, so are its
-    /// messages.
+    /// Enables at-most-once delivery: the server acknowledges messages as it delivers them. If a response is
+    /// lost, so are its messages.
     #[must_use]
     pub fn auto_ack(mut self) -> Self {
         self.options.auto_ack = true;
         self
     }
 
-    /// Receives from the group that [`Client::hold_group`](crate::Client::hold_group) has given to its
-    /// [`id`](Self::id): see [`ReceiveOptions::held_group`].
+    /// Receives only from the group that this receiver's [`id`](Self::id) holds through
+    /// [`Client::hold_group`](crate::Client::hold_group). See [`ReceiveOptions::held_group`].
     #[must_use]
     pub fn held_group(mut self, held_group: bool) -> Self {
         self.options.held_group = held_group;
         self
     }
 
-    /// For [`receive_parked`](Self::receive_parked): see [`ReceiveOptions::keep_parked`].
+    /// Parks a message from [`receive_parked`](Self::receive_parked) again when it is returned or its lease
+    /// ends. See [`ReceiveOptions::keep_parked`].
     #[must_use]
     pub fn keep_parked(mut self, keep_parked: bool) -> Self {
         self.options.keep_parked = keep_parked;
         self
     }
 
-    /// For [`receive_parked`](Self::receive_parked): see [`ReceiveOptions::include_ready`].
+    /// Lets [`receive_parked`](Self::receive_parked) also receive messages that are ready. See
+    /// [`ReceiveOptions::include_ready`].
     #[must_use]
     pub fn include_ready(mut self, include_ready: bool) -> Self {
         self.options.include_ready = include_ready;
         self
     }
 
-    /// Sets how ordering groups bind this receiver.
+    /// Sets how strictly ordering groups constrain this receiver.
     #[must_use]
     pub fn group_mode(mut self, mode: GroupMode) -> Self {
         self.options.group_mode = mode;
@@ -155,34 +158,34 @@ impl Receiver {
         self
     }
 
-    /// The id under which the receiver holds its leases.
+    /// Returns the consumer id under which the receiver holds its leases.
     #[must_use]
     pub fn id(&self) -> Id {
         self.consumer_id
     }
 
-    /// Leases up to `messages` (1 to 1,024) messages. Waits up to `wait` for the first one; returns an empty
-    /// list if none came.
+    /// Receives up to `messages` messages (1 to 1,024). Waits up to `wait` for the first one, and returns an
+    /// empty list if none arrives.
     ///
-    /// The call is retried under one request id, so a lost response is delivered again.
+    /// The call is retried with the same request id, so the messages of a lost response are recovered.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`]. [`Error::Unavailable`], also when too many earlier settles are unanswered.
-    /// [`Error::OutcomeUnknown`] when no reply came: messages may have been leased, and are delivered again
-    /// when their leases end.
+    /// Returns [`Error::QueueNotFound`] if the queue does not exist, and [`Error::Unavailable`] if no node
+    /// can serve the call or too many earlier settles are outstanding. Returns [`Error::OutcomeUnknown`] if
+    /// no response arrived: messages may have been leased, and are redelivered when their leases end.
     pub async fn receive(&self, messages: u32, wait: Duration) -> Result<Vec<Delivery>, Error> {
         trace::trace_receive(&self.queue, self.receive_in_time(messages, wait)).await
     }
 
-    /// Leases parked messages by their sequences, at most 1,024. A message is parked when it was
-    /// [deferred](Delivery::defer) or has used up its deliveries.
+    /// Receives up to 1,024 parked messages by their sequences. A message is parked when it was
+    /// [deferred](Delivery::defer) or has exhausted its delivery attempts.
     ///
-    /// Messages that are no longer parked are left out. So are messages of an ordering group that has another
-    /// message in flight: settle that one first. If you return such a message, it is delivered to any
-    /// consumer again.
+    /// A message is skipped if it is not parked, or if its ordering group has another message in flight:
+    /// settle that one first. If you return a message that was received this way, it becomes available to all
+    /// consumers again.
     ///
     /// # Errors
-    /// As [`receive`](Self::receive).
+    /// Returns the same errors as [`receive`](Self::receive).
     pub async fn receive_parked(&self, sequences: &[u64]) -> Result<Vec<Delivery>, Error> {
         if sequences.is_empty() {
             return Ok(Vec::new());

@@ -1,4 +1,4 @@
-//! What a consumer says about a message that it rejects.
+//! The details that a consumer attaches to a message when it rejects it.
 
 use bytes::Bytes;
 use phalanx_proto::v1;
@@ -6,13 +6,14 @@ use phalanx_proto::v1;
 use crate::error::Error;
 use crate::limits::HEADER_NAME_BYTES_MAX;
 
-/// Most headers of one reject.
+/// Maximum number of headers of one reject.
 const HEADERS_MAX: usize = 16;
-/// Cause, and names and values of the headers, bytes.
+/// Maximum total size of the cause, header names and header values, in bytes.
 const BYTES_MAX: usize = 4_096;
 
-/// Why a message is rejected, for whoever reads the dead letter. Cause and headers have at most 4,096 bytes
-/// together. A cause that does not fit is cut.
+/// The reason for rejecting a message, which is stored in the headers of its dead letter.
+///
+/// The cause and the headers are limited to 4,096 bytes in total. A cause that does not fit is truncated.
 ///
 /// ```
 /// # phalanx_memory::example(async |client| {
@@ -28,20 +29,22 @@ const BYTES_MAX: usize = 4_096;
 pub struct RejectDetails(Box<v1::RejectDetails>);
 
 impl RejectDetails {
-    /// The dead letter gets the cause as its header `phalanx-dead-letter-cause`, unless it is empty.
+    /// Creates details with a cause. Unless the cause is empty, it becomes the dead letter's header
+    /// `phalanx-dead-letter-cause`.
     #[must_use]
     pub fn new(cause: impl Into<String>) -> Self {
         Self(Box::new(v1::RejectDetails { cause: cause.into(), ..v1::RejectDetails::default() }))
     }
 
-    /// Sets a header of the dead letter: at most 16, and none whose name begins with `phalanx-`.
+    /// Sets a header on the dead letter. At most 16 headers are allowed, and their names must not begin with
+    /// `phalanx-`.
     #[must_use]
     pub fn header(mut self, name: impl Into<String>, value: impl Into<Bytes>) -> Self {
         self.0.headers.insert(name.into(), value.into());
         self
     }
 
-    /// Checks the limits here, because the server would end the consumer's whole stream.
+    /// Validates the limits in the client, because on a violation the server would end the consumer's stream.
     pub(crate) fn into_wire(mut self) -> Result<Box<v1::RejectDetails>, Error> {
         let v1::RejectDetails { cause, headers } = &mut *self.0;
         let bytes: usize = headers.iter().map(|(name, value)| name.len() + value.len()).sum();

@@ -1,7 +1,7 @@
-//! Keeps a client away from a cluster that its own has replaced by a promotion.
+//! Keeps a client from calling a cluster that has been replaced by a promoted standby.
 //!
-//! A promoted cluster names its predecessor in each response. The client repeats that in each request, and a
-//! node of the named cluster refuses the call before it has any effect.
+//! A promoted cluster names its predecessor in each response. The client echoes that id in each request, and
+//! a node of the named cluster rejects the call before it has any effect.
 
 use std::collections::VecDeque;
 
@@ -9,7 +9,7 @@ use http::{HeaderMap, HeaderValue};
 use parking_lot::RwLock;
 use phalanx_proto::REPLACED_CLUSTER_HEADER;
 
-/// Most clusters that are remembered. Each promotion adds one.
+/// Maximum number of replaced clusters that are remembered. Each promotion adds one.
 const CLUSTERS_MAX: usize = 4;
 
 /// The ids of the replaced clusters, the latest last. All connections of a client share them.

@@ -1,8 +1,8 @@
 //! Chooses the node for each call: the leader of its queue if it is known and reachable, otherwise any node,
 //! which forwards.
 //!
-//! Invariant: there is always a target. Addresses that failed are avoided for a while. When all are avoided,
-//! the one that becomes available first is used.
+//! Invariant: there is always a target. Addresses that failed are avoided for a while. If all are avoided,
+//! the router uses the one whose penalty ends first.
 
 mod lookup;
 
@@ -35,11 +35,11 @@ pub(crate) struct Target {
     pub(crate) address: Arc<str>,
     pub(crate) channel: Channel,
     pub(crate) decode_bytes_max: usize,
-    /// Whether a password or a token may be sent there.
+    /// Whether a password or token may be sent to this node.
     pub(crate) takes_credentials: bool,
 }
 
-/// Chooses nodes for the calls of one caller. Clones share what they know.
+/// Chooses nodes for the calls of one caller. Clones share the known nodes and leaders.
 #[derive(Clone)]
 pub(crate) struct Router {
     cluster: Arc<KnownCluster>,
@@ -47,7 +47,7 @@ pub(crate) struct Router {
     is_guarded: bool,
 }
 
-/// What all callers know together.
+/// The knowledge of the cluster that all callers share.
 struct KnownCluster {
     settings: Settings,
     channels: ChannelFactory,
@@ -67,7 +67,7 @@ struct Node {
     avoid_until: Option<Instant>,
     /// How long the node is avoided after its next failure.
     penalty: Duration,
-    /// When it last answered a lookup, unless it has failed since.
+    /// When the node last responded to a lookup, unless it has failed since.
     answered_at: Option<Instant>,
 }
 
@@ -108,17 +108,17 @@ impl Router {
         Ok(router)
     }
 
-    /// The same router for another caller.
+    /// Returns a router for another caller, which shares the known nodes and leaders.
     pub(crate) fn with_credentials(&self, credentials: Credentials) -> Self {
         Self { cluster: self.cluster.clone(), credentials, is_guarded: self.is_guarded }
     }
 
-    /// The same router, whose calls do or do not ask for the guards of the nodes.
+    /// Returns a router whose calls do or do not ask the nodes to apply their guards.
     pub(crate) fn with_guards(&self, is_guarded: bool) -> Self {
         Self { is_guarded, ..self.clone() }
     }
 
-    /// The node, with what the calls of this caller carry.
+    /// Adds this caller's credentials and guard flag to a target.
     fn for_caller(&self, target: Target) -> Target {
         self.credentials.apply(Target { channel: target.channel.guarded(self.is_guarded), ..target })
     }
@@ -158,7 +158,7 @@ impl Router {
         if !self.cluster.settings.go_to_leader {
             return self.any_node();
         }
-        // One that has failed must first answer a lookup, which does not wait long.
+        // A node that has failed is used again only after it responds to a lookup, whose timeout is short.
         if let Some(known) = self.known_leader(queue, |node, _| node.avoid_until.is_none()) {
             return known;
         }
@@ -176,7 +176,7 @@ impl Router {
         (is_usable(node, now) && self.may_call(&node.target)).then(|| self.for_caller(node.target.clone()))
     }
 
-    /// Remembers the nodes of a topology. Returns its leader's.
+    /// Remembers the nodes of a topology. Returns the leader's node.
     fn add_nodes(&self, topology: &v1::TopologyResponse) -> Option<Target> {
         let mut leader = None;
         for node in &topology.nodes {
@@ -202,7 +202,7 @@ impl Router {
         if state.leaders.len() >= limits::TOPOLOGY_QUEUES_MAX {
             state.leaders.retain(|_, leader| leader.is_fresh(now));
             if state.leaders.len() >= limits::TOPOLOGY_QUEUES_MAX {
-                // Half of them go at a time, so that a program with more queues still knows most leaders.
+                // Evict only half of the cache, so that a program with more queues still finds many leaders.
                 let mut stays = false;
                 state.leaders.retain(|_, _| {
                     stays = !stays;
@@ -223,8 +223,8 @@ impl Router {
         state.leaders.get(queue).is_some_and(|leader| leader.address == target.address)
     }
 
-    /// Whether a node other than the silent leader now leads the queue. Asks another node, unless one was
-    /// asked just now.
+    /// Whether a node other than the unresponsive leader now leads the queue. Asks another node, unless one
+    /// was asked very recently.
     pub(crate) async fn leader_has_moved(&self, queue: &QueueKey, silent: &Target) -> bool {
         if let Some(other) = self.node_to_probe(queue, silent) {
             let mut client = cluster_client(&other);
@@ -239,11 +239,11 @@ impl Router {
             .is_some_and(|leader| leader.address != silent.address)
     }
 
-    /// The next node to ask about a silent leader; `None` if it is too early to ask again.
+    /// The next node to ask about an unresponsive leader, or `None` if it is too early to ask again.
     fn node_to_probe(&self, queue: &QueueKey, silent: &Target) -> Option<Target> {
         let now = Instant::now();
         let mut state = self.cluster.state.lock();
-        // If no leader is known, whoever found out is already looking for it.
+        // If this leader is not cached, the call that evicted it is already looking for the new one.
         let leader = state.leaders.get_mut(queue).filter(|leader| leader.address == silent.address)?;
         if leader.last_probed_at.is_some_and(|asked| now.duration_since(asked) < limits::DOUBT_AFTER / 2) {
             return None;
@@ -261,7 +261,7 @@ impl Router {
         None
     }
 
-    /// The node or the connection to it failed: avoids the node for a while.
+    /// Records that a node or its connection failed, and avoids the node for a while.
     pub(crate) fn record_failure(&self, target: &Target) {
         let now = Instant::now();
         let mut state = self.cluster.state.lock();
@@ -276,7 +276,7 @@ impl Router {
         state.rotate();
     }
 
-    /// The node answered: no longer avoids it.
+    /// Records that a node responded, and clears its penalty.
     pub(crate) fn record_success(&self, target: &Target) {
         let mut state = self.cluster.state.lock();
         if let Some(node) = state.nodes.iter_mut().find(|node| node.target.address == target.address) {
@@ -285,7 +285,7 @@ impl Router {
         }
     }
 
-    /// The node does not lead the queue any more: forgets the leader, and asks another node next time.
+    /// Evicts the queue's cached leader, and asks another node next time.
     pub(crate) fn forget_leader(&self, queue: &QueueKey) {
         let mut state = self.cluster.state.lock();
         state.leaders.remove(queue);

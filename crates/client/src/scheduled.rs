@@ -1,4 +1,4 @@
-//! Takes back messages that were sent for a later time.
+//! Cancels messages that were scheduled for a later time.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicBool;
@@ -13,13 +13,15 @@ use crate::parts::{all_changed, positions_by_part};
 use crate::router::QueueKey;
 
 impl Client {
-    /// Removes messages of a queue or topic that still wait for the time they were sent for, at most 16,384.
-    /// Returns the sequences of those that it removed: the others were due, or gone. Needs only the right to
-    /// send, and feature level 9. Topics need [`keep_scheduled`](crate::ExtraTopicSettings::keep_scheduled).
+    /// Cancels up to 16,384 scheduled messages of a queue or topic that are not due yet. Returns the
+    /// sequences of the cancelled messages; the others were already due or gone.
+    ///
+    /// The call needs only the permission to send, and feature level 9. A topic must have
+    /// [`keep_scheduled`](crate::ExtraTopicSettings::keep_scheduled) set.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`]. [`Error::OutcomeUnknown`] when no reply came, or a repetition found messages
-    /// gone that the first attempt may have removed.
+    /// Returns [`Error::QueueNotFound`] if the queue does not exist. Returns [`Error::OutcomeUnknown`] if no
+    /// response arrived, or if a retry found messages missing that the first attempt may have cancelled.
     pub async fn cancel_scheduled(
         &self,
         queue: impl AsRef<str>,
@@ -45,7 +47,7 @@ impl Client {
             namespace: key.namespace.to_string(),
             queue: key.name.to_string(),
             sequences: sequences.into_iter().collect::<BTreeSet<_>>().into_iter().collect(),
-            // A delayed copy of the call must not reach a later queue of this name.
+            // A delayed copy of the call must not reach a recreated queue of the same name.
             uid,
         };
         let is_repeated = AtomicBool::new(false);

@@ -1,4 +1,4 @@
-//! Settles by token, for programs that have no handle of the delivery.
+//! Settles deliveries by their tokens, for programs that have no [`Delivery`](crate::Delivery) handle.
 
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, SystemTime};
@@ -24,7 +24,7 @@ use crate::router::QueueKey;
 use crate::trace;
 use crate::unix_ms;
 
-/// What happens to a delivery.
+/// The way in which a delivery is settled or extended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
     Ack,
@@ -60,12 +60,12 @@ impl Action {
         matches!(self, Self::LateAck { .. } | Self::LateNack { .. })
     }
 
-    /// With zero the queue's back-off applies.
+    /// A nack. With a delay of zero, the queue's back-off applies.
     pub(crate) fn nack(delay: Duration) -> Self {
         Self::Nack { delay_ms: to_millis(delay) }
     }
 
-    /// The server's result if this action was carried out. With any other one, an earlier settle has won.
+    /// The server's result if this action was applied. Any other result means that an earlier settle has won.
     pub(crate) fn expected_result(self) -> v1::SettleResult {
         match self {
             Self::Ack | Self::Discard(_) | Self::OrderedAck(_) | Self::LateAck { .. } => {
@@ -82,10 +82,11 @@ impl Action {
         }
     }
 
-    /// The error when this action was not carried out, because the lease is over or was settled before.
+    /// The error for an action that was not applied, because the lease had ended or was already settled.
     ///
-    /// For a repeated settle the outcome is then unknown: the first attempt may have ended the lease, and the
-    /// server forgets settles when it forgets the consumer. An extension has no lasting effect.
+    /// For a retried settle the outcome is then unknown: the first attempt may have ended the lease, and the
+    /// server forgets settles when it forgets the consumer. An extension has no lasting effect, so its
+    /// outcome is always known.
     pub(crate) fn lease_over(self, token: u64, is_repeated: bool) -> Error {
         if !is_repeated || matches!(self, Self::Extend { .. }) {
             return Error::LeaseOver { token };
@@ -128,7 +129,7 @@ impl Action {
     }
 }
 
-/// One delivery and what happens to it, for [`Client::settle_as`].
+/// A delivery's token and the action to apply to it, for [`Client::settle_as`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SettleItem {
     token: u64,
@@ -142,29 +143,35 @@ impl SettleItem {
         Self { token, action: Action::Ack }
     }
 
-    /// An ack that the [`Books`](crate::Books) count under `reason`. It is a plain ack below level 10.
+    /// Acknowledges a message that was not processed. The [`Books`](crate::Books) count it under `reason`.
+    /// Below feature level 10 it is a plain ack.
     #[must_use]
     pub const fn discard(token: u64, reason: EndReason) -> Self {
         Self { token, action: Action::Discard(reason) }
     }
 
-    /// An ack that takes effect when the earlier messages of its ordering group have gone. If one of them
-    /// returns, this message comes again too, although the outcome was [`SettleOutcome::Acked`]. Below
-    /// feature level 10 it is a plain ack.
+    /// Acknowledges the message once all earlier messages of its ordering group have left the queue.
+    ///
+    /// If one of those is returned, this message is redelivered too, although the outcome was
+    /// [`SettleOutcome::Acked`]. Below feature level 10 it is a plain ack.
     #[must_use]
     pub const fn ack_after_earlier(token: u64) -> Self {
         Self { token, action: Action::OrderedAck(v1::AckOrder::Wait) }
     }
 
-    /// An ack that changes nothing while an earlier message of its ordering group is unsettled. The lease
-    /// goes on, and the outcome is [`SettleOutcome::Extended`]. Below feature level 10 it is a plain ack.
+    /// Acknowledges the message only if no earlier message of its ordering group is unsettled.
+    ///
+    /// Otherwise the lease continues, and the outcome is [`SettleOutcome::Extended`]. Below feature level 10
+    /// it is a plain ack.
     #[must_use]
     pub const fn ack_if_first(token: u64) -> Self {
         Self { token, action: Action::OrderedAck(v1::AckOrder::Refuse) }
     }
 
-    /// Like [`Self::ack`], and if the lease has ended or was given back, still removes the message: unless it
-    /// is in flight again, or has had a later attempt. `sequence` and `attempt` are those of the delivery.
+    /// Acknowledges the message like [`Self::ack`], even if its lease has ended or was given up.
+    ///
+    /// It has no effect if the message is in flight again or has had a later attempt. `sequence` and
+    /// `attempt` are those of the delivery.
     ///
     /// The outcome is [`SettleOutcome::Acked`] if the message has left the queue, whatever removed it.
     #[must_use]
@@ -172,62 +179,67 @@ impl SettleItem {
         Self { token, action: Action::LateAck { sequence, attempt } }
     }
 
-    /// Returns the message to its position in the queue, to be delivered again after `delay`, at most 12 h.
-    /// `None`: after the queue's back-off, if it has one.
+    /// Returns the message to its position in the queue, to be redelivered after `delay` (at most 12 h). With
+    /// `None`, the queue's back-off applies, if it has one.
     #[must_use]
     pub fn nack(token: u64, delay: Option<Duration>) -> Self {
         Self { token, action: Action::Nack { delay_ms: millis_or_default(delay) } }
     }
 
-    /// Like [`nack`](Self::nack), and if the lease has ended or was given back, still makes the message wait
-    /// for `delay` from now. Nothing changes if it is in flight again, parked, or has had a later attempt.
-    /// Needs feature level 9.
+    /// Returns the message like [`nack`](Self::nack), and delays it by `delay` from now even if its lease has
+    /// ended or was given up.
+    ///
+    /// It has no effect if the message is in flight again, is parked, or has had a later attempt. Requires
+    /// feature level 9.
     #[must_use]
     pub fn late_nack(token: u64, sequence: u64, attempt: u32, delay: Duration) -> Self {
         let delay_ms = to_millis(delay).try_into().unwrap_or(u32::MAX);
         Self { token, action: Action::LateNack { sequence, attempt, delay_ms } }
     }
 
-    /// Rejects the message for good: it goes to the dead-letter target, or is dropped if the queue has none.
+    /// Rejects the message permanently: it goes to the dead-letter target, or is dropped if the queue has
+    /// none.
     #[must_use]
     pub const fn reject(token: u64) -> Self {
         Self { token, action: Action::Reject }
     }
 
-    /// Extends the lease to `lease` from now, at most 12 h; `None`: to its original length.
+    /// Extends the lease to `lease` from now (at most 12 h), or to its original length if `lease` is `None`.
     #[must_use]
     pub fn extend(token: u64, lease: Option<Duration>) -> Self {
         Self { token, action: Action::Extend { lease_ms: millis_or_default(lease) } }
     }
 
-    /// Returns the message at once, without counting the delivery as an attempt.
+    /// Returns the message to the queue immediately, without counting the delivery as an attempt.
     #[must_use]
     pub const fn release(token: u64) -> Self {
         Self { token, action: Action::Release }
     }
 
-    /// Like [`release`](Self::release), but the message waits for `delay`, and the later ones of its group
-    /// pass it, unless the settings of the queue ask for order. With
+    /// Returns the message like [`release`](Self::release), but delays its redelivery by `delay`.
+    ///
+    /// Later messages of its group overtake it, unless the queue's settings require order. With
     /// [`GroupMode::Ordered`](crate::GroupMode::Ordered) it is a plain release.
     #[must_use]
     pub fn release_after(token: u64, delay: Duration) -> Self {
         Self { token, action: Action::ReleaseAfter { delay_ms: to_millis(delay) } }
     }
 
-    /// Parks the message until somebody receives it by its sequence
+    /// Parks the message until a consumer requests it by its sequence
     /// ([`ReceiveOptions::sequences`](crate::ReceiveOptions::sequences)).
     #[must_use]
     pub const fn defer(token: u64) -> Self {
         Self { token, action: Action::Defer }
     }
 
-    /// Parks a message that has failed, until an operator redrives it. Below feature level 10 it is deferred.
+    /// Parks a failed message until an operator redrives it. Below feature level 10 the message is deferred
+    /// instead.
     #[must_use]
     pub const fn park(token: u64) -> Self {
         Self { token, action: Action::Park }
     }
 
-    /// The token of the delivery.
+    /// Returns the token of the delivery.
     #[must_use]
     pub const fn token(&self) -> u64 {
         self.token
@@ -238,7 +250,8 @@ impl SettleItem {
     }
 }
 
-/// What became of a delivery. If it had been settled before, this is the first result.
+/// The result of settling a delivery. If the delivery was already settled, this is the result of the first
+/// settle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SettleOutcome {
@@ -250,31 +263,31 @@ pub enum SettleOutcome {
     Rejected,
     /// The lease was extended.
     Extended {
-        /// How long it lasts now. For an extension to the original length, this is the time until the
-        /// server's deadline by the clock of this machine.
+        /// The time left on the lease. For an extension to the original length, it is computed from the
+        /// server's deadline and this machine's clock.
         lease: Duration,
     },
-    /// The lease had already ended, or belongs to another consumer: nothing was changed.
+    /// The lease had already ended or belongs to another consumer, so the settle had no effect.
     LeaseOver,
-    /// The lease had ended when the call was repeated after a lost answer. The first attempt may have settled
-    /// the delivery.
+    /// The call was retried after a lost response and found that the lease had ended. The first attempt may
+    /// have settled the delivery.
     OutcomeUnknown,
 }
 
 impl Client {
-    /// Settles deliveries that consumer `consumer` received, with [`receive_as`](Self::receive_as) or in any
-    /// other way. Returns one outcome for each item, in order.
+    /// Settles deliveries that `consumer` has received, with [`receive_as`](Self::receive_as) or in any other
+    /// way. Returns one outcome for each item, in order.
     ///
-    /// This is for programs that have the token of a delivery but no handle, because another process received
-    /// it. Settling twice has the same outcome twice, for as long as the queue remembers the consumer: at
-    /// least for its reconnect grace after the consumer's last call.
+    /// Use this if you have a delivery's token but no handle, for example because another process received
+    /// it. Settling is idempotent: a retry returns the same outcome for as long as the queue remembers the
+    /// consumer, which is at least the reconnect grace after the consumer's last call.
     ///
-    /// More than 4,096 items take several calls. If one fails, the items of those before it are settled, and
-    /// the whole call can be repeated.
+    /// More than 4,096 items are split into several calls. If one of them fails, the items of the earlier
+    /// calls stay settled, and it is safe to retry with all items.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`]; [`Error::Invalid`] for a token of 0 and for a time of more than 12 h.
-    /// [`Error::OutcomeUnknown`] when no reply came.
+    /// Returns [`Error::QueueNotFound`] if the queue does not exist, [`Error::Invalid`] for a token of 0 or a
+    /// duration of more than 12 h, and [`Error::OutcomeUnknown`] if no response arrived.
     pub async fn settle_as(
         &self,
         queue: impl AsRef<str>,
@@ -289,10 +302,12 @@ impl Client {
         Ok(outcomes)
     }
 
-    /// Like [`settle_as`](Self::settle_as) with one [`SettleItem::reject`], and says why.
+    /// Rejects one delivery by its token, like [`settle_as`](Self::settle_as) with [`SettleItem::reject`],
+    /// and records the reason in the dead letter.
     ///
     /// # Errors
-    /// As `settle_as`; [`Error::Invalid`] also for headers beyond the limits of [`RejectDetails`].
+    /// Returns the same errors as [`settle_as`](Self::settle_as), and [`Error::Invalid`] if the headers
+    /// exceed the limits of [`RejectDetails`].
     pub async fn reject_as(
         &self,
         queue: impl AsRef<str>,
@@ -304,12 +319,14 @@ impl Client {
         Ok(self.shared.settle_items(&key, consumer, &[SettleItem::reject(token)], details, None).await?[0])
     }
 
-    /// Like [`settle_as`](Self::settle_as) with one nack, defer or reject, and changes the message's headers
-    /// for later deliveries, peeks and its dead letter. Other subscriptions do not see the changes.
-    /// Needs feature level 9.
+    /// Nacks, defers or rejects one delivery by its token, and changes the message's headers.
+    ///
+    /// Later deliveries, peeks and the dead letter see the changes, but other subscriptions do not. Requires
+    /// feature level 9.
     ///
     /// # Errors
-    /// As `settle_as`; [`Error::Invalid`] also beyond the limits of [`HeaderChanges`].
+    /// Returns the same errors as [`settle_as`](Self::settle_as), and [`Error::Invalid`] if the changes
+    /// exceed the limits of [`HeaderChanges`].
     pub async fn settle_with_headers(
         &self,
         queue: impl AsRef<str>,
@@ -321,10 +338,12 @@ impl Client {
         Ok(self.shared.settle_items(&key, consumer, &[item], None, changes.into_wire()).await?[0])
     }
 
-    /// [`reject_as`](Self::reject_as) and [`settle_with_headers`](Self::settle_with_headers) in one.
+    /// Rejects one delivery with a reason and changes its headers. It combines [`reject_as`](Self::reject_as)
+    /// and [`settle_with_headers`](Self::settle_with_headers).
     ///
     /// # Errors
-    /// As these.
+    /// Returns the errors of [`reject_as`](Self::reject_as) and
+    /// [`settle_with_headers`](Self::settle_with_headers).
     pub async fn reject_with_headers(
         &self,
         queue: impl AsRef<str>,
@@ -415,7 +434,7 @@ impl Shared {
         Ok(settled?.into_iter().map(|settled| settled.outcome).collect())
     }
 
-    /// Calls `Settle`. `is_repeated` is set once an attempt may have been carried out but was not answered.
+    /// Calls `Settle`. `is_repeated` is set once an attempt may have been executed without a response.
     pub(crate) async fn settle(
         &self,
         queue: &QueueKey,
@@ -441,12 +460,14 @@ impl Shared {
 }
 
 impl Client {
-    /// For a relay that has sent messages of `queue` on to `target`, and is about to acknowledge them. A
-    /// standby region then takes those acknowledgements only after the sends, so that its promotion cannot
-    /// lose the messages. A [transaction](Self::transaction) needs no such call.
+    /// Records that messages of `queue` were relayed to `target`. A relay calls this after its sends and
+    /// before it acknowledges the source messages.
+    ///
+    /// A standby region then applies those acknowledgements only after the sends, so that its promotion
+    /// cannot lose the messages. A [transaction](Self::transaction) does not need this call.
     ///
     /// # Errors
-    /// The cluster is below feature level 10, or one of the two queues is not served now.
+    /// Returns an error if the cluster is below feature level 10, or if one of the two queues is unavailable.
     pub async fn record_relay(&self, queue: &str, target_namespace: &str, target: &str) -> Result<(), Error> {
         let queue = QueueKey { namespace: self.namespace().into(), name: queue.into() };
         let request = v1::SettleRequest {
@@ -468,7 +489,7 @@ impl Client {
     }
 }
 
-/// Reads the answer to a call that settled single tokens: it has one result for each of them, in order.
+/// Parses the response to a call that settled single tokens. It has one result for each token, in order.
 fn read_response(
     items: &[SettleItem],
     response: v1::SettleResponse,

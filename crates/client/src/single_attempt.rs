@@ -1,4 +1,4 @@
-//! Sends that the client does not retry, for programs that send for others and decide that themselves.
+//! Sends that the client does not retry, for gateways and other proxies that have their own retry policy.
 
 use std::sync::OnceLock;
 
@@ -17,16 +17,17 @@ use crate::parts::SendBatch;
 use crate::router::QueueKey;
 use crate::status::Failure;
 
-/// What the attempts of one send share: see [`Client::try_send_encoded`].
+/// The state that all attempts of one send share. See [`Client::try_send_encoded`].
 #[derive(Debug)]
 pub struct SendAttempts {
     request_id: Id,
-    /// The queue that may have stored the messages. A later one of its name does not know the request id.
+    /// The uid of the queue that may have stored the messages. A recreated queue does not know the request
+    /// id.
     pub(crate) uid_in_doubt: OnceLock<u64>,
 }
 
 impl SendAttempts {
-    /// Begins a send with this request id.
+    /// Starts a send with the given request id.
     #[must_use]
     pub fn new(request_id: Id) -> Self {
         Self { request_id, uid_in_doubt: OnceLock::new() }
@@ -34,13 +35,14 @@ impl SendAttempts {
 }
 
 impl Client {
-    /// One attempt of [`send_encoded`](Self::send_encoded). The node gives up before the client does, so that
-    /// it can say that nothing was written while there is no leader. The first send to a queue takes one
-    /// more call, which learns its uid.
+    /// Makes a single attempt of [`send_encoded`](Self::send_encoded), without retries.
+    ///
+    /// The node times out before the client does, so that while there is no leader it can report that nothing
+    /// was written. The first send to each queue costs one extra call, which fetches the queue's uid.
     ///
     /// # Errors
-    /// As [`send`](Self::send), but only about this attempt. [`Error::QueueGone`] also if the queue was
-    /// created again after an attempt with an unknown outcome.
+    /// Returns the same errors as [`send`](Self::send), but they describe only this attempt. Also returns
+    /// [`Error::QueueGone`] if the queue was recreated after an attempt with an unknown outcome.
     pub async fn try_send_encoded(
         &self,
         queue: &str,
@@ -56,12 +58,14 @@ impl Client {
         self.send_batch(&self.key(queue), batch, Span::none()).await
     }
 
-    /// Attempts up to [`SEND_EACH_COUNT_MAX`](crate::limits::SEND_EACH_COUNT_MAX) sends in one call. Each has
-    /// its own request id and result, as with [`try_send_encoded`](Self::try_send_encoded), and can be
-    /// retried alone. They have no order.
+    /// Makes a single attempt of up to [`SEND_EACH_COUNT_MAX`](crate::limits::SEND_EACH_COUNT_MAX)
+    /// independent sends in one call.
     ///
-    /// All fail if the queue [is partitioned](Error::is_partitioned), or a node is
-    /// [too old](Error::is_unsupported).
+    /// As with [`try_send_encoded`](Self::try_send_encoded), each send has its own request id and result, and
+    /// can be retried separately. The sends are not ordered.
+    ///
+    /// All sends fail if the queue [is partitioned](Error::is_partitioned) or a node is [too
+    /// old](Error::is_unsupported).
     pub async fn try_send_each(
         &self,
         queue: &str,
@@ -97,8 +101,8 @@ impl Client {
 }
 
 impl Shared {
-    /// A call that outlasts the timeout of [`Self::with_timeout`], also if the node has begun to wait for a
-    /// leader just before that.
+    /// A single attempt that outlasts the server-side timeout of [`Self::with_timeout`], even if the node
+    /// starts to wait for a leader just before that timeout.
     pub(crate) fn single_attempt<'a>(&self, queue: &'a QueueKey) -> Call<'a> {
         Call { attempt_max: 2 * self.attempt_max(), ..self.to_queue(queue, Idempotency::SingleAttempt) }
     }

@@ -1,11 +1,11 @@
-//! Measures how long a reply has been outstanding.
+//! Detects that a response has been outstanding for too long.
 
 use std::pin::Pin;
 use std::time::Duration;
 
 use tokio::time::{Instant, Sleep};
 
-/// A timeout for replies that needs no new timer for each request.
+/// A response timeout that reuses one timer instead of creating one for each request.
 pub(crate) struct Stall {
     limit: Duration,
     waiting_since: Option<Instant>,
@@ -18,7 +18,7 @@ impl Stall {
         Self { limit, waiting_since: None, timer: Box::pin(tokio::time::sleep(limit)) }
     }
 
-    /// Sets whether a reply is outstanding now.
+    /// Sets whether a response is outstanding.
     pub(crate) fn set_waiting(&mut self, is_waiting: bool) {
         if !is_waiting {
             self.waiting_since = None;
@@ -27,12 +27,12 @@ impl Stall {
         }
     }
 
-    /// A reply came. If another one is outstanding, its time begins now.
+    /// Records that a response has arrived. If another one is outstanding, its timeout starts again.
     pub(crate) fn progress(&mut self) {
         self.waiting_since = None;
     }
 
-    /// Resolves when a reply has been outstanding for `limit`. May be dropped and called again.
+    /// Resolves when a response has been outstanding for `limit`. Cancel safe.
     pub(crate) async fn elapsed(&mut self) {
         loop {
             let deadline = self.waiting_since.unwrap_or_else(Instant::now) + self.limit;

@@ -1,7 +1,8 @@
 //! Converts gRPC statuses and in-stream failures to [`Error`].
 //!
-//! Invariant: an operation counts as not done only if a Phalanx node says so. A status from elsewhere leaves
-//! the outcome unknown. The one exception is a connection that was never established: nothing was sent on it.
+//! Invariant: an operation counts as not executed only if a Phalanx node says so. A status from any other
+//! source, such as a proxy, leaves the outcome unknown. The one exception is a connection that was never
+//! established, because nothing was sent on it.
 
 use std::error::Error as _;
 use std::time::Duration;
@@ -14,17 +15,17 @@ use crate::error::Error;
 
 /// `ErrorInfo.domain` of the statuses that Phalanx nodes create.
 const DOMAIN: &str = "phalanx";
-/// Pause before a retry if the server names none.
+/// The retry delay to use if the server gives none.
 const RETRY_AFTER_DEFAULT: Duration = Duration::from_millis(100);
 
-/// What a failed attempt means for the next one.
+/// Whether a failed attempt may be retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ErrorClass {
-    /// Nothing was done, and the same call will be refused again.
+    /// The attempt had no effect, and a retry would be rejected too.
     Refused,
-    /// Nothing was done, and the same call can succeed.
+    /// The attempt had no effect, and a retry can succeed.
     Retryable,
-    /// It may have been done. The call may be repeated only if the server recognises the repetition.
+    /// The attempt may have been executed. The call may be retried only if it is idempotent.
     OutcomeUnknown,
 }
 
@@ -35,12 +36,12 @@ pub(crate) struct Failure {
     pub(crate) class: ErrorClass,
     /// Whether the node or the connection failed, not the request.
     pub(crate) is_transport: bool,
-    /// The pause that the server asked for.
+    /// The retry delay that the server asked for.
     pub(crate) retry_after: Option<Duration>,
 }
 
 impl Failure {
-    /// The node did not answer in time.
+    /// The node did not respond in time.
     pub(crate) fn stalled(address: &str, after: Duration) -> Self {
         let message = format!("no answer from {address} for {} ms", after.as_millis());
         Self {
@@ -51,7 +52,7 @@ impl Failure {
         }
     }
 
-    /// The node did not answer, and another node leads now.
+    /// The node did not respond, and another node has become the leader.
     pub(crate) fn leader_changed(address: &str) -> Self {
         let message = format!("no answer from {address}, which does not lead any more");
         Self {

@@ -15,7 +15,7 @@ use crate::metrics::{QueueMetrics, StreamKind};
 use crate::router::{QueueKey, Target};
 use crate::status::{ErrorClass, Failure};
 
-/// The frames of a new stream, which begins with `first`.
+/// Creates the request channel of a new stream, with `first` already queued.
 pub(crate) fn frames_from<T>(first: T) -> (mpsc::Sender<T>, ReceiverStream<T>) {
     let (frames, outgoing) = mpsc::channel(limits::FRAMES_QUEUED);
     frames.try_send(first).expect("a new channel has room for one frame");
@@ -52,8 +52,8 @@ impl Shared {
         Err(failure)
     }
 
-    /// Opens the first stream of a producer or consumer, which shows whether the queue can be used. Repeats
-    /// `attempt` until it succeeds, is refused, or reaches the deadline.
+    /// Opens the first stream of a producer or consumer, which shows whether the queue can be used. Retries
+    /// `attempt` until it succeeds, is rejected, or reaches the deadline.
     pub(crate) async fn open_first_stream<S, F>(
         &self,
         (kind, metrics): (StreamKind, &QueueMetrics),

@@ -1,10 +1,10 @@
-//! Times of day as the API counts them.
+//! Conversion of system times to the API's timestamps.
 
 use std::time::SystemTime;
 
 use crate::message::to_millis;
 
-/// Milliseconds since 1970. An earlier time gives 0.
+/// Converts a time to milliseconds since the Unix epoch. Times before the epoch become 0.
 #[must_use]
 pub fn unix_ms(time: SystemTime) -> u64 {
     time.duration_since(SystemTime::UNIX_EPOCH).map_or(0, to_millis)

@@ -1,6 +1,6 @@
-//! Trace contexts, and the spans of the client.
+//! Trace context propagation, and the spans that the client emits.
 //!
-//! The spans belong to the `tracing` crate and follow OpenTelemetry's conventions for messaging. The
+//! The spans use the `tracing` crate and follow OpenTelemetry's semantic conventions for messaging. The
 //! application chooses how to export them.
 
 use std::fmt;
@@ -37,31 +37,31 @@ pub struct TraceParent {
 }
 
 impl TraceParent {
-    /// `None` if one of the ids is 0, which is invalid.
+    /// Creates a trace context. Returns `None` if either id is 0, which is invalid.
     #[must_use]
     pub const fn new(trace_id: u128, parent_id: u64, flags: u8) -> Option<Self> {
         if trace_id == 0 || parent_id == 0 { None } else { Some(Self { trace_id, parent_id, flags }) }
     }
 
-    /// The id of the trace, never 0.
+    /// Returns the id of the trace, which is never 0.
     #[must_use]
     pub const fn trace_id(self) -> u128 {
         self.trace_id
     }
 
-    /// The id of the span that sent the message, never 0.
+    /// Returns the id of the span that sent the message, which is never 0.
     #[must_use]
     pub const fn parent_id(self) -> u64 {
         self.parent_id
     }
 
-    /// The flags as received. Bit 0 means sampled.
+    /// Returns the trace flags. Bit 0 is the sampled flag.
     #[must_use]
     pub const fn flags(self) -> u8 {
         self.flags
     }
 
-    /// Whether the sender may have recorded the trace.
+    /// Returns `true` if the sampled flag is set, which means that the sender may have recorded the trace.
     #[must_use]
     pub const fn is_sampled(self) -> bool {
         self.flags & 1 == 1
@@ -80,7 +80,7 @@ impl From<TraceParent> for String {
     }
 }
 
-/// The text is not a W3C `traceparent`.
+/// The error from parsing a [`TraceParent`]: the string is not a valid W3C `traceparent`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "a traceparent is 00-<32 hex digits>-<16 hex digits>-<2 hex digits>, in lower case, with ids that are not zero"

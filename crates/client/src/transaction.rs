@@ -1,4 +1,4 @@
-//! Transactions settle deliveries and send messages atomically.
+//! Transactions, which settle deliveries and send messages atomically.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,10 +19,12 @@ use crate::settle::SettleItem;
 
 /// Settles deliveries and sends messages atomically. Created by [`Client::transaction`].
 ///
-/// A worker that consumes from one queue and sends to another processes each message exactly once this way,
-/// whatever crashes: the message is gone if and only if its results were sent. All deliveries must be on one
-/// shard; see [`Admin::create_queue_beside`](crate::Admin::create_queue_beside). Messages for other shards
-/// leave with the transaction and arrive exactly once, a moment later.
+/// With a transaction, a worker that consumes from one queue and sends to another processes each message
+/// exactly once, despite crashes: the input is removed if and only if its results were sent.
+///
+/// All deliveries must come from one shard; see
+/// [`Admin::create_queue_beside`](crate::Admin::create_queue_beside). Messages for other shards are committed
+/// with the transaction and arrive exactly once, shortly afterwards.
 ///
 /// ```
 /// # phalanx_memory::example(async |client| {
@@ -48,11 +50,11 @@ pub struct Transaction {
     settles: Vec<(Delivery, bool)>,
     /// Group states, with the queue and the consumer of their deliveries.
     group_states: Vec<(QueueKey, Id, v1::KeptState)>,
-    /// What is settled without a handle.
+    /// The settles by token, which have no `Delivery` handle.
     by_holder: SettlesByHolder,
     sends: Vec<v1::TransactSend>,
     cancels: Vec<v1::TransactCancel>,
-    /// A step was not valid, which `commit` reports.
+    /// The error of an invalid step, which `commit` returns.
     refusal: Option<Error>,
     options: CommitOptions,
 }
@@ -63,7 +65,8 @@ struct CommitOptions {
     stage_above_bytes: Option<usize>,
 }
 
-/// The consumers of a queue are in the order of their first use, which is that of their dead letters.
+/// Settles by queue. A queue's consumers are in the order of their first use, which is also the order of
+/// their dead letters.
 type SettlesByHolder = BTreeMap<QueueKey, Vec<v1::TransactSettle>>;
 
 impl Transaction {
@@ -80,16 +83,18 @@ impl Transaction {
         }
     }
 
-    /// Acknowledges the delivery: its message is removed.
+    /// Acknowledges the delivery, which removes its message from the queue.
     pub fn ack(mut self, delivery: Delivery) -> Self {
         self.settles.push((delivery, false));
         self
     }
 
-    /// Like [`ack`](Self::ack), and stores up to 64 KiB with the message's ordering group. Every later
-    /// delivery of the group carries this state ([`Delivery::group_state`]), so a worker can continue exactly
-    /// where the last one stopped. An empty state removes it. Messages without an ordering key share one
-    /// state.
+    /// Acknowledges the delivery like [`ack`](Self::ack), and stores up to 64 KiB of state with the message's
+    /// ordering group.
+    ///
+    /// Every later delivery of the group carries this state ([`Delivery::group_state`]), so a worker can
+    /// resume exactly where the previous one stopped. An empty state removes the stored state. All messages
+    /// without an ordering key share one state.
     pub fn ack_and_keep(mut self, delivery: Delivery, state: impl Into<Bytes>) -> Self {
         let ((queue, consumer), state) = (delivery.holder(), state.into());
         self.group_states.push((queue.clone(), consumer, v1::KeptState { token: delivery.token(), state }));
@@ -105,14 +110,16 @@ impl Transaction {
         self
     }
 
-    /// Settles a delivery by its token, as [`Client::settle_as`] does: ack, nack, release, defer or reject.
-    /// If the transaction fails, the delivery stays in flight. All but ack and reject need feature level 9,
-    /// like the next five methods.
+    /// Settles a delivery by its token, like [`Client::settle_as`]: ack, nack, release, defer or reject.
+    ///
+    /// If the transaction fails, the delivery stays in flight. All actions except ack and reject require
+    /// feature level 9.
     pub fn settle_as(self, queue: impl AsRef<str>, consumer: Id, item: SettleItem) -> Self {
         self.with_item(queue.as_ref(), consumer, item.into_wire())
     }
 
-    /// As [`Client::settle_with_headers`].
+    /// Settles a delivery by its token and changes the message's headers, like
+    /// [`Client::settle_with_headers`]. Requires feature level 9.
     pub fn settle_with_headers(
         self,
         queue: impl AsRef<str>,
@@ -124,12 +131,14 @@ impl Transaction {
         self.with_item(queue.as_ref(), consumer, item)
     }
 
-    /// As [`Client::reject_as`].
+    /// Rejects a delivery by its token and records the reason, like [`Client::reject_as`]. Requires feature
+    /// level 9.
     pub fn reject_as(self, queue: impl AsRef<str>, consumer: Id, token: u64, details: RejectDetails) -> Self {
         self.reject_with_headers(queue, consumer, token, details, HeaderChanges::new())
     }
 
-    /// As [`Client::reject_with_headers`].
+    /// Rejects a delivery with a reason and changes its headers, like [`Client::reject_with_headers`].
+    /// Requires feature level 9.
     pub fn reject_with_headers(
         mut self,
         queue: impl AsRef<str>,
@@ -147,15 +156,17 @@ impl Transaction {
         self.with_item(queue.as_ref(), consumer, item)
     }
 
-    /// As [`Client::set_group_state`]: the whole transaction is refused unless `consumer` has its hold.
+    /// Replaces the state of the group that `consumer` holds, like [`Client::set_group_state`]. The whole
+    /// transaction fails if the hold has ended. Requires feature level 9.
     pub fn set_group_state(mut self, queue: impl AsRef<str>, consumer: Id, state: impl Into<Bytes>) -> Self {
         settle_of(&mut self.by_holder, &self.client.key(queue), consumer).held_group_state =
             Some(state.into());
         self
     }
 
-    /// As [`Client::cancel_scheduled`], on the shard of the deliveries. The whole transaction is refused
-    /// unless all the messages are still scheduled.
+    /// Cancels scheduled messages, like [`Client::cancel_scheduled`]. The queue must be on the same shard as
+    /// the deliveries. The whole transaction fails unless all the messages are still scheduled. Requires
+    /// feature level 9.
     pub fn cancel_scheduled(mut self, queue: impl AsRef<str>, sequences: &[u64]) -> Self {
         let queue = queue.as_ref().to_owned();
         match self.cancels.iter_mut().find(|cancel| cancel.queue == queue) {
@@ -183,7 +194,8 @@ impl Transaction {
         self
     }
 
-    /// Appends messages to a queue, or publishes them to a topic. Several topics need feature level 9.
+    /// Sends messages to a queue, or publishes them to a topic. Publishing to several topics in one
+    /// transaction requires feature level 9.
     pub fn send<I>(mut self, queue: impl AsRef<str>, messages: I) -> Self
     where
         I: IntoIterator,
@@ -203,17 +215,22 @@ impl Transaction {
         self
     }
 
-    /// Lets the commit wait until other shards have their messages, so that a later send cannot overtake
-    /// them. From feature level 10, it is refused if a target is full or unreachable. If that begins only
-    /// during the commit and lasts 50 s, it ends with [`Error::OutcomeUnknown`], and the messages follow.
+    /// Makes the commit wait until the messages for other shards have arrived, so that a later send cannot
+    /// overtake them.
+    ///
+    /// From feature level 10, the commit fails if a target is full or unreachable. If a target gets into that
+    /// state only during the commit and stays in it for 50 s, the commit returns [`Error::OutcomeUnknown`],
+    /// and the messages arrive later.
     pub fn await_arrival(mut self) -> Self {
         self.options.await_arrival = true;
         self
     }
 
-    /// If the transaction is larger than this, or than 20 MiB, its messages are stored by several calls
-    /// before the commit. They then arrive as those for other shards do. Give the nodes'
-    /// `limits.request_bytes`. Such a commit needs feature level 10, and has at most 16,384 messages.
+    /// Allows transactions that do not fit into one request. Pass the nodes' `limits.request_bytes`.
+    ///
+    /// If the transaction is larger than `bytes` or 20 MiB, its messages are staged by several calls before
+    /// the commit. They then arrive shortly after the commit, like messages for other shards. A staged commit
+    /// requires feature level 10, and is limited to 16,384 messages.
     pub fn stage_above(mut self, bytes: usize) -> Self {
         self.options.stage_above_bytes = Some(bytes);
         self
@@ -222,14 +239,16 @@ impl Transaction {
     /// Commits the transaction. Returns one result for each message, grouped by queue, in the order in which
     /// the queues were first named.
     ///
-    /// The call is retried until its deadline under one request id, so the transaction is applied at most
+    /// The call is retried with the same request id until its deadline, so the transaction is applied at most
     /// once. Spans and metrics report it like unary sends and settles.
     ///
     /// # Errors
-    /// [`Error::OutcomeUnknown`]: the transaction may have been applied; if not, the messages are delivered
-    /// again when their leases end. Every other error means that nothing was done. The deliveries are then
-    /// returned at once, which does not count as an attempt. Examples: [`Error::LeaseOver`] if a delivery is
-    /// no longer in flight, [`Error::QueueFull`], and [`Error::Invalid`], also for deliveries from several
+    /// Returns [`Error::OutcomeUnknown`] if the transaction may have been applied. If it was not, the
+    /// messages are redelivered when their leases end.
+    ///
+    /// Any other error means that the transaction had no effect. The deliveries are then released
+    /// immediately, which does not count as an attempt. Examples are [`Error::LeaseOver`] if a delivery's
+    /// lease has ended, [`Error::QueueFull`], and [`Error::Invalid`] if the deliveries come from several
     /// shards.
     pub async fn commit(self) -> Result<Vec<Sent>, Error> {
         let Self { client, settles, group_states, by_holder, sends, cancels, refusal, options } = self;
@@ -238,8 +257,8 @@ impl Transaction {
             None => execute(&client, &settles, group_states, by_holder, sends, cancels, options).await,
         };
         for (delivery, rejected) in settles {
-            // The consumer still has the delivery in flight, so it is settled there too. The server remembers
-            // the result and repeats it.
+            // The consumer still tracks the delivery as in flight, so settle it there too. The server
+            // remembers the transaction's result and returns it again.
             match &outcome {
                 Ok(_) if rejected => drop(delivery.reject()),
                 Ok(_) => drop(delivery.ack()),

@@ -1,4 +1,4 @@
-//! The calls of one commit: those that stage its messages, the commit, and those that wait for arrivals.
+//! The RPCs of one commit: staging its messages, committing, and waiting for the messages to arrive.
 
 use std::time::Duration;
 
@@ -14,13 +14,13 @@ use crate::message::{Sent, sent_results};
 use crate::router::QueueKey;
 
 const STAGING_LEVEL: u32 = 10;
-/// The messages of one staging call, unless a single one is larger, bytes.
+/// Maximum size of the messages of one staging call, in bytes. A single message may be larger.
 const STAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// How long a commit waits for its messages. The SDKs of Service Bus give up after a minute.
 const ARRIVAL_WAIT_MAX: Duration = Duration::from_secs(50);
 
 impl Client {
-    /// For a request that names no partitioned queue.
+    /// Commits a request that names no partitioned queue.
     pub(crate) async fn transact_as_named(
         &self,
         request: &v1::TransactRequest,
@@ -64,7 +64,7 @@ impl Client {
                     ..Default::default()
                 });
                 self.call_transact(home, &stage).await.map_err(|error| match error {
-                    // Whatever became of this call, the transaction has not committed.
+                    // Whatever the outcome of this staging call, the transaction has not committed.
                     Error::OutcomeUnknown { message } => Error::Unavailable { message },
                     other => other,
                 })?;
@@ -80,7 +80,7 @@ impl Client {
         request: &v1::TransactRequest,
     ) -> Result<Vec<v1::SendResponse>, Error> {
         let wait_until = Instant::now() + ARRIVAL_WAIT_MAX;
-        // A queue that was created again refuses the settles of a retry, but not its sends.
+        // A recreated queue rejects the settles of a retry, but would accept its sends.
         let response = if request.settles.is_empty() {
             self.commit_at_same_home(home, request).await?
         } else {
@@ -111,20 +111,22 @@ impl Client {
     }
 }
 
-/// The first one decides the shard.
+/// The queues that a transaction names. The first one determines the shard.
 pub(crate) fn queue_names(request: &v1::TransactRequest) -> Vec<&str> {
     let settled = request.settles.iter().map(|settle| settle.queue.as_str());
     let cancelled = request.cancels.iter().map(|cancel| cancel.queue.as_str());
     settled.chain(cancelled).chain(request.sends.iter().map(|send| send.queue.as_str())).collect()
 }
 
-/// Success would promise an order, and any other error that nothing was done.
+/// The error for messages that are still in transit. Success would promise their order, and any other error
+/// would claim that the commit had no effect.
 fn not_arrived(why: &str) -> Error {
     let message = format!("it has committed, but later messages may overtake those that still wait: {why}");
     Error::OutcomeUnknown { message }
 }
 
-/// A call to the shard of a commit. It names the first queue in a part that needs the same right as there.
+/// A request that is routed to the shard of `commit`. It names the first queue in a settle or a send, as the
+/// commit does, so that it needs the same permission.
 fn request_for_shard(commit: &v1::TransactRequest, home: &str) -> v1::TransactRequest {
     let queue = home.to_owned();
     let mut request = v1::TransactRequest { namespace: commit.namespace.clone(), ..Default::default() };

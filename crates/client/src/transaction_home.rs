@@ -1,7 +1,7 @@
-//! Ties the attempts of a commit to the uid of its first queue, its home.
+//! Pins all attempts of a commit to the uid of its first queue, which is called its home.
 //!
-//! The home remembers the request id. A later queue of its name does not, and may be on another shard, so a
-//! retry there would send everything again.
+//! The home remembers the request id. A recreated queue of the same name does not, and may be on another
+//! shard, so a retry there would send all messages again.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,22 +14,22 @@ use crate::client::{Client, messages_client};
 use crate::error::Error;
 use crate::router::QueueKey;
 
-/// Queues whose uid is remembered. A commit or an attempt to send at any other takes one more call.
+/// Maximum number of cached queue uids. A commit or guarded send to an uncached queue costs one extra call.
 const HOMES_MAX: usize = 32_768;
 
-/// The uids that the homes of earlier commits had, and the queues of earlier attempts to send.
+/// A cache of the queue uids that earlier commits and guarded sends have seen.
 #[derive(Default)]
 pub(crate) struct HomeUids(RwLock<BTreeMap<QueueKey, u64>>);
 
 impl HomeUids {
-    /// 0: it is not known.
+    /// Returns the cached uid, or 0 if there is none.
     pub(crate) fn get(&self, home: &QueueKey) -> u64 {
         self.0.read().get(home).copied().unwrap_or(0)
     }
 
     pub(crate) fn set(&self, home: &QueueKey, uid: u64) {
         let mut known = self.0.write();
-        // Temporary queues would otherwise keep the room for ever.
+        // Without eviction, the entries of temporary queues would fill the cache permanently.
         if known.len() >= HOMES_MAX {
             known.clear();
         }
@@ -38,7 +38,8 @@ impl HomeUids {
 }
 
 impl Client {
-    /// The outcome is unknown if the home was replaced after an attempt that may have committed.
+    /// Commits the request. The outcome is unknown if the home was recreated after an attempt that may have
+    /// committed.
     pub(crate) async fn commit_at_same_home(
         &self,
         home: &QueueKey,

@@ -1,4 +1,4 @@
-//! The blocking form of [`crate::Admin`].
+//! The blocking version of [`crate::Admin`].
 
 use super::Engine;
 use crate::admin::{
@@ -9,14 +9,14 @@ use crate::admin::{History, QueueStats, QueueStatsPage, QueueStatsQuery};
 use crate::error::Error;
 use crate::message::Message;
 
-/// Like [`crate::Admin`], but its calls block.
+/// Manages queues and the cluster with blocking calls. See [`crate::Admin`].
 #[derive(Clone)]
 pub struct Admin {
     engine: Engine,
     admin: crate::Admin,
 }
 
-/// Like [`crate::ExtendedAdmin`], but its calls block.
+/// Reads and writes extended settings with blocking calls. See [`crate::ExtendedAdmin`].
 #[derive(Clone, Copy)]
 #[non_exhaustive]
 pub struct ExtendedAdmin<'a> {
@@ -24,13 +24,13 @@ pub struct ExtendedAdmin<'a> {
     admin: crate::ExtendedAdmin<'a>,
 }
 
-/// Defines blocking forms of the calls of the type `$of`.
+/// Defines blocking versions of the methods of the type `$of`.
 macro_rules! waiting {
     ($of:ident: $($name:ident($($argument:ident: $type:ty),*) -> $answer:ty;)*) => {$(
         #[doc = concat!("As [`crate::", stringify!($of), "::", stringify!($name), "`].")]
         ///
         /// # Errors
-        /// As there.
+        /// Returns the same errors as the async method.
         #[inline]
         pub fn $name(&self, $($argument: $type),*) -> Result<$answer, Error> {
             self.engine.wait(self.admin.$name($($argument),*))
@@ -43,7 +43,7 @@ impl Admin {
         Self { engine, admin }
     }
 
-    /// As [`crate::Admin::extended`].
+    /// Returns the calls that also read and write the extra settings. See [`crate::Admin::extended`].
     #[must_use]
     pub fn extended(&self) -> ExtendedAdmin<'_> {
         ExtendedAdmin { engine: &self.engine, admin: self.admin.extended() }

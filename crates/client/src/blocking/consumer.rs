@@ -1,4 +1,4 @@
-//! The blocking forms of [`crate::Consumer`], [`crate::Delivery`] and [`crate::Receiver`].
+//! The blocking versions of [`crate::Consumer`], [`crate::Delivery`] and [`crate::Receiver`].
 
 use std::ops::Deref;
 use std::time::Duration;
@@ -6,10 +6,11 @@ use std::time::Duration;
 use super::Engine;
 use crate::error::Error;
 
-/// Like [`crate::Consumer`], as an iterator. It ends only when the consumer is closed or refused for good.
+/// A blocking [`crate::Consumer`]: an iterator over deliveries. It ends only when the consumer is closed or
+/// the server rejects it permanently.
 ///
-/// A background thread extends the leases of deliveries that you hold, however long the loop's body takes, up
-/// to `max_processing`.
+/// A background thread extends the leases of the deliveries that you hold, for up to `max_processing`, even
+/// while your code blocks.
 pub struct Consumer {
     engine: Engine,
     consumer: crate::Consumer,
@@ -20,22 +21,22 @@ impl Consumer {
         Self { engine, consumer }
     }
 
-    /// The next delivery, if one arrives within `wait`. `None`: none arrived, or there will be no more.
+    /// Waits up to `wait` for the next delivery. Returns `None` on a timeout, or if the consumer has ended.
     #[inline]
     pub fn next_within(&mut self, wait: Duration) -> Option<Result<Delivery, Error>> {
         let next = self.engine.wait(async { tokio::time::timeout(wait, self.consumer.next()).await });
         Some(next.ok()??.map(|delivery| Delivery { engine: self.engine.clone(), delivery }))
     }
 
-    /// Like [`crate::Consumer::set_window`]: changes the window, and pauses the consumer with 0 messages.
+    /// Changes the window. A window of 0 messages pauses the consumer. See [`crate::Consumer::set_window`].
     pub fn set_window(&self, messages: u32, bytes: u64) {
         self.consumer.set_window(messages, bytes);
     }
 
-    /// Closes the consumer and returns all unsettled deliveries at once.
+    /// Closes the consumer, and immediately returns all unsettled deliveries to the queue.
     ///
     /// # Errors
-    /// As [`crate::Consumer::close`].
+    /// Returns the same errors as [`crate::Consumer::close`].
     #[inline]
     pub fn close(self) -> Result<(), Error> {
         self.engine.wait(self.consumer.close())
@@ -52,7 +53,8 @@ impl Iterator for Consumer {
     }
 }
 
-/// Like [`crate::Delivery`], to which it dereferences. Settling blocks until the server has replied.
+/// A received message and its lease. It dereferences to [`crate::Delivery`], but settling blocks until the
+/// server has responded.
 pub struct Delivery {
     engine: Engine,
     delivery: crate::Delivery,
@@ -62,43 +64,44 @@ impl Delivery {
     /// Acknowledges the message, which removes it from the queue.
     ///
     /// # Errors
-    /// As [`crate::Settlement`].
+    /// Returns the errors described at [`crate::Settlement`].
     #[inline]
     pub fn ack(self) -> Result<(), Error> {
         self.engine.wait(self.delivery.ack())
     }
 
-    /// Returns the message, to be delivered again after `delay`.
+    /// Returns the message to the queue, to be redelivered after `delay`.
     ///
     /// # Errors
-    /// As [`crate::Settlement`].
+    /// Returns the errors described at [`crate::Settlement`].
     #[inline]
     pub fn nack(self, delay: Duration) -> Result<(), Error> {
         self.engine.wait(self.delivery.nack(delay))
     }
 
-    /// Rejects the message for good: it goes to the dead-letter target, or is dropped if the queue has none.
+    /// Rejects the message permanently: it goes to the dead-letter target, or is dropped if the queue has
+    /// none.
     ///
     /// # Errors
-    /// As [`crate::Settlement`].
+    /// Returns the errors described at [`crate::Settlement`].
     #[inline]
     pub fn reject(self) -> Result<(), Error> {
         self.engine.wait(self.delivery.reject())
     }
 
-    /// Rejects the message, and the dead letter says why.
+    /// Rejects the message, and records the reason in the dead letter.
     ///
     /// # Errors
-    /// As [`crate::Delivery::reject_with`].
+    /// Returns the same errors as [`crate::Delivery::reject_with`].
     #[inline]
     pub fn reject_with(self, details: crate::RejectDetails) -> Result<(), Error> {
         self.engine.wait(self.delivery.reject_with(details))
     }
 
-    /// Extends the lease to `lease` from now; `None`: to its original length.
+    /// Extends the lease to `lease` from now, or to its original length if `lease` is `None`.
     ///
     /// # Errors
-    /// As [`crate::Settlement`].
+    /// Returns the errors described at [`crate::Settlement`].
     #[inline]
     pub fn extend(&self, lease: Option<Duration>) -> Result<(), Error> {
         self.engine.wait(self.delivery.extend(lease))
@@ -113,7 +116,7 @@ impl Deref for Delivery {
     }
 }
 
-/// Like [`crate::Receiver`], but its calls block.
+/// Polls a queue for messages with blocking calls. See [`crate::Receiver`].
 pub struct Receiver {
     engine: Engine,
     receiver: crate::Receiver,
@@ -136,10 +139,10 @@ impl Receiver {
         Self { receiver: self.receiver.selector(selector), ..self }
     }
 
-    /// Leases up to `messages` (1 to 1,024) messages. Waits up to `wait` for the first one.
+    /// Receives up to `messages` messages (1 to 1,024). Blocks for up to `wait` until the first one arrives.
     ///
     /// # Errors
-    /// As [`crate::Receiver::receive`].
+    /// Returns the same errors as [`crate::Receiver::receive`].
     #[inline]
     pub fn receive(&self, messages: u32, wait: Duration) -> Result<Vec<Delivery>, Error> {
         let deliveries = self.engine.wait(self.receiver.receive(messages, wait))?;

@@ -1,7 +1,8 @@
-//! The client for programs without async: the same handles, with blocking calls.
+//! A blocking client for synchronous programs, with the same handles as the async client.
 //!
-//! A [`Client`] has its own runtime with one thread, which ends with the last handle. You can use the client
-//! from any thread. In async code its calls block the executor's thread: use the async client there.
+//! A [`Client`] owns a runtime with one background thread, which stops when the last handle is dropped. You
+//! can use the client from any thread. Do not use it in async code, where its calls would block the
+//! executor's thread.
 //!
 //! ```no_run
 //! # fn main() -> Result<(), phalanx_client::Error> {
@@ -18,7 +19,7 @@
 //! # }
 //! ```
 
-// Calls that wait are `#[inline]`, so that only the programs that use them compile their futures.
+// Blocking calls are `#[inline]`, so that only the programs that use them compile their futures.
 
 mod admin;
 mod consumer;
@@ -73,7 +74,8 @@ impl Drop for OwnedRuntime {
     }
 }
 
-/// A connection to a cluster. Cheap to clone; all clones share their connections and their thread.
+/// A blocking client for a Phalanx cluster. It is cheap to clone, and all clones share their connections and
+/// their background thread.
 #[derive(Clone)]
 pub struct Client {
     engine: Engine,
@@ -81,10 +83,11 @@ pub struct Client {
 }
 
 impl Client {
-    /// Like [`crate::Client::connect`].
+    /// Connects to a cluster with default settings. See [`crate::Client::connect`].
     ///
     /// # Errors
-    /// As there; [`Error::Unavailable`] also when the thread cannot be started.
+    /// Returns the same errors as [`crate::Client::connect`], and [`Error::Unavailable`] if the background
+    /// thread cannot be started.
     pub fn connect<I>(addresses: I) -> Result<Self, Error>
     where
         I: IntoIterator,
@@ -93,10 +96,10 @@ impl Client {
         Self::connect_with(crate::Client::builder().addresses(addresses))
     }
 
-    /// Connects with custom settings.
+    /// Connects to a cluster with the settings of `builder`.
     ///
     /// # Errors
-    /// As [`Client::connect`].
+    /// Returns the same errors as [`Client::connect`].
     #[inline]
     pub fn connect_with(builder: ClientBuilder) -> Result<Self, Error> {
         let engine = Engine::start()?;
@@ -104,29 +107,29 @@ impl Client {
         Ok(Self { engine, client })
     }
 
-    /// The async client. Its builders configure what [`open_producer`](Self::open_producer) and
-    /// [`open_consumer`](Self::open_consumer) open.
+    /// Returns the underlying async client. Use its builders to configure the arguments of
+    /// [`open_producer`](Self::open_producer) and [`open_consumer`](Self::open_consumer).
     #[must_use]
     pub fn asynchronous(&self) -> &crate::Client {
         &self.client
     }
 
-    /// Like [`crate::Client::with_token`].
+    /// Returns a client that authenticates as another user with a token. See [`crate::Client::with_token`].
     #[must_use]
     pub fn with_token(&self, source: impl Fn() -> String + Send + Sync + 'static) -> Self {
         Self { engine: self.engine.clone(), client: self.client.with_token(source) }
     }
 
-    /// Like [`crate::Client::with_user`].
+    /// Returns a client that authenticates as another user with a password. See [`crate::Client::with_user`].
     #[must_use]
     pub fn with_user(&self, name: impl Into<String>, password: impl Into<String>) -> Self {
         Self { engine: self.engine.clone(), client: self.client.with_user(name, password) }
     }
 
-    /// Like [`crate::Client::send`].
+    /// Sends a batch of messages in one call. See [`crate::Client::send`].
     ///
     /// # Errors
-    /// As there.
+    /// Returns the same errors as [`crate::Client::send`].
     pub fn send<I>(&self, queue: impl AsRef<str>, messages: I) -> Result<Vec<Sent>, Error>
     where
         I: IntoIterator,
@@ -135,10 +138,10 @@ impl Client {
         self.engine.wait(self.client.send(queue, messages))
     }
 
-    /// Like [`crate::Client::send_with_id`].
+    /// Sends a batch with a request id that you choose. See [`crate::Client::send_with_id`].
     ///
     /// # Errors
-    /// As there.
+    /// Returns the same errors as [`crate::Client::send`].
     pub fn send_with_id<I>(
         &self,
         queue: impl AsRef<str>,
@@ -152,10 +155,10 @@ impl Client {
         self.engine.wait(self.client.send_with_id(queue, messages, request_id))
     }
 
-    /// Like [`crate::Client::receive_as`].
+    /// Receives messages on behalf of `consumer` in one call. See [`crate::Client::receive_as`].
     ///
     /// # Errors
-    /// As there.
+    /// Returns the same errors as [`crate::Client::receive_as`].
     pub fn receive_as(
         &self,
         queue: impl AsRef<str>,
@@ -165,10 +168,10 @@ impl Client {
         self.engine.wait(self.client.receive_as(queue, consumer, options))
     }
 
-    /// Like [`crate::Client::settle_as`].
+    /// Settles deliveries by their tokens. See [`crate::Client::settle_as`].
     ///
     /// # Errors
-    /// As there.
+    /// Returns the same errors as [`crate::Client::settle_as`].
     pub fn settle_as(
         &self,
         queue: impl AsRef<str>,
@@ -178,10 +181,10 @@ impl Client {
         self.engine.wait(self.client.settle_as(queue, consumer, items))
     }
 
-    /// Like [`crate::Client::request`].
+    /// Sends a request and blocks until its reply arrives. See [`crate::Client::request`].
     ///
     /// # Errors
-    /// As there.
+    /// Returns the same errors as [`crate::Client::request`].
     pub fn request(
         &self,
         queue: impl AsRef<str>,
@@ -194,7 +197,7 @@ impl Client {
     /// Opens a producer with default settings.
     ///
     /// # Errors
-    /// As [`ProducerBuilder::open`].
+    /// Returns the same errors as [`ProducerBuilder::open`].
     pub fn producer(&self, queue: impl AsRef<str>) -> Result<Producer, Error> {
         self.open_producer(self.client.producer(queue))
     }
@@ -202,7 +205,7 @@ impl Client {
     /// Opens a producer that was configured with [`asynchronous`](Self::asynchronous)`().producer(queue)`.
     ///
     /// # Errors
-    /// As [`ProducerBuilder::open`].
+    /// Returns the same errors as [`ProducerBuilder::open`].
     #[inline]
     pub fn open_producer(&self, builder: ProducerBuilder) -> Result<Producer, Error> {
         let producer = self.engine.wait(builder.open())?;
@@ -212,7 +215,7 @@ impl Client {
     /// Attaches a consumer with default settings.
     ///
     /// # Errors
-    /// As [`ConsumerBuilder::open`].
+    /// Returns the same errors as [`ConsumerBuilder::open`].
     pub fn consumer(&self, queue: impl AsRef<str>) -> Result<Consumer, Error> {
         self.open_consumer(self.client.consumer(queue))
     }
@@ -220,22 +223,21 @@ impl Client {
     /// Attaches a consumer that was configured with [`asynchronous`](Self::asynchronous)`().consumer(queue)`.
     ///
     /// # Errors
-    /// As [`ConsumerBuilder::open`].
+    /// Returns the same errors as [`ConsumerBuilder::open`].
     #[inline]
     pub fn open_consumer(&self, builder: ConsumerBuilder) -> Result<Consumer, Error> {
         let consumer = self.engine.wait(builder.open())?;
         Ok(Consumer::new(self.engine.clone(), consumer))
     }
 
-    /// A receiver, which uses unary calls instead of a stream.
+    /// Returns a receiver, which polls for messages with unary calls instead of a stream.
     #[must_use]
     pub fn receiver(&self, queue: impl AsRef<str>) -> Receiver {
-        // A receiver starts a task, which needs the runtime.
         let receiver = self.engine.wait(async { self.client.receiver(queue) });
         Receiver::new(self.engine.clone(), receiver)
     }
 
-    /// Administration of queues and of the cluster.
+    /// Returns a handle for managing queues and the cluster.
     #[must_use]
     pub fn admin(&self) -> Admin {
         Admin::new(self.engine.clone(), self.client.admin())

@@ -1,10 +1,10 @@
-//! The blocking form of [`crate::Producer`].
+//! The blocking version of [`crate::Producer`].
 
 use super::Engine;
 use crate::error::Error;
 use crate::message::{Message, Sent};
 
-/// Like [`crate::Producer`], but its calls block.
+/// Sends messages to one queue or topic with blocking calls. See [`crate::Producer`].
 #[derive(Clone)]
 pub struct Producer {
     engine: Engine,
@@ -19,25 +19,25 @@ impl Producer {
     /// Sends a message and blocks until it is on disk on a majority of the replicas.
     ///
     /// # Errors
-    /// As [`crate::Confirmation`].
+    /// Returns the same errors as [`crate::Producer::send`].
     pub fn send(&self, message: impl Into<Message>) -> Result<Sent, Error> {
         self.engine.wait(self.producer.send(message))
     }
 
-    /// Adds a message to the window; blocks only while the window is full. The result waits for the
-    /// confirmation, and may be dropped.
+    /// Adds a message to the window, and blocks only while the window is full. Use the result to wait for the
+    /// confirmation, or drop it.
     ///
     /// # Errors
-    /// As [`crate::Producer::enqueue`].
+    /// Returns the same errors as [`crate::Producer::enqueue`].
     pub fn enqueue(&self, message: impl Into<Message>) -> Result<Confirmation, Error> {
         let confirmation = self.engine.wait(self.producer.enqueue(message))?;
         Ok(Confirmation { engine: self.engine.clone(), confirmation })
     }
 
-    /// Sends a batch, which is appended as a whole or not at all, and blocks until it is confirmed.
+    /// Sends a batch, which is appended atomically, and blocks until it is confirmed.
     ///
     /// # Errors
-    /// As [`crate::Producer::enqueue_batch`] and [`crate::BatchConfirmation`].
+    /// Returns the errors of [`crate::Producer::enqueue_batch`] and of [`crate::BatchConfirmation`].
     pub fn send_batch<I>(&self, messages: I) -> Result<Vec<Sent>, Error>
     where
         I: IntoIterator,
@@ -46,10 +46,10 @@ impl Producer {
         self.engine.wait(async { self.producer.enqueue_batch(messages).await?.await })
     }
 
-    /// Blocks until all messages that were enqueued before are confirmed or have failed.
+    /// Blocks until all messages that were enqueued before this call are confirmed or have failed.
     ///
     /// # Errors
-    /// As [`crate::Producer::flush`].
+    /// Returns the same errors as [`crate::Producer::flush`].
     #[inline]
     pub fn flush(&self) -> Result<(), Error> {
         self.engine.wait(self.producer.flush())
@@ -58,14 +58,14 @@ impl Producer {
     /// Flushes, then closes this producer and all its clones.
     ///
     /// # Errors
-    /// As [`crate::Producer::flush`].
+    /// Returns the same errors as [`crate::Producer::flush`].
     #[inline]
     pub fn close(self) -> Result<(), Error> {
         self.engine.wait(self.producer.close())
     }
 }
 
-/// Like [`crate::Confirmation`].
+/// The pending result of an enqueued message. See [`crate::Confirmation`].
 pub struct Confirmation {
     engine: Engine,
     confirmation: crate::Confirmation,
@@ -75,7 +75,7 @@ impl Confirmation {
     /// Blocks until the message is confirmed or has failed.
     ///
     /// # Errors
-    /// As [`crate::Confirmation`].
+    /// Returns the errors described at [`crate::Confirmation`].
     #[inline]
     pub fn wait(self) -> Result<Sent, Error> {
         self.engine.wait(self.confirmation)

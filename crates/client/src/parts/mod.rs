@@ -1,7 +1,9 @@
-//! Partitioned queues: calls about messages go to the parts, which are ordinary queues (ADR 0073).
+//! Client-side routing for partitioned queues. Calls about messages go to the parts, which are ordinary
+//! queues (ADR 0073).
 //!
-//! A client learns of the parts when a node refuses a call by the queue's own name, so ordinary queues cost
-//! no call. The name of a part has their number in it, so what is out of date here finds no queue.
+//! The client discovers the parts when a node rejects a call that uses the queue's own name, so ordinary
+//! queues cost no extra call. A part's name contains the number of parts, so a stale count finds no queue
+//! instead of the wrong one.
 
 mod probe;
 mod receive;
@@ -21,28 +23,28 @@ use crate::error::Error;
 use crate::router::QueueKey;
 pub(crate) use probe::Pace;
 
-/// Partitioned queues that a client remembers.
+/// Maximum number of partitioned queues whose part counts are cached.
 const KNOWN_MAX: usize = 16_384;
 
-/// One part of a partitioned queue. Its counts are those of [`QueueInfo`](crate::QueueInfo).
+/// One part of a partitioned queue. Its counts mean the same as those of [`QueueInfo`](crate::QueueInfo).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PartInfo {
-    /// Its name, such as `orders~3of8`.
+    /// The name of the part, such as `orders~3of8`.
     pub name: String,
-    /// Its uid.
+    /// The unique id of the part.
     pub uid: u64,
-    /// The shard that holds its messages.
+    /// The shard that holds the part's messages.
     pub shard: u64,
     /// The node that leads that shard.
     pub leader_node: u64,
-    /// Messages that wait.
+    /// The number of messages that wait for a consumer.
     pub ready: u64,
-    /// Messages in flight.
+    /// The number of messages in flight.
     pub leased: u64,
-    /// Messages that it has got, ever.
+    /// The number of messages sent to the part since it was created.
     pub sent_total: u64,
-    /// The sequence of its next message.
+    /// The sequence that the part's next message will get.
     pub next_sequence: u64,
 }
 
@@ -53,12 +55,12 @@ impl PartInfo {
     }
 }
 
-/// How many parts the partitioned queues had when they were last looked up.
+/// A cache of the number of parts of each partitioned queue.
 #[derive(Default)]
 pub(crate) struct KnownParts(RwLock<BTreeMap<QueueKey, u32>>);
 
 impl KnownParts {
-    /// 0: none are known.
+    /// Returns the cached number of parts, or 0 if the queue is not known to be partitioned.
     pub(crate) fn count(&self, queue: &QueueKey) -> u32 {
         self.0.read().get(queue).copied().unwrap_or(0)
     }
@@ -76,7 +78,7 @@ impl KnownParts {
 }
 
 impl QueueKey {
-    /// The queues that have its messages: itself, if `count` is 0.
+    /// The queues that hold this queue's messages: its `count` parts, or the queue itself if `count` is 0.
     pub(crate) fn all_parts(&self, count: u32) -> Vec<Self> {
         if count == 0 {
             vec![self.clone()]
@@ -91,8 +93,8 @@ impl QueueKey {
 }
 
 impl Shared {
-    /// Calls `attempt` with the number of the queue's parts, 0 for an ordinary queue. Calls it once more if
-    /// that number was wrong.
+    /// Calls `attempt` with the cached number of parts, which is 0 for an ordinary queue. Retries once if
+    /// that number was stale.
     pub(crate) async fn with_parts<T, F>(
         &self,
         queue: &QueueKey,
@@ -125,7 +127,7 @@ impl Shared {
         })
     }
 
-    /// Each call or consumer begins with another part, so that none is served before the others.
+    /// Picks a random part for a call or consumer to start with, so that no part is favoured.
     pub(crate) fn random_part(&self, count: u32) -> u32 {
         parts::of_key(&self.entropy.id().to_bytes(), count)
     }
@@ -136,7 +138,7 @@ fn may_have_other_parts(assumed_count: u32, error: &Error) -> bool {
         || (assumed_count != 0 && (error.is_queue_missing() || matches!(error, Error::Invalid { .. })))
 }
 
-/// The one part that all of these numbers name; `None` if there are none.
+/// Returns the part to which all `numbers` refer, or `None` if there are no numbers. Fails if they differ.
 pub(crate) fn only_part(mut numbers: impl Iterator<Item = u32>, what: &str) -> Result<Option<u32>, Error> {
     let first = numbers.next();
     if numbers.all(|number| Some(number) == first) {
@@ -148,21 +150,22 @@ pub(crate) fn only_part(mut numbers: impl Iterator<Item = u32>, what: &str) -> R
     Err(Error::Invalid { message })
 }
 
-/// Refuses the first option that is set. Each would hold within a part, and not between them.
+/// Fails if any of the options is set. Each of them would apply within a part, but not across parts.
 pub(crate) fn refuse_options(options: &[(&str, bool)]) -> Result<(), Error> {
     let Some((name, _)) = options.iter().find(|(_, is_set)| *is_set) else { return Ok(()) };
     let message = format!("{name}: is not for a partitioned queue, whose parts deliver independently");
     Err(Error::Invalid { message })
 }
 
-/// The results of all parts for one change. After an error, others may have made theirs.
+/// Combines the results of one change on several parts. If one part fails while another may have applied its
+/// share, the outcome is unknown.
 pub(crate) fn all_changed<T>(results: Vec<Result<T, Error>>) -> Result<Vec<T>, Error> {
     let has_begun = results.iter().any(|result| result.as_ref().err().is_none_or(Error::is_outcome_unknown));
     let all: Result<Vec<T>, Error> = results.into_iter().collect();
     all.map_err(|error| if has_begun { error.into_unknown() } else { error })
 }
 
-/// The positions that each part has in a list, given the part of each item.
+/// Groups the positions of a list's items by part, given the part of each item.
 pub(crate) fn positions_by_part(numbers: impl Iterator<Item = u32>) -> BTreeMap<u32, Vec<usize>> {
     let mut by_part: BTreeMap<u32, Vec<usize>> = BTreeMap::new();
     for (position, number) in numbers.enumerate() {

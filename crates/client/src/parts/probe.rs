@@ -1,4 +1,4 @@
-//! Asks a part whether it has something for a consumer, which leases nothing.
+//! Probes, which ask a part whether it has messages for a consumer without leasing any.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,18 +14,20 @@ use crate::id::Id;
 use crate::message::to_millis;
 use crate::router::QueueKey;
 
-/// How long one probe of an idle consumer waits.
+/// The long-poll time of an idle consumer's probe.
 const WAIT: Duration = Duration::from_secs(15);
-/// Bounds of the pause before a part is probed that gave nothing. It may offer what the consumer cannot take.
+/// Bounds of the back-off before probing a part whose last pull was empty. The part may keep offering
+/// messages that this consumer cannot take.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_millis(250);
-/// More messages may arrive between a probe and the request for them.
+/// Minimum size of a pull, because more messages may arrive between the probe and the pull.
 const WANTED_MIN: u32 = 16;
 
-/// How much a consumer asks of a part, and how soon.
+/// How many messages a consumer pulls from a part, and how long it waits before the next probe.
 #[derive(Clone, Copy)]
 pub(crate) struct Pace {
-    /// Credit that an empty part holds is missing elsewhere, so it follows what the part seems to have.
+    /// The credit for the next pull. It tracks the part's backlog, because credit that an empty part holds is
+    /// unavailable to the others.
     pub(crate) wanted: u32,
     pub(crate) pause: Duration,
 }
@@ -37,7 +39,7 @@ impl Default for Pace {
 }
 
 impl Pace {
-    /// Notes what a part gave, and returns whether it may have more.
+    /// Records the result of a pull, and returns whether the part may have more messages.
     pub(crate) fn note_pull(&mut self, asked: u32, got: u32) -> bool {
         self.wanted = self.wanted.max(got.saturating_mul(2));
         self.pause = if got == 0 { (2 * self.pause).clamp(PAUSE_MIN, PAUSE_MAX) } else { Duration::ZERO };
@@ -46,7 +48,8 @@ impl Pace {
 }
 
 impl Shared {
-    /// With `earlier`, also asks whether the part has served a receive with that id.
+    /// Probes one part. With `earlier`, it also asks whether the part has served a receive with that request
+    /// id.
     pub(super) fn probe_part(
         self: &Arc<Self>,
         part: QueueKey,
@@ -79,7 +82,7 @@ impl Shared {
         })
     }
 
-    /// Resolves when it is worth asking the part for messages.
+    /// Resolves when the part is worth pulling from.
     pub(crate) async fn wait_for_offer(self: Arc<Self>, part: QueueKey, consumer: Id, pace: Pace) -> Pace {
         if !pace.pause.is_zero() {
             tokio::time::sleep(pace.pause).await;
@@ -91,7 +94,7 @@ impl Shared {
                     return Pace { wanted: wanted.max(WANTED_MIN), ..pace };
                 }
                 Ok(_) => {}
-                // The consumer's stream finds out what is wrong.
+                // Let the consumer's stream run into the error and handle it.
                 Err(_) => return pace,
             }
         }

@@ -1,5 +1,5 @@
-//! A unary receive from a partitioned queue. It waits for all parts, and asks one at a time for messages, so
-//! it leases no more than it returns.
+//! A unary receive from a partitioned queue. It probes all parts, but receives from one at a time, so that it
+//! never leases more messages than it returns.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,10 +16,11 @@ use crate::id::Id;
 use crate::receive::{ReceiveOptions, ReceivedMessage};
 use crate::router::QueueKey;
 
-/// How long only one part is asked. In a queue with a backlog that is enough, however many parts it has.
+/// How long only the first part is probed. If the queue has a backlog, one probe is enough, however many
+/// parts it has.
 const FIRST_PART_WAIT: Duration = Duration::from_millis(50);
 
-/// The number of a part, and whether it has something.
+/// Yields the number of a part, and whether the part has messages.
 type Probe = BoxFuture<'static, (u32, Result<bool, Error>)>;
 
 struct PartitionedReceive<'a> {
@@ -27,13 +28,13 @@ struct PartitionedReceive<'a> {
     queue: &'a QueueKey,
     count: u32,
     consumer: Id,
-    /// For each part: without a wait.
+    /// The options for the receive from each part, which does not wait.
     options: ReceiveOptions,
     until: Instant,
 }
 
 impl Shared {
-    /// As [`Self::receive_from`], for any queue. Also returns the number of its parts.
+    /// Like [`Self::receive_from`], for an ordinary or a partitioned queue. Also returns the number of parts.
     pub(crate) async fn receive(
         self: &Arc<Self>,
         queue: &QueueKey,
@@ -106,13 +107,14 @@ impl PartitionedReceive<'_> {
             probes.extend(others.by_ref().map(|step| self.probe_now((first - 1 + step) % self.count + 1)));
             answer = probes.next().await;
             if answer.is_none() {
-                // A part that did not answer is not known to be empty.
+                // A part that did not respond is not known to be empty.
                 return failure.map_or(Ok(Vec::new()), Err);
             }
         }
     }
 
-    /// What an earlier call with the same request id has leased; `None`: no part remembers it.
+    /// Returns what an earlier call with the same request id has leased, or `None` if no part remembers the
+    /// id.
     async fn repeat(&self) -> Result<Option<Vec<ReceivedMessage>>, Error> {
         let mut probes = Vec::new();
         for number in 1..=self.count {
@@ -154,8 +156,8 @@ impl PartitionedReceive<'_> {
         Ok(received)
     }
 
-    /// In a task, which ends by the call's deadline: HTTP/2 closes a connection on which many calls are
-    /// cancelled as soon as they were sent.
+    /// Probes a part without waiting. The probe runs in a task until its deadline instead of being cancelled,
+    /// because HTTP/2 closes a connection on which many calls are cancelled right after they were sent.
     fn probe_now(&self, number: u32) -> Probe {
         let part = self.queue.part(number, self.count);
         let task = tokio::spawn(self.shared.probe_part(part, self.consumer, Duration::ZERO, None));

@@ -1,4 +1,4 @@
-//! Unary sends, to an ordinary queue or to the right part.
+//! Unary sends, to an ordinary queue or to the right part of a partitioned one.
 
 use futures::future::join_all;
 use phalanx_proto::encoded::EncodedSendRequest;
@@ -18,23 +18,23 @@ use crate::single_attempt::SendAttempts;
 
 const SEND_PATH: &str = "/phalanx.v1.Messages/Send";
 
-/// What one call appends, as a whole or not at all.
+/// The messages that one call appends atomically.
 #[derive(Clone, Copy)]
 pub(crate) struct SendBatch<'a> {
     pub(crate) messages: &'a [EncodedMessage],
     pub(crate) request_id: Id,
     pub(crate) mandatory: bool,
-    /// `None`: the client retries by itself.
+    /// The state of a send that the caller retries. If it is `None`, the client retries automatically.
     pub(crate) attempts: Option<&'a SendAttempts>,
 }
 
 impl Client {
-    /// Like [`send_with_receipt`](Self::send_with_receipt), for a batch that may belong to several parts of a
-    /// partitioned queue. Each part appends its share as a whole, or not at all.
+    /// Sends a batch like [`send_with_receipt`](Self::send_with_receipt), but splits it if its messages map
+    /// to several parts of a partitioned queue. Each part appends its share atomically.
     ///
     /// # Errors
-    /// As [`send`](Self::send). [`Error::OutcomeUnknown`] also if only some parts have their shares: repeat
-    /// the call with the same `request_id`.
+    /// Returns the same errors as [`send`](Self::send). Also returns [`Error::OutcomeUnknown`] if only some
+    /// parts have stored their shares: retry with the same `request_id`.
     pub async fn send_by_part(
         &self,
         queue: &str,
@@ -49,7 +49,7 @@ impl Client {
             return Box::pin(self.send_shares(queue, count, &messages, request_id)).await;
         }
         let result = self.send_with_receipt(queue, messages.clone(), request_id).await;
-        // After such a refusal, the number of parts has just been looked up.
+        // After such a rejection, the number of parts has just been refreshed.
         match self.shared.known_parts.count(&key) {
             count @ 2.. if matches!(result, Err(Error::Invalid { .. })) => {
                 Box::pin(self.send_shares(queue, count, &messages, request_id)).await
@@ -58,7 +58,8 @@ impl Client {
         }
     }
 
-    /// The number of a queue's parts, if this client has found it to be partitioned. Makes no call.
+    /// Returns the cached number of a queue's parts, if this client has found the queue to be partitioned. It
+    /// makes no call.
     #[must_use]
     pub fn known_parts(&self, queue: &str) -> Option<u32> {
         Some(self.shared.known_parts.count(&self.key(queue))).filter(|count| *count != 0)
@@ -76,7 +77,8 @@ impl Client {
         let mut sends = Vec::new();
         for (number, positions) in &by_part {
             let share: Vec<Message> = positions.iter().map(|position| messages[*position].clone()).collect();
-            // If the queue has other parts by now, two shares may meet, and must not look like a repetition.
+            // Each share gets its own request id. If the number of parts has changed, two shares may reach
+            // the same part, and the second must not look like a retry of the first.
             let variant =
                 if by_part.len() == 1 { 0 } else { u128::from(count) << 96 | u128::from(*number) << 64 };
             sends.push(self.send_with_receipt(queue, share, Id::from_u128(request_id.to_u128() ^ variant)));
@@ -89,7 +91,8 @@ impl Client {
 }
 
 impl Message {
-    /// The part that it goes to in a partitioned queue of `count` parts, from 1; `None`: any.
+    /// Returns the part, counted from 1, to which the message is routed in a partitioned queue of `count`
+    /// parts. Returns `None` if it can go to any part.
     #[must_use]
     pub fn part(&self, count: u32) -> Option<u32> {
         parts::of_message(&self.group, &self.deduplication_id, count)
@@ -121,7 +124,7 @@ impl Shared {
             batch.messages.iter().filter_map(|message| message.part(count)),
             "the messages of the batch",
         )?;
-        // A repetition must come to the part that remembers it.
+        // Derive the part from the request id, because a retry must reach the part that remembers the id.
         let number = number.unwrap_or_else(|| parts::of_key(&batch.request_id.to_bytes(), count));
         let response = self.send_to(&queue.part(number, count), batch).await?;
         Ok(v1::SendResponse { queue_uid: response.queue_uid.saturating_sub(number.into()), ..response })

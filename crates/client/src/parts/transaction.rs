@@ -1,4 +1,4 @@
-//! Makes a transaction name parts in place of partitioned queues.
+//! Rewrites a transaction so that it names parts instead of partitioned queues.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use crate::transaction_calls::queue_names;
 type PartCounts<'a> = BTreeMap<&'a str, u32>;
 
 impl Client {
-    /// Returns one result for each message, in the order of the request.
+    /// Commits a transaction. Returns one result for each message, in the order of the request.
     pub(crate) async fn transact(
         &self,
         request: &v1::TransactRequest,
@@ -59,7 +59,7 @@ impl Client {
         Ok(in_order(positions.into_iter(), sent.into_iter()))
     }
 
-    /// Returns the position that each message had before.
+    /// Splits the sends by part. Returns the original position of each message.
     fn split_sends(
         &self,
         request: &mut v1::TransactRequest,
@@ -78,7 +78,8 @@ impl Client {
             let by_part =
                 positions_by_part(send.messages.iter().map(|one| part_of(one, count).unwrap_or(any)));
             if request.settles.is_empty() {
-                // Other parts would get theirs through an outbox, which the next transaction may overtake.
+                // Other parts would get their messages through an outbox, which the next transaction may
+                // overtake.
                 only_part(by_part.keys().copied(), "the messages of the transaction")?;
             }
             for (number, positions) in by_part {
@@ -125,7 +126,7 @@ fn part_of(message: &v1::Message, count: u32) -> Option<u32> {
     parts::of_message(&message.group, &message.deduplication_id, count)
 }
 
-/// A checksum covers the name of the queue that gets the message.
+/// Recomputes the checksum for a part, because the checksum covers the name of the destination queue.
 fn readdress(message: &mut v1::Message, part: &QueueKey) {
     if message.checksum.is_some() {
         message.sent_to = format!("{}/{}", part.namespace, part.name);

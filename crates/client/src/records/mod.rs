@@ -1,4 +1,4 @@
-//! Records: small values that programs share through the cluster.
+//! Records: a replicated key-value store for small values that programs share.
 
 mod watch;
 
@@ -14,20 +14,20 @@ use crate::error::Error;
 use crate::limits;
 use crate::router::Target;
 
-/// Attempts of a change without `if_version` while others change the same record.
+/// Maximum number of attempts of a write without `if_version` that conflicts with concurrent writes.
 const CHANGE_ATTEMPTS_MAX: u32 = 8;
 
-/// A small value that programs share. It is found by kind and key.
+/// A small shared value, identified by its kind and key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Record {
-    /// What sort of record it is. Programs choose their own kinds.
+    /// The kind of the record, which groups related keys. Programs choose their own kinds.
     pub kind: String,
-    /// Key of the record, unique in its namespace and kind.
+    /// The key of the record, unique within its namespace and kind.
     pub key: String,
-    /// The value.
+    /// The value of the record.
     pub value: Bytes,
-    /// Rises with each change of a record, over all records of the cluster.
+    /// The version of the record's last change. Versions increase across all records of the cluster.
     pub version: u64,
 }
 
@@ -42,16 +42,19 @@ impl Record {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RecordPage {
-    /// The records, by kind and key.
+    /// The records, sorted by kind and key.
     pub records: Vec<Record>,
-    /// Token of the next page; `None`: this was the last.
+    /// The token for the next page, or `None` if this is the last page.
     pub next_page_token: Option<String>,
-    /// The page has all changes up to this version. [`Records::watch_after`] continues from there.
+    /// The version up to which the page reflects all changes. Pass it to [`Records::watch_after`] to continue
+    /// from there.
     pub version: u64,
 }
 
-/// Reads and changes the records of a namespace: values of at most 64 KiB that programs share, such as what
-/// all processes of a gateway must know.
+/// A key-value store for the records of a namespace. Created by [`Client::records`].
+///
+/// Records are values of at most 64 KiB that programs share, such as the configuration that all processes of
+/// a gateway need.
 ///
 /// ```
 /// # phalanx_memory::example(async |client| {
@@ -68,7 +71,7 @@ pub struct Records {
 }
 
 impl Client {
-    /// The records of the namespace.
+    /// Returns a handle for the key-value records of this client's namespace.
     #[must_use]
     pub fn records(&self) -> Records {
         Records { client: self.clone() }
@@ -76,10 +79,11 @@ impl Client {
 }
 
 impl Records {
-    /// A record; `None`: there is no such record. Linearizable.
+    /// Returns a record, or `None` if it does not exist. The read is linearizable.
     ///
     /// # Errors
-    /// None specific to this call.
+    /// Returns only the errors that any call can return, such as [`Error::Unavailable`] and
+    /// [`Error::Denied`].
     pub async fn get(&self, kind: &str, key: &str) -> Result<Option<Record>, Error> {
         let (namespace, kind, key) = (self.namespace(), kind.to_owned(), key.to_owned());
         let request = v1::GetRecordRequest { namespace, kind, key };
@@ -91,12 +95,14 @@ impl Records {
         Ok(answer.await?.record.map(Record::from_wire))
     }
 
-    /// Creates or replaces a record. Returns its new version. With `if_version`, only if the record has that
-    /// version; with `Some(0)`, only if there is no such record.
+    /// Creates or replaces a record, and returns its new version.
+    ///
+    /// With `if_version`, this is a compare-and-swap: it succeeds only if the record has that version.
+    /// `Some(0)` requires that the record does not exist.
     ///
     /// # Errors
-    /// [`Error::VersionMismatch`] when someone else changed the record; [`Error::Invalid`] when the value, or
-    /// all records together, would be too large.
+    /// Returns [`Error::VersionMismatch`] if the record was modified concurrently, and [`Error::Invalid`] if
+    /// the value, or all records together, would be too large.
     pub async fn put(
         &self,
         kind: &str,
@@ -113,8 +119,8 @@ impl Records {
         };
         let mut attempts_left = CHANGE_ATTEMPTS_MAX;
         loop {
-            // A delayed copy of the call must not undo a later change, so it names the version that it
-            // replaces.
+            // Always name the version to replace, so that a delayed copy of the call cannot undo a later
+            // change.
             let version = match if_version {
                 Some(version) => version,
                 None => self.get(kind, key).await?.map_or(0, |record| record.version),
@@ -134,11 +140,11 @@ impl Records {
         }
     }
 
-    /// Deletes a record. If there is no such record, does nothing. With `if_version`, only if the record has
-    /// that version.
+    /// Deletes a record, or does nothing if it does not exist. With `if_version`, it succeeds only if the
+    /// record has that version.
     ///
     /// # Errors
-    /// [`Error::VersionMismatch`] when someone else changed the record.
+    /// Returns [`Error::VersionMismatch`] if the record was modified concurrently.
     pub async fn delete(&self, kind: &str, key: &str, if_version: Option<u64>) -> Result<(), Error> {
         let mut attempts_left = CHANGE_ATTEMPTS_MAX;
         loop {
@@ -168,11 +174,12 @@ impl Records {
         }
     }
 
-    /// A page of the records of a kind whose keys begin with `prefix`, by key. An empty `kind` stands for all
-    /// kinds; then `prefix` must be empty, too. `page_size` is at most 1,000.
+    /// Returns one page of the records of `kind` whose keys begin with `prefix`, sorted by key.
+    ///
+    /// An empty `kind` matches all kinds, and requires an empty `prefix`. `page_size` is at most 1,000.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for an invalid token.
+    /// Returns [`Error::Invalid`] if the page token is invalid.
     pub async fn list_page(
         &self,
         kind: &str,
@@ -195,17 +202,19 @@ impl Records {
         Ok(RecordPage { records, next_page_token, version })
     }
 
-    /// For a program that keeps a copy of the records of a kind, and of the queues that they lead to. Returns
-    /// the newest version of all records, and those of the queues that are deleted. Linearizable. Nodes that
-    /// do not know feature level 10 name no queues.
+    /// Checks whether a cache of the records of `kind`, and of the queues that they refer to, is still
+    /// current.
+    ///
+    /// Returns the latest version of all records, and those of `queue_uids` whose queues have been deleted.
+    /// The read is linearizable. Nodes that do not support feature level 10 report no queues.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for more than 16,384 queues.
+    /// Returns [`Error::Invalid`] if there are more than 16,384 queue uids.
     pub async fn check_copy(&self, kind: &str, queue_uids: &[u64]) -> Result<(u64, Vec<u64>), Error> {
         let request = v1::ListRecordsRequest {
             namespace: self.namespace(),
             kind: kind.to_owned(),
-            // With this prefix the page is empty as a rule.
+            // Only the version is needed, and this prefix usually matches no record.
             prefix: "/".to_owned(),
             page_size: 1,
             page_token: String::new(),
@@ -224,10 +233,12 @@ impl Records {
         answer.await
     }
 
-    /// All records of a kind whose keys begin with `prefix`, by key. As [`Self::list_page`].
+    /// Returns all records of `kind` whose keys begin with `prefix`, sorted by key. The arguments work as in
+    /// [`Self::list_page`].
     ///
     /// # Errors
-    /// None specific to this call.
+    /// Returns only the errors that any call can return, such as [`Error::Unavailable`] and
+    /// [`Error::Denied`].
     pub async fn list(&self, kind: &str, prefix: &str) -> Result<Vec<Record>, Error> {
         let (mut records, mut token) = (Vec::new(), None);
         loop {
@@ -240,8 +251,8 @@ impl Records {
         }
     }
 
-    /// Returns all records of a kind whose keys begin with `prefix`, and then each change as it is made.
-    /// `kind` and `prefix` are those of [`Self::list_page`].
+    /// Watches the records of `kind` whose keys begin with `prefix`. The stream yields the existing records,
+    /// and then each change as it happens. The arguments work as in [`Self::list_page`].
     ///
     /// ```
     /// # phalanx_memory::example(async |client| {
@@ -270,7 +281,7 @@ impl Records {
         self.watch_after(kind, prefix, 0)
     }
 
-    /// As [`Self::watch`], for a caller that has all changes up to this version: returns only later ones.
+    /// Resumes a [`watch`](Self::watch): yields only the changes after `version`.
     #[must_use]
     pub fn watch_after(&self, kind: &str, prefix: &str, version: u64) -> RecordWatch {
         let request = v1::WatchRecordsRequest {

@@ -1,4 +1,4 @@
-//! Follows the changes of records, over lost connections and changes of leaders.
+//! Watches records for changes, across lost connections and leader changes.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -19,40 +19,39 @@ use crate::error::Error;
 use crate::router::Target;
 use crate::status::{ErrorClass, Failure};
 
-/// The server's reason for ending a watch whose next changes it does not know.
+/// The reason with which the server ends a watch if it has already discarded the changes that come next.
 const CHANGES_FORGOTTEN: &str = "CHANGES_FORGOTTEN";
 
-/// What a [`RecordWatch`] returns.
+/// An event of a [`RecordWatch`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RecordChange {
-    /// A record was created or replaced, or existed already when the watch began.
+    /// A record was created or replaced, or already existed when the watch began.
     Put(Record),
     /// A record was deleted.
     Deleted {
-        /// Its kind.
+        /// The kind of the deleted record.
         kind: String,
-        /// Its key.
+        /// The key of the deleted record.
         key: String,
-        /// Version of this change.
+        /// The version of the deletion.
         version: u64,
     },
-    /// There are no further changes at the moment: a copy is complete.
+    /// The watch has caught up: there are no further changes at the moment, so a local copy is complete.
     CaughtUp {
-        /// The copy has all changes up to this version.
+        /// The version up to which all changes have been delivered.
         version: u64,
     },
-    /// The watch was interrupted for so long that the cluster no longer knows what was deleted since: drop
-    /// your copy. All records follow.
+    /// The watch was interrupted for so long that the cluster has forgotten which records were deleted
+    /// meanwhile. Clear your local copy: all records follow again.
     Restarted,
 }
 
-/// The records that a caller watches, and their changes. Created by
-/// [`Records::watch`](super::Records::watch).
+/// A stream of changes to records. Created by [`Records::watch`](super::Records::watch).
 ///
-/// Lost connections and changes of leaders do not end it, and it misses no change. If a record was changed
-/// several times, only the last change may come. It ends with an error if the server refuses it, or if no
-/// node answers at the beginning.
+/// The watch reconnects automatically after lost connections and leader changes, and misses no change. If a
+/// record changed several times, it may yield only the last change. The stream ends with an error if the
+/// server rejects the watch, or if no node responds to the initial request.
 pub struct RecordWatch {
     changes: BoxStream<'static, Result<RecordChange, Error>>,
 }
@@ -78,7 +77,7 @@ impl RecordWatch {
         Self { changes: changes.boxed() }
     }
 
-    /// The next change; `None` after an error. The same as `next` of `StreamExt`.
+    /// Waits for the next change. Returns `None` after an error. It is equivalent to `StreamExt::next`.
     pub async fn next(&mut self) -> Option<Result<RecordChange, Error>> {
         self.changes.next().await
     }
@@ -100,15 +99,15 @@ impl fmt::Debug for RecordWatch {
 
 struct Watcher {
     shared: Arc<Shared>,
-    /// Names the version up to which the caller has, or will get, all changes.
+    /// The request for a reconnect. It names the version up to which changes have been received.
     request: v1::WatchRecordsRequest,
     frames: Option<(Target, Streaming<v1::WatchRecordsResponse>)>,
     /// Changes that the caller has not taken yet.
     unread: VecDeque<RecordChange>,
     backoff: Backoff,
-    /// When the first attempts end.
+    /// The deadline for the initial connection.
     give_up_at: Option<Instant>,
-    /// A node has answered.
+    /// Whether any node has responded yet.
     has_begun: bool,
 }
 
@@ -179,10 +178,10 @@ impl Watcher {
         }
     }
 
-    /// Waits until the watch may be opened again.
+    /// Sleeps for the back-off delay before the watch reconnects.
     ///
     /// # Errors
-    /// The error that ends it.
+    /// Returns the error that ends the watch, if it must not be retried.
     async fn recover(&mut self, failure: Failure) -> Result<(), Error> {
         self.frames = None;
         tracing::debug!(error = %failure.error, "a watch of records was interrupted");
@@ -196,7 +195,7 @@ impl Watcher {
         let pause = self.backoff.next(&self.shared.entropy, failure.retry_after);
         if failure.class == ErrorClass::Refused || !self.has_begun && Instant::now() + pause >= give_up_at {
             return Err(match failure.error {
-                // Nothing was changed, so there is no outcome that could be unknown.
+                // A watch changes nothing, so its outcome cannot be unknown.
                 Error::OutcomeUnknown { message } => Error::Unavailable { message },
                 error => error,
             });

@@ -1,9 +1,9 @@
-//! Request and reply over queues.
+//! The request-reply pattern over queues.
 //!
-//! A requester has a reply queue of its own with a single consumer; the queue is deleted some time after that
-//! consumer is gone. A reply finds its request by its correlation id. Requests are ordinary messages: any
-//! number of workers may serve their queue, a worker that dies loses none of them, and each is answered at
-//! least once.
+//! A requester has its own reply queue with a single consumer. The queue expires some time after that
+//! consumer is gone. Replies are matched to requests by their correlation ids. Requests are ordinary
+//! messages: any number of workers may serve their queue, a crashing worker loses none of them, and each gets
+//! at least one reply.
 
 mod pending;
 mod serve;
@@ -26,10 +26,10 @@ use pending::{PendingRequests, RegisteredRequest};
 /// The requester that the clones of a client share. Empty until the first request.
 pub(crate) type SharedRequester = Arc<Mutex<Option<Arc<Requester>>>>;
 
-/// Sends requests and waits for their replies; any number of requests may run at the same time. Created by
+/// Sends requests and waits for their replies. Requests may run concurrently. Created by
 /// [`Client::requester`].
 ///
-/// Dropping the requester deletes its reply queue, and requests that still wait fail.
+/// Dropping the requester deletes its reply queue, and fails the requests that are still waiting.
 #[derive(Debug)]
 pub struct Requester {
     /// A client without a requester, so that there is no reference cycle.
@@ -60,13 +60,13 @@ impl Requester {
         Ok(Self { client, reply_to, pending_requests, stop, task: Mutex::new(Some(tokio::spawn(task))) })
     }
 
-    /// Sends a request and waits for its reply. `deadline` limits both together.
+    /// Sends a request and waits for its reply. `deadline` is the timeout for both together.
     ///
     /// Sets the message's `reply_to`, and its `correlation_id` if that is empty.
     ///
     /// # Errors
-    /// [`Error::OutcomeUnknown`] when no reply came in time: the request may have been processed, or may
-    /// still be. Otherwise as [`Client::send`]; every other error means that the request was not sent.
+    /// Returns [`Error::OutcomeUnknown`] if no reply arrived in time: the request may have been processed, or
+    /// may still be. Any other error is one of [`Client::send`], and means that the request was not sent.
     pub async fn request(
         &self,
         queue: impl AsRef<str>,
@@ -132,17 +132,19 @@ fn no_reply(why: &str, deadline: Duration) -> Error {
 }
 
 impl Client {
-    /// Opens a requester with a reply queue of its own. For [`Client::request`] the clones of a client share
-    /// one.
+    /// Opens a requester with its own reply queue. [`Client::request`] uses one that all clones of the client
+    /// share.
     ///
     /// # Errors
-    /// As [`Admin::create_queue`](crate::Admin::create_queue) and opening a consumer.
+    /// Returns the errors of [`Admin::create_queue`](crate::Admin::create_queue) and of
+    /// [`ConsumerBuilder::open`](crate::ConsumerBuilder::open).
     pub async fn requester(&self) -> Result<Requester, Error> {
         Requester::open(self.without_requester()).await
     }
 
-    /// Sends a request to a queue and waits for its reply. `deadline` limits both together. The first request
-    /// of a client creates its reply queue, and later ones reuse it.
+    /// Sends a request to a queue and waits for its reply. `deadline` is the timeout for both together.
+    ///
+    /// A client's first request creates its reply queue, and later requests reuse it.
     ///
     /// ```
     /// # phalanx_memory::example(async |client| {
@@ -168,7 +170,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// As [`Requester::request`] and [`Client::requester`].
+    /// Returns the errors of [`Requester::request`] and of [`Client::requester`].
     pub async fn request(
         &self,
         queue: impl AsRef<str>,

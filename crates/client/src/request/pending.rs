@@ -1,4 +1,4 @@
-//! Requests that wait for their replies.
+//! The table of requests that are waiting for their replies.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -102,14 +102,14 @@ pub(super) async fn dispatch_replies(
         match delivery {
             Ok(delivery) => {
                 pending_requests.resolve(delivery.message().clone());
-                // If the acknowledgement is lost, the reply is delivered again and ignored.
+                // If the acknowledgement is lost, the reply is redelivered and ignored.
                 drop(delivery.ack());
             }
             Err(error) => tracing::warn!(queue, %error, "no more replies come"),
         }
     }
     pending_requests.close();
-    // If closing or deleting fails, the queue expires by itself, since nobody uses it any more.
+    // If closing or deleting fails, the unused queue expires automatically.
     if let Err(error) = consumer.close().await {
         tracing::debug!(queue, %error, "the consumer of replies was not closed");
     }

@@ -1,4 +1,4 @@
-//! Serving requests: the other side of [`Client::request`].
+//! The server side of [`Client::request`].
 
 use std::future::Future;
 use std::sync::Arc;
@@ -9,20 +9,23 @@ use crate::error::Error;
 use crate::message::Message;
 
 impl Client {
-    /// Serves the requests of a queue: runs `handler` for up to `limit` requests at a time, and sends its
-    /// results as replies. Runs until `stop` resolves, and then finishes the requests that are in progress.
-    /// Any number of processes may serve the same queue.
+    /// Serves the requests of a queue: runs `handler` for up to `limit` requests concurrently, and sends its
+    /// results as replies.
     ///
-    /// A request is acknowledged once its reply is on disk on a majority of the replicas, so a process that
-    /// dies loses none. A request may be processed twice; the requester takes the first reply.
+    /// Runs until `stop` resolves, and then finishes the requests in progress. Any number of processes may
+    /// serve the same queue.
     ///
-    /// An error of the handler returns or rejects the request, as with
+    /// A request is acknowledged only when its reply is on disk on a majority of the replicas, so a crash
+    /// loses no request. A request may be processed twice, in which case the requester takes the first reply.
+    ///
+    /// An error from the handler returns or rejects the request, as with
     /// [`Consumer::for_each_concurrent`](crate::Consumer::for_each_concurrent). If the requester is gone, or
-    /// the message has no `reply_to`, the request is acknowledged without a reply. A reply that no queue
-    /// accepts, for example because it is too large, rejects its request.
+    /// the message has no `reply_to`, the request is acknowledged without a reply. If the reply is invalid,
+    /// for example because it is too large, the request is rejected.
     ///
     /// # Errors
-    /// As [`Consumer::for_each_concurrent`](crate::Consumer::for_each_concurrent), and as opening a consumer.
+    /// Returns the errors of [`ConsumerBuilder::open`](crate::ConsumerBuilder::open) and of
+    /// [`Consumer::for_each_concurrent`](crate::Consumer::for_each_concurrent).
     pub async fn serve<H, F>(
         &self,
         queue: impl AsRef<str>,
@@ -52,7 +55,7 @@ impl Client {
         if request_message.reply_to.is_empty() {
             return Ok(());
         }
-        // If the request is processed again, the queue drops the second reply while it remembers the first.
+        // If the request is processed twice, the reply queue drops the second reply as a duplicate.
         let id = format!("{}#{}", request_message.correlation_id, request.sequence());
         let reply = reply.correlation_id(request_message.correlation_id.clone()).deduplication_id(id);
         match self.send(&request_message.reply_to, [reply]).await {

@@ -1,8 +1,9 @@
-//! Asks for the leader of a queue, without waiting for addresses that have vanished.
+//! Looks up the leader of a queue with hedged requests, so that dead addresses cause little delay.
 //!
-//! The address of a deleted pod or a dead machine refuses nothing, and its name may still lead there when the
-//! node is back elsewhere. So a silent node's question goes to the next one too, and a leader is only used
-//! once it has answered. Until then, the node that named it forwards.
+//! A connection to a deleted pod or a dead machine hangs instead of failing, and a DNS name may still point
+//! there when the node has restarted elsewhere. If a node does not respond quickly, the lookup therefore also
+//! asks the next one. A leader is used only after it has responded itself; until then, the node that named it
+//! forwards the calls.
 
 use std::time::Duration;
 
@@ -17,28 +18,29 @@ use crate::client::cluster_client;
 use crate::limits;
 use crate::status::Failure;
 
-/// Nodes that one lookup asks.
+/// Maximum number of nodes that one lookup asks.
 const NODES_ASKED_MAX: usize = 6;
-/// A leader that has answered within this time is not checked again.
+/// A leader that has responded within this time is not checked again.
 const ANSWER_AGE_MAX: Duration = Duration::from_secs(1);
 /// Round trips of a first call: TCP, TLS, and the call itself.
 const FIRST_CALL_ROUND_TRIPS: u32 = 3;
 
-/// A node's answer.
+/// A node's response to a lookup.
 struct Answer {
-    /// `None`: it refused the question (the queue may be too new for it). It can still forward.
+    /// `None` if the node rejected the lookup, for example because it does not know a new queue yet. It can
+    /// still forward calls.
     topology: Option<v1::TopologyResponse>,
     took: Duration,
 }
 
 impl Router {
-    /// The leader of the queue if it answers, otherwise a node that does.
+    /// Returns the queue's leader if it responds, and otherwise a node that does.
     pub(super) fn look_up<'a>(&'a self, queue: &'a QueueKey) -> BoxFuture<'a, Target> {
         Box::pin(async move {
             let Some((seed, answer)) = self.first_answer(queue).await else { return self.any_node() };
             let Some(topology) = answer.topology else { return seed };
             if let Some(leader) = self.unchecked_leader(&topology) {
-                // If it fails, it is avoided from here on.
+                // If the leader fails this check, `learn` sees that it is avoided.
                 self.ask(&leader, queue, limits::DOUBT_AFTER + answer.took * FIRST_CALL_ROUND_TRIPS).await;
             }
             self.learn(queue, topology).unwrap_or(seed)
@@ -69,7 +71,8 @@ impl Router {
         }
     }
 
-    /// Another node to ask. The configured ones come first: they often stand for all that are ready.
+    /// The next node to ask. Configured addresses come first, because they often lead to any node that is
+    /// ready.
     fn node_beside(&self, asked: &[Target]) -> Option<Target> {
         let (state, now) = (self.cluster.state.lock(), Instant::now());
         let is_new = |target: &Target| asked.iter().all(|one| one.address != target.address);
@@ -79,7 +82,7 @@ impl Router {
         Some(self.for_caller(node.target.clone()))
     }
 
-    /// The leader, if it would be used and has not answered lately.
+    /// The leader, if it would be used and has not responded recently.
     fn unchecked_leader(&self, topology: &v1::TopologyResponse) -> Option<Target> {
         let leader = self.add_nodes(topology).filter(|leader| self.may_call(leader))?;
         let (state, now) = (self.cluster.state.lock(), Instant::now());
@@ -88,7 +91,7 @@ impl Router {
         (!has_answered && !node.is_avoided(now)).then(|| self.for_caller(leader))
     }
 
-    /// Asks one node, and records whether it answered.
+    /// Asks one node for the topology, and records whether it responded.
     async fn ask(&self, target: &Target, queue: &QueueKey, limit: Duration) -> Option<Answer> {
         let request =
             v1::TopologyRequest { namespace: queue.namespace.to_string(), queue: queue.name.to_string() };

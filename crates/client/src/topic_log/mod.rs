@@ -1,4 +1,4 @@
-//! A topic as a log of records, for programs that keep their own position in it.
+//! Kafka-style access to a topic as a log of records, for programs that track their own offsets.
 
 mod transactions;
 mod types;
@@ -27,11 +27,12 @@ pub use types::{
     ProducerSequence,
 };
 
-/// A topic as a log of records. Cheap to clone.
+/// A topic as a log of records, which you append to and read by offset. Created by [`Client::log`], and cheap
+/// to clone.
 ///
-/// A message counts for one record, unless its sender says that it holds several. Its *offset* is the number
-/// of records that the topic has taken before it. Offsets begin at 0 and never change. The topic needs
-/// retention or compaction, or it keeps nothing for readers.
+/// A message counts as one record, unless its sender declares that it holds several. Its *offset* is the
+/// number of records that the topic accepted before it. Offsets start at 0 and never change. The topic must
+/// have retention or compaction, or it keeps nothing for readers.
 ///
 /// ```
 /// # phalanx_memory::example(async |client| {
@@ -61,7 +62,7 @@ pub struct TopicLog {
 }
 
 impl Client {
-    /// A topic as a log of records: appending, and reading by offset.
+    /// Returns a handle for appending to a topic and reading it by offset.
     #[must_use]
     pub fn log(&self, topic: impl AsRef<str>) -> TopicLog {
         TopicLog {
@@ -74,38 +75,41 @@ impl Client {
 }
 
 impl TopicLog {
-    /// The same log with the markers of transactions, and with their open and aborted messages.
+    /// Reads uncommitted: the log includes transaction markers and the messages of open and aborted
+    /// transactions.
     #[must_use]
     pub fn uncommitted(self) -> Self {
         Self { isolation: v1::LogIsolation::Uncommitted, ..self }
     }
 
-    /// As [`Self::uncommitted`], but fetches and searches stop at the first open transaction.
+    /// Reads like [`Self::uncommitted`], but fetches and searches stop at the first open transaction.
     #[must_use]
     pub fn stable(self) -> Self {
         Self { isolation: v1::LogIsolation::Stable, ..self }
     }
 
-    /// The same log, whose searches by time begin with the message that holds `offset`. A node that does not
-    /// know feature level 10 searches the whole log.
+    /// Starts searches by time at the message that holds `offset`. A node that does not support feature level
+    /// 10 searches the whole log.
     #[must_use]
     pub fn searching_from(self, offset: u64) -> Self {
         Self { search_from: offset, ..self }
     }
 
-    /// Publishes batches with one call, and returns a result for each. They are judged one by one, in order.
-    /// The call is retried until its deadline, and appends nothing twice. A retry may store a batch that the
-    /// first attempt refused, so only the batches of one producer always keep their order. Needs feature
-    /// level 7.
+    /// Appends batches in one call, and returns a result for each. The batches are accepted or rejected
+    /// individually, in order. Requires feature level 7.
     ///
-    /// Concurrent calls have no order. For order and throughput keep one call in flight, and put all that has
-    /// come meanwhile into the next one, up to [`limits::APPEND_BATCHES_MAX`],
+    /// The call is retried until its deadline, and never appends a batch twice. A retry may store a batch
+    /// that the first attempt rejected, so order is guaranteed only among the batches of one producer.
+    ///
+    /// Concurrent calls are not ordered. For both order and throughput, keep one call in flight, and put
+    /// everything that has accumulated meanwhile into the next one, up to [`limits::APPEND_BATCHES_MAX`],
     /// [`limits::APPEND_MESSAGES_MAX`] and [`limits::APPEND_BYTES_MAX`].
     ///
     /// # Errors
-    /// Of the call, for all batches: as [`Client::send`]. Of a batch: [`Error::SequenceGap`],
-    /// [`Error::ProducerForgotten`], [`Error::Duplicate`] (it is older than its producer's last 8),
-    /// [`Error::is_producer_fenced`], those of its conditions, and those of a send.
+    /// The outer error applies to all batches, and is one of those of [`Client::send`]. A single batch can
+    /// fail with [`Error::SequenceGap`], [`Error::ProducerForgotten`], [`Error::Duplicate`] if it is older
+    /// than its producer's last 8 batches, an error for which [`Error::is_producer_fenced`] is true, the
+    /// error of one of its conditions, or any error of a send.
     pub async fn append(&self, batches: Vec<AppendBatch>) -> Result<Vec<Result<Appended, Error>>, Error> {
         let (shared, count) = (&self.client.shared, batches.len());
         let checksum_for = shared.settings.checksums.then_some(&self.topic);
@@ -130,8 +134,8 @@ impl TopicLog {
                 match failure.map(|failure| Failure::from_stream(&failure).error) {
                     None => Ok(Appended { first_offset, first_sequence, repeated, log_start_offset }),
                     Some(error @ Error::Duplicate { .. }) => Err(error),
-                    // Refusals are not remembered, so the attempt that got no answer may still append the
-                    // batch.
+                    // The server does not remember rejections, so the attempt that got no response may still
+                    // append the batch.
                     Some(error) if was_unanswered.load(Ordering::Relaxed) => Err(error.into_unknown()),
                     Some(error) => Err(error),
                 }
@@ -139,26 +143,31 @@ impl TopicLog {
         Ok(results.into_iter().map(result).collect())
     }
 
-    /// Reads messages from the one that holds `offset` on, or from the next one that the topic has. They have
-    /// at most `bytes_max` (0: 1 MiB; at most 3 MiB), but the first one is returned whatever its size.
+    /// Reads a page of messages, starting with the one that holds `offset`, or with the next one that the
+    /// topic has.
     ///
-    /// The leader answers without asking other nodes, and never waits. An offset outside of the log is no
-    /// error: compare it with the page's bounds.
+    /// The page has at most `bytes_max` bytes (0 means 1 MiB, and the maximum is 3 MiB), but the first
+    /// message is returned whatever its size.
+    ///
+    /// The leader responds without consulting other nodes, and never waits for new messages. An offset
+    /// outside the log is not an error: compare it with the page's bounds.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`].
+    /// Returns [`Error::QueueNotFound`] if the topic does not exist.
     pub async fn fetch(&self, offset: u64, bytes_max: u32) -> Result<FetchPage, Error> {
         self.fetch_page(offset, bytes_max, false).await
     }
 
-    /// As [`Self::fetch`], for gateways. A node in the same process shares its buffers instead of copying the
-    /// messages. These buffers may be much larger than the page, so do not keep it for long.
+    /// Reads a page like [`Self::fetch`], with zero-copy for gateways.
     ///
-    /// Such a node also throttles a reader that is far behind while writers wait. The page is then empty, and
-    /// its `next_offset` is `offset`, although the log has more. Ask again after a pause.
+    /// A node in the same process shares its buffers instead of copying the messages. These buffers may be
+    /// much larger than the page, so do not keep the page for long.
+    ///
+    /// Such a node also throttles a reader that is far behind while writers are waiting. The page is then
+    /// empty and its `next_offset` is `offset`, although the log has more messages. Retry after a delay.
     ///
     /// # Errors
-    /// As [`Self::fetch`].
+    /// Returns the same errors as [`Self::fetch`].
     pub async fn fetch_shared(&self, offset: u64, bytes_max: u32) -> Result<FetchPage, Error> {
         self.fetch_page(offset, bytes_max, true).await
     }
@@ -174,7 +183,7 @@ impl TopicLog {
         };
         let response = self.client.shared.call(self.call(Idempotency::ReadOnly), |target, _| {
             let mut request = tonic::Request::new(request.clone());
-            // Each attempt has its own, so that one which failed leaves no messages behind.
+            // Each attempt gets its own handover, so that a failed one leaves no messages behind.
             let handover = FetchHandover::default();
             if is_shared {
                 request.extensions_mut().insert(handover.clone());
@@ -190,11 +199,12 @@ impl TopicLog {
         Ok(FetchPage { messages, next_offset, bounds: LogBounds::from_wire(bounds.unwrap_or_default()) })
     }
 
-    /// Waits until the log does not end at `offset`, for at most `wait` and at most 20 s. Returns at once if
-    /// it ends before or behind it.
+    /// Waits until the end of the log differs from `offset`, and returns the log's bounds. It returns
+    /// immediately if the end already differs, and otherwise after at most `wait` (capped at 20 s).
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`]; [`Error::Overloaded`] when 10,000 others wait for this topic.
+    /// Returns [`Error::QueueNotFound`] if the topic does not exist, and [`Error::Overloaded`] if 10,000
+    /// other calls are waiting for this topic.
     pub async fn wait(&self, offset: u64, wait: Duration) -> Result<LogBounds, Error> {
         let isolation = self.isolation.into();
         let wait = wait.min(limits::RECEIVE_WAIT_MAX);
@@ -212,10 +222,11 @@ impl TopicLog {
         response.await.map(LogBounds::from_wire)
     }
 
-    /// [`Self::wait`], then [`Self::fetch`]. The page is empty if nothing came in time.
+    /// Long-polls for messages: [`Self::wait`] followed by [`Self::fetch`]. The page is empty if no message
+    /// arrived in time.
     ///
     /// # Errors
-    /// As these.
+    /// Returns the errors of [`Self::wait`] and of [`Self::fetch`].
     pub async fn fetch_or_wait(
         &self,
         offset: u64,
@@ -229,55 +240,58 @@ impl TopicLog {
         self.fetch(offset, bytes_max).await
     }
 
-    /// Where the log begins and ends. Linearizable.
+    /// Returns the offsets at which the log begins and ends. The read is linearizable.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`].
+    /// Returns [`Error::QueueNotFound`] if the topic does not exist.
     pub async fn bounds(&self) -> Result<LogBounds, Error> {
         Ok(LogBounds::from_wire(self.find(None).await?.bounds.unwrap_or_default()))
     }
 
-    /// Whether the topic has reached its limit of messages or bytes. Linearizable. A node that does not know
-    /// feature level 9 always says no.
+    /// Returns whether the topic has reached its limit of messages or bytes. The read is linearizable. A node
+    /// that does not support feature level 9 always returns `false`.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`].
+    /// Returns [`Error::QueueNotFound`] if the topic does not exist.
     pub async fn is_full(&self) -> Result<bool, Error> {
         Ok(self.find(None).await?.is_full)
     }
 
-    /// The producers that number their records, with their open transactions. Linearizable. A node that does
-    /// not know feature level 10 returns none.
+    /// Returns the topic's idempotent producers with their open transactions. The read is linearizable. A
+    /// node that does not support feature level 10 returns an empty list.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`].
+    /// Returns [`Error::QueueNotFound`] if the topic does not exist.
     pub async fn producers(&self) -> Result<Vec<LogProducer>, Error> {
         let request = v1::FindOffsetRequest { with_producers: true, ..self.find_request(None) };
         Ok(self.find_with(request).await?.producers.into_iter().map(LogProducer::from_wire).collect())
     }
 
-    /// The first message whose time is `time_ms` or later: the sender's time, or else when it was published.
-    /// Linearizable.
+    /// Finds the first message whose timestamp is `time_ms` or later. The timestamp is the sender's, or else
+    /// the time of publishing. The read is linearizable.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`].
+    /// Returns [`Error::QueueNotFound`] if the topic does not exist.
     pub async fn find_time(&self, time_ms: u64) -> Result<Option<FoundOffset>, Error> {
         Ok(self.find(Some(Find::TimeMs(time_ms))).await?.found.map(FoundOffset::from_wire))
     }
 
-    /// The first message with the highest time. Otherwise like [`Self::find_time`].
+    /// Finds the first message with the highest timestamp, using the same timestamps as [`Self::find_time`].
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`].
+    /// Returns [`Error::QueueNotFound`] if the topic does not exist.
     pub async fn find_highest_time(&self) -> Result<Option<FoundOffset>, Error> {
         Ok(self.find(Some(Find::HighestTime(true))).await?.found.map(FoundOffset::from_wire))
     }
 
-    /// The newest message of each key of a compacted topic; `None` for a key that has none, or was deleted.
-    /// Linearizable for each key. Many keys, or large messages, take several calls.
+    /// Returns the latest message for each of `keys` in a compacted topic, or `None` for a key that has no
+    /// message or was deleted.
+    ///
+    /// The read is linearizable for each key. Many keys or large messages take several calls.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`]; [`Error::Invalid`] if the topic is not compacted.
+    /// Returns [`Error::QueueNotFound`] if the topic does not exist, and [`Error::Invalid`] if it is not
+    /// compacted.
     pub async fn latest(&self, keys: Vec<Bytes>) -> Result<Vec<Option<FetchedMessage>>, Error> {
         let mut latest = Vec::with_capacity(keys.len());
         while latest.len() < keys.len() {
@@ -299,25 +313,27 @@ impl TopicLog {
         Ok(latest)
     }
 
-    /// Lets the log begin at the offset `before`, unless it begins later already. Subscriptions keep what
-    /// they have not settled. Needs feature level 7.
+    /// Removes the records before the offset `before`, so that the log begins there unless it already begins
+    /// later. Subscriptions keep their unsettled messages. Requires feature level 7.
     ///
     /// # Errors
-    /// [`Error::QueueNotFound`]; [`Error::Invalid`] if the log ends earlier, or the topic is compacted and
-    /// its keys do not expire.
+    /// Returns [`Error::QueueNotFound`] if the topic does not exist. Returns [`Error::Invalid`] if `before`
+    /// is beyond the end of the log, or if the topic is compacted and its keys do not expire.
     pub async fn trim(&self, before: u64) -> Result<LogBounds, Error> {
         self.trim_with(v1::TrimTopicRequest { before_offset: before, ..Default::default() }).await
     }
 
-    /// Reports that a consumer group has not read the records from the offset `from` up to `end`. The books
-    /// count those that have left the log as [`EndReason::Retention`](crate::EndReason::Retention). Offsets
-    /// below the end of what was counted before are left out, so report the slowest group first. Below
+    /// Reports that a consumer group has not read the records from the offset `from` up to `end`.
+    ///
+    /// The books count those that have left the log as [`EndReason::Retention`](crate::EndReason::Retention).
+    /// Offsets below the end of an earlier count are ignored, so report the slowest group first. Below
     /// feature level 10 nothing is counted.
     ///
-    /// Before deleting a topic, pass `u64::MAX` as `end`: its records from `from` on then end unread with it.
+    /// Before deleting a topic, pass `u64::MAX` as `end`. The records from `from` on then count as unread
+    /// when the topic is deleted.
     ///
     /// # Errors
-    /// As [`Self::trim`].
+    /// Returns the same errors as [`Self::trim`].
     pub async fn report_unread(&self, from: u64, end: u64) -> Result<LogBounds, Error> {
         let request =
             v1::TrimTopicRequest { unread_from_offset: from, unread_end_offset: end, ..Default::default() };

@@ -1,4 +1,4 @@
-//! What a topic's log tells of transactions and their producers.
+//! Transaction markers and producer state in a topic's log.
 
 use std::time::SystemTime;
 
@@ -6,13 +6,13 @@ use phalanx_proto::v1;
 
 use crate::admin::system_time;
 
-/// How a message ends a transaction.
+/// A control message that ends a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LogMarker {
-    /// The messages of the transaction become visible.
+    /// Commits the transaction, which makes its messages visible.
     Commit,
-    /// The messages of the transaction stay hidden.
+    /// Aborts the transaction, so that its messages stay hidden.
     Abort,
 }
 
@@ -29,11 +29,11 @@ impl LogMarker {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MessageTransaction {
-    /// Its producer.
+    /// The id of the transaction's producer.
     pub producer_id: u64,
-    /// The epoch in which the message was appended.
+    /// The producer epoch in which the message was appended.
     pub producer_epoch: u32,
-    /// Set if the message ends the transaction.
+    /// The marker, if this message ends the transaction.
     pub marker: Option<LogMarker>,
     /// The first offset of the transaction, if it was aborted.
     pub aborted_from: Option<u64>,
@@ -54,21 +54,22 @@ impl MessageTransaction {
     }
 }
 
-/// What a topic remembers of a producer that numbers its records.
+/// The state that a topic keeps for an idempotent producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LogProducer {
-    /// The producer.
+    /// The id of the producer.
     pub id: u64,
-    /// Its highest epoch.
+    /// The producer's highest epoch.
     pub epoch: u32,
-    /// The number that its next record must have. `None`: it has appended none in this epoch.
+    /// The sequence number that the producer's next record must have, or `None` if it has appended nothing in
+    /// this epoch.
     pub next_number: Option<u32>,
-    /// When it last appended, by the cluster's clock.
+    /// When the producer last appended, by the cluster's clock.
     pub active: SystemTime,
-    /// The number of its open transaction; 0: it has none.
+    /// The number of the producer's open transaction, or 0 if it has none.
     pub transaction: u64,
-    /// The first offset of that transaction.
+    /// The first offset of the open transaction.
     pub transaction_offset: u64,
 }
 

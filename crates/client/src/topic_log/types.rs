@@ -1,4 +1,4 @@
-//! What goes into a topic's log of records, and what comes out.
+//! The arguments and results of appending to a topic's log and reading it.
 
 use std::time::SystemTime;
 
@@ -12,50 +12,56 @@ use crate::id::Id;
 use crate::message::Message;
 use crate::router::QueueKey;
 
-/// Messages that are appended all, in order, or not at all.
+/// A batch of messages that is appended atomically and in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AppendBatch {
-    /// At least one. None may have a deduplication id.
+    /// The messages. There must be at least one, and none may have a deduplication id.
     pub messages: Vec<AppendMessage>,
-    /// Makes the batch idempotent for 7 days, and keeps the batches of a producer in order.
+    /// The batch's position in its producer's sequence. It makes the batch idempotent for 7 days, and keeps
+    /// the producer's batches in order.
     pub producer: Option<ProducerSequence>,
-    /// Without a producer: a repetition with this id, within two minutes, does not append again. `None`: a
-    /// random one.
+    /// The idempotency key of a batch without a `producer`: a retry with this id within two minutes does not
+    /// append it again. `None` uses a random id.
     pub request_id: Option<Id>,
-    /// For compacted topics: the batch is refused with [`Error::VersionMismatch`] unless all of these hold.
+    /// Preconditions for a compacted topic. The batch fails with [`Error::VersionMismatch`] unless all of
+    /// them hold.
     pub if_latest: Vec<IfLatest>,
-    /// The batch is refused if the topic has a subscription or binding: see [`Error::has_subscriptions`]. For
-    /// bodies that their consumers could not read.
+    /// Rejects the batch if the topic has a subscription or binding; see [`Error::has_subscriptions`]. Use it
+    /// for bodies that their consumers could not read.
     pub if_no_subscriptions: bool,
-    /// A producer that the topic does not know may begin with this batch, whatever its first number is. For
-    /// the oldest batch that was refused with [`Error::ProducerForgotten`].
+    /// Lets a producer that the topic does not know start with this batch, whatever its first sequence
+    /// number. Set it on the oldest batch that failed with [`Error::ProducerForgotten`].
     pub resumes_producer: bool,
-    /// The topic's limits of length, bytes and bodies do not refuse the batch. For one that was promised,
-    /// such as a part of a commit that is decided. Needs the permission to manage the topic, and feature
-    /// level 9.
+    /// Exempts the batch from the topic's limits on length, bytes and body size. Use it for a batch that must
+    /// not fail, such as part of a commit that is already decided. Requires permission to manage the topic,
+    /// and feature level 9.
     pub ignores_limits: bool,
-    /// The number of the producer's transaction that the batch belongs to; 0: none. Numbers must rise. Until
-    /// its [marker](Self::marker()), subscriptions and readers of committed messages get nothing from its
-    /// first batch on. Needs the permission to manage the topic, and feature level 10. Use producer ids from
-    /// 2^63 on: the gateway for Kafka aborts unknown transactions of lower ones.
+    /// The number of the producer's transaction to which the batch belongs, or 0 for none. A producer's
+    /// transaction numbers must increase.
+    ///
+    /// From the transaction's first batch until its [marker](Self::marker()), subscriptions and readers of
+    /// committed messages receive nothing. Requires permission to manage the topic, and feature level 10. Use
+    /// producer ids of 2^63 and above, because the Kafka gateway aborts unknown transactions of lower ids.
     pub transaction: u64,
-    /// Set if the batch ends `transaction`.
+    /// The marker, if this batch ends `transaction`.
     pub marker: Option<LogMarker>,
-    /// The producer's next batch must get the next offsets, so other appends wait for it, for at most 5 s.
-    /// For records that are too many for one call. Needs feature level 10.
+    /// Reserves the following offsets for the producer's next batch, so that other appends wait for it, for
+    /// at most 5 s. Use it if the records do not fit into one call. Requires feature level 10.
     pub is_continued: bool,
 }
 
 impl AppendBatch {
-    /// A batch of these messages, without a producer and without conditions.
+    /// Creates a batch of these messages, without a producer or preconditions.
     #[must_use]
     pub fn new(messages: impl IntoIterator<Item = impl Into<AppendMessage>>) -> Self {
         Self { messages: messages.into_iter().map(Into::into).collect(), ..Self::default() }
     }
 
-    /// The batch that ends a transaction. It takes an offset, but no number of its producer, and passes the
-    /// topic's limits. A repetition appends nothing, and its result has no position.
+    /// Creates the batch that ends a transaction.
+    ///
+    /// It takes an offset but no sequence number of its producer, and is exempt from the topic's limits. A
+    /// retry appends nothing, and its result has no position.
     #[must_use]
     pub fn marker(producer_id: u64, epoch: u32, transaction: u64, marker: LogMarker) -> Self {
         Self {
@@ -66,7 +72,7 @@ impl AppendBatch {
         }
     }
 
-    /// `checksum_for`: the topic, if the messages get checksums.
+    /// Converts the batch to protobuf. The messages get checksums if the topic is given in `checksum_for`.
     pub(super) fn into_wire(
         self,
         checksum_for: Option<&QueueKey>,
@@ -104,28 +110,29 @@ impl AppendBatch {
     }
 }
 
-/// A message, and what its sender says about the records in it.
+/// A message to append, with the sender's description of the records in it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AppendMessage {
-    /// The message. Subscriptions get it as one, however many records it holds.
+    /// The message. Subscriptions receive it as one message, however many records it holds.
     pub message: Message,
-    /// How many offsets it takes, at most 2^24. 0 means 1.
+    /// The number of records, and thus offsets, in the message. At most 2^24; 0 means 1.
     pub records: u32,
-    /// The highest time of its records, ms since 1970. `None`: it is found by when it was published.
+    /// The highest timestamp of the message's records, in milliseconds since the Unix epoch. With `None`,
+    /// searches use the time of publishing.
     pub time_ms: Option<u64>,
-    /// An empty body is a value, and does not delete its key. In a compacted topic this needs feature
+    /// Treats an empty body as a value instead of a tombstone. In a compacted topic this requires feature
     /// level 9.
     pub keeps_key: bool,
-    /// In a compacted topic, the message deletes its key although it has a body. Needs feature level 10.
+    /// Makes the message a tombstone in a compacted topic, although it has a body. Requires feature level 10.
     pub deletes_key: bool,
-    /// Retention by time begins so much later for this message, and ends no sooner for those behind it. Needs
-    /// feature level 10.
+    /// Postpones the start of this message's retention time by this many milliseconds. Later messages are not
+    /// removed before it. Requires feature level 10.
     pub extra_retention_ms: u64,
 }
 
 impl AppendMessage {
-    /// A message that holds so many records, of which `time_ms` is the highest time.
+    /// Creates a message that holds `records` records, whose highest timestamp is `time_ms`.
     #[must_use]
     pub fn new(message: Message, records: u32, time_ms: Option<u64>) -> Self {
         Self { message, records, time_ms, keeps_key: false, deletes_key: false, extra_retention_ms: 0 }
@@ -138,73 +145,76 @@ impl From<Message> for AppendMessage {
     }
 }
 
-/// The position of a batch among the records of its producer. A producer numbers them for each topic, from 0.
-/// A refused batch uses up no numbers.
+/// The position of a batch in an idempotent producer's sequence.
+///
+/// A producer numbers its records for each topic, starting at 0. A rejected batch uses up no numbers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ProducerSequence {
-    /// Any number that no other producer of the topic uses.
+    /// The producer id: any number that no other producer of the topic uses.
     pub id: u64,
-    /// A higher epoch begins with record 0 again. From then on lower ones are refused: see
+    /// The producer epoch. A higher epoch restarts the sequence at 0 and fences all lower epochs; see
     /// [`Error::is_producer_fenced`].
     pub epoch: u32,
-    /// The number of the batch's first record. After 2^31 - 1 comes 0.
+    /// The sequence number of the batch's first record. It wraps to 0 after 2^31 - 1.
     pub first: u32,
 }
 
 impl ProducerSequence {
-    /// The position of a batch whose first record has the number `first`.
+    /// Creates the position of a batch whose first record has the sequence number `first`.
     #[must_use]
     pub fn new(id: u64, epoch: u32, first: u32) -> Self {
         Self { id, epoch, first }
     }
 }
 
-/// A condition on the newest message of a key.
+/// A precondition on the latest message of a key, for compare-and-swap in a compacted topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct IfLatest {
-    /// An ordering key. The batch need not have a message with it.
+    /// The ordering key to check. The batch need not contain a message with this key.
     pub key: Bytes,
-    /// The offset of its newest message. `None`: it has none, or was deleted.
+    /// The expected offset of the key's latest message. `None` expects that the key has no message or was
+    /// deleted.
     pub offset: Option<u64>,
 }
 
 impl IfLatest {
-    /// Holds if the newest message of `key` has this offset.
+    /// Creates a precondition that holds if the latest message of `key` has this offset.
     #[must_use]
     pub fn new(key: impl Into<Bytes>, offset: Option<u64>) -> Self {
         Self { key: key.into(), offset }
     }
 }
 
-/// Where the records of a batch are.
+/// The position at which a batch was appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Appended {
-    /// Offset of the first record. The others follow without gaps.
+    /// The offset of the first record. The other records follow without gaps.
     pub first_offset: u64,
-    /// Sequence of the first message.
+    /// The sequence of the first message.
     pub first_sequence: u64,
-    /// An earlier call, or an earlier attempt of this one, has appended the batch.
+    /// Whether an earlier call, or an earlier attempt of this call, had already appended the batch.
     pub repeated: bool,
-    /// Where the log began when the call was answered. `None`: the node did not say.
+    /// The first offset of the log at the time of the response, if the node reported it.
     pub log_start_offset: Option<u64>,
 }
 
-/// Where the records of a topic begin and end.
+/// The offsets at which a topic's log begins and ends.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LogBounds {
-    /// Records before this one were removed by retention or a trim. Compaction does not raise it.
+    /// The offset at which the log begins. Retention or a trim has removed earlier records. Compaction does
+    /// not advance it.
     pub first_offset: u64,
-    /// The offset of the next record that is published. For a reader of committed messages, the log ends at
-    /// its first open transaction.
+    /// The offset that the next published record will get. For a reader of committed messages, the log ends
+    /// at the first open transaction.
     pub end_offset: u64,
-    /// The offset of the first open transaction, or else `end_offset`.
+    /// The offset of the first open transaction, or `end_offset` if there is none.
     pub stable_offset: u64,
-    /// From here on the log has only markers and aborted messages. Set by
-    /// [`TopicLog::bounds`](crate::TopicLog::bounds), if the log ends with such.
+    /// The offset from which the log holds only markers and aborted messages. Only
+    /// [`TopicLog::bounds`](crate::TopicLog::bounds) sets it, and only if the log ends with such messages.
     pub hidden_from: Option<u64>,
 }
 
@@ -220,31 +230,33 @@ impl LogBounds {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FetchPage {
-    /// In order. There may be none although more follow, after compaction or transactions.
+    /// The messages, in order. Because of compaction or transactions, the page may be empty although more
+    /// messages follow.
     pub messages: Vec<FetchedMessage>,
-    /// Where to go on.
+    /// The offset at which the next fetch should start.
     pub next_offset: u64,
-    /// Just after a change of leader the end may lag. An end below the requested offset is linearizable.
+    /// The bounds of the log. The end may be stale just after a leader change, but an end below the requested
+    /// offset is linearizable.
     pub bounds: LogBounds,
 }
 
-/// A message with its place among the records.
+/// A fetched message with its position in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FetchedMessage {
-    /// Offset of its first record.
+    /// The offset of the message's first record.
     pub offset: u64,
-    /// How many records it holds.
+    /// The number of records in the message.
     pub records: u32,
-    /// Its position among the messages.
+    /// The message's position among the topic's messages.
     pub sequence: u64,
-    /// See [`AppendMessage::time_ms`].
+    /// The sender's timestamp, if it gave one. See [`AppendMessage::time_ms`].
     pub time_ms: Option<u64>,
-    /// When it was published, by the cluster's clock.
+    /// When the message was published, by the cluster's clock.
     pub published: SystemTime,
     /// The message.
     pub message: Message,
-    /// `None`: it was published outside of a transaction.
+    /// The message's transaction, or `None` if it was published outside a transaction.
     pub transaction: Option<MessageTransaction>,
 }
 
@@ -268,17 +280,17 @@ impl FetchedMessage {
     }
 }
 
-/// A message that was found by its time.
+/// The position of a message that was found by its timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FoundOffset {
-    /// Offset of its first record.
+    /// The offset of the message's first record.
     pub offset: u64,
-    /// How many records it holds.
+    /// The number of records in the message.
     pub records: u32,
-    /// Its position among the messages.
+    /// The message's position among the topic's messages.
     pub sequence: u64,
-    /// The sender's time, or else when it was published, ms since 1970.
+    /// The sender's timestamp, or else the time of publishing, in milliseconds since the Unix epoch.
     pub time_ms: u64,
 }
 
