@@ -1,4 +1,7 @@
-//! A record batch. Its offset and leader epoch are outside of its checksum, so it is sent on as it came.
+//! Parses and builds record batches.
+//!
+//! A batch's CRC does not cover its base offset and leader epoch, so a stored batch can be served to
+//! consumers without recomputing it.
 
 use std::ops::{ControlFlow, RangeInclusive};
 
@@ -9,10 +12,10 @@ use crate::error::BatchError;
 use crate::message::fits_message;
 use crate::record::{Record, RecordView, write_bytes};
 
-/// The content type of a message whose body is a whole batch.
+/// The content type of a message whose body is a whole record batch.
 pub const CONTENT_TYPE: &str = "application/x-kafka-batch";
 
-// Where the fields of the header begin.
+// Byte offsets of the header's fields, named as in Kafka's specification.
 const LENGTH: usize = 8;
 const LEADER_EPOCH: usize = 12;
 pub(crate) const MAGIC: usize = 16;
@@ -27,49 +30,50 @@ const BASE_SEQUENCE: usize = 53;
 const COUNT: usize = 57;
 const RECORDS: usize = 61;
 
-// Bits of the attributes.
+// Bits of the `attributes` field.
 pub(crate) const CODEC: i16 = 0b111;
 pub(crate) const HAS_APPEND_TIME: i16 = 1 << 3;
 const IS_TRANSACTIONAL: i16 = 1 << 4;
 const IS_CONTROL: i16 = 1 << 5;
 
-/// A batch whose length is that in its header.
+/// An encoded record batch whose length matches its header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordBatch(Bytes);
 
-/// How an idempotent producer has numbered a batch.
+/// The producer id, epoch and sequence number with which an idempotent producer has stamped a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerStamp {
-    /// The producer.
+    /// The producer id (`producerId`).
     pub id: i64,
-    /// A higher epoch fences the lower ones.
+    /// The producer epoch (`producerEpoch`). A higher epoch fences the lower ones.
     pub epoch: i16,
-    /// The number of the first record among the producer's records for this partition.
+    /// The sequence number of the first record among the producer's records for this partition
+    /// (`baseSequence`).
     pub sequence: i32,
     /// Whether the batch belongs to a transaction.
     pub is_transactional: bool,
 }
 
-/// What reading all records of a batch has shown.
+/// Facts about a batch that are found by reading all its records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchSummary {
-    /// The highest time of a record. Not all clients put it into the header.
+    /// The highest timestamp of any record. Not all clients write it into the header.
     pub highest_time_ms: i64,
-    /// Bytes of the records without compression.
+    /// The uncompressed size of the records, in bytes.
     pub opened_bytes: usize,
-    /// Headers of all records.
+    /// The total number of headers in all records.
     pub header_count: usize,
-    /// Whether each record has a key.
+    /// Whether every record has a key.
     pub has_keys: bool,
-    /// Whether the key and the headers of each record fit into a message.
+    /// Whether the key and headers of every record fit into a Phalanx message.
     pub fits_messages: bool,
 }
 
 impl RecordBatch {
-    /// Takes the first batch off `input`. Its checksum and its records are not looked at.
+    /// Splits the first batch off `input`, without validating its CRC or records.
     ///
     /// # Errors
-    /// It is cut off, or has another version.
+    /// Returns an error if the batch is truncated or is not in version 2.
     pub fn split_from(input: &mut Bytes) -> Result<Self, BatchError> {
         let batch = Self(input.clone());
         if input.len() > MAGIC && input[MAGIC] != 2 {
@@ -82,10 +86,11 @@ impl RecordBatch {
         }
     }
 
-    /// The batch that a producer has sent for one partition, if its header and checksum are right.
+    /// Parses the single batch that a producer has sent for one partition, and validates its header and CRC.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// Returns [`BatchError::Corrupt`] if the length or CRC is wrong, and [`BatchError::Invalid`] if the
+    /// header is invalid or more bytes follow the batch.
     pub fn accept(mut input: Bytes) -> Result<Self, BatchError> {
         let batch = Self::split_from(&mut input)?;
         if !input.is_empty() {
@@ -112,25 +117,25 @@ impl RecordBatch {
         }
     }
 
-    /// All its bytes.
+    /// Returns the encoded batch.
     #[must_use]
     pub fn bytes(&self) -> &Bytes {
         &self.0
     }
 
-    /// The number of records that the header names.
+    /// Returns the number of records according to the header.
     #[must_use]
     pub fn count(&self) -> u32 {
         u32::from_be_bytes(self.field(COUNT))
     }
 
-    /// The offset that those of its records count from.
+    /// Returns the base offset, to which the records' offset deltas are relative.
     #[must_use]
     pub fn base_offset(&self) -> i64 {
         i64::from_be_bytes(self.field(0))
     }
 
-    /// `None`: its producer is not idempotent.
+    /// Returns the producer's stamp, or `None` if the producer is not idempotent.
     #[must_use]
     pub fn producer(&self) -> Option<ProducerStamp> {
         let id = i64::from_be_bytes(self.field(PRODUCER_ID));
@@ -142,28 +147,30 @@ impl RecordBatch {
         })
     }
 
-    /// Whether the time of its records is that of a broker: `LogAppendTime`.
+    /// Returns `true` if the timestamp type is `LogAppendTime`, that is, a broker assigned the timestamp.
     #[must_use]
     pub fn has_append_time(&self) -> bool {
         self.attributes() & HAS_APPEND_TIME != 0
     }
 
-    /// Whether reading its records takes a decompression.
+    /// Returns `true` if the records are compressed.
     #[must_use]
     pub fn is_compressed(&self) -> bool {
         self.attributes() & CODEC != 0
     }
 
-    /// Checks that a produced batch has the records that it claims. Consumers could not get past one that
-    /// does not.
+    /// Validates that a produced batch has the records that its header claims, and summarises them. Consumers
+    /// could not get past a batch that does not.
     ///
     /// # Errors
-    /// It does not, or they are too large.
+    /// Returns [`BatchError::Invalid`] if the records are malformed or do not match the header, and
+    /// [`BatchError::TooLarge`] if they are too large after decompression.
     pub fn summarize(&self) -> Result<BatchSummary, BatchError> {
         self.summarize_opened(&self.open()?)
     }
 
-    /// [`Self::summarize`], if that needs to decompress no more than `bytes_max`.
+    /// Summarises the batch like [`Self::summarize`] if that is cheap. Returns `None` if it would decompress
+    /// more than `bytes_max`, or if the codec is zstd.
     #[must_use]
     pub fn summarize_within(&self, bytes_max: usize) -> Option<Result<BatchSummary, BatchError>> {
         if self.is_compressed() && (self.attributes() & CODEC == ZSTD || self.0.len() > bytes_max) {
@@ -196,10 +203,10 @@ impl RecordBatch {
         if is_numbered { Ok(summary) } else { Err(invalid("the offsets of the records have gaps")) }
     }
 
-    /// The records, each with the distance of its offset from the base offset.
+    /// Decodes all records, each with its offset delta from the base offset.
     ///
     /// # Errors
-    /// As [`Self::summarize`].
+    /// Returns the same errors as [`Self::summarize`].
     pub fn records(&self) -> Result<Vec<(i64, Record)>, BatchError> {
         let (opened, mut records) = (self.open()?, Vec::new());
         self.walk(&opened, |view, time_ms| {
@@ -209,10 +216,11 @@ impl RecordBatch {
         Ok(records)
     }
 
-    /// As [`Self::records`], but one at a time: a [`Record`] takes many times the bytes of a small record.
+    /// Decodes the records like [`Self::records`], but lazily. This saves memory, because a [`Record`] is
+    /// many times larger than a small encoded record.
     ///
     /// # Errors
-    /// As [`Self::summarize`].
+    /// Returns the same errors as [`Self::summarize`].
     pub fn iter_records(&self) -> Result<impl Iterator<Item = (i64, Record)> + Send + use<>, BatchError> {
         let mut opened = self.open()?;
         self.walk(&opened, |_, _| ControlFlow::Continue(()))?;
@@ -226,10 +234,11 @@ impl RecordBatch {
         }))
     }
 
-    /// The position and the time of the first record from position `from` on that has at least this time.
+    /// Finds the first record with an offset delta of at least `from` and a timestamp of at least
+    /// `wanted_ms`. Returns its offset delta and timestamp.
     ///
     /// # Errors
-    /// As [`Self::summarize`].
+    /// Returns the same errors as [`Self::summarize`].
     pub fn find_time(&self, from: i64, wanted_ms: i64) -> Result<Option<(i64, i64)>, BatchError> {
         let mut found = None;
         self.walk(&self.open()?, |view, time_ms| {
@@ -242,10 +251,10 @@ impl RecordBatch {
         Ok(found)
     }
 
-    /// The first time of a record that is not `allowed`. A record without a time has none.
+    /// Returns the first record timestamp that is outside `allowed`. Records without a timestamp are skipped.
     ///
     /// # Errors
-    /// As [`Self::summarize`].
+    /// Returns the same errors as [`Self::summarize`].
     pub fn find_time_outside(&self, allowed: &RangeInclusive<i64>) -> Result<Option<i64>, BatchError> {
         let mut found = None;
         self.walk(&self.open()?, |_, time_ms| {
@@ -258,10 +267,10 @@ impl RecordBatch {
         Ok(found)
     }
 
-    /// The positions of the first records that have no key.
+    /// Returns the offset deltas of the first `count_max` records that have no key.
     ///
     /// # Errors
-    /// As [`Self::summarize`].
+    /// Returns the same errors as [`Self::summarize`].
     pub fn find_keyless(&self, count_max: usize) -> Result<Vec<i32>, BatchError> {
         let mut found = Vec::new();
         self.walk(&self.open()?, |view, _| {
@@ -274,7 +283,8 @@ impl RecordBatch {
         Ok(found)
     }
 
-    /// The same batch, in which all records have this time.
+    /// Returns a copy of the batch with the timestamp type `LogAppendTime`, so that all its records have the
+    /// timestamp `time_ms`.
     #[must_use]
     pub fn with_append_time(&self, time_ms: i64) -> Self {
         let mut bytes = self.0.to_vec();
@@ -284,7 +294,7 @@ impl RecordBatch {
         Self(bytes.into())
     }
 
-    /// The same batch as a part of this producer's transaction.
+    /// Marks the batch as part of this producer's transaction.
     pub(crate) fn in_transaction(self, stamp: ProducerStamp) -> Self {
         if self.producer().is_some_and(|own| own.is_transactional && own.id == stamp.id) {
             return self;
@@ -297,11 +307,13 @@ impl RecordBatch {
         Self(bytes.into())
     }
 
-    /// Writes the start of the batch as consumers get it. Returns the rest, which is as it was stored.
+    /// Writes the header up to the magic byte, with the given base offset. Returns the rest of the batch,
+    /// which is unchanged.
     pub(crate) fn write_start(&self, offset: u64, output: &mut Vec<u8>) -> Bytes {
         output.put_u64(offset);
         output.put_slice(&self.0[LENGTH..LEADER_EPOCH]);
-        // Clients ignore metadata with a lower epoch than one that they have seen, so there are none.
+        // The leader epoch is always -1 (unknown), because clients ignore metadata with a lower epoch than
+        // one that they have seen.
         output.put_i32(-1);
         self.0.slice(MAGIC..)
     }
@@ -330,7 +342,7 @@ impl RecordBatch {
         if opened.is_empty() { Ok(()) } else { Err(invalid("the batch has more records than it says")) }
     }
 
-    /// Gives the timestamp of each record, ms.
+    /// Returns a function that computes a record's timestamp, in milliseconds.
     pub(crate) fn record_times(&self) -> impl Fn(&RecordView<'_>) -> i64 + use<> {
         let base_time_ms = i64::from_be_bytes(self.field(BASE_TIME));
         let append_time_ms = self.has_append_time().then(|| i64::from_be_bytes(self.field(HIGHEST_TIME)));
@@ -346,15 +358,15 @@ impl RecordBatch {
     }
 }
 
-/// Makes a batch without compression.
+/// Builds an uncompressed record batch.
 #[derive(Debug)]
 pub struct BatchBuilder {
     base_offset: u64,
     last_offset: u64,
     base_time_ms: Option<i64>,
-    /// The time of all its records, if a broker has given it.
+    /// The timestamp of all records, if the timestamp type is `LogAppendTime`.
     pub(crate) append_time_ms: Option<i64>,
-    /// Those that neither the time nor the producer decide.
+    /// The attribute bits that depend on neither the timestamp type nor the producer.
     attributes: i16,
     highest_time_ms: i64,
     count: u32,
@@ -363,7 +375,7 @@ pub struct BatchBuilder {
 }
 
 impl BatchBuilder {
-    /// A batch that begins at this offset.
+    /// Starts an empty batch with this base offset.
     #[must_use]
     pub fn new(base_offset: u64) -> Self {
         let (records, scratch) = Default::default();
@@ -380,7 +392,7 @@ impl BatchBuilder {
         }
     }
 
-    /// The control batch that ends a transaction.
+    /// Builds the control batch that commits or aborts a transaction.
     pub(crate) fn marker(offset: u64, time_ms: i64, commits: bool) -> Self {
         // The key is a version and the type. The value is a version and the epoch of the coordinator.
         let key = Bytes::from_static(if commits { &[0, 0, 0, 1] } else { &[0; 4] });
@@ -399,12 +411,12 @@ impl BatchBuilder {
         }
     }
 
-    /// Whether the batch can reach as far as this offset.
+    /// Whether the delta of this offset fits into the batch's 32-bit field.
     pub(crate) fn reaches(&self, offset: u64) -> bool {
         offset - self.base_offset <= i32::MAX as u64
     }
 
-    /// Adds a record. Offsets must rise.
+    /// Adds a record. Offsets must increase.
     pub fn push(&mut self, offset: u64, record: &Record) {
         let base_time_ms = *self.base_time_ms.get_or_insert(record.time_ms);
         self.scratch.clear();
@@ -419,12 +431,13 @@ impl BatchBuilder {
         self.count += 1;
     }
 
-    /// Tells consumers that there are no further records up to this offset, as far as the batch reaches.
+    /// Extends the batch's last offset towards `offset`, which tells consumers that there are no more records
+    /// up to there.
     pub(crate) fn skip_to(&mut self, offset: u64) {
         self.last_offset = offset.min(self.base_offset + i32::MAX as u64);
     }
 
-    /// Appends the batch to `output`.
+    /// Encodes the batch and appends it to `output`.
     pub fn finish(self, producer: Option<ProducerStamp>, output: &mut Vec<u8>) {
         let start = output.len();
         let stamp =
@@ -449,7 +462,7 @@ impl BatchBuilder {
     }
 }
 
-/// The number of records that the header at the beginning of these bytes names.
+/// The record count in the batch header at the start of `bytes`.
 pub(crate) fn claimed_count(bytes: &[u8]) -> Option<u32> {
     bytes.get(COUNT..)?.first_chunk().copied().map(u32::from_be_bytes)
 }

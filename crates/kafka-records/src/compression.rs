@@ -1,4 +1,4 @@
-//! Decompresses the records of a batch, up to a limit.
+//! Decompresses the records of a batch, with a limit on their size.
 
 use std::io::{Read, Write as _};
 
@@ -6,14 +6,16 @@ use bytes::{Buf as _, Bytes};
 
 use crate::error::BatchError;
 
-/// Most bytes of the records of a batch after decompression.
+/// Maximum size of a batch's records after decompression, in bytes.
 pub const OPENED_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// Java and kafka-python frame Snappy as xerial's library does: this, two versions, and blocks with lengths.
+/// Java and kafka-python use xerial's framing for Snappy: this magic, two versions, and length-prefixed
+/// blocks.
 const XERIAL_MAGIC: &[u8] = b"\x82SNAPPY\0";
 const XERIAL_HEADER_BYTES: usize = 16;
-/// Three bytes of Snappy stand for at most 64.
+/// Three bytes of Snappy expand to at most 64.
 const SNAPPY_RATIO_MAX: usize = 22;
-/// The decoder of zstd may fill its whole window before it returns a byte, so no limit makes it quick.
+/// The codec id of zstd. Its decoder may fill its whole window before it returns a byte, so a size limit does
+/// not make it fast.
 pub(crate) const ZSTD: i16 = 4;
 pub(crate) const GZIP: i16 = 1;
 
@@ -22,7 +24,7 @@ pub(crate) fn gzip(input: &[u8]) -> Vec<u8> {
     encoder.write_all(input).and_then(|()| encoder.finish()).expect("writing to memory does not fail")
 }
 
-/// `codec` is that in the attributes of a batch. `bytes_max` limits what compressed records grow to.
+/// Decompresses `input` with the codec from a batch's attributes, to at most `bytes_max` bytes.
 pub(crate) fn decompress(codec: i16, input: Bytes, bytes_max: usize) -> Result<Bytes, BatchError> {
     let mut output = Vec::new();
     match codec {

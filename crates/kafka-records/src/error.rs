@@ -1,16 +1,16 @@
-//! Why bytes are not a record batch.
+//! The error type for malformed record batches.
 
-/// Why a batch is refused. The text is for the user of the producer.
+/// The reason why a record batch is rejected. The message is meant for the user of the producer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BatchError {
-    /// It may have been damaged on its way, so sending it again can help.
+    /// The batch may have been corrupted in transit, so a retry can help.
     #[error("{0}")]
     Corrupt(&'static str),
-    /// Its producer has made it wrong.
+    /// The producer built an invalid batch, so a retry does not help.
     #[error("{0}")]
     Invalid(String),
-    /// Its records have more than [`OPENED_BYTES_MAX`](crate::OPENED_BYTES_MAX).
+    /// The records are larger than [`OPENED_BYTES_MAX`](crate::OPENED_BYTES_MAX) after decompression.
     #[error("the records have more than {} bytes without compression", crate::OPENED_BYTES_MAX)]
     TooLarge,
 }

@@ -1,7 +1,8 @@
-//! Record batches of Apache Kafka in version 2, and their records as messages of Phalanx. Pure.
+//! Apache Kafka's record batch format (version 2), and the conversion between its records and Phalanx
+//! messages. This crate does no I/O.
 //!
-//! The gateway for Kafka stores most batches as they came, each as one message. Whoever shows such a message
-//! to people, or reads it from before its subscription was created, opens it with [`unpack`].
+//! The Kafka gateway stores most batches unchanged, each as one message. To display such a message, or to
+//! read one that was stored before its subscription was created, extract its records with [`unpack`].
 #![deny(missing_docs)]
 
 mod batch;

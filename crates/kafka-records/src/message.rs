@@ -1,8 +1,9 @@
-//! Records as messages: the value is the body, the key is the ordering key, and headers are headers.
+//! Converts between Kafka records and Phalanx messages: the value is the body, the key is the ordering key,
+//! and headers stay headers.
 //!
-//! What a message cannot say is in the header `~kafka`, which most messages do not need. It is a stored
-//! format: a byte of flags, then the parts that they name, encoded as in a record. Readers ignore what
-//! follows.
+//! Anything that a message cannot represent goes into the header `~kafka`, which most messages do not need.
+//! Its value is a storage format: a byte of flags, followed by the parts that the flags announce, encoded as
+//! in a record. Readers ignore any trailing bytes.
 
 use std::collections::BTreeMap;
 use std::mem::{replace, take};
@@ -18,15 +19,16 @@ use crate::batch::{BatchBuilder, CONTENT_TYPE, ProducerStamp, RecordBatch};
 use crate::record::{Record, RecordView, read_bytes, read_headers, read_varint, write_bytes, write_varint};
 
 const VALUE_IS_NULL: u8 = 1;
-/// Readers of a compacted topic take an empty body for a tombstone, so there the body is [`PLACEHOLDER`].
+/// The value is empty. A compacted topic treats an empty body as a tombstone, so there the body is
+/// [`PLACEHOLDER`].
 const VALUE_IS_EMPTY: u8 = 2;
-/// The time is negative.
+/// The timestamp follows, because it is negative.
 const HAS_TIME: u8 = 4;
-/// The key is empty or too long for an ordering key, which is its SHA-256.
+/// The key follows, because it is empty or too long for an ordering key. The ordering key is its SHA-256.
 const HAS_KEY: u8 = 8;
-/// All headers, because their order, repetitions, nulls or names would be lost.
+/// All headers follow, because their order, duplicates, nulls or names would otherwise be lost.
 const HAS_HEADERS: u8 = 16;
-/// The time is that of the broker: `LogAppendTime`.
+/// The timestamp type is `LogAppendTime`.
 const IS_APPEND_TIME: u8 = 32;
 
 const PLACEHOLDER: &[u8] = b"\0";
@@ -35,7 +37,7 @@ const PLACEHOLDER: &[u8] = b"\0";
 const BRIDGED_HEADERS: [&str; 6] =
     [sqs::TOPIC_MESSAGE_ID, sqs::SUBJECT, sqs::TOPIC, sqs::DEDUPLICATION_ID, sqs::TENANT, sqs::TRACE];
 
-// Limits of a message, less room for `~kafka`.
+// The limits of a message, minus room for `~kafka`.
 const HEADERS_MAX: usize = limits::HEADERS_MAX - 1;
 const HEADERS_BYTES_MAX: usize = limits::HEADERS_BYTES_MAX - 32;
 
@@ -44,7 +46,8 @@ pub(crate) fn fits_message(view: &RecordView<'_>) -> bool {
     view.headers.len() + if key_bytes > KEY_BYTES_MAX { key_bytes } else { 0 } <= HEADERS_BYTES_MAX
 }
 
-/// The message that stores a record in a topic, compacted or not.
+/// Converts a record to the message that stores it in a topic. `is_compacted` says whether the topic is
+/// compacted.
 #[must_use]
 pub fn to_message(record: &Record, is_compacted: bool) -> AppendMessage {
     let mut message = Message::new(record.value.clone().unwrap_or_default());
@@ -93,8 +96,10 @@ pub fn to_message(record: &Record, is_compacted: bool) -> AppendMessage {
     appended
 }
 
-/// As [`to_message`], but for any record. One whose headers, key or value are too large for a message becomes
-/// a whole batch of one record, with the same ordering key.
+/// Converts a record of any size to a message, like [`to_message`].
+///
+/// A record whose headers, key or value are too large for a message is stored as a whole batch of one record,
+/// with the same ordering key.
 #[must_use]
 pub fn to_fitting_message(
     record: &Record,
@@ -122,13 +127,13 @@ pub fn to_fitting_message(
     appended
 }
 
-/// Notes in a message of [`to_message`] that its time is a broker's: [`RecordBatch::has_append_time`].
+/// Marks a message from [`to_message`] as having a broker's timestamp. See [`RecordBatch::has_append_time`].
 pub fn mark_append_time(message: &mut Message) {
     add_flag(message, IS_APPEND_TIME);
 }
 
-/// Keeps an empty value that version 0.1 stored without a flag from being read as a tombstone, once its
-/// topic is compacted.
+/// Flags an empty value that version 0.1 stored without a flag, so that it is not read as a tombstone once
+/// its topic is compacted.
 pub fn mark_empty_value(fetched: &mut FetchedMessage) {
     let flags = flags_of(&fetched.message);
     let was_produced = fetched.time_ms.is_some() || flags & HAS_TIME != 0;
@@ -137,7 +142,7 @@ pub fn mark_empty_value(fetched: &mut FetchedMessage) {
     }
 }
 
-/// Whether the body of a message of [`to_message`] is empty, although its record is no tombstone.
+/// Returns `true` if a message from [`to_message`] has an empty body although its record is not a tombstone.
 #[must_use]
 pub fn has_empty_value(message: &Message) -> bool {
     message.body.is_empty() && flags_of(message) & VALUE_IS_EMPTY != 0
@@ -161,7 +166,8 @@ fn readable_headers(record: &Record) -> BTreeMap<String, Bytes> {
     readable.take(HEADERS_MAX).collect()
 }
 
-/// `time_ms` is the time that the message was appended with. One that was sent has none.
+/// Converts a message to a record. `time_ms` is the timestamp with which the message was appended, or `None`
+/// if it came from an ordinary send.
 fn to_record(mut message: Message, time_ms: Option<u64>, published_ms: u64, is_compacted: bool) -> Record {
     let flags = flags_of(&message);
     let extras = message.headers.remove(EXTRAS);
@@ -173,19 +179,20 @@ fn to_record(mut message: Message, time_ms: Option<u64>, published_ms: u64, is_c
         headers: Vec::new(),
     };
     if was_produced {
-        // All of them are the producer's, also reserved names that an older version did not escape.
+        // All headers are the producer's, including reserved names that an older version did not escape.
         let headers = take(&mut message.headers).into_iter();
         record.headers = headers.map(|(name, value)| (name.into(), Some(value))).collect();
     }
-    // The API stores any value in this header. What is malformed in it has no effect.
+    // The API stores any value in this header, so malformed parts are ignored.
     extras.and_then(|extras| apply_extras(&extras, &mut record));
     add_sent_headers(&message, &mut record);
     add_bridged_headers(&message, is_compacted, &mut record);
     record
 }
 
-/// An append without a time looks like a send, so the headers must show whose they are. SNS names its topic
-/// in each message, and neither SNS nor SQS sends to a compacted topic.
+/// Restores the headers that a bridge from SNS or SQS has set. An append without a timestamp looks like a
+/// send, so the headers themselves must show who wrote them: SNS names its topic in each message, and neither
+/// SNS nor SQS sends to a compacted topic.
 fn add_bridged_headers(message: &Message, is_compacted: bool, record: &mut Record) {
     let is_of_sns = message.headers.contains_key(sqs::TOPIC);
     for name in BRIDGED_HEADERS {
@@ -239,7 +246,7 @@ fn apply_extras(extras: &Bytes, record: &mut Record) -> Option<()> {
     Some(())
 }
 
-/// The batch that is the body of a message, if it is one.
+/// Returns the record batch in a message's body, or `None` if the body is not a whole batch.
 #[must_use]
 pub fn whole_batch(fetched: &FetchedMessage) -> Option<RecordBatch> {
     let mut body = (fetched.message.content_type == CONTENT_TYPE).then(|| fetched.message.body.clone())?;
@@ -249,13 +256,15 @@ pub fn whole_batch(fetched: &FetchedMessage) -> Option<RecordBatch> {
     batch.ok().filter(|batch| batch.count() == fetched.records)
 }
 
-/// Writes a page that was read from `offset` on as record batches.
+/// Encodes a page that was fetched from `offset` as record batches, and appends them to `output`.
 pub fn append_page(page: FetchPage, offset: u64, is_compacted: bool, output: &mut Vec<u8>) {
     append_page_shared(page, offset, is_compacted, usize::MAX, output);
 }
 
-/// As [`append_page`], but does not copy stored batches of about `shared_bytes_min` or more. Returns what it
-/// has left out of them, each with the position in `output` at which it belongs.
+/// Encodes a page like [`append_page`], but does not copy stored batches of about `shared_bytes_min` bytes or
+/// more.
+///
+/// Returns the omitted bytes of those batches, each with the position in `output` at which they belong.
 pub fn append_page_shared(
     page: FetchPage,
     offset: u64,
@@ -265,7 +274,7 @@ pub fn append_page_shared(
 ) -> Vec<(usize, Bytes)> {
     let mut shared = Vec::new();
     if page.messages.is_empty() && page.next_offset > offset {
-        // Compaction has left nothing here. An empty batch takes the consumer past the hole.
+        // Compaction has removed all records here. An empty batch moves the consumer past the gap.
         let mut empty = BatchBuilder::new(offset);
         empty.skip_to(page.next_offset - 1);
         empty.finish(None, output);
@@ -275,10 +284,10 @@ pub fn append_page_shared(
     let mut last_transaction = None;
     for fetched in page.messages {
         let whole = whole_batch(&fetched);
-        // A batch has one such time for all its records.
+        // A batch has one append time for all its records.
         let is_append_time = flags_of(&fetched.message) & IS_APPEND_TIME != 0;
         let append_time_ms = fetched.time_ms.filter(|_| is_append_time).map(|time_ms| time_ms as i64);
-        // Consumers leave out aborted records by the producer of their batch.
+        // Consumers filter out aborted records by the producer id of their batch.
         let stamp = fetched.transaction.map(|transaction| ProducerStamp {
             id: transaction.producer_id as i64 & i64::MAX,
             epoch: transaction.producer_epoch as i16,

@@ -1,4 +1,4 @@
-//! Message sets: the formats 0 and 1 of records, from before Kafka 0.11. They are never stored.
+//! Message sets, the record formats 0 and 1 from before Kafka 0.11. They are converted, and never stored.
 
 use std::ops::ControlFlow;
 
@@ -9,32 +9,33 @@ use crate::compression::decompress;
 use crate::error::BatchError;
 use crate::record::{Record, RecordView};
 
-// Where the fields of a message begin.
+// Byte offsets of a message's fields.
 const LENGTH: usize = 8;
 const CHECKSUM: usize = 12;
 
 const CUT_OFF: BatchError = BatchError::Corrupt("a message is not as long as it says");
 
-/// The format of a message set. Neither has headers.
+/// The format version of a legacy message set. Neither version has headers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MessageFormat {
-    /// Up to Kafka 0.9.
+    /// Format 0, without timestamps, used up to Kafka 0.9.
     WithoutTime = 0,
-    /// Kafka 0.10.
+    /// Format 1, with timestamps, used by Kafka 0.10.
     WithTime = 1,
 }
 
-/// Whether these bytes begin with a message of the format 0 or 1.
+/// Returns `true` if `bytes` begins with a message in format 0 or 1.
 #[must_use]
 pub fn is_message_set(bytes: &[u8]) -> bool {
     bytes.get(MAGIC).is_some_and(|magic| *magic < 2)
 }
 
-/// The records of a message set as a batch without compression.
+/// Up-converts a message set to an uncompressed record batch.
 ///
 /// # Errors
-/// It is malformed, or its compressed messages together grow to more than `opened_bytes_max`.
+/// Returns an error if the set is malformed, or if its compressed messages together expand to more than
+/// `opened_bytes_max`.
 pub fn from_message_set(mut set: Bytes, opened_bytes_max: usize) -> Result<RecordBatch, BatchError> {
     let (mut builder, mut count, mut room) = (BatchBuilder::new(0), 0, opened_bytes_max);
     let mut push = |record: &Record| {
@@ -61,7 +62,7 @@ pub fn from_message_set(mut set: Bytes, opened_bytes_max: usize) -> Result<Recor
     RecordBatch::accept(bytes.into())
 }
 
-/// The codec and the contents of the first message.
+/// Splits the first message off `set`, and returns its codec and contents.
 fn split_message(set: &mut Bytes) -> Result<(i16, Record), BatchError> {
     set.try_get_i64().map_err(|_| CUT_OFF)?;
     let mut message = split_sized(set)?.ok_or(CUT_OFF)?;
@@ -91,7 +92,7 @@ fn checksum(bytes: &[u8]) -> u32 {
     crc.sum()
 }
 
-/// Writes records as messages without compression.
+/// Down-converts record batches to an uncompressed message set.
 #[derive(Debug)]
 pub struct MessageSetWriter {
     format: MessageFormat,
@@ -102,22 +103,23 @@ pub struct MessageSetWriter {
 }
 
 impl MessageSetWriter {
-    /// It takes the records from `first_offset` on, up to `bytes_max` but at least one.
+    /// Creates a writer for the records from `first_offset` on. It writes at most `bytes_max` bytes, but
+    /// always at least one record.
     #[must_use]
     pub fn new(format: MessageFormat, first_offset: i64, bytes_max: usize) -> Self {
         Self { format, first_offset, bytes_max, is_full: false, output: Vec::new() }
     }
 
-    /// The message set for batches that follow each other.
+    /// Converts consecutive record batches to a message set.
     ///
     /// # Errors
-    /// As [`RecordBatch::summarize`].
+    /// Returns the same errors as [`RecordBatch::summarize`].
     pub fn convert(mut self, mut batches: Bytes) -> Result<Vec<u8>, BatchError> {
         while !batches.is_empty() && !self.is_full {
             let batch = RecordBatch::split_from(&mut batches)?;
             batch.walk(&batch.open()?, |view, time_ms| self.push(&batch, view, time_ms))?;
         }
-        // Callers count the length as the memory that it takes.
+        // Callers account for the result's memory by its length.
         self.output.shrink_to_fit();
         Ok(self.output)
     }

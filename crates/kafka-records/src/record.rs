@@ -1,33 +1,34 @@
-//! One record. Its numbers are zigzag varints, and the length -1 is null.
+//! The encoding of a single record. Its integers are zigzag varints, and a length of -1 means null.
 
 use bytes::Bytes;
 
-/// A record of Kafka.
+/// A Kafka record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record {
-    /// Its producer's time, milliseconds since 1970. Any number.
+    /// The producer's timestamp, in milliseconds since the Unix epoch. It can be any number.
     pub time_ms: i64,
-    /// Null and empty differ.
+    /// The key. A null key (`None`) differs from an empty one.
     pub key: Option<Bytes>,
-    /// Null deletes the key in a compacted topic.
+    /// The value. In a compacted topic, a null value (`None`) is a tombstone that deletes the key.
     pub value: Option<Bytes>,
-    /// They have an order, and names may repeat.
+    /// The headers, in order. Names may repeat, and values may be null.
     pub headers: Vec<(Bytes, Option<Bytes>)>,
 }
 
-/// A record within the bytes of its batch. It allocates nothing, since each produced record is read once.
+/// A zero-copy view of a record in its batch. It allocates nothing, because every produced record is read
+/// once.
 pub(crate) struct RecordView<'a> {
     pub(crate) time_delta_ms: i64,
     pub(crate) offset_delta: i64,
     pub(crate) key: Option<&'a [u8]>,
     pub(crate) value: Option<&'a [u8]>,
     pub(crate) header_count: usize,
-    /// With their number.
+    /// The encoded headers, including their count.
     pub(crate) headers: &'a [u8],
 }
 
 impl<'a> RecordView<'a> {
-    /// `None`: it is malformed.
+    /// Reads the next record. Returns `None` if it is malformed.
     pub(crate) fn read(input: &mut &'a [u8]) -> Option<Self> {
         let mut rest = read_bytes(input)??.get(1..)?;
         let (time_delta_ms, offset_delta) = (read_varint(&mut rest)?, read_varint(&mut rest)?);
@@ -37,7 +38,7 @@ impl<'a> RecordView<'a> {
         rest.is_empty().then_some(Self { time_delta_ms, offset_delta, key, value, header_count, headers })
     }
 
-    /// `source` has the bytes of this view.
+    /// Converts the view to a record that shares the bytes of `source`, which must contain the view.
     pub(crate) fn to_record(&self, source: &Bytes, time_ms: i64) -> Record {
         let share = |bytes| source.slice_ref(bytes);
         let mut headers = Vec::new();
@@ -47,7 +48,7 @@ impl<'a> RecordView<'a> {
 }
 
 impl Record {
-    /// Writes all but the length.
+    /// Encodes the record without its length prefix.
     pub(crate) fn write(&self, time_delta_ms: i64, offset_delta: i64, output: &mut Vec<u8>) {
         output.push(0);
         write_varint(time_delta_ms, output);
@@ -88,7 +89,7 @@ pub(crate) fn read_varint(input: &mut &[u8]) -> Option<i64> {
     None
 }
 
-/// `Some(None)` is null.
+/// Reads length-prefixed bytes. `Some(None)` is null, and `None` means that the input is malformed.
 pub(crate) fn read_bytes<'a>(input: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
     match read_varint(input)? {
         -1 => Some(None),

@@ -1,4 +1,4 @@
-//! Opens a message that is a whole batch, for readers that are no clients of Kafka.
+//! Extracts the records of a message that holds a whole batch, for readers other than Kafka clients.
 
 use phalanx_client::Message;
 
@@ -6,22 +6,23 @@ use crate::batch::{CONTENT_TYPE, RecordBatch, claimed_count};
 use crate::message::to_message;
 use crate::record::Record;
 
-/// How many records a message says that it holds. `None`: it is no batch. The beginning of the body is
-/// enough.
+/// Returns the number of records in a message according to its batch header, or `None` if the message is not
+/// a batch. A truncated body is enough, as long as it has the header.
 #[must_use]
 pub fn packed_count(message: &Message) -> Option<u32> {
     claimed_count(&message.body).filter(|_| message.content_type == CONTENT_TYPE)
 }
 
-/// The records of a message that is a whole batch, each as the message that a subscription would have got.
-/// `None`: it is another message, or its body is cut off or damaged.
+/// Extracts the records of a message that holds a whole batch, each as the message that a subscription would
+/// have received. Returns `None` if the message is not a batch, or if its body is truncated or corrupt.
 #[must_use]
 pub fn unpack(message: &Message) -> Option<impl Iterator<Item = Message> + use<>> {
     let records = unpack_records(message)?;
     Some(records.map(|(_, record)| to_message(&Record { time_ms: 0, ..record }, false).message))
 }
 
-/// As [`unpack`], but the records as they were produced, each with its offset less that of the batch.
+/// Extracts the records like [`unpack`], but returns them as they were produced, each with its offset
+/// relative to the batch.
 #[must_use]
 pub fn unpack_records(message: &Message) -> Option<impl Iterator<Item = (u64, Record)> + Send + use<>> {
     packed_count(message)?;

@@ -21,11 +21,11 @@ use phalanx_storage::disk::SimDisk;
 
 use crate::network::{BROKER_HOST, CLIENT_PORT, MemoryNetwork};
 
-/// Size of the log, bytes. It limits the memory for messages that are not in a checkpoint yet.
+/// Size of the log, in bytes. It limits the memory for messages that are not in a checkpoint yet.
 const LOG_BYTES: u64 = 20 * 1024 * 1024;
-/// Size of a segment of the log, bytes.
+/// Size of a log segment, in bytes.
 const SEGMENT_BYTES: u64 = 4 * 1024 * 1024;
-/// Largest request, bytes, limited by the size of a segment. A body of the default limit, 1 MiB, fits.
+/// Maximum request size in bytes, limited by the segment size. A body of the default limit, 1 MiB, fits.
 const REQUEST_BYTES: u64 = 1536 * 1024;
 /// A single node has no peers to wait for, so it may become the leader quickly. Shorter times would make
 /// paused time expensive, because timers would fire more often.
@@ -33,22 +33,22 @@ const ELECTION_MIN: Duration = Duration::from_millis(60);
 const ELECTION_MAX: Duration = Duration::from_millis(100);
 const HEARTBEAT: Duration = Duration::from_millis(50);
 
-/// The broker did not start.
+/// The error returned when the broker fails to start.
 #[derive(Debug, thiserror::Error)]
 #[error("the broker in memory does not start")]
 pub struct StartError(#[from] phalanx_server::StartError);
 
-/// A broker in this process. It ends when it is dropped.
+/// An in-process broker for tests. It stops when it is dropped.
 ///
-/// Must be used inside a tokio runtime with time enabled; the runtime that it was started in must keep
-/// running.
+/// It must be used inside a tokio runtime with the time driver enabled, and the runtime in which it was
+/// started must keep running.
 pub struct MemoryBroker {
     config: NodeConfig,
     pub(crate) network: MemoryNetwork,
     disk: Arc<SimDisk>,
     engine: Arc<MemoryEngine>,
     pub(crate) node: Option<RunningNode>,
-    /// Why the node stopped by itself.
+    /// The fatal error that stopped the node, if any.
     fatal_error: Arc<Mutex<Option<String>>>,
 }
 
@@ -56,14 +56,14 @@ impl MemoryBroker {
     /// Starts an empty broker.
     ///
     /// # Errors
-    /// When the node does not start, which is a bug in this crate.
+    /// Returns an error if the node fails to start, which is a bug in this crate.
     pub async fn start() -> Result<Self, StartError> {
         let mut broker = Self::stopped(0, &[MemoryNetwork::default().at(BROKER_HOST)]);
         broker.restart().await?;
         Ok(broker)
     }
 
-    /// For Phalanx's own tests: a broker that takes requests of 12 MiB. Not a stable API.
+    /// Starts a broker that accepts requests of 12 MiB. It is for Phalanx's own tests, and not a stable API.
     #[doc(hidden)]
     pub async fn start_for_large_messages() -> Result<Self, StartError> {
         const FACTOR: u64 = 8;
@@ -75,7 +75,7 @@ impl MemoryBroker {
         Ok(broker)
     }
 
-    /// For Phalanx's own tests: a broker with two shards. Not a stable API.
+    /// Starts a broker with two shards. It is for Phalanx's own tests, and not a stable API.
     #[doc(hidden)]
     pub async fn start_with_two_shards() -> Result<Self, StartError> {
         let mut broker = Self::stopped(0, &[MemoryNetwork::default().at(BROKER_HOST)]);
@@ -85,7 +85,7 @@ impl MemoryBroker {
         Ok(broker)
     }
 
-    /// The node on the host at `index`, in a cluster of all `hosts`. It does not run yet.
+    /// Creates the node for the host at `index`, in a cluster of all `hosts`, without starting it.
     pub(crate) fn stopped(index: usize, hosts: &[MemoryNetwork]) -> Self {
         let disk = SimDisk::new(0);
         Self {
@@ -98,21 +98,22 @@ impl MemoryBroker {
         }
     }
 
-    /// A builder for a client of this broker with your own settings. Addresses and connector are already set.
+    /// Returns a builder for a client with custom settings. Its address and connector already point to this
+    /// broker.
     pub fn client_builder(&self) -> ClientBuilder {
         Client::builder().addresses([&self.config.client.listen]).connector(self.network.clone())
     }
 
-    /// A client of this broker.
+    /// Connects a client with default settings to this broker.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] while the broker is down.
+    /// Returns [`Error::Unavailable`] if the broker is down.
     pub async fn client(&self) -> Result<Client, Error> {
         self.client_builder().connect().await
     }
 
-    /// Ends the node like `kill -9`: connections break without notice, and everything acknowledged is there
-    /// again after [`restart`](Self::restart). Does nothing when it is down already.
+    /// Crashes the node, like `kill -9`: connections break without notice. Everything that was acknowledged
+    /// survives a [`restart`](Self::restart). Does nothing if the node is already down.
     pub async fn crash(&mut self) {
         self.network.close();
         if let Some(node) = self.node.take() {
@@ -121,10 +122,10 @@ impl MemoryBroker {
         }
     }
 
-    /// Starts the node again, with everything that it had stored. Does nothing while it runs.
+    /// Restarts the node with its stored data. Does nothing if it is running.
     ///
     /// # Errors
-    /// When the node does not start, which is a bug in this crate.
+    /// Returns an error if the node fails to start, which is a bug in this crate.
     pub async fn restart(&mut self) -> Result<(), StartError> {
         if self.node.is_none() {
             self.node = Some(Node::start(self.config.clone(), self.platform()).await?);
@@ -132,8 +133,8 @@ impl MemoryBroker {
         Ok(())
     }
 
-    /// Why the node stopped by itself, if it did. That is a bug in Phalanx, not something that a test can
-    /// cause.
+    /// Returns the fatal error that stopped the node, if there was one. Such an error is a bug in Phalanx,
+    /// not something that a test can cause.
     #[must_use]
     pub fn failure(&self) -> Option<String> {
         self.fatal_error.lock().clone()
@@ -191,7 +192,7 @@ fn config(index: usize, hosts: &[MemoryNetwork]) -> NodeConfig {
     config.admin.listen = hosts[index].address(7620);
     config.cluster.shards = 1;
     config.cluster.replicas = hosts.len() as u64;
-    // A leader stays where a test has put it.
+    // Turn balancing off in a cluster, so that a leader stays where a test has put it.
     config.cluster.auto_balance = hosts.len() == 1;
     config.wal.segment_bytes = SEGMENT_BYTES;
     config.wal.budget_bytes = LOG_BYTES;

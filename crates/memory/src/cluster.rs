@@ -1,4 +1,4 @@
-//! Three nodes in memory, for Phalanx's own tests of what happens when nodes fail. Not a stable API.
+//! An in-memory cluster of three nodes, for Phalanx's own failover tests. Not a stable API.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,12 +16,12 @@ use crate::network::MemoryNetwork;
 
 /// The Raft group of the only shard.
 const SHARD: u64 = 1;
-/// Time between two looks at who leads.
+/// Polling interval while waiting for a leader.
 const POLL: Duration = Duration::from_millis(50);
-/// Looks at who leads before a test fails.
+/// Maximum number of polls before a test fails.
 const POLLS_MAX: usize = 1_200;
 
-/// The nodes 1, 2 and 3 with one shard. Its methods panic where a test cannot go on.
+/// A cluster of the nodes 1, 2 and 3 with one shard. Its methods panic if a test cannot continue.
 #[derive(Debug)]
 pub struct MemoryCluster {
     nodes: [MemoryBroker; 3],
@@ -29,7 +29,7 @@ pub struct MemoryCluster {
 }
 
 impl MemoryCluster {
-    /// Starts an empty cluster whose shard node 2 leads, so that node 1 forwards.
+    /// Starts an empty cluster in which node 2 leads the shard, so that node 1 forwards.
     pub async fn start() -> Self {
         let network = MemoryNetwork::default();
         let hosts = ["node-1", "node-2", "node-3"].map(|host| network.at(host));
@@ -40,13 +40,14 @@ impl MemoryCluster {
         cluster
     }
 
-    /// A client as the gateways of `node` have it: in the node's process, and of no use after its crash.
+    /// Returns an in-process client like that of the gateways of `node`. It stops working when the node
+    /// crashes.
     #[must_use]
     pub fn client(&self, node: u64) -> Client {
         self.client_builder(node).build().expect("the settings are valid")
     }
 
-    /// The builder of [`Self::client`].
+    /// Returns the builder that [`Self::client`] uses.
     pub fn client_builder(&self, node: u64) -> ClientBuilder {
         let api = self.running(node).expect("the node runs").local_api();
         let loses_responses = Arc::clone(&self.loses_responses);
@@ -65,12 +66,13 @@ impl MemoryCluster {
             .token(|| "anonymous".to_owned())
     }
 
-    /// While this is on, new calls of all clients are carried out, and end with an unknown outcome.
+    /// Turns response loss on or off. While it is on, new calls of all clients are executed, but end with an
+    /// unknown outcome.
     pub fn lose_responses(&self, is_on: bool) {
         self.loses_responses.store(is_on, Ordering::Relaxed);
     }
 
-    /// Waits until a node leads the shard, and returns it.
+    /// Waits until the shard has a leader, and returns the leader's node.
     pub async fn leader(&self) -> u64 {
         let leads = |node| Some(self.running(node)?.state().replica(SHARD)?.group.status().is_leader);
         for _ in 0..POLLS_MAX {
@@ -82,7 +84,7 @@ impl MemoryCluster {
         panic!("the shard has no leader");
     }
 
-    /// Hands the shard over to node `to`, and waits until it leads.
+    /// Transfers the shard's leadership to node `to`, and waits until that node leads.
     pub async fn move_leader(&self, to: u64) {
         for _ in 0..POLLS_MAX {
             let leader = self.leader().await;
@@ -92,7 +94,7 @@ impl MemoryCluster {
             let shard = self.running(leader).and_then(|node| node.state().replica(SHARD)).expect("it leads");
             let voters = shard.group.status().voters;
             if let Some((replica, _)) = voters.into_iter().find(|(_, peer)| peer.node == to) {
-                // The next round sees whether it has worked.
+                // The next iteration checks whether the transfer has succeeded.
                 let _ = shard.group.transfer_leader(replica).await;
             }
             sleep(POLL).await;
@@ -100,31 +102,32 @@ impl MemoryCluster {
         panic!("node {to} does not take over");
     }
 
-    /// Ends a node like `kill -9`.
+    /// Crashes a node, like `kill -9`.
     pub async fn crash(&mut self, node: u64) {
         self.isolate(node);
         self.nodes[node as usize - 1].crash().await;
     }
 
-    /// Ends the nodes 2 and 3.
+    /// Crashes the nodes 2 and 3, so that the cluster loses its quorum.
     pub async fn lose_majority(&mut self) {
         self.isolate(3);
         self.crash(2).await;
         self.crash(3).await;
     }
 
-    /// Cuts a node off from the others, which go on without it.
+    /// Partitions a node from the others, which continue without it.
     pub fn isolate(&self, node: u64) {
         self.nodes[node as usize - 1].network.set_isolated(true);
     }
 
-    /// As [`Self::isolate`], but no connection breaks or is refused before [`Self::heal`].
+    /// Partitions a node like [`Self::isolate`], but its connections hang instead of failing until
+    /// [`Self::heal`] is called.
     pub fn silence(&self, node: u64) {
         self.nodes[0].network.is_silent.send_replace(true);
         self.isolate(node);
     }
 
-    /// Starts the nodes that are down, connects all, and waits for a leader.
+    /// Restarts the crashed nodes, ends all partitions, and waits for a leader.
     pub async fn heal(&mut self) {
         self.nodes[0].network.is_silent.send_replace(false);
         join_all(self.nodes.iter_mut().map(async |node| {

@@ -1,10 +1,12 @@
-//! Phalanx in memory, for the tests of programs that use it.
+//! An in-memory Phalanx broker for testing programs that use Phalanx.
 //!
-//! A [`MemoryBroker`] is the real node in this process: the same API, log, state machine and timing rules as
-//! a cluster, so leases, groups, deduplication and limits behave as they do in production. It differs only
-//! where that helps tests: its disk and its network are in memory, it is a single node, and a request may
-//! have at most 1.5 MiB. It opens no port, writes no file and starts no thread, and when the broker is
-//! dropped, everything is gone.
+//! A [`MemoryBroker`] runs the real node inside your process, with the same API, log, state machine and
+//! timing rules as a cluster. Leases, ordering groups, deduplication and limits therefore behave as they do
+//! in production.
+//!
+//! It differs only where that helps tests: its disk and network are in memory, it is a single node, and
+//! requests are limited to 1.5 MiB. It opens no port, writes no file and starts no thread. Dropping the
+//! broker discards all its data.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -25,8 +27,9 @@
 //! # }
 //! ```
 //!
-//! It takes all its time from tokio. Under `#[tokio::test(start_paused = true)]`, a lease of 30 seconds ends
-//! as soon as all tasks wait. (The node's own timers still fire, so an hour of paused time takes a while.)
+//! The broker uses tokio's clock. Under `#[tokio::test(start_paused = true)]`, a 30-second lease expires as
+//! soon as all tasks are idle. The node's own timers still fire, so advancing paused time by an hour takes a
+//! while.
 //!
 //! ```
 //! # use std::time::Duration;
@@ -50,11 +53,9 @@
 //! # }
 //! ```
 //!
-//! [`MemoryBroker::crash`] and [`MemoryBroker::restart`] show how a program behaves when the cluster is
-//! unavailable for a while.
+//! Use [`MemoryBroker::crash`] and [`MemoryBroker::restart`] to test how a program behaves during an outage.
 //!
-//! This crate uses the node through its platform traits and the client through its connector. It contains no
-//! logic of queues.
+//! This crate plugs into the node's platform traits and the client's connector. It contains no queue logic.
 #![deny(missing_docs)]
 
 mod broker;
@@ -65,10 +66,10 @@ pub use broker::{MemoryBroker, StartError};
 #[doc(hidden)]
 pub use cluster::MemoryCluster;
 
-/// Runs an example of the documentation against a broker that has a queue `orders` with one message.
+/// Runs a documentation example against a broker that has a queue `orders` with one message.
 ///
 /// # Panics
-/// When the example fails.
+/// Panics if the example fails.
 #[doc(hidden)]
 pub fn example(example: impl AsyncFnOnce(phalanx_client::Client) -> Result<(), phalanx_client::Error>) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

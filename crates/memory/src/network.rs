@@ -1,4 +1,4 @@
-//! Connections in memory: pipes between clients and nodes that carry real gRPC.
+//! The in-memory network: pipes between clients and nodes that carry real gRPC.
 
 use std::collections::{HashMap, HashSet};
 use std::io;
@@ -23,7 +23,7 @@ use tower::service_fn;
 pub(crate) const BROKER_HOST: &str = "memory";
 /// The port where a node listens for clients.
 pub(crate) const CLIENT_PORT: u16 = 7420;
-/// Buffer of one direction of a connection, bytes.
+/// Buffer size of one direction of a connection, in bytes.
 const PIPE_BYTES: usize = 256 * 1024;
 /// Connections that may wait to be accepted.
 const BACKLOG_MAX: usize = 64;
@@ -34,7 +34,7 @@ pub(crate) struct MemoryNetwork {
     host: String,
     /// Where new connections go, by the `host:port` of their listener.
     listeners: Arc<Mutex<HashMap<String, mpsc::Sender<DuplexStream>>>>,
-    /// The hosts that are cut off from all others.
+    /// The hosts that are partitioned from all others.
     isolated: watch::Sender<HashSet<String>>,
     /// While it is on, the connections of isolated hosts hang instead of failing.
     pub(crate) is_silent: watch::Sender<bool>,
