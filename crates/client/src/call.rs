@@ -54,7 +54,7 @@ struct Attempts {
     /// Whether any attempt so far may have been executed.
     outcome_unknown: bool,
     /// The retryable error with which the previous attempt failed, if any.
-    refusal: Option<Box<Error>>,
+    previous_error: Option<Box<Error>>,
 }
 
 impl Shared {
@@ -112,21 +112,22 @@ impl Shared {
                 ErrorClass::Retryable => true,
                 ErrorClass::OutcomeUnknown => call.idempotency != Idempotency::NotIdempotent,
             };
-            let pause = attempts.backoff.next(&self.entropy, failure.retry_after);
-            if !may_retry || Instant::now() + pause >= call.deadline {
+            let delay = attempts.backoff.next(&self.entropy, failure.retry_after);
+            if !may_retry || Instant::now() + delay >= call.deadline {
                 // The deadline may have cut this attempt short, so the previous error can be the real cause.
-                if let (Error::OutcomeUnknown { message }, Some(refusal)) =
-                    (&mut failure.error, &attempts.refusal)
+                if let (Error::OutcomeUnknown { message }, Some(previous_error)) =
+                    (&mut failure.error, &attempts.previous_error)
                 {
-                    *message = format!("{message}; the attempt before it failed with \"{refusal}\"");
+                    *message = format!("{message}; the previous attempt failed with \"{previous_error}\"");
                 }
                 return Err(final_error(call.idempotency, attempts.outcome_unknown, failure.error));
             }
             if let Some(metrics) = &self.metrics {
                 metrics.retried(call.queue.map(QueueKey::as_name), &failure.error);
             }
-            attempts.refusal = (failure.class == ErrorClass::Retryable).then(|| Box::new(failure.error));
-            tokio::time::sleep(pause).await;
+            attempts.previous_error =
+                (failure.class == ErrorClass::Retryable).then(|| Box::new(failure.error));
+            tokio::time::sleep(delay).await;
             Ok(())
         })
     }
@@ -155,7 +156,7 @@ impl Shared {
                 (None, Some(queue)) => queue,
             };
             let found = tokio::time::timeout_at(call.deadline, self.router.target(queue)).await;
-            let unavailable = |_| Error::Unavailable { message: "no node answered".into() };
+            let unavailable = |_| Error::Unavailable { message: "no node responded".into() };
             found
                 .map_err(unavailable)
                 .map_err(|error| final_error(call.idempotency, attempts.outcome_unknown, error))

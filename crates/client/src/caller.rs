@@ -19,7 +19,7 @@ use crate::request::SharedRequester;
 use crate::router::Target;
 
 /// The error message for a node to which credentials must not be sent.
-pub(crate) const UNENCRYPTED: &str = "a password or token would go there in the clear: use https://";
+pub(crate) const UNENCRYPTED: &str = "a password or token would be sent in the clear: use https://";
 
 /// The credentials with which a caller authenticates.
 #[derive(Clone, Default)]
@@ -64,9 +64,9 @@ impl Credentials {
     pub(crate) fn apply(&self, target: Target) -> Target {
         let channel = match self {
             Self::None => return target,
-            Self::Invalid(reason) => refusing_channel(reason.clone()),
+            Self::Invalid(reason) => failing_channel(reason.clone()),
             Self::Header(_) if !target.takes_credentials => {
-                refusing_channel(format!("address {:?}: {UNENCRYPTED}", target.address).into())
+                failing_channel(format!("address {:?}: {UNENCRYPTED}", target.address).into())
             }
             Self::Header(authorization) => target.channel.authorized(Arc::clone(authorization)),
         };
@@ -81,7 +81,7 @@ fn sensitive_header(text: String) -> Result<HeaderValue, Arc<str>> {
 }
 
 /// A channel on which every call fails with [`Error::Invalid`](crate::Error::Invalid).
-fn refusing_channel(reason: Arc<str>) -> Channel {
+fn failing_channel(reason: Arc<str>) -> Channel {
     Channel::over(tower::service_fn(move |_: http::Request<Body>| {
         let refusal = CallError::from(Status::invalid_argument(&*reason));
         async move { Err::<http::Response<Body>, _>(refusal) }

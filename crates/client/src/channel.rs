@@ -151,7 +151,7 @@ impl ChannelFactory {
 
     /// Whether credentials may be sent to this address: the connection is encrypted or local. With a custom
     /// connector, the application is responsible for that.
-    pub(crate) fn keeps_secrets(&self, uri: &str) -> bool {
+    pub(crate) fn is_secure(&self, uri: &str) -> bool {
         let is_safe = |uri: Uri| uri.scheme() == Some(&Scheme::HTTPS) || is_loopback(&uri);
         self.own_connector || uri.parse().is_ok_and(is_safe)
     }

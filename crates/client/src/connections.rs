@@ -80,7 +80,8 @@ impl Connections {
         let index = match with_room {
             Some(index) => index,
             None if connections.len() >= limits::CONNECTIONS_PER_NODE_MAX => {
-                let (count, most) = (connections.len(), self.0.calls_max);
+                let count = connections.len();
+                let most = self.0.calls_max;
                 let text = format!("all {count} connections to the node are full, with {most} calls each");
                 return Err(Status::resource_exhausted(text));
             }

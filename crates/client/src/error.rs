@@ -15,7 +15,7 @@ pub enum Error {
     /// No node could serve the call before its deadline. The call had no effect. Retry later, and check that
     /// the addresses are correct and that a majority of the nodes is up.
     #[error(
-        "no node could serve the call in time: {message} (nothing was done; are the addresses right, and the nodes up?)"
+        "no node could serve the call in time: {message} (nothing was done; check the addresses and that the nodes are up)"
     )]
     Unavailable {
         /// A description of how the last attempt failed.
@@ -33,13 +33,13 @@ pub enum Error {
     /// Check the state before you retry, or retry idempotently: with
     /// [`Client::send_with_id`](crate::Client::send_with_id) and the same request id, or with a deduplication
     /// id on each message.
-    #[error("outcome is unknown: {message} (it may have happened; look before you do it again)")]
+    #[error("outcome is unknown: {message} (it may have happened; check before you retry)")]
     OutcomeUnknown {
         /// The reason why no response arrived.
         message: String,
     },
     /// The server is overloaded. The call had no effect. Retry after `retry_after`, and reduce the load.
-    #[error("server is overloaded: {message} (nothing was done; try again in {} ms, with less at a time)", .retry_after.as_millis())]
+    #[error("server is overloaded: {message} (nothing was done; try again in {} ms, and reduce the load)", .retry_after.as_millis())]
     Overloaded {
         /// The server's error message.
         message: String,
@@ -48,7 +48,7 @@ pub enum Error {
     },
     /// The queue has reached its limit of messages or bytes. Nothing was appended. Retry when consumers have
     /// freed space, or raise the limit.
-    #[error("{message} (nothing was sent; make room, or raise the limit)")]
+    #[error("{message} (nothing was sent; consume messages, or raise the limit)")]
     QueueFull {
         /// The server's error message.
         message: String,
@@ -57,7 +57,7 @@ pub enum Error {
     },
     /// The queue cannot store any more deduplication ids or request ids. Nothing was appended. Retry after
     /// `retry_after`, or send without the id.
-    #[error("{message} (nothing was sent; there is room again when ids expire)")]
+    #[error("{message} (nothing was sent; try again when older ids have expired)")]
     DedupFull {
         /// The server's error message.
         message: String,
@@ -66,7 +66,7 @@ pub enum Error {
     },
     /// The message was in a batch with another message that the server rejected. No message of the batch was
     /// appended, so send this message again.
-    #[error("refused along with its batch: {message} (nothing was sent; send this one again)")]
+    #[error("rejected along with its batch: {message} (nothing was sent; send this message again)")]
     BatchRefused {
         /// The reason why the batch was rejected.
         message: String,
@@ -79,28 +79,30 @@ pub enum Error {
         message: String,
     },
     /// The queue does not exist. The call had no effect. Create the queue, or correct its name or namespace.
-    #[error("queue not found: {message} (are its name and namespace right?)")]
+    #[error("queue not found: {message} (check its name and namespace)")]
     QueueNotFound {
         /// The server's error message.
         message: String,
     },
     /// The queue was deleted. A queue that is recreated under the same name is a different queue: to use it,
     /// open a new producer or consumer.
-    #[error("queue was deleted meanwhile: {message} (one of the same name is another: open it anew)")]
+    #[error("queue was deleted meanwhile: {message} (to use a recreated queue, open it again)")]
     QueueGone {
         /// The server's error message.
         message: String,
     },
     /// A queue of this name exists with different settings, or is still being deleted. The call had no
     /// effect. Use the existing queue, update it, or wait until it is deleted.
-    #[error("name is taken: {message} (use the queue as it is, update it, or wait until it is deleted)")]
+    #[error("name is taken: {message} (use the existing queue, update it, or wait until it is deleted)")]
     AlreadyExists {
         /// The server's error message.
         message: String,
     },
     /// The settings, record or key were modified concurrently. The call had no effect. Read the current value
     /// before you decide whether to retry.
-    #[error("changed meanwhile by someone else: {message} (nothing was done; read it again, then decide)")]
+    #[error(
+        "changed meanwhile by someone else: {message} (nothing was done; read it again before you retry)"
+    )]
     VersionMismatch {
         /// The server's error message.
         message: String,
@@ -116,7 +118,7 @@ pub enum Error {
     },
     /// The server has already processed this batch, but has since discarded the result. The batch was not
     /// appended a second time. Do not send it again.
-    #[error("sent before, with a result that is no longer remembered: {message} (do not send it again)")]
+    #[error("already sent, but the server has discarded the result: {message} (do not send it again)")]
     Duplicate {
         /// The server's error message.
         message: String,
@@ -124,7 +126,7 @@ pub enum Error {
     /// The server is missing an earlier batch of this producer. Nothing was appended. The client resends
     /// missing batches automatically, so please report this error as a bug if you see it.
     #[error(
-        "the server lacks an earlier batch of this producer: {message} (nothing was sent; open a new producer)"
+        "the server is missing an earlier batch of this producer: {message} (nothing was sent; open a new producer)"
     )]
     SequenceGap {
         /// The server's error message.
@@ -134,7 +136,7 @@ pub enum Error {
     /// were appended. The client continues with a new producer id. For each unconfirmed send, decide whether
     /// you would rather risk a duplicate or a loss.
     #[error(
-        "the server has forgotten this producer: {message} (whether unconfirmed sends were appended cannot be known)"
+        "the server has forgotten this producer: {message} (unconfirmed sends may or may not have been appended)"
     )]
     ProducerForgotten {
         /// The server's error message.
@@ -144,14 +146,18 @@ pub enum Error {
     ///
     /// Undo any work that must not be done twice, or protect it with the fencing token. If this happens
     /// often, use a longer lease or a smaller window.
-    #[error("the lease of delivery {token} was over (nothing was changed; the message is delivered again)")]
+    #[error(
+        "the lease of delivery {token} had already ended (nothing was changed; the message will be redelivered)"
+    )]
     LeaseOver {
         /// The delivery's fencing token.
         token: u64,
     },
     /// A newer consumer with the same id took over, together with the messages in flight. If that was not
     /// intended, two programs are using the same consumer id.
-    #[error("another consumer with the same id took over: {message} (does another program use this id?)")]
+    #[error(
+        "another consumer with the same id took over: {message} (check whether another program uses this id)"
+    )]
     ConsumerReplaced {
         /// The server's error message.
         message: String,
@@ -179,7 +185,7 @@ pub enum Error {
         message: String,
     },
     /// The application has closed the producer or consumer. The call had no effect. Open a new one.
-    #[error("the producer or consumer was closed: nothing was done (open another one)")]
+    #[error("the producer or consumer was closed: nothing was done (open a new one)")]
     Closed,
     /// An error that has no variant of its own, or that this version of the client does not know. Look up
     /// `reason` in the server's list of errors to find out whether the call had an effect.

@@ -50,7 +50,7 @@ impl Shared {
             return Ok(());
         }
         Err(unsupported(format!(
-            "{what} needs feature level {needed}: when all nodes run a version that knows it, run \
+            "{what} needs feature level {needed}: when all nodes run a version that supports it, run \
              `phalanx cluster upgrade`"
         )))
     }

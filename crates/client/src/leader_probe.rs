@@ -27,7 +27,8 @@ pub(crate) struct LeaderProbe<'a> {
 
 impl<'a> LeaderProbe<'a> {
     pub(crate) fn new(router: &'a Router, queue: &'a QueueKey, target: &'a Target) -> Self {
-        let (leads, silence) = (router.is_known_leader(queue, target), Stall::new(limits::DOUBT_AFTER));
+        let leads = router.is_known_leader(queue, target);
+        let silence = Stall::new(limits::DOUBT_AFTER);
         Self {
             router: Cow::Borrowed(router),
             queue: Cow::Borrowed(queue),

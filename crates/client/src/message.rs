@@ -360,7 +360,8 @@ impl SendReceipt {
 /// Expands the server's response for a batch into one [`Sent`] for each message.
 pub(crate) fn sent_results(response: &v1::SendResponse, messages: usize) -> impl Iterator<Item = Sent> + '_ {
     let mut duplicates = response.duplicates.iter().peekable();
-    let (mut next, matched) = (response.first_sequence, response.matched);
+    let mut next = response.first_sequence;
+    let matched = response.matched;
     (0..messages).map(move |position| match duplicates.next_if(|d| d.position as usize == position) {
         Some(duplicate) => Sent { sequence: duplicate.original_sequence, duplicate: true, matched },
         None => {

@@ -212,7 +212,8 @@ impl Client {
         options: ReceiveOptions,
     ) -> Result<Vec<ReceivedMessage>, Error> {
         if options.wait > limits::RECEIVE_WAIT_MAX {
-            let (wait, max) = (options.wait.as_millis(), limits::RECEIVE_WAIT_MAX.as_millis());
+            let wait = options.wait.as_millis();
+            let max = limits::RECEIVE_WAIT_MAX.as_millis();
             return Err(Error::Invalid { message: format!("wait: {wait} ms, at most {max}") });
         }
         let key = self.key(queue);

@@ -73,7 +73,7 @@ impl Receiver {
         self.settlers.lock().entry(queue).or_insert_with_key(|queue| self.start_settler(queue)).clone()
     }
 
-    fn unanswered_count(&self) -> usize {
+    fn outstanding_count(&self) -> usize {
         self.settlers.lock().values().map(|settler| settler.settle_queue.len()).sum()
     }
 
@@ -195,9 +195,9 @@ impl Receiver {
 
     async fn receive_in_time(&self, messages: u32, wait: Duration) -> Result<Vec<Delivery>, Error> {
         let settles_deadline = Instant::now() + self.shared.settings.request_deadline;
-        while self.unanswered_count() > SETTLES_WAITING_MAX {
+        while self.outstanding_count() > SETTLES_WAITING_MAX {
             if Instant::now() >= settles_deadline {
-                let message = format!("more than {SETTLES_WAITING_MAX} settles are not answered");
+                let message = format!("more than {SETTLES_WAITING_MAX} settles are waiting for a response");
                 return Err(Error::Unavailable { message });
             }
             tokio::time::sleep(SETTLES_POLL).await;
@@ -281,13 +281,13 @@ impl SettleWriter {
                 self.settle_queue.work.notified().await;
                 continue;
             }
-            let is_repeated = AtomicBool::new(false);
+            let was_retried = AtomicBool::new(false);
             let items = self.settle_queue.next_frame();
-            match self.shared.settle(&self.queue, self.consumer_id, items, &is_repeated).await {
+            match self.shared.settle(&self.queue, self.consumer_id, items, &was_retried).await {
                 Ok(response) => {
                     backoff.reset();
-                    if is_repeated.into_inner() {
-                        self.settle_queue.mark_repeated();
+                    if was_retried.into_inner() {
+                        self.settle_queue.mark_retried();
                     }
                     self.settle_queue.apply_outcomes(&response.outcomes);
                     self.settle_queue.finish_unanswered();
@@ -300,7 +300,7 @@ impl SettleWriter {
                 }
                 Err(error) => {
                     tracing::debug!(queue = %self.queue.name, %error, "settle failed");
-                    self.settle_queue.requeue_unanswered();
+                    self.settle_queue.requeue_for_retry();
                     tokio::time::sleep(backoff.next(&self.shared.entropy, error.retry_after())).await;
                 }
             }

@@ -51,7 +51,7 @@ impl RejectDetails {
         let count = headers.len();
         if count > HEADERS_MAX || bytes > BYTES_MAX {
             let message = format!(
-                "a reject has {count} headers of {bytes} bytes: at most {HEADERS_MAX} of {BYTES_MAX}"
+                "a reject has {count} headers of {bytes} bytes: at most {HEADERS_MAX} headers and {BYTES_MAX} bytes"
             );
             return Err(Error::Invalid { message });
         }
@@ -59,8 +59,9 @@ impl RejectDetails {
             !(1..=HEADER_NAME_BYTES_MAX).contains(&name.len()) || name.starts_with("phalanx-")
         };
         if let Some(name) = headers.keys().find(is_bad) {
-            let rule =
-                format!("a name has 1 to {HEADER_NAME_BYTES_MAX} bytes, and does not begin with phalanx-");
+            let rule = format!(
+                "a name must have 1 to {HEADER_NAME_BYTES_MAX} bytes, and must not begin with phalanx-"
+            );
             return Err(Error::Invalid { message: format!("header {name:?} of a reject: {rule}") });
         }
         cause.truncate(cause.floor_char_boundary(BYTES_MAX - bytes));

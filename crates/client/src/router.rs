@@ -68,7 +68,7 @@ struct Node {
     /// How long the node is avoided after its next failure.
     penalty: Duration,
     /// When the node last responded to a lookup, unless it has failed since.
-    answered_at: Option<Instant>,
+    responded_at: Option<Instant>,
 }
 
 struct Leader {
@@ -94,7 +94,7 @@ impl Router {
             let Some(target) = router.cluster.target_for(address)? else {
                 return Err(Error::Invalid {
                     message: format!(
-                        "more than {} addresses: give some of them, the client finds the others",
+                        "more than {} addresses: list only a few, and the client discovers the rest",
                         limits::ADDRESSES_MAX
                     ),
                 });
@@ -210,7 +210,8 @@ impl Router {
                 });
             }
         }
-        let (address, term) = (leader.address.clone(), topology.leader_term);
+        let address = leader.address.clone();
+        let term = topology.leader_term;
         state.leaders.insert(queue.clone(), Leader { address, learned_at: now, term, last_probed_at });
         let is_avoided =
             state.nodes.iter().any(|node| node.target.address == leader.address && node.is_avoided(now));
@@ -269,7 +270,7 @@ impl Router {
         if let Some(node) = state.nodes.iter_mut().find(|node| node.target.address == target.address)
             && !node.is_avoided(now)
         {
-            node.answered_at = None;
+            node.responded_at = None;
             node.avoid_until = Some(now + node.penalty);
             node.penalty = (node.penalty * 2).min(limits::PENALTY_MAX);
         }
@@ -306,13 +307,13 @@ impl KnownCluster {
         }
         let channel = self.channels.channel(&uri)?;
         let decode_bytes_max = self.channels.settings.decode_bytes_max;
-        let takes_credentials = self.channels.keeps_secrets(&uri);
+        let takes_credentials = self.channels.is_secure(&uri);
         let target = Target { address: uri.into(), channel, decode_bytes_max, takes_credentials };
         state.nodes.push(Node {
             target: target.clone(),
             avoid_until: None,
             penalty: limits::PENALTY_MIN,
-            answered_at: None,
+            responded_at: None,
         });
         Ok(Some(target))
     }

@@ -50,9 +50,9 @@ impl Client {
             // A delayed copy of the call must not reach a recreated queue of the same name.
             uid,
         };
-        let is_repeated = AtomicBool::new(false);
+        let was_retried = AtomicBool::new(false);
         let call = Call {
-            outcome_unknown: Some(&is_repeated),
+            outcome_unknown: Some(&was_retried),
             ..self.shared.to_queue(&key, Idempotency::Idempotent)
         };
         let response = self.shared.call(call, |target, _| {
@@ -60,8 +60,9 @@ impl Client {
             async move { messages_client(&target).cancel_scheduled(request).await }
         });
         let cancelled = response.await?.cancelled;
-        if is_repeated.into_inner() && cancelled.len() < request.sequences.len() {
-            let message = String::from("the messages are no longer scheduled: cancelled before, or due");
+        if was_retried.into_inner() && cancelled.len() < request.sequences.len() {
+            let message =
+                String::from("the messages are no longer scheduled: they were already cancelled, or are due");
             return Err(Error::OutcomeUnknown { message });
         }
         Ok(cancelled)

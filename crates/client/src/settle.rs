@@ -87,12 +87,12 @@ impl Action {
     /// For a retried settle the outcome is then unknown: the first attempt may have ended the lease, and the
     /// server forgets settles when it forgets the consumer. An extension has no lasting effect, so its
     /// outcome is always known.
-    pub(crate) fn lease_over(self, token: u64, is_repeated: bool) -> Error {
-        if !is_repeated || matches!(self, Self::Extend { .. }) {
+    pub(crate) fn lease_over(self, token: u64, was_retried: bool) -> Error {
+        if !was_retried || matches!(self, Self::Extend { .. }) {
             return Error::LeaseOver { token };
         }
         let message =
-            format!("the lease of delivery {token} is over; the settle may have been carried out before");
+            format!("the lease of delivery {token} has ended; an earlier attempt may have settled it");
         Error::OutcomeUnknown { message }
     }
 
@@ -315,7 +315,8 @@ impl Client {
         token: u64,
         details: RejectDetails,
     ) -> Result<SettleOutcome, Error> {
-        let (key, details) = (self.key(queue), Some(details.into_wire()?));
+        let key = self.key(queue);
+        let details = Some(details.into_wire()?);
         Ok(self.shared.settle_items(&key, consumer, &[SettleItem::reject(token)], details, None).await?[0])
     }
 
@@ -352,7 +353,8 @@ impl Client {
         details: RejectDetails,
         changes: HeaderChanges,
     ) -> Result<SettleOutcome, Error> {
-        let (key, details) = (self.key(queue), Some(details.into_wire()?));
+        let key = self.key(queue);
+        let details = Some(details.into_wire()?);
         let items = [SettleItem::reject(token)];
         Ok(self.shared.settle_items(&key, consumer, &items, details, changes.into_wire()).await?[0])
     }
@@ -373,7 +375,8 @@ impl Shared {
         details: Option<Box<v1::RejectDetails>>,
         headers: Option<Box<v1::HeaderChanges>>,
     ) -> Result<Vec<SettleOutcome>, Error> {
-        let (details, headers) = (&details, &headers);
+        let details = &details;
+        let headers = &headers;
         self.with_parts(queue, |count| async move {
             if count == 0 {
                 return self.settle_in(queue, consumer, items, details.clone(), headers.clone()).await;
@@ -417,10 +420,11 @@ impl Shared {
                 ..run[0].action.into_wire(run.iter().map(single).collect())
             })
             .collect();
-        let is_repeated = AtomicBool::new(false);
-        let response = self.settle(queue, consumer, wire, &is_repeated).await;
-        let settled = response.and_then(|response| read_response(items, response, is_repeated.into_inner()));
-        let (latency, metrics) = (since.elapsed(), self.queue_metrics(queue));
+        let was_retried = AtomicBool::new(false);
+        let response = self.settle(queue, consumer, wire, &was_retried).await;
+        let settled = response.and_then(|response| read_response(items, response, was_retried.into_inner()));
+        let latency = since.elapsed();
+        let metrics = self.queue_metrics(queue);
         for (index, (item, span)) in items.iter().zip(&spans).enumerate() {
             let result = match &settled {
                 Ok(settled) => settled[index].result.as_ref().copied(),
@@ -434,13 +438,13 @@ impl Shared {
         Ok(settled?.into_iter().map(|settled| settled.outcome).collect())
     }
 
-    /// Calls `Settle`. `is_repeated` is set once an attempt may have been executed without a response.
+    /// Calls `Settle`. `was_retried` is set once an attempt may have been executed without a response.
     pub(crate) async fn settle(
         &self,
         queue: &QueueKey,
         consumer: Id,
         items: Vec<v1::SettleItem>,
-        is_repeated: &AtomicBool,
+        was_retried: &AtomicBool,
     ) -> Result<v1::SettleResponse, Error> {
         let request = v1::SettleRequest {
             namespace: queue.namespace.to_string(),
@@ -450,7 +454,7 @@ impl Shared {
             relayed_to: None,
         };
         let call =
-            Call { outcome_unknown: Some(is_repeated), ..self.to_queue(queue, Idempotency::Idempotent) };
+            Call { outcome_unknown: Some(was_retried), ..self.to_queue(queue, Idempotency::Idempotent) };
         self.call(call, |target, _| {
             let request = request.clone();
             async move { messages_client(&target).settle(request).await }
@@ -493,22 +497,22 @@ impl Client {
 fn read_response(
     items: &[SettleItem],
     response: v1::SettleResponse,
-    is_repeated: bool,
+    was_retried: bool,
 ) -> Result<Vec<Settled>, Error> {
     let mut results = response.outcomes.iter().flat_map(|outcome| {
         let tokens = outcome.tokens.unwrap_or_default();
         (tokens.first..=tokens.last).map(move |token| (token, outcome))
     });
     let read = |item: &SettleItem| match results.next() {
-        Some((token, outcome)) if token == item.token => Ok(item.read(outcome, is_repeated)),
-        _ => Err(Error::OutcomeUnknown { message: String::from("the answer is about other deliveries") }),
+        Some((token, outcome)) if token == item.token => Ok(item.read(outcome, was_retried)),
+        _ => Err(Error::OutcomeUnknown { message: String::from("the response is for other deliveries") }),
     };
     items.iter().map(read).collect()
 }
 
 impl SettleItem {
-    fn read(self, answer: &v1::SettleOutcome, is_repeated: bool) -> Settled {
-        let error = self.action.lease_over(self.token, is_repeated);
+    fn read(self, answer: &v1::SettleOutcome, was_retried: bool) -> Settled {
+        let error = self.action.lease_over(self.token, was_retried);
         let outcome = match answer.result() {
             v1::SettleResult::Acked => SettleOutcome::Acked,
             v1::SettleResult::Nacked => SettleOutcome::Nacked,
@@ -536,11 +540,11 @@ impl SettleItem {
 mod tests {
     use super::*;
 
-    fn read(item: SettleItem, result: v1::SettleResult, is_repeated: bool) -> SettleOutcome {
+    fn read(item: SettleItem, result: v1::SettleResult, was_retried: bool) -> SettleOutcome {
         let tokens = Some(v1::TokenRange { first: item.token, last: item.token });
         let answer = v1::SettleOutcome { tokens, result: result.into(), deadline_ms: 0 };
         let response = v1::SettleResponse { outcomes: vec![answer] };
-        read_response(&[item], response, is_repeated).unwrap()[0].outcome
+        read_response(&[item], response, was_retried).unwrap()[0].outcome
     }
 
     #[test]

@@ -94,7 +94,7 @@ impl Client {
             sends.iter().map(|(messages, _)| match confirmations.next().and_then(|one| one.result) {
                 Some(SendResult::Sent(sent)) => Ok(SendReceipt::from_wire(&sent, messages.len())),
                 Some(SendResult::Failure(failure)) => Err(Failure::from_stream(&failure).error),
-                None => Err(Error::OutcomeUnknown { message: "the node gave no result".into() }),
+                None => Err(Error::OutcomeUnknown { message: "the node returned no result".into() }),
             });
         results.collect()
     }

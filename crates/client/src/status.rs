@@ -43,7 +43,7 @@ pub(crate) struct Failure {
 impl Failure {
     /// The node did not respond in time.
     pub(crate) fn stalled(address: &str, after: Duration) -> Self {
-        let message = format!("no answer from {address} for {} ms", after.as_millis());
+        let message = format!("no response from {address} for {} ms", after.as_millis());
         Self {
             error: Error::OutcomeUnknown { message },
             class: ErrorClass::OutcomeUnknown,
@@ -54,7 +54,7 @@ impl Failure {
 
     /// The node did not respond, and another node has become the leader.
     pub(crate) fn leader_changed(address: &str) -> Self {
-        let message = format!("no answer from {address}, which does not lead any more");
+        let message = format!("no response from {address}, which is no longer the leader");
         Self {
             error: Error::OutcomeUnknown { message },
             class: ErrorClass::OutcomeUnknown,
@@ -76,7 +76,7 @@ impl Failure {
 
     /// The node violated the protocol.
     pub(crate) fn broken_protocol(address: &str, what: &str) -> Self {
-        let message = format!("{address} broke the protocol: {what}");
+        let message = format!("{address} violated the protocol: {what}");
         Self {
             error: Error::OutcomeUnknown { message },
             class: ErrorClass::OutcomeUnknown,

@@ -65,7 +65,7 @@ impl Shared {
     {
         let deadline = Instant::now() + deadline;
         let mut backoff = Backoff::default();
-        let mut last_error = Error::Unavailable { message: String::from("no node answered") };
+        let mut last_error = Error::Unavailable { message: String::from("no node responded") };
         loop {
             let failure = match tokio::time::timeout_at(deadline, attempt()).await {
                 Ok(Ok(stream)) => return Ok(stream),

@@ -96,7 +96,8 @@ impl Transaction {
     /// resume exactly where the previous one stopped. An empty state removes the stored state. All messages
     /// without an ordering key share one state.
     pub fn ack_and_keep(mut self, delivery: Delivery, state: impl Into<Bytes>) -> Self {
-        let ((queue, consumer), state) = (delivery.holder(), state.into());
+        let (queue, consumer) = delivery.holder();
+        let state = state.into();
         self.group_states.push((queue.clone(), consumer, v1::KeptState { token: delivery.token(), state }));
         self.ack(delivery)
     }
@@ -301,7 +302,7 @@ async fn execute(
     for (delivery, rejected) in settles {
         let (queue, consumer_id) = delivery.holder();
         if *queue.namespace != *client.namespace() {
-            let message = format!("queue {:?} is in another namespace than the transaction", queue.name);
+            let message = format!("queue {:?} is not in the namespace of the transaction", queue.name);
             return Err(Error::Invalid { message });
         }
         let settle = settle_of(&mut by_holder, queue, consumer_id);

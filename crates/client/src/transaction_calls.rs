@@ -89,7 +89,7 @@ impl Client {
         let mut arriving = response.arriving;
         while arriving.is_some() {
             if Instant::now() >= wait_until {
-                return Err(not_arrived("a target takes no messages"));
+                return Err(not_arrived("a target is not accepting messages"));
             }
             let wait = v1::TransactRequest { arriving, ..request_for_shard(request, &home.name) };
             let waited = self.call_transact(home, &wait).await;
@@ -121,7 +121,8 @@ pub(crate) fn queue_names(request: &v1::TransactRequest) -> Vec<&str> {
 /// The error for messages that are still in transit. Success would promise their order, and any other error
 /// would claim that the commit had no effect.
 fn not_arrived(why: &str) -> Error {
-    let message = format!("it has committed, but later messages may overtake those that still wait: {why}");
+    let message =
+        format!("the transaction has committed, but later messages may overtake those in transit: {why}");
     Error::OutcomeUnknown { message }
 }
 

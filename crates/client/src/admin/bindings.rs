@@ -224,7 +224,9 @@ impl Admin {
     /// Returns [`Error::QueueNotFound`] if the binding does not exist.
     pub async fn delete_binding(&self, topic: &str, name: &str) -> Result<(), Error> {
         let uid = self.resource_version(BINDING, &format!("{topic}/{name}")).await?.uid;
-        let (namespace, topic, name) = (self.namespace(), topic.to_owned(), name.to_owned());
+        let namespace = self.namespace();
+        let topic = topic.to_owned();
+        let name = name.to_owned();
         let request = v1::DeleteBindingRequest { namespace, topic, name, uid };
         let call = self.client.shared.call(self.to_any_node(Idempotency::Idempotent), |target, _| {
             let request = request.clone();
@@ -239,7 +241,9 @@ impl Admin {
     /// Returns [`Error::QueueNotFound`] if the binding does not exist.
     pub async fn binding_info(&self, topic: &str, name: &str) -> Result<BindingInfo, Error> {
         let key = self.client.key(topic);
-        let (namespace, topic, name) = (self.namespace(), topic.to_owned(), name.to_owned());
+        let namespace = self.namespace();
+        let topic = topic.to_owned();
+        let name = name.to_owned();
         let request = v1::GetBindingRequest { namespace, topic, name };
         let call =
             self.client.shared.call(self.client.shared.to_queue(&key, Idempotency::ReadOnly), |target, _| {
@@ -266,7 +270,9 @@ impl Admin {
         let mut bindings = Vec::new();
         let mut page_token = String::new();
         loop {
-            let (namespace, topic, page_size) = (self.namespace(), topic.to_owned(), limits::PAGE_SIZE);
+            let namespace = self.namespace();
+            let topic = topic.to_owned();
+            let page_size = limits::PAGE_SIZE;
             let request = v1::ListBindingsRequest { namespace, topic, page_size, page_token };
             let call = self.client.shared.call(self.to_any_node(Idempotency::ReadOnly), |target, _| {
                 let request = request.clone();

@@ -49,7 +49,8 @@ impl Admin {
     /// # Errors
     /// Returns [`Error::QueueNotFound`] if the queue does not exist.
     pub async fn group_state(&self, queue: &str, group: impl Into<Bytes>) -> Result<GroupState, Error> {
-        let (key, shared) = (self.client.key(queue), &self.client.shared);
+        let key = self.client.key(queue);
+        let shared = &self.client.shared;
         let request = v1::GetGroupStateRequest {
             namespace: self.namespace(),
             queue: queue.to_owned(),
@@ -79,7 +80,8 @@ impl Admin {
         page_token: Option<Bytes>,
         state_updated_after: Option<SystemTime>,
     ) -> Result<(Vec<Bytes>, Option<Bytes>), Error> {
-        let (key, shared) = (self.client.key(queue), &self.client.shared);
+        let key = self.client.key(queue);
+        let shared = &self.client.shared;
         let request = v1::ListGroupKeysRequest {
             namespace: self.namespace(),
             queue: queue.to_owned(),

@@ -263,7 +263,8 @@ impl Admin {
         from_sequence: u64,
         max_messages: u32,
     ) -> Result<LogPage, Error> {
-        let (namespace, name) = (self.namespace(), topic.to_owned());
+        let namespace = self.namespace();
+        let name = topic.to_owned();
         let request = v1::ReadLogRequest { namespace, name, from_sequence, max_messages };
         let key = self.client.key(topic);
         let call =

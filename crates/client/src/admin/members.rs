@@ -130,7 +130,9 @@ impl Admin {
     /// [`Error::OutcomeUnknown`] if the cluster stops responding after the move has begun.
     pub async fn move_queue(&self, name: &str, shard: u64) -> Result<(), Error> {
         if shard == 0 {
-            return Err(Error::Invalid { message: "there is no shard 0: they begin at 1".to_owned() });
+            return Err(Error::Invalid {
+                message: "there is no shard 0: shards are numbered from 1".to_owned(),
+            });
         }
         let mut request = v1::MoveQueueRequest { namespace: self.namespace(), name: name.to_owned(), shard };
         loop {

@@ -124,7 +124,8 @@ impl Admin {
     pub async fn redrive(&self, queue: &str, sequences: &[u64]) -> Result<u64, Error> {
         let uid = self.lookup(queue).await?.uid;
         let first = self.redrive_some((queue, uid), sequences).await?;
-        let (mut redriven, all) = (first.redriven, first.redriven + first.left);
+        let mut redriven = first.redriven;
+        let all = first.redriven + first.left;
         // One call redrives a limited number. Messages that are parked after the first call are left alone.
         while sequences.is_empty() && redriven < all {
             let next = self.redrive_some((queue, uid), sequences).await?;

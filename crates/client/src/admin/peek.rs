@@ -282,7 +282,8 @@ impl Admin {
             })
             .await?;
         let next_sequence = (response.next_sequence != 0).then_some(response.next_sequence);
-        let (returned, mut messages) = (response.messages.len() as u64, response.messages);
+        let returned = response.messages.len() as u64;
+        let mut messages = response.messages;
         let is_from_older_node = response.looked_at.is_none();
         if is_from_older_node {
             if peek.newest_first {
@@ -303,8 +304,8 @@ impl Admin {
 
 /// Checks the conditions that older nodes ignore.
 fn meets_newer_conditions(peeked: &v1::PeekedMessage, which: &Selection) -> bool {
-    let (body, part) =
-        (peeked.message.as_ref().map_or(&[][..], |message| &message.body), &which.body_contains);
+    let body = peeked.message.as_ref().map_or(&[][..], |message| &message.body);
+    let part = &which.body_contains;
     which.state.is_none_or(|state| state.to_wire() == peeked.state())
         && (part.is_empty() || body.windows(part.len()).any(|window| window == part))
 }

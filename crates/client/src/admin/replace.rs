@@ -133,7 +133,7 @@ impl Admin {
         let found = self.lookup(name).await?;
         if found.feature_level < TAKE_LEVEL {
             return Err(unsupported(format!(
-                "{what} needs feature level {TAKE_LEVEL}: when all nodes run a version that knows it, run \
+                "{what} needs feature level {TAKE_LEVEL}: when all nodes run a version that supports it, run \
                  `phalanx cluster upgrade`"
             )));
         }

@@ -191,7 +191,8 @@ impl Admin {
             max_messages: PAGE_MESSAGES_MAX,
             end_token: 0,
         };
-        let (admin, key) = (self.clone(), self.client.key(queue));
+        let admin = self.clone();
+        let key = self.client.key(queue);
         let parts = info.parts().iter().rev().cloned().collect();
         let mut job = SelectionJob {
             admin,

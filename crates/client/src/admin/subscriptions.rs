@@ -168,7 +168,9 @@ impl Admin {
     /// Returns [`Error::QueueNotFound`] if the subscription does not exist.
     pub async fn delete_subscription(&self, topic: &str, name: &str) -> Result<(), Error> {
         let uid = self.resource_version(SUBSCRIPTION, &format!("{topic}/{name}")).await?.uid;
-        let (namespace, topic, name) = (self.namespace(), topic.to_owned(), name.to_owned());
+        let namespace = self.namespace();
+        let topic = topic.to_owned();
+        let name = name.to_owned();
         let request = v1::DeleteSubscriptionRequest { namespace, topic, name, uid };
         let call = self.client.shared.call(self.to_any_node(Idempotency::Idempotent), |target, _| {
             let request = request.clone();

@@ -27,7 +27,7 @@ pub struct ExtendedAdmin<'a> {
 /// Defines blocking versions of the methods of the type `$of`.
 macro_rules! waiting {
     ($of:ident: $($name:ident($($argument:ident: $type:ty),*) -> $answer:ty;)*) => {$(
-        #[doc = concat!("As [`crate::", stringify!($of), "::", stringify!($name), "`].")]
+        #[doc = concat!("Calls [`crate::", stringify!($of), "::", stringify!($name), "`] and blocks.")]
         ///
         /// # Errors
         /// Returns the same errors as the async method.

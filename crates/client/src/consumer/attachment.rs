@@ -57,7 +57,7 @@ impl ConsumerBuilder {
             settle_queue: settle_queue.clone(),
         };
         let core =
-            StreamCore::open(self, consumer_id, Reconnect::Always, None, |attach| worker.complete(attach))
+            StreamCore::open(self, consumer_id, Reconnect::Always, None, |attach| worker.fill_attach(attach))
                 .await?;
         let task = AbortOnDropHandle::new(tokio::spawn(worker.run(core)));
         Ok(Attachment { in_flight, settle_queue, task, auto_ack })
@@ -100,7 +100,7 @@ impl Attachment {
         match tokio::time::timeout(limits::CLOSE_DEADLINE, &mut self.task).await {
             Ok(Ok(result)) => result,
             Ok(Err(_)) | Err(_) => {
-                Err(Error::OutcomeUnknown { message: String::from("no reply to the close in time") })
+                Err(Error::OutcomeUnknown { message: String::from("closing the consumer timed out") })
             }
         }
     }

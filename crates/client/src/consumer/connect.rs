@@ -45,7 +45,7 @@ pub(super) struct Interest {
     /// Whether the owner has a request to send.
     pub(super) has_request: bool,
     /// Whether a response is outstanding, so that a silent node counts as a failure.
-    pub(super) awaits_reply: bool,
+    pub(super) awaits_response: bool,
 }
 
 /// The next event on a stream.
@@ -105,11 +105,11 @@ impl AttachedStream {
     /// Waits for the next frame, or for room to send a request. Returns `Err` if the stream breaks or stalls.
     /// Cancel safe.
     pub(super) async fn next(&mut self, interest: Interest) -> Result<Step, Failure> {
-        let awaits_reply = interest.awaits_reply || self.is_close_sent;
+        let awaits_response = interest.awaits_response || self.is_close_sent;
         let leader_probe = self.leader_probe.get_mut();
         let address = &self.target.address;
-        self.stall.set_waiting(awaits_reply);
-        leader_probe.set_waiting(awaits_reply);
+        self.stall.set_waiting(awaits_response);
+        leader_probe.set_waiting(awaits_response);
         let mut frame = loop {
             if let Some(first) = self.first.take() {
                 break first;
@@ -124,10 +124,10 @@ impl AttachedStream {
                     Ok(None) => return Err(Failure::stream_ended(address)),
                     Err(status) => return Err(Failure::from_status(&status)),
                 },
-                () = self.stall.elapsed(), if awaits_reply => {
+                () = self.stall.elapsed(), if awaits_response => {
                     return Err(Failure::stalled(address, self.stall_timeout));
                 }
-                () = leader_probe.leader_changed(), if awaits_reply => {
+                () = leader_probe.leader_changed(), if awaits_response => {
                     return Err(Failure::leader_changed(address));
                 }
                 // Reserving fails if the call has ended. The response stream then carries the error.

@@ -27,7 +27,7 @@ const PULL_WAIT_MAX: Duration = Duration::from_secs(8);
 pub(super) struct PartStreams {
     parts: Vec<PartStream>,
     /// The indexes of the parts that are waiting for credit, in FIFO order.
-    line: VecDeque<usize>,
+    waiting_for_credit: VecDeque<usize>,
     /// The tasks that wait for an empty part to get messages, at most one for each part.
     probes: JoinSet<(usize, Pace)>,
     /// The remaining credit: how many more messages the application may be given.
@@ -59,8 +59,8 @@ enum Event {
 
 impl PartStreams {
     pub(super) fn new(streams: Vec<QueueStream>, first_number: u32) -> Self {
-        let mut line: VecDeque<usize> = (0..streams.len()).collect();
-        line.rotate_left(first_number as usize - 1);
+        let mut waiting_for_credit: VecDeque<usize> = (0..streams.len()).collect();
+        waiting_for_credit.rotate_left(first_number as usize - 1);
         let part = |stream| PartStream {
             stream,
             pace: Pace::default(),
@@ -70,7 +70,7 @@ impl PartStreams {
         };
         Self {
             parts: streams.into_iter().map(part).collect(),
-            line,
+            waiting_for_credit,
             probes: JoinSet::new(),
             credit: 0,
             is_draining: false,
@@ -83,7 +83,7 @@ impl PartStreams {
         for index in 0..self.parts.len() {
             if self.parts[index].pull.is_some() && self.lent() > messages {
                 self.parts[index].take_credit_back();
-                self.line.push_front(index);
+                self.waiting_for_credit.push_front(index);
             }
         }
     }
@@ -94,7 +94,7 @@ impl PartStreams {
         for index in 0..self.parts.len() {
             match self.parts[index].pull {
                 Some(_) => self.parts[index].stream.drain(),
-                None => self.join_line(index),
+                None => self.queue_for_credit(index),
             }
         }
     }
@@ -127,9 +127,9 @@ impl PartStreams {
                 Event::Offer(index, pace) => {
                     self.parts[index].pace = pace;
                     self.parts[index].is_probed = false;
-                    self.join_line(index);
+                    self.queue_for_credit(index);
                 }
-                Event::Overdue => self.pass_over_slow_parts(),
+                Event::Overdue => self.skip_slow_parts(),
             }
         }
     }
@@ -139,7 +139,7 @@ impl PartStreams {
         for index in 0..self.parts.len() {
             self.parts[index].take_credit_back();
             self.parts[index].stream.stop();
-            self.join_line(index);
+            self.queue_for_credit(index);
         }
     }
 
@@ -179,7 +179,7 @@ impl PartStreams {
     fn lend_credit(&mut self) {
         let mut free = self.credit - self.lent();
         while free > 0
-            && let Some(index) = self.line.pop_front()
+            && let Some(index) = self.waiting_for_credit.pop_front()
         {
             let part = &mut self.parts[index];
             let asked = free.min(part.pace.wanted);
@@ -194,12 +194,12 @@ impl PartStreams {
         let part = &mut self.parts[index];
         part.pull_wait = PULL_WAIT;
         match part.pull.take() {
-            Some(pull) if part.pace.note_pull(pull.asked, pull.got) => self.join_line(index),
+            Some(pull) if part.pace.record_pull(pull.asked, pull.got) => self.queue_for_credit(index),
             _ => self.probe(index),
         }
     }
 
-    fn pass_over_slow_parts(&mut self) {
+    fn skip_slow_parts(&mut self) {
         for index in 0..self.parts.len() {
             let part = &mut self.parts[index];
             if let Some(pull) = part.pull.as_mut().filter(|_| part.stream.core.lacks_memory()) {
@@ -209,21 +209,21 @@ impl PartStreams {
                 part.take_credit_back();
                 part.pull_wait = PULL_WAIT_MAX.min(2 * part.pull_wait);
                 // A completed drain means that no part has messages, so this part must be pulled again.
-                if self.is_draining { self.join_line(index) } else { self.probe(index) }
+                if self.is_draining { self.queue_for_credit(index) } else { self.probe(index) }
             }
         }
     }
 
-    fn join_line(&mut self, index: usize) {
-        if self.parts[index].pull.is_none() && !self.line.contains(&index) {
-            self.line.push_back(index);
+    fn queue_for_credit(&mut self, index: usize) {
+        if self.parts[index].pull.is_none() && !self.waiting_for_credit.contains(&index) {
+            self.waiting_for_credit.push_back(index);
         }
     }
 
     fn probe(&mut self, index: usize) {
         let part = &mut self.parts[index];
         if !std::mem::replace(&mut part.is_probed, true) {
-            let offer = part.stream.wait_for_offer(part.pace);
+            let offer = part.stream.wait_for_messages(part.pace);
             self.probes.spawn(async move { (index, offer.await) });
         }
     }

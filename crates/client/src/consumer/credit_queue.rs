@@ -24,7 +24,7 @@ pub(super) struct QueueStream {
     pub(super) core: StreamCore,
     pub(super) settles: TokenSettles,
     credit: CreditState,
-    knows_credit: bool,
+    supports_credit: bool,
     /// The deliveries of the last frame that have not been handed to the application yet.
     buffered: Vec<EncodedDelivery>,
     /// The tokens to release: deliveries that exceeded the credit and, to preserve the order, all later ones.
@@ -51,7 +51,7 @@ pub(super) struct StreamMode {
     pub(super) reconnect: Reconnect,
     pub(super) first_credit: u32,
     /// Whether the nodes support credit. Below feature level 9 they do not, and the window emulates it.
-    pub(super) knows_credit: bool,
+    pub(super) supports_credit: bool,
 }
 
 impl QueueStream {
@@ -60,18 +60,18 @@ impl QueueStream {
         consumer_id: Id,
         mode: StreamMode,
     ) -> Result<Self, Error> {
-        let StreamMode { reconnect, first_credit, knows_credit } = mode;
+        let StreamMode { reconnect, first_credit, supports_credit } = mode;
         let mut credit = CreditState::default();
         credit.set(first_credit);
-        let first = credit.to_send(false).inspect(|first| credit.sent(*first)).filter(|_| knows_credit);
+        let first = credit.to_send(false).inspect(|first| credit.sent(*first)).filter(|_| supports_credit);
         let core = StreamCore::open(options, consumer_id, reconnect, first, |attach| {
-            attach.with_credit = knows_credit
+            attach.with_credit = supports_credit
         });
         Ok(Self {
             core: core.await?,
             settles: TokenSettles::default(),
             credit,
-            knows_credit,
+            supports_credit,
             buffered: Vec::new(),
             surplus: BTreeSet::new(),
             is_stopping: false,
@@ -83,9 +83,9 @@ impl QueueStream {
         })
     }
 
-    pub(super) fn wait_for_offer(&self, pace: Pace) -> impl Future<Output = Pace> + Send + use<> {
+    pub(super) fn wait_for_messages(&self, pace: Pace) -> impl Future<Output = Pace> + Send + use<> {
         let StreamCore { options, consumer_id, .. } = &self.core;
-        Arc::clone(&options.shared).wait_for_offer(options.queue.clone(), *consumer_id, pace)
+        Arc::clone(&options.shared).wait_for_messages(options.queue.clone(), *consumer_id, pace)
     }
 
     pub(super) fn set_credit(&mut self, messages: u32) {
@@ -113,7 +113,7 @@ impl QueueStream {
 
     pub(super) fn stop(&mut self) {
         self.credit.set(0);
-        self.give_up_buffered();
+        self.mark_buffered_as_surplus();
         self.is_stopping |= self.credit.is_flowing() || self.core.lacks_memory();
     }
 
@@ -121,7 +121,7 @@ impl QueueStream {
         self.retirement.get_or_insert(Retirement::Wanted);
     }
 
-    pub(super) fn give_back(&mut self, token: u64) {
+    pub(super) fn mark_surplus(&mut self, token: u64) {
         self.surplus.insert(token);
         self.is_stopping = true;
     }
@@ -152,7 +152,7 @@ impl QueueStream {
             if self.credit.finish_drain() {
                 return Ok(StreamEvent::Drained);
             }
-            self.give_up_buffered();
+            self.mark_buffered_as_surplus();
             if let Some(event) = self.step().await? {
                 return Ok(event);
             }
@@ -168,8 +168,8 @@ impl QueueStream {
         Ok(())
     }
 
-    fn give_up_buffered(&mut self) {
-        std::mem::take(&mut self.buffered).iter().for_each(|delivery| self.give_back(delivery.token()));
+    fn mark_buffered_as_surplus(&mut self) {
+        std::mem::take(&mut self.buffered).iter().for_each(|delivery| self.mark_surplus(delivery.token()));
     }
 
     /// Writes or reads one frame, and returns the event for the application, if any. Cancel safe.
@@ -181,14 +181,14 @@ impl QueueStream {
             let awaits_drained = self.credit.awaits_drained() && !self.core.lacks_memory();
             let interest = Interest {
                 has_request: has_change || self.settles.has_unsent() || self.is_closing || self.may_retire(),
-                awaits_reply: awaits_drained || self.settles.awaits_reply(),
+                awaits_response: awaits_drained || self.settles.awaits_response(),
             };
             let queue_uid = self.core.queue_uid;
             let resume = |attach: &mut v1::ConsumerAttach| {
                 attach.queue_uid = queue_uid;
                 attach.retired = self.retirement == Some(Retirement::Sent);
-                attach.with_credit = self.knows_credit;
-                attach.received_up_to = if self.knows_credit { self.last_token } else { 0 };
+                attach.with_credit = self.supports_credit;
+                attach.received_up_to = if self.supports_credit { self.last_token } else { 0 };
             };
             match self.core.next(interest, resume).await? {
                 Step::Writable(permit) => self.send(permit),
@@ -263,8 +263,8 @@ impl QueueStream {
         if let Some(credit) = request.credit {
             self.credit.sent(credit);
         }
-        if !self.knows_credit {
-            self.replace_credit(&mut request);
+        if !self.supports_credit {
+            self.emulate_credit(&mut request);
         }
         request.close = self.is_closing && !self.settles.has_unsent();
         self.core.send(permit, request);
@@ -272,7 +272,7 @@ impl QueueStream {
 
     /// Emulates credit for older nodes by opening or closing the window. The response to the next settle
     /// takes the place of the response to a drain.
-    fn replace_credit(&mut self, request: &mut v1::ConsumeRequest) {
+    fn emulate_credit(&mut self, request: &mut v1::ConsumeRequest) {
         if request.credit.is_some() || request.window.is_some() {
             let window = self.core.options.window;
             request.window =
@@ -292,15 +292,15 @@ impl QueueStream {
             return Vec::new();
         }
         self.settles.apply_outcomes(&frame.settled);
-        frame.drained |= !self.knows_credit && self.credit.awaits_drained() && self.settles.is_empty();
+        frame.drained |= !self.supports_credit && self.credit.awaits_drained() && self.settles.is_empty();
         self.credit.received(&frame);
         let ended: BTreeSet<u64> = frame.ended.iter().map(|ended| ended.token).collect();
         self.buffered.reserve(frame.deliveries.len());
         let is_new = |one: &v1::Delivery| one.token > self.last_token && !ended.contains(&one.token);
         let new = frame.deliveries.into_iter().filter(is_new);
-        self.buffered.extend(self.core.screen(new, |nack| self.settles.push(nack)));
+        self.buffered.extend(self.core.filter_intact(new, |nack| self.settles.push(nack)));
         if self.is_stopping {
-            self.give_up_buffered();
+            self.mark_buffered_as_surplus();
         }
         ended.range(..=self.last_token).copied().collect()
     }

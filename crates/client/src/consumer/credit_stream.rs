@@ -58,7 +58,9 @@ impl ConsumerBuilder {
     /// [`auto_ack`](Self::auto_ack) is set.
     pub async fn open_with_credit(self) -> Result<CreditStream, Error> {
         if self.auto_ack {
-            return Err(Error::Invalid { message: String::from("auto_ack: is not for open_with_credit") });
+            return Err(Error::Invalid {
+                message: String::from("auto_ack: is not supported by open_with_credit"),
+            });
         }
         Ok(CreditStream { stream: self.keep_leases(true).open_streams(Reconnect::WithinDeadline, 0).await? })
     }
@@ -141,7 +143,7 @@ impl CreditStream {
 }
 
 async fn close_in_time(work: BoxFuture<'_, Result<(), Error>>) -> Result<(), Error> {
-    let late = |_| Error::OutcomeUnknown { message: String::from("no reply to the close in time") };
+    let late = |_| Error::OutcomeUnknown { message: String::from("closing the consumer timed out") };
     tokio::time::timeout(limits::CLOSE_DEADLINE, work).await.map_err(late)?
 }
 

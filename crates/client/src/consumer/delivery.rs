@@ -102,7 +102,8 @@ impl Delivery {
         if !self.received.is_damaged {
             return Some(self);
         }
-        let ((queue, _), sequence) = (self.holder(), self.sequence());
+        let (queue, _) = self.holder();
+        let sequence = self.sequence();
         tracing::error!(queue = %queue.name, sequence, "message does not match its checksum and is returned to the queue");
         drop(self.nack(limits::DAMAGED_NACK_DELAY));
         None
@@ -390,8 +391,9 @@ impl Future for Settlement {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let Some(receiver) = self.receiver.as_mut() else { return Poll::Ready(Ok(())) };
-        let gone =
-            || Error::OutcomeUnknown { message: String::from("the consumer ended before the answer came") };
+        let gone = || Error::OutcomeUnknown {
+            message: String::from("the consumer ended before the response arrived"),
+        };
         Poll::Ready(ready!(Pin::new(receiver).poll(cx)).unwrap_or_else(|_| Err(gone())))
     }
 }

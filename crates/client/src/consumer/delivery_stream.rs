@@ -39,7 +39,9 @@ impl ConsumerBuilder {
     /// [`auto_ack`](Self::auto_ack) is set.
     pub async fn open_stream(self) -> Result<DeliveryStream, Error> {
         if self.auto_ack {
-            return Err(Error::Invalid { message: String::from("auto_ack: is not for open_stream") });
+            return Err(Error::Invalid {
+                message: String::from("auto_ack: is not supported by open_stream"),
+            });
         }
         self.shared.require_selectors(&self.queue, &self.selector).await?;
         if self.held_group {
@@ -74,7 +76,7 @@ impl DeliveryStream {
             let deliveries = self.next_frame().await?.deliveries;
             let live = deliveries.into_iter().filter(|one| one.token > self.released_token);
             let mut settle = Vec::new();
-            let intact = self.core.screen(live, |nack| settle.push(nack.into_wire()));
+            let intact = self.core.filter_intact(live, |nack| settle.push(nack.into_wire()));
             let messages: Vec<_> = intact.map(|delivery| delivery.decode()).collect();
             if let Some(stream) = self.core.stream().filter(|_| !settle.is_empty()) {
                 // If the nacks cannot be sent, the damaged messages return when their leases end.

@@ -58,7 +58,9 @@ impl ConsumerBuilder {
     /// [`auto_ack`](Self::auto_ack) is set.
     pub async fn open_encoded(self, credit: u32) -> Result<EncodedStream, Error> {
         if self.auto_ack {
-            return Err(Error::Invalid { message: String::from("auto_ack: is not for open_encoded") });
+            return Err(Error::Invalid {
+                message: String::from("auto_ack: is not supported by open_encoded"),
+            });
         }
         self.open_streams(Reconnect::Always, credit).await
     }
@@ -69,11 +71,11 @@ impl ConsumerBuilder {
         credit: u32,
     ) -> Result<EncodedStream, Error> {
         let needs_level = credit != u32::MAX || self.held_group || !self.selector.is_empty();
-        let knows_credit = match self.shared.require_level(&self.queue, HOLDS_LEVEL, "credit").await {
+        let supports_credit = match self.shared.require_level(&self.queue, HOLDS_LEVEL, "credit").await {
             Err(error) if needs_level || !error.needs_feature_level() => return Err(error),
             checked => checked.is_ok(),
         };
-        let mode = StreamMode { reconnect, first_credit: credit, knows_credit };
+        let mode = StreamMode { reconnect, first_credit: credit, supports_credit };
         let consumer_id = self.consumer_id.unwrap_or_else(|| self.shared.entropy.id());
         let streams =
             self.shared.with_parts(&self.queue, |count| self.open_parts(count, consumer_id, mode)).await?;
@@ -170,7 +172,7 @@ impl EncodedStream {
             Streams::Queue(stream) => stream.stop(),
             Streams::Parts(parts) => parts.stop(),
         }
-        unused_tokens.into_iter().for_each(|token| self.stream_of(token).give_back(token));
+        unused_tokens.into_iter().for_each(|token| self.stream_of(token).mark_surplus(token));
     }
 
     /// [Stops](Self::stop) the stream permanently, but keeps the leases of the deliveries that the

@@ -99,7 +99,8 @@ impl GroupQueues {
         let (_, key) = self.heads.pop_first()?;
         let group = self.groups.get_mut(&key).expect("each head belongs to a group");
         let delivery = group.deliveries.pop_front().expect("the head of a group waits in it");
-        (group.is_busy, group.head) = (true, None);
+        group.is_busy = true;
+        group.head = None;
         self.waiting_count -= 1;
         Some(NextDelivery { delivery, needs_lease_check: group.needs_lease_check, key: Some(key) })
     }

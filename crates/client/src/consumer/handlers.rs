@@ -67,7 +67,7 @@ struct Job {
 /// The server's response to a lease check or a settle.
 enum SettleReply {
     /// The result of a lease check: whether the lease is still valid.
-    Confirmed(Job, bool),
+    LeaseChecked(Job, bool),
     /// The delivery was returned, so its group may continue.
     Returned(GroupKey),
     /// The delivery was settled. `lease_over` means that the lease had ended, so the message will be
@@ -86,7 +86,7 @@ pub(super) struct RunningHandlers<H> {
     /// The running jobs, by task id.
     jobs: HashMap<TaskId, Job>,
     /// The number of outstanding lease checks. They count towards `limit`.
-    confirming: usize,
+    lease_check_count: usize,
     replies: FuturesUnordered<BoxFuture<'static, SettleReply>>,
 }
 
@@ -104,7 +104,7 @@ where
             groups: GroupQueues::default(),
             tasks: JoinSet::new(),
             jobs: HashMap::new(),
-            confirming: 0,
+            lease_check_count: 0,
             replies: FuturesUnordered::new(),
         }
     }
@@ -115,7 +115,7 @@ where
 
     /// Starts as many handlers as possible.
     pub(super) fn start(&mut self) {
-        while self.jobs.len() + self.confirming < self.limit
+        while self.jobs.len() + self.lease_check_count < self.limit
             && let Some(NextDelivery { delivery, key, needs_lease_check }) = self.groups.next()
         {
             let job = Job { delivery, key, since: None, span: Span::none() };
@@ -123,7 +123,7 @@ where
                 // The lease ended while the delivery waited.
                 self.settle(job, Outcome::Lost(ReturnReason::Expired));
             } else if needs_lease_check {
-                self.confirm(job);
+                self.check_lease(job);
             } else {
                 self.run(job);
             }
@@ -131,10 +131,10 @@ where
     }
 
     /// Checks the lease by extending it, which the server does only if the lease is still valid.
-    fn confirm(&mut self, job: Job) {
-        self.confirming += 1;
+    fn check_lease(&mut self, job: Job) {
+        self.lease_check_count += 1;
         let extension = job.delivery.extend(None);
-        self.replies.push(async move { SettleReply::Confirmed(job, extension.await.is_ok()) }.boxed());
+        self.replies.push(async move { SettleReply::LeaseChecked(job, extension.await.is_ok()) }.boxed());
     }
 
     fn run(&mut self, mut job: Job) {
@@ -182,11 +182,11 @@ where
 
     fn handle_reply(&mut self, reply: SettleReply) {
         match reply {
-            SettleReply::Confirmed(job, holds) => {
-                self.confirming -= 1;
+            SettleReply::LeaseChecked(job, is_valid) => {
+                self.lease_check_count -= 1;
                 if self.is_stopped {
-                    self.hold_group(job.delivery.settle_by_ref(Action::Release), job.key);
-                } else if holds {
+                    self.block_group(job.delivery.settle_by_ref(Action::Release), job.key);
+                } else if is_valid {
                     self.groups.lease_confirmed(&job.key);
                     self.run(job);
                 } else {
@@ -206,22 +206,24 @@ where
             trace::record_error_type(&span, kind);
         }
         if let Some(since) = since {
-            let (handled, duration) = (outcome.as_metric(), since.elapsed());
+            let handled = outcome.as_metric();
+            let duration = since.elapsed();
             self.metrics.report(|metrics, queue| metrics.handled(queue, handled, duration));
         }
-        let (token, sequence) = (delivery.token(), delivery.sequence());
+        let token = delivery.token();
+        let sequence = delivery.sequence();
         // The span of the settle is a child of the handler's span.
         let _inside = span.entered();
         match outcome {
             Outcome::Finished(Ok(())) => self.continue_group(delivery.settle_by_ref(Action::Ack), key),
             Outcome::Finished(Err(nack)) => {
                 let reason = nack.reason().unwrap_or_default();
-                tracing::debug!(token, sequence, fate = ?nack.action, reason, "handler did not process the message");
+                tracing::debug!(token, sequence, action = ?nack.action, reason, "handler did not process the message");
                 match nack.action {
                     NackAction::Retry(delay) => {
-                        self.hold_group(delivery.settle_by_ref(Action::nack(delay)), key)
+                        self.block_group(delivery.settle_by_ref(Action::nack(delay)), key)
                     }
-                    NackAction::Release => self.hold_group(delivery.settle_by_ref(Action::Release), key),
+                    NackAction::Release => self.block_group(delivery.settle_by_ref(Action::Release), key),
                     NackAction::Defer => self.continue_group(delivery.settle_by_ref(Action::Defer), key),
                     NackAction::Reject => self.continue_group(delivery.settle_by_ref(Action::Reject), key),
                     NackAction::RejectWithCause => {
@@ -231,14 +233,14 @@ where
             }
             Outcome::Panicked(text) => {
                 tracing::error!(token, sequence, panic = text, "handler panicked");
-                self.hold_group(delivery.settle_by_ref(Action::nack(limits::NACK_DELAY)), key);
+                self.block_group(delivery.settle_by_ref(Action::nack(limits::NACK_DELAY)), key);
             }
             Outcome::Lost(reason) => {
                 tracing::debug!(token, sequence, ?reason, "lease was lost");
                 if key.is_some() && !delivery.has_ended() {
                     // By the server's clock the lease may last a moment longer. End it with a nack, because
                     // the group's next message must not start before that.
-                    self.hold_group(delivery.settle_by_ref(Action::nack(Duration::ZERO)), key);
+                    self.block_group(delivery.settle_by_ref(Action::nack(Duration::ZERO)), key);
                 } else {
                     delivery.abandon();
                     self.groups.finished(key, true);
@@ -255,10 +257,10 @@ where
     }
 
     /// Blocks the group until the server has confirmed that the message was returned.
-    fn hold_group(&mut self, settlement: Settlement, key: GroupKey) {
+    fn block_group(&mut self, settlement: Settlement, key: GroupKey) {
         let reply = async move {
             // The result does not matter: the lease of the group's next delivery is checked in any case.
-            let _answer = settlement.await;
+            let _result = settlement.await;
             SettleReply::Returned(key)
         };
         self.replies.push(reply.boxed());
@@ -272,7 +274,7 @@ where
         }
         consumer.set_window(1, 1);
         for delivery in self.groups.take_all() {
-            self.hold_group(delivery.settle_by_ref(Action::Release), None);
+            self.block_group(delivery.settle_by_ref(Action::Release), None);
         }
         let mut open = true;
         while !self.jobs.is_empty() {
@@ -280,7 +282,7 @@ where
                 biased;
                 () = self.step() => {}
                 delivery = consumer.next(), if open => match delivery {
-                    Some(Ok(delivery)) => self.hold_group(delivery.settle_by_ref(Action::Release), None),
+                    Some(Ok(delivery)) => self.block_group(delivery.settle_by_ref(Action::Release), None),
                     // `close` reports the error that ended the consumer.
                     Some(Err(_)) | None => open = false,
                 },
@@ -298,5 +300,6 @@ fn join_error_text(error: JoinError) -> String {
 
 fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
-    text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_else(|| String::from("no text"))
+    text.or_else(|| panic.downcast_ref::<String>().cloned())
+        .unwrap_or_else(|| String::from("the panic payload is not a string"))
 }

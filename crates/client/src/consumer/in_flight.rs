@@ -148,7 +148,8 @@ impl InFlight {
     /// cannot be decoded.
     pub(super) fn add(&self, deliveries: Vec<v1::Delivery>) -> Result<Vec<Arc<Lease>>, &'static str> {
         let now = Instant::now();
-        let (mut added, mut unwanted) = (Vec::with_capacity(deliveries.len()), Vec::new());
+        let mut added = Vec::with_capacity(deliveries.len());
+        let mut unwanted = Vec::new();
         let mut state = self.state.lock();
         let mut result = Ok(());
         for delivery in deliveries {
@@ -162,7 +163,8 @@ impl InFlight {
                 result = Err("more deliveries than the window allows");
                 break;
             }
-            let (token, redelivery) = (delivery.token, delivery.redelivery);
+            let token = delivery.token;
+            let redelivery = delivery.redelivery;
             state.last_token = token;
             let Ok(received) = ReceivedMessage::read(delivery).map(Box::new) else {
                 result = Err("a message that cannot be read");
@@ -306,7 +308,8 @@ impl InFlight {
     pub(super) fn window_for_attach(&self) -> v1::Window {
         let mut state = self.state.lock();
         let is_paused = state.window.messages == 0;
-        (state.window_changed, state.attached_paused) = (is_paused, is_paused);
+        state.window_changed = is_paused;
+        state.attached_paused = is_paused;
         if is_paused { v1::Window { messages: 1, bytes: 1 } } else { state.window }
     }
 

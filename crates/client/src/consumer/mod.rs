@@ -53,7 +53,7 @@ use crate::id::Id;
 use crate::limits;
 use crate::message::millis_or_default;
 use crate::metrics::QueueMetrics;
-use crate::parts::refuse_options;
+use crate::parts::check_unsupported_options;
 use crate::router::QueueKey;
 use attachment::Attachment;
 
@@ -343,7 +343,7 @@ impl ConsumerBuilder {
     pub async fn open(self) -> Result<Consumer, Error> {
         if self.held_group {
             // A `Consumer` keeps a deadline for each delivery, and would not learn that the hold was renewed.
-            let message = String::from("held_group: is for open_with_credit and open_stream");
+            let message = String::from("held_group: requires open_with_credit or open_stream");
             return Err(Error::Invalid { message });
         }
         self.shared.require_selectors(&self.queue, &self.selector).await?;
@@ -359,7 +359,7 @@ impl ConsumerBuilder {
     /// Copies the options for each of the queue's `count` parts, or for the queue itself if `count` is 0.
     fn for_parts(&self, count: u32) -> Result<Vec<Self>, Error> {
         if count != 0 {
-            refuse_options(&[
+            check_unsupported_options(&[
                 ("exclusive", self.exclusive),
                 ("priority", self.priority != 0),
                 ("selector", !self.selector.is_empty()),
@@ -370,7 +370,7 @@ impl ConsumerBuilder {
     }
 
     /// Builds the `ConsumerAttach` fields that come from the builder's options.
-    fn attach_as(&self, consumer_id: Id) -> v1::ConsumerAttach {
+    fn attach_fields(&self, consumer_id: Id) -> v1::ConsumerAttach {
         v1::ConsumerAttach {
             namespace: self.queue.namespace.to_string(),
             queue: self.queue.name.to_string(),

@@ -25,7 +25,7 @@ use crate::settle::Action;
 use crate::trace;
 
 /// Maximum number of attempts of one settle, after which the client gives up on it.
-const SENDS_MAX: u32 = 10;
+const ATTEMPTS_MAX: u32 = 10;
 /// Maximum number of tokens that are processed from one outcome. No consumer has more in flight.
 const OUTCOME_TOKENS_MAX: usize = limits::CONSUMER_WINDOW_MESSAGES_MAX as usize;
 
@@ -43,7 +43,7 @@ struct PendingSettle {
     /// The callers of earlier extensions that this one has replaced. They get the same result.
     earlier_senders: Vec<ReplySender>,
     sent_at: Instant,
-    sends: u32,
+    attempts: u32,
 }
 
 /// How the result of a settle changes a delivery in flight.
@@ -179,7 +179,7 @@ impl SettleQueue {
             reply_sender,
             earlier_senders: Vec::new(),
             sent_at: now,
-            sends: 0,
+            attempts: 0,
         }
     }
 
@@ -202,11 +202,12 @@ impl SettleQueue {
     pub(crate) fn next_frame(&self) -> Vec<v1::SettleItem> {
         let now = Instant::now();
         let mut items: Vec<v1::SettleItem> = Vec::new();
-        let (mut last, mut details_count) = (None, 0);
+        let mut last = None;
+        let mut details_count = 0;
         let mut state = self.state.lock();
         for _ in 0..limits::SETTLES_PER_FRAME {
             // Retries go first. Extensions come next, because they are more urgent than new settles.
-            let mut op = state.unsent.pop_front_if(|op| op.sends > 0);
+            let mut op = state.unsent.pop_front_if(|op| op.attempts > 0);
             if op.is_none() {
                 op = state.extensions.pop_first().map(|(_, op)| op);
             }
@@ -222,15 +223,15 @@ impl SettleQueue {
 
     /// Requeues the outstanding settles of a broken stream for a retry. Returns the updates for those that
     /// have exhausted their attempts.
-    pub(crate) fn requeue_unanswered(&self) -> Vec<LeaseUpdate> {
+    pub(crate) fn requeue_for_retry(&self) -> Vec<LeaseUpdate> {
         let mut state = self.state.lock();
         let mut updates = Vec::new();
         while let Some(op) = state.unanswered.pop_back() {
-            if op.sends < SENDS_MAX {
+            if op.attempts < ATTEMPTS_MAX {
                 state.unsent.push_front(op);
             } else {
                 updates.push(LeaseUpdate::Ended { token: op.lease.token, lost: true });
-                let message = String::from("the server did not answer the settle");
+                let message = String::from("the server did not respond to the settle");
                 op.resolve(Err(Error::OutcomeUnknown { message }), &mut state.deferred_metrics);
             }
         }
@@ -239,9 +240,9 @@ impl SettleQueue {
     }
 
     /// Marks the outstanding settles as retried, which means that an earlier attempt may have been applied.
-    pub(crate) fn mark_repeated(&self) {
+    pub(crate) fn mark_retried(&self) {
         for op in &mut self.state.lock().unanswered {
-            op.sends = op.sends.max(2);
+            op.attempts = op.attempts.max(2);
         }
     }
 
@@ -302,7 +303,7 @@ impl SettleQueue {
         for op in unanswered.iter_mut().chain(unsent).chain(extensions.values_mut()) {
             if op.since + self.settle_deadline <= now {
                 for sender in op.take_senders() {
-                    let message = String::from("no answer to the settle before the deadline");
+                    let message = String::from("no response to the settle before the deadline");
                     let _unwanted = sender.send(Err(Error::OutcomeUnknown { message }));
                 }
             }
@@ -318,7 +319,7 @@ impl SettleQueue {
         }
         let extensions = std::mem::take(&mut state.extensions).into_values();
         for op in std::mem::take(&mut state.unsent).into_iter().chain(extensions) {
-            let final_error = if op.sends > 0 { error.clone().into_unknown() } else { error.clone() };
+            let final_error = if op.attempts > 0 { error.clone().into_unknown() } else { error.clone() };
             op.resolve(Err(final_error), &mut state.deferred_metrics);
         }
         self.unlock_and_report(state);
@@ -338,7 +339,8 @@ impl PendingSettle {
             trace::record_error(&self.span, error);
         }
         if deferred_metrics.is_enabled {
-            let (kind, latency) = (self.action.kind(), self.since.elapsed());
+            let kind = self.action.kind();
+            let latency = self.since.elapsed();
             deferred_metrics.entries.push(SettleMetric { kind, result, latency });
         }
     }
@@ -373,7 +375,7 @@ impl PendingSettle {
     /// Resolves a settle whose lease the server does not know.
     fn resolve_lease_over(self, deferred_metrics: &mut SettleMetrics) -> LeaseUpdate {
         let token = self.lease.token;
-        let error = self.action.lease_over(token, self.sends > 1);
+        let error = self.action.lease_over(token, self.attempts > 1);
         self.resolve(Err(error), deferred_metrics);
         LeaseUpdate::Ended { token, lost: true }
     }
@@ -390,17 +392,17 @@ fn add_to_frame(
 ) {
     let token = op.lease.token;
     op.sent_at = now;
-    op.sends += 1;
+    op.attempts += 1;
     let range = v1::TokenRange { first: token, last: token };
     // The server skips unknown tokens within a wider range, and reports the end of their leases separately.
     // For a retried settle that report may never come, so it gets its own range, and thus its own result.
-    let repeated = op.sends > 1;
+    let is_retry = op.attempts > 1;
     if op.details.is_some() {
         items.push(v1::SettleItem { details: op.details.clone(), ..op.action.into_wire(vec![range]) });
         *last = None;
     } else if let (Some(item), true) = (items.last_mut(), *last == Some(op.action)) {
         match item.tokens.last_mut() {
-            Some(before) if !repeated && before.last + 1 == token => before.last = token,
+            Some(before) if !is_retry && before.last + 1 == token => before.last = token,
             _ => item.tokens.push(range),
         }
     } else {
@@ -447,7 +449,7 @@ mod tests {
         let (settle_queue, lease) = new_queue();
         let settled = settle_queue.settle(&lease, Action::Ack);
         settle_queue.next_frame();
-        settle_queue.requeue_unanswered();
+        settle_queue.requeue_for_retry();
         settle_queue.next_frame();
         answer_over(&settle_queue);
         unknown(settled.await);
@@ -455,14 +457,14 @@ mod tests {
         let (settle_queue, lease) = new_queue();
         let settled = settle_queue.settle(&lease, Action::Reject);
         settle_queue.next_frame();
-        settle_queue.mark_repeated();
+        settle_queue.mark_retried();
         settle_queue.finish_unanswered();
         unknown(settled.await);
         // An extension has no lasting effect, so its result is certain whichever attempt was applied.
         let (settle_queue, lease) = new_queue();
         let extended = settle_queue.extend(&lease, 0, true).expect("somebody waits");
         settle_queue.next_frame();
-        settle_queue.mark_repeated();
+        settle_queue.mark_retried();
         answer_over(&settle_queue);
         assert_eq!(extended.await, Ok(Err(Error::LeaseOver { token: TOKEN })));
     }

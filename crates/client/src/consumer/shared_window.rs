@@ -26,7 +26,7 @@ const GATHER_WAIT: Duration = Duration::from_millis(2);
 pub(super) struct SharedWindow {
     usage: Mutex<Usage>,
     /// A fair lock, which serves the streams in the order in which they asked for room.
-    line: tokio::sync::Mutex<()>,
+    reserve_lock: tokio::sync::Mutex<()>,
     changed: Notify,
 }
 
@@ -80,7 +80,7 @@ impl SharedWindow {
     /// progress. But a stream has only one pull at a time, so if it `is_bottleneck`, that limit would halve
     /// the throughput, and it may take the whole window.
     async fn reserve(self: &Arc<Self>, wanted: u32, is_bottleneck: bool) -> Room {
-        let _first_in_line = self.line.lock().await;
+        let _guard = self.reserve_lock.lock().await;
         let mut gather_until = None;
         loop {
             let (size, free) = self.size_and_free();
@@ -101,7 +101,7 @@ impl SharedWindow {
     /// Whether one stream is the bottleneck: the application was idle when its `got` deliveries arrived, and
     /// no other stream wants room.
     fn waited_only_for(&self, got: u32) -> bool {
-        self.usage.lock().messages <= got && self.line.try_lock().is_ok()
+        self.usage.lock().messages <= got && self.reserve_lock.try_lock().is_ok()
     }
 
     fn size_and_free(&self) -> (u32, u32) {
@@ -122,7 +122,7 @@ impl SharedWindow {
         loop {
             if !has_more {
                 pace = Arc::clone(&worker.shared)
-                    .wait_for_offer(worker.queue.clone(), worker.consumer_id, pace)
+                    .wait_for_messages(worker.queue.clone(), worker.consumer_id, pace)
                     .await;
             }
             let room = self.reserve(pace.wanted, is_bottleneck).await;
@@ -130,19 +130,19 @@ impl SharedWindow {
             let credit =
                 Some(v1::Credit { until: before.deliveries + u64::from(room.messages), drain: true });
             {
-                let mut answered = std::pin::pin!(async {
+                let mut drained = std::pin::pin!(async {
                     // Both steps fail if the call has ended. The response stream then carries the error.
                     let _ = frames.send(v1::ConsumeRequest { credit, ..v1::ConsumeRequest::default() }).await;
                     let _ = progress.wait_for(|now| now.drains > before.drains).await;
                 });
-                let is_late = timeout(PULL_WAIT, &mut answered).await.is_err();
+                let is_late = timeout(PULL_WAIT, &mut drained).await.is_err();
                 room.free();
-                if is_late && timeout(worker.shared.settings.stall_timeout, answered).await.is_err() {
+                if is_late && timeout(worker.shared.settings.stall_timeout, drained).await.is_err() {
                     return;
                 }
             }
             let got = (progress.borrow().deliveries - before.deliveries) as u32;
-            has_more = pace.note_pull(room.messages, got);
+            has_more = pace.record_pull(room.messages, got);
             is_bottleneck = has_more && self.waited_only_for(got);
         }
     }

@@ -54,7 +54,7 @@ pub(super) struct StreamCore {
 enum Connection {
     Attached(Box<AttachedStream>),
     /// Waiting for the back-off delay before the next attach.
-    Pausing(Pin<Box<Sleep>>),
+    BackingOff(Pin<Box<Sleep>>),
     /// An attach is in progress. It runs in a task, so that it continues while nobody polls the stream.
     Attaching(AbortOnDropHandle<Result<Box<AttachedStream>, Failure>>),
     /// The consumer has ended permanently. Every further call of `next` returns this error.
@@ -69,14 +69,14 @@ impl StreamCore {
         consumer_id: Id,
         reconnect: Reconnect,
         credit: Option<v1::Credit>,
-        complete: impl Fn(&mut v1::ConsumerAttach),
+        fill_attach: impl Fn(&mut v1::ConsumerAttach),
     ) -> Result<Self, Error> {
         let metrics = options.shared.queue_metrics(&options.queue);
         // Each attempt increments the incarnation first, so start one below.
         let mut incarnation = options.first_incarnation().saturating_sub(1);
         let attempt = || {
             incarnation += 1;
-            let first = attach_request(&options, consumer_id, incarnation, &complete);
+            let first = attach_request(&options, consumer_id, incarnation, &fill_attach);
             Box::pin(AttachedStream::connect(&options, v1::ConsumeRequest { credit, ..first }))
         };
         let kind = StreamKind::Consumer;
@@ -103,7 +103,7 @@ impl StreamCore {
     pub(super) async fn next(
         &mut self,
         interest: Interest,
-        complete: impl Fn(&mut v1::ConsumerAttach),
+        fill_attach: impl Fn(&mut v1::ConsumerAttach),
     ) -> Result<Step, Error> {
         loop {
             match &mut self.connection {
@@ -116,11 +116,11 @@ impl StreamCore {
                         Step::Broken
                     }));
                 }
-                Connection::Pausing(pause) => {
-                    pause.await;
+                Connection::BackingOff(delay) => {
+                    delay.await;
                     self.incarnation += 1;
                     let options = Arc::clone(&self.options);
-                    let first = attach_request(&options, self.consumer_id, self.incarnation, &complete);
+                    let first = attach_request(&options, self.consumer_id, self.incarnation, &fill_attach);
                     let attempt = tokio::spawn(async move { AttachedStream::connect(&options, first).await });
                     self.connection = Connection::Attaching(AbortOnDropHandle::new(attempt));
                 }
@@ -132,7 +132,7 @@ impl StreamCore {
                         self.backoff.reset();
                         self.connection = Connection::Attached(stream);
                     }
-                    Ok(Err(failure)) => self.retry_after(failure),
+                    Ok(Err(failure)) => self.schedule_reconnect(failure),
                     // The task panicked, or the runtime is shutting down.
                     Err(_) => self.end(Error::Closed),
                 },
@@ -160,7 +160,7 @@ impl StreamCore {
 
     /// Reports the deliveries to the metrics, and yields those that the application may see. For each damaged
     /// delivery it calls `nack` with the settle that returns it to the queue.
-    pub(super) fn screen(
+    pub(super) fn filter_intact(
         &self,
         deliveries: impl Iterator<Item = v1::Delivery>,
         mut nack: impl FnMut(SettleItem),
@@ -186,13 +186,13 @@ impl StreamCore {
         let failure = failure_at(&stream.target.address);
         self.options.shared.update_router(Some(&self.options.queue), &stream.target, &failure);
         self.broken_at = Instant::now();
-        self.retry_after(failure);
+        self.schedule_reconnect(failure);
     }
 
     /// Reconnects in order to apply changed options. This does not count as a failure of the node.
     pub(super) fn restart(&mut self) {
         if !self.has_ended() {
-            self.connection = Connection::Pausing(Box::pin(sleep(limits::BACKOFF_MIN)));
+            self.connection = Connection::BackingOff(Box::pin(sleep(limits::BACKOFF_MIN)));
         }
     }
 
@@ -206,22 +206,22 @@ impl StreamCore {
     }
 
     /// Handles a broken stream or a failed attach: schedules the next attach, or ends the consumer.
-    fn retry_after(&mut self, Failure { error, class, retry_after, .. }: Failure) {
+    fn schedule_reconnect(&mut self, Failure { error, class, retry_after, .. }: Failure) {
         tracing::debug!(queue = %self.options.queue.name, %error, "stream of deliveries ended");
         self.metrics.report_stream_failure(StreamKind::Consumer, &error);
-        let pause = self.backoff.next(&self.options.shared.entropy, retry_after);
-        let is_refused = class == ErrorClass::Refused;
-        let is_late = self.broken_at.elapsed() >= self.options.open_deadline;
+        let delay = self.backoff.next(&self.options.shared.entropy, retry_after);
+        let is_rejected = class == ErrorClass::Refused;
+        let is_past_deadline = self.broken_at.elapsed() >= self.options.open_deadline;
         match self.reconnect {
             Reconnect::Never => self.end(error),
             // Some rejections are temporary, such as too many consumers or an exclusive one, and are retried.
-            Reconnect::Always if is_refused && !error.is_retryable() => self.end(error),
-            Reconnect::WithinDeadline if is_refused || is_late => self.end(match error {
+            Reconnect::Always if is_rejected && !error.is_retryable() => self.end(error),
+            Reconnect::WithinDeadline if is_rejected || is_past_deadline => self.end(match error {
                 // Opening a stream has no lasting effect, so its outcome cannot be unknown.
                 Error::OutcomeUnknown { message } => Error::Unavailable { message },
                 error => error,
             }),
-            _ => self.connection = Connection::Pausing(Box::pin(sleep(pause))),
+            _ => self.connection = Connection::BackingOff(Box::pin(sleep(delay))),
         }
     }
 }
@@ -231,9 +231,9 @@ fn attach_request(
     options: &ConsumerBuilder,
     consumer_id: Id,
     incarnation: u64,
-    complete: &impl Fn(&mut v1::ConsumerAttach),
+    fill_attach: &impl Fn(&mut v1::ConsumerAttach),
 ) -> v1::ConsumeRequest {
-    let mut attach = v1::ConsumerAttach { incarnation, ..options.attach_as(consumer_id) };
-    complete(&mut attach);
+    let mut attach = v1::ConsumerAttach { incarnation, ..options.attach_fields(consumer_id) };
+    fill_attach(&mut attach);
     v1::ConsumeRequest { attach: Some(attach), ..v1::ConsumeRequest::default() }
 }

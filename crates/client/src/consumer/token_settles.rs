@@ -51,7 +51,7 @@ impl TokenSettles {
         self.sent_count < self.frames.len()
     }
 
-    pub(super) fn awaits_reply(&self) -> bool {
+    pub(super) fn awaits_response(&self) -> bool {
         self.sent_count > 0
     }
 

@@ -43,7 +43,7 @@ enum ConnectionEnd {
 
 impl ConsumerWorker {
     /// Adds the consumer's current window and its deliveries in flight to an attach.
-    pub(super) fn complete(&self, attach: &mut v1::ConsumerAttach) {
+    pub(super) fn fill_attach(&self, attach: &mut v1::ConsumerAttach) {
         // A closing consumer attaches only to send its last settles and the close. It asks for the smallest
         // window, and must not acknowledge anything automatically.
         let is_closing = self.in_flight.is_closing();
@@ -96,7 +96,7 @@ impl ConsumerWorker {
             match self.run_stream(core).await {
                 Ok(ConnectionEnd::Closed) => return Ok(()),
                 Ok(ConnectionEnd::Broken) => {
-                    self.in_flight.apply_updates(self.settle_queue.requeue_unanswered())
+                    self.in_flight.apply_updates(self.settle_queue.requeue_for_retry())
                 }
                 Err(error) => {
                     let has_left =
@@ -114,13 +114,13 @@ impl ConsumerWorker {
         let mut close_sent = false;
         loop {
             let has_unsent = self.settle_queue.has_unsent() || self.in_flight.has_changed_window();
-            let awaits_reply = self.settle_queue.has_unanswered();
+            let awaits_response = self.settle_queue.has_unanswered();
             // The close returns all unsettled deliveries, so it must wait until every settle has completed.
-            let close = self.in_flight.is_closing() && !has_unsent && !awaits_reply;
-            let interest = Interest { has_request: has_unsent || close, awaits_reply };
+            let close = self.in_flight.is_closing() && !has_unsent && !awaits_response;
+            let interest = Interest { has_request: has_unsent || close, awaits_response };
             let step = tokio::select! {
                 biased;
-                step = core.next(interest, |attach| self.complete(attach)) => step?,
+                step = core.next(interest, |attach| self.fill_attach(attach)) => step?,
                 () = self.settle_queue.work.notified(), if !interest.has_request => continue,
                 // For a part of a partitioned queue: the pull loop returns only if the node has stalled.
                 Some(()) = OptionFuture::from(pull.as_mut()), if !close_sent => {

@@ -151,7 +151,7 @@ pub(crate) fn only_part(mut numbers: impl Iterator<Item = u32>, what: &str) -> R
 }
 
 /// Fails if any of the options is set. Each of them would apply within a part, but not across parts.
-pub(crate) fn refuse_options(options: &[(&str, bool)]) -> Result<(), Error> {
+pub(crate) fn check_unsupported_options(options: &[(&str, bool)]) -> Result<(), Error> {
     let Some((name, _)) = options.iter().find(|(_, is_set)| *is_set) else { return Ok(()) };
     let message = format!("{name}: is not for a partitioned queue, whose parts deliver independently");
     Err(Error::Invalid { message })

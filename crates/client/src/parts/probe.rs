@@ -40,7 +40,7 @@ impl Default for Pace {
 
 impl Pace {
     /// Records the result of a pull, and returns whether the part may have more messages.
-    pub(crate) fn note_pull(&mut self, asked: u32, got: u32) -> bool {
+    pub(crate) fn record_pull(&mut self, asked: u32, got: u32) -> bool {
         self.wanted = self.wanted.max(got.saturating_mul(2));
         self.pause = if got == 0 { (2 * self.pause).clamp(PAUSE_MIN, PAUSE_MAX) } else { Duration::ZERO };
         got >= asked
@@ -83,7 +83,7 @@ impl Shared {
     }
 
     /// Resolves when the part is worth pulling from.
-    pub(crate) async fn wait_for_offer(self: Arc<Self>, part: QueueKey, consumer: Id, pace: Pace) -> Pace {
+    pub(crate) async fn wait_for_messages(self: Arc<Self>, part: QueueKey, consumer: Id, pace: Pace) -> Pace {
         if !pace.pause.is_zero() {
             tokio::time::sleep(pace.pause).await;
         }

@@ -9,7 +9,7 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use phalanx_proto::parts;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{Pace, all_changed, positions_by_part, refuse_options};
+use super::{Pace, all_changed, check_unsupported_options, positions_by_part};
 use crate::client::Shared;
 use crate::error::Error;
 use crate::id::Id;
@@ -59,7 +59,10 @@ impl Shared {
         asked: &'a ReceiveOptions,
     ) -> BoxFuture<'a, Result<Vec<ReceivedMessage>, Error>> {
         Box::pin(async move {
-            refuse_options(&[("selector", !asked.selector.is_empty()), ("held_group", asked.held_group)])?;
+            check_unsupported_options(&[
+                ("selector", !asked.selector.is_empty()),
+                ("held_group", asked.held_group),
+            ])?;
 
             let options = ReceiveOptions { wait: Duration::ZERO, ..asked.clone() };
             let until = Instant::now() + asked.wait;
@@ -95,7 +98,7 @@ impl PartitionedReceive<'_> {
                         return Ok(received);
                     }
                     let pace = &mut paces[number as usize - 1];
-                    pace.note_pull(1, 0);
+                    pace.record_pull(1, 0);
                     if Instant::now() < self.until {
                         probes.push(self.probe_after(number, pace.pause));
                     }

@@ -84,7 +84,9 @@ impl<T> Drop for ConfirmationReceiver<T> {
 }
 
 pub(super) fn producer_dropped() -> Error {
-    Error::OutcomeUnknown { message: String::from("the producer was dropped before the confirmation came") }
+    Error::OutcomeUnknown {
+        message: String::from("the producer was dropped before the confirmation arrived"),
+    }
 }
 
 /// The sending half of a confirmation, held by the producer.
@@ -106,7 +108,7 @@ impl ConfirmationSender {
     pub(super) fn resolve(&mut self, sent: &mut dyn Iterator<Item = Sent>, count: usize) -> Option<u64> {
         match std::mem::replace(self, Self::Resolved) {
             Self::Single(sender) => {
-                let one = sent.next().expect("the answer to a batch covers all its messages");
+                let one = sent.next().expect("the response to a batch covers all its messages");
                 let _unwanted = sender.send(Ok(one));
                 Some(one.sequence)
             }

@@ -44,8 +44,8 @@ mod tests {
 
     #[test]
     fn messages_have_the_bytes_that_protobuf_gives_them_whether_they_share_a_buffer_or_not() {
-        let (encoder, queue) =
-            (MessageEncoder::default(), QueueKey { namespace: "n".into(), name: "q".into() });
+        let encoder = MessageEncoder::default();
+        let queue = QueueKey { namespace: "n".into(), name: "q".into() };
         let message = |bytes: usize| Message::new(vec![bytes as u8; bytes]).priority(bytes as u32 % 2);
         let checksum_for = |bytes: usize| bytes.is_multiple_of(3).then_some(&queue);
         let sizes = 0..2 * SHARING_BYTES_MAX;

@@ -32,7 +32,7 @@ use crate::error::Error;
 use crate::limits;
 use crate::message::{Message, Sent};
 use crate::router::QueueKey;
-use parts::PartChoice;
+use parts::Partitioner;
 use window::{Window, WindowLimits};
 
 /// Configures and opens a [`Producer`]. Created by [`Client::producer`](crate::Client::producer).
@@ -162,8 +162,8 @@ impl ProducerBuilder {
         let queues = self.queue.all_parts(count);
         let opened = try_join_all(queues.into_iter().map(|queue| self.open_window(queue))).await?;
         let (windows, _tasks) = opened.into_iter().unzip();
-        let choice = (count > 1).then(|| PartChoice::starting_at(self.shared.random_part(count)));
-        Ok(Producer { inner: Arc::new(Inner { windows, choice, _tasks }) })
+        let partitioner = (count > 1).then(|| Partitioner::starting_at(self.shared.random_part(count)));
+        Ok(Producer { inner: Arc::new(Inner { windows, partitioner, _tasks }) })
     }
 
     async fn open_window(&self, queue: QueueKey) -> Result<(Arc<Window>, AbortOnDropHandle<()>), Error> {
@@ -201,7 +201,7 @@ struct Inner {
     /// The queue's window, or one window for each part of a partitioned queue.
     windows: Vec<Arc<Window>>,
     /// Routes messages to the parts. `None` unless the queue has several parts.
-    choice: Option<PartChoice>,
+    partitioner: Option<Partitioner>,
     _tasks: Vec<AbortOnDropHandle<()>>,
 }
 
@@ -224,9 +224,9 @@ impl Producer {
     /// Returns [`Error::Unavailable`] if the window stays full until the send deadline, [`Error::Invalid`] if
     /// the message is too large for any queue, and [`Error::Closed`] if the producer is closed.
     pub async fn enqueue(&self, message: impl Into<Message>) -> Result<Confirmation, Error> {
-        match &self.inner.choice {
+        match &self.inner.partitioner {
             None => self.inner.windows[0].enqueue(message.into()).await,
-            Some(choice) => Box::pin(choice.enqueue(&self.inner.windows, message.into())).await,
+            Some(partitioner) => Box::pin(partitioner.enqueue(&self.inner.windows, message.into())).await,
         }
     }
 
@@ -236,9 +236,9 @@ impl Producer {
     /// Returns the message in a [`NotEnqueued`] if the window is full, or if the message can never be
     /// accepted. In the second case, it also holds the error.
     pub fn try_enqueue(&self, message: Message) -> Result<Confirmation, Box<NotEnqueued>> {
-        match &self.inner.choice {
+        match &self.inner.partitioner {
             None => self.inner.windows[0].try_enqueue(message),
-            Some(choice) => choice.try_enqueue(&self.inner.windows, message),
+            Some(partitioner) => partitioner.try_enqueue(&self.inner.windows, message),
         }
     }
 
@@ -253,9 +253,9 @@ impl Producer {
         I::Item: Into<Message>,
     {
         let messages = messages.into_iter().map(Into::into).collect();
-        match &self.inner.choice {
+        match &self.inner.partitioner {
             None => self.inner.windows[0].enqueue_batch(messages).await,
-            Some(choice) => Box::pin(choice.enqueue_batch(&self.inner.windows, messages)).await,
+            Some(partitioner) => Box::pin(partitioner.enqueue_batch(&self.inner.windows, messages)).await,
         }
     }
 

@@ -22,12 +22,12 @@ const GAPS_MAX: u32 = 2;
 pub(super) struct StreamEnd {
     pub(super) failure: Failure,
     /// Whether the server rejected the first batch in flight, as opposed to the whole stream.
-    pub(super) refused_front: bool,
+    pub(super) is_front_rejected: bool,
 }
 
 impl From<Failure> for StreamEnd {
     fn from(failure: Failure) -> Self {
-        Self { failure, refused_front: false }
+        Self { failure, is_front_rejected: false }
     }
 }
 
@@ -52,16 +52,16 @@ impl State {
                 }
             }
             Some(v1::confirmation::Result::Failure(failure)) => {
-                let refusal = Failure::from_stream(&failure);
+                let rejection = Failure::from_stream(&failure);
                 // The server still expects this batch number, so all later batches would leave a gap.
                 if !failure.consumed {
-                    return Err(StreamEnd { failure: refusal, refused_front: true });
+                    return Err(StreamEnd { failure: rejection, is_front_rejected: true });
                 }
                 if self.split_front() {
                     self.next_number = confirmation.number + 1;
                     self.renumber();
                 } else {
-                    self.fail_front(refusal.error);
+                    self.fail_front(rejection.error);
                 }
             }
         }
@@ -110,15 +110,15 @@ impl State {
     pub(super) fn stream_ended(&mut self, end: &StreamEnd, new_id: impl FnOnce() -> Id) {
         let sent_count = std::mem::take(&mut self.sent_count);
         // If the server rejected a whole frame that carried a single batch, that batch is the cause.
-        let refused_frame = sent_count == 1 && matches!(end.failure.error, Error::Invalid { .. });
-        let refused_front = end.refused_front || refused_frame;
+        let is_frame_rejected = sent_count == 1 && matches!(end.failure.error, Error::Invalid { .. });
+        let is_front_rejected = end.is_front_rejected || is_frame_rejected;
         // The server accepts batches in order. If it rejected the first unconfirmed batch, it also rejected
         // all later ones, because they would leave a gap, so no outcome is unknown. There is one exception:
         // the server rejected the batch before it reached the log, but an earlier stream had appended it.
         // Then there was no gap, and the later batches may have been appended too.
         let front_may_be_appended = self.in_flight.front().is_some_and(|front| front.outcome_unknown);
         let had_no_gap = end.failure.class == ErrorClass::Retryable && front_may_be_appended;
-        if !refused_front || had_no_gap || end.failure.class == ErrorClass::OutcomeUnknown {
+        if !is_front_rejected || had_no_gap || end.failure.class == ErrorClass::OutcomeUnknown {
             self.in_flight.iter_mut().take(sent_count).for_each(|batch| batch.outcome_unknown = true);
         }
         if end.failure.class != ErrorClass::Refused {
@@ -131,13 +131,13 @@ impl State {
             error @ (Error::SequenceGap { .. } | Error::ProducerForgotten { .. }) => {
                 self.restart_with_new_id(error, new_id())
             }
-            error if !refused_front || error.ends_producer() => self.fail_everything(error, new_id()),
-            error => self.refuse_front(error.clone(), new_id),
+            error if !is_front_rejected || error.ends_producer() => self.fail_everything(error, new_id()),
+            error => self.reject_front(error.clone(), new_id),
         }
     }
 
     /// Handles a rejection of the first batch in flight that did not consume the batch's number.
-    fn refuse_front(&mut self, error: Error, new_id: impl FnOnce() -> Id) {
+    fn reject_front(&mut self, error: Error, new_id: impl FnOnce() -> Id) {
         match self.in_flight.front() {
             None => {}
             // An earlier stream may have appended this batch, so its number must not be reused for another
@@ -198,7 +198,8 @@ impl State {
         if !self.stop_on_refusal {
             return;
         }
-        (self.closed, self.has_stopped) = (true, true);
+        self.closed = true;
+        self.has_stopped = true;
         let error = Error::BatchRefused { message: String::from("an earlier message was not stored") };
         // If the first batch may have been appended, keep retrying it until its outcome is known.
         let unresolved_count = usize::from(
@@ -219,12 +220,14 @@ impl State {
     /// With `stop_on_refusal`, splits the rejected first batch in halves, to find the offending message by
     /// bisection. Returns `false` if it did not split the batch.
     fn split_front(&mut self) -> bool {
-        let searches = self.stop_on_refusal && !self.has_stopped;
-        let Some(mut first) = self.in_flight.pop_front_if(|front| searches && front.waiters.len() > 1) else {
+        let is_bisecting = self.stop_on_refusal && !self.has_stopped;
+        let Some(mut first) = self.in_flight.pop_front_if(|front| is_bisecting && front.waiters.len() > 1)
+        else {
             return false;
         };
         let half = first.waiters.len() / 2;
-        let (messages, waiters) = (first.messages.split_off(half), first.waiters.split_off(half));
+        let messages = first.messages.split_off(half);
+        let waiters = first.waiters.split_off(half);
         let bytes = messages.iter().map(Bytes::len).sum::<usize>().min(first.bytes);
         first.bytes -= bytes;
         first.outcome_unknown = false;
@@ -245,9 +248,9 @@ mod tests {
     use crate::producer::window::{Window, WindowLimits};
     use crate::router::QueueKey;
 
-    fn refusal(reason: &str) -> StreamEnd {
+    fn rejection(reason: &str) -> StreamEnd {
         let failure = v1::Failure { reason: reason.to_owned(), ..v1::Failure::default() };
-        StreamEnd { failure: Failure::from_stream(&failure), refused_front: true }
+        StreamEnd { failure: Failure::from_stream(&failure), is_front_rejected: true }
     }
 
     #[tokio::test]
@@ -263,9 +266,9 @@ mod tests {
         assert_eq!(window.lock().next_frame().len(), 2);
         // The server rejected the first batch of the second stream before it reached the log. It may have
         // that batch from the first stream, in which case there was no gap before the second batch.
-        window.lock().stream_ended(&refusal("OVERLOADED"), new_id);
+        window.lock().stream_ended(&rejection("OVERLOADED"), new_id);
         assert_eq!(window.lock().next_frame().len(), 2);
-        window.lock().stream_ended(&refusal("INVALID_ARGUMENT"), new_id);
+        window.lock().stream_ended(&rejection("INVALID_ARGUMENT"), new_id);
         for outcome in [first.now_or_never(), second.now_or_never()] {
             assert!(matches!(outcome, Some(Err(Error::OutcomeUnknown { .. }))), "{outcome:?}");
         }

@@ -17,7 +17,7 @@ use crate::parts::only_part;
 /// large as they are with an ordinary queue.
 const RUN_MESSAGES_MAX: usize = limits::BATCH_MESSAGES_MAX;
 
-pub(super) struct PartChoice {
+pub(super) struct Partitioner {
     run: parking_lot::Mutex<Run>,
     /// With `stop_on_refusal`, the index of the only part that may have unconfirmed messages.
     active: Mutex<usize>,
@@ -29,7 +29,7 @@ struct Run {
     messages: usize,
 }
 
-impl PartChoice {
+impl Partitioner {
     pub(super) fn starting_at(number: u32) -> Self {
         Self { run: Run { index: number as usize - 1, messages: 0 }.into(), active: Mutex::new(0) }
     }

@@ -61,7 +61,7 @@ pub(super) struct State {
 
 impl State {
     /// Creates an empty window state. `has_metrics` says whether metric events are collected.
-    pub(super) fn new(limits: &WindowLimits, producer_id: Id, metered: bool) -> Self {
+    pub(super) fn new(limits: &WindowLimits, producer_id: Id, has_metrics: bool) -> Self {
         Self {
             producer_id,
             next_number: 1,
@@ -81,7 +81,7 @@ impl State {
             next_ordinal: 0,
             unreported: UnreportedError::default(),
             closed: false,
-            deferred_metrics: DeferredMetrics { is_enabled: metered, ..DeferredMetrics::default() },
+            deferred_metrics: DeferredMetrics { is_enabled: has_metrics, ..DeferredMetrics::default() },
         }
     }
 
@@ -131,8 +131,8 @@ impl State {
     /// When the first unsent message stops lingering. `None` if it does not linger, or if there is none.
     pub(super) fn lingers_until(&self) -> Option<Instant> {
         let first = self.unsent.front()?;
-        let hurried = self.window_full || self.closed || first.waiter.ordinal < self.flush_before;
-        (!self.has_full_batch() && !hurried).then_some(first.linger_until)
+        let skips_linger = self.window_full || self.closed || first.waiter.ordinal < self.flush_before;
+        (!self.has_full_batch() && !skips_linger).then_some(first.linger_until)
     }
 
     /// Whether the next batch is complete, so that waiting for more messages would gain nothing.

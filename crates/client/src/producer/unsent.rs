@@ -114,7 +114,8 @@ impl UnsentQueue {
     }
 
     pub(super) fn drain(&mut self) -> impl Iterator<Item = UnsentMessages> {
-        (self.bytes, self.solo_count) = (0, 0);
+        self.bytes = 0;
+        self.solo_count = 0;
         std::mem::take(&mut self.items).into_iter()
     }
 

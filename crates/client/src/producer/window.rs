@@ -114,7 +114,7 @@ impl Window {
     pub(super) fn enqueue(&self, mut message: Message) -> impl Future<Output = Result<Confirmation, Error>> {
         let call = self.start_send(std::slice::from_mut(&mut message));
         let size = message.size();
-        let payload = check(&[size]).map(|()| Payload::Single(self.encode(message)));
+        let payload = validate_sizes(&[size]).map(|()| Payload::Single(self.encode(message)));
         async move {
             let (sender, receiver) = oneshot::channel();
             let result = match payload {
@@ -133,7 +133,7 @@ impl Window {
         let call = self.start_send(std::slice::from_mut(&mut message));
         let size = message.size();
         let (sender, receiver) = oneshot::channel();
-        let room = check(&[size]).map_err(Some).and_then(|()| {
+        let room = validate_sizes(&[size]).map_err(Some).and_then(|()| {
             // Callers that are already waiting for room go first.
             let guard = self.enqueue_lock.try_lock().map_err(|_| None)?;
             let mut state = self.lock();
@@ -146,7 +146,7 @@ impl Window {
             }
         });
         match room {
-            Ok((_line, mut state)) => {
+            Ok((_guard, mut state)) => {
                 let payload = Payload::Single(self.encode(message));
                 state.push(self.item(payload, 1, size, ConfirmationSender::Single(sender), &call));
                 drop(state);
@@ -173,7 +173,7 @@ impl Window {
         let sizes: Vec<usize> = messages.iter().map(Message::size).collect();
         let (sender, receiver) = oneshot::channel();
         let count = messages.len();
-        let result = match check(&sizes) {
+        let result = match validate_sizes(&sizes) {
             Ok(()) => {
                 let payload =
                     Payload::Batch(messages.into_iter().map(|message| self.encode(message)).collect());
@@ -228,7 +228,8 @@ impl Window {
         call: &SendCall,
     ) -> UnsentMessages {
         let SendCall { since, span } = call.clone();
-        let (deadline, linger_until) = (since + self.limits.send_deadline, since + self.limits.linger);
+        let deadline = since + self.limits.send_deadline;
+        let linger_until = since + self.limits.linger;
         // With one batch at a time, sharing a batch saves a round trip whatever the size of the message.
         let shared_max =
             if self.limits.stop_on_refusal { limits::SOLO_BYTES } else { limits::COALESCE_MESSAGE_BYTES_MAX };
@@ -239,8 +240,8 @@ impl Window {
     /// Adds the item as soon as there is room. Cancel safe: a dropped call enqueues nothing.
     async fn admit(&self, item: UnsentMessages) -> Result<(), Error> {
         // The fast path is taken only if no other caller is waiting, which preserves the order of calls.
-        let line = self.enqueue_lock.try_lock().ok();
-        if line.is_some() {
+        let guard = self.enqueue_lock.try_lock().ok();
+        if guard.is_some() {
             // A caller that always finds room must yield to the worker now and then. It yields only when a
             // batch is full, because yielding earlier would split the batch.
             if self.lock().has_full_batch() {
@@ -253,7 +254,7 @@ impl Window {
             }
         }
         // Box the slow path, so that its timer does not enlarge the future of every send.
-        Box::pin(self.wait_for_room(item, line)).await
+        Box::pin(self.wait_for_room(item, guard)).await
     }
 
     /// Waits until the window has room for the item, or until the item's deadline. `guard` is `Some` if the
@@ -261,12 +262,13 @@ impl Window {
     async fn wait_for_room(
         &self,
         item: UnsentMessages,
-        line: Option<tokio::sync::MutexGuard<'_, ()>>,
+        guard: Option<tokio::sync::MutexGuard<'_, ()>>,
     ) -> Result<(), Error> {
-        let (deadline, mut item) = (item.waiter.deadline, Some(item));
+        let deadline = item.waiter.deadline;
+        let mut item = Some(item);
         let admitted = tokio::time::timeout_at(deadline, async {
-            let _line = match line {
-                Some(line) => line,
+            let _guard = match guard {
+                Some(guard) => guard,
                 // Without `unconstrained`, a task that has used up its budget would yield before it has
                 // queued for the lock, and a later call could overtake it.
                 None => coop::unconstrained(self.enqueue_lock.lock()).await,
@@ -398,7 +400,7 @@ pub(super) fn not_sent() -> Error {
 }
 
 /// Validates a batch's size before it gets a number, and rejects one that no queue would accept.
-fn check(sizes: &[usize]) -> Result<(), Error> {
+fn validate_sizes(sizes: &[usize]) -> Result<(), Error> {
     let bytes: usize = sizes.iter().sum();
     if sizes.is_empty() {
         return Err(Error::Invalid { message: String::from("a batch needs at least one message") });
@@ -408,13 +410,15 @@ fn check(sizes: &[usize]) -> Result<(), Error> {
             format!("a batch has at most {} messages, not {}", limits::BATCH_MESSAGES_MAX, sizes.len());
         return Err(Error::Invalid { message });
     }
-    let (what, most) = if sizes.len() == 1 {
+    let (what, bytes_max) = if sizes.len() == 1 {
         ("message", limits::MESSAGE_BYTES_MAX)
     } else {
         ("batch", limits::BATCH_BYTES_MAX)
     };
-    if bytes > most {
-        return Err(Error::Invalid { message: format!("a {what} has at most {most} bytes, not {bytes}") });
+    if bytes > bytes_max {
+        return Err(Error::Invalid {
+            message: format!("a {what} has at most {bytes_max} bytes, not {bytes}"),
+        });
     }
     Ok(())
 }
@@ -445,7 +449,8 @@ mod tests {
         for body in ["1", "2"] {
             assert!(window.enqueue(body.into()).now_or_never().is_some());
         }
-        let (mut third, mut fourth) = (pin!(window.enqueue("3".into())), pin!(window.enqueue("4".into())));
+        let mut third = pin!(window.enqueue("3".into()));
+        let mut fourth = pin!(window.enqueue("4".into()));
         assert!(poll!(&mut third).is_pending());
         assert_eq!(window.lock().next_frame().len(), 1);
         assert!(poll!(&mut fourth).is_pending(), "the batch has left, but the third message comes first");
@@ -460,7 +465,8 @@ mod tests {
         let window = window_of(1, 1);
         use_up_budget();
         assert!(window.enqueue("1".into()).now_or_never().is_some());
-        let (mut second, mut third) = (pin!(window.enqueue("2".into())), pin!(window.enqueue("3".into())));
+        let mut second = pin!(window.enqueue("2".into()));
+        let mut third = pin!(window.enqueue("3".into()));
         assert!(poll!(&mut second).is_pending() && poll!(&mut third).is_pending());
         tokio::task::yield_now().await;
         assert!(poll!(&mut second).is_pending(), "the window is full");

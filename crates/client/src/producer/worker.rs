@@ -29,6 +29,16 @@ pub(super) struct ProducerWorker {
     pub(super) window: Arc<Window>,
 }
 
+/// What the worker has to wait for, according to one consistent view of the window.
+struct Activity {
+    /// Whether a batch is ready to be sent.
+    has_batch: bool,
+    /// Whether a batch was sent on the current stream and is not confirmed yet.
+    awaits_response: bool,
+    /// When the messages that wait for a fuller batch must be sent.
+    lingers_until: Option<Instant>,
+}
+
 impl ProducerWorker {
     /// Opens the first stream, with retries, so that `ProducerBuilder::open` fails if the queue cannot be
     /// used.
@@ -76,10 +86,10 @@ impl ProducerWorker {
             };
             let end = match stream {
                 Ok(stream) => {
-                    let opened = StreamKind::Producer;
+                    let kind = StreamKind::Producer;
                     self.window
                         .metrics
-                        .report(|metrics, queue| metrics.stream_opened(queue, opened, is_reconnect));
+                        .report(|metrics, queue| metrics.stream_opened(queue, kind, is_reconnect));
                     is_reconnect = true;
                     match self.run_stream(stream, &mut backoff).await {
                         Some(end) => end,
@@ -93,8 +103,8 @@ impl ProducerWorker {
             self.window.notify_progress();
             tracing::debug!(queue = %self.queue.name, error = %end.failure.error, "stream of sends ended");
             self.window.metrics.report_stream_failure(StreamKind::Producer, &end.failure.error);
-            let pause = backoff.next(&self.shared.entropy, end.failure.retry_after);
-            tokio::time::sleep(pause).await;
+            let delay = backoff.next(&self.shared.entropy, end.failure.retry_after);
+            tokio::time::sleep(delay).await;
         }
     }
 
@@ -123,28 +133,14 @@ impl ProducerWorker {
         let mut leader_probe = LeaderProbe::new(&self.shared.router, &self.queue, &target);
         let mut writable = true;
         loop {
-            let now = Instant::now();
-            let (is_finished, has_unsent, awaiting_reply, lingers_until) = {
-                let state = self.window.lock();
-                (
-                    state.is_finished(),
-                    state.has_batch_to_send(now),
-                    state.sent_count > 0,
-                    state.lingers_until(),
-                )
-            };
-            // A timer in the past would fire immediately, and spin this loop while the batch cannot be sent.
-            let lingers_until = lingers_until.filter(|due| *due > now);
-            if is_finished {
-                return None;
-            }
+            let Activity { has_batch, awaits_response, lingers_until } = self.activity()?;
             // Silence is a failure only while a batch is unconfirmed. An idle stream may stay silent.
-            stall.set_waiting(awaiting_reply);
-            leader_probe.set_waiting(awaiting_reply);
+            stall.set_waiting(awaits_response);
+            leader_probe.set_waiting(awaits_response);
             // Read responses first, because confirmations free room in the window.
             let end: StreamEnd = tokio::select! {
                 biased;
-                answer = responses.message() => match answer {
+                response = responses.message() => match response {
                     Ok(Some(response)) => match self.apply_confirmations(response, &target.address) {
                         Ok(()) => {
                             stall.progress();
@@ -157,14 +153,16 @@ impl ProducerWorker {
                     Ok(None) => Failure::stream_ended(&target.address).into(),
                     Err(status) => Failure::from_status(&status).into(),
                 },
-                () = stall.elapsed(), if awaiting_reply => {
+                () = stall.elapsed(), if awaits_response => {
                     Failure::stalled(&target.address, self.shared.settings.stall_timeout).into()
                 }
                 // A partitioned leader does not close the stream. The probe notices before the stall timeout.
-                () = leader_probe.leader_changed(), if awaiting_reply => Failure::leader_changed(&target.address).into(),
+                () = leader_probe.leader_changed(), if awaits_response => {
+                    Failure::leader_changed(&target.address).into()
+                }
                 // Build the frame only once the transport has room, so that messages accumulate into larger
                 // batches meanwhile.
-                permit = frames.reserve(), if has_unsent && writable => {
+                permit = frames.reserve(), if has_batch && writable => {
                     match permit {
                         Ok(permit) => {
                             let batches = self.window.lock().next_frame();
@@ -176,13 +174,28 @@ impl ProducerWorker {
                     continue;
                 }
                 // New messages, or the end of the linger time, may give the next iteration a batch to send.
-                () = self.window.work.notified(), if !has_unsent || !writable => continue,
-                () = until(lingers_until), if lingers_until.is_some() => continue,
+                () = self.window.work.notified(), if !has_batch || !writable => continue,
+                () = sleep_until_or_forever(lingers_until), if lingers_until.is_some() => continue,
             };
             // Tell the router, so that the next stream goes to another node if this one is at fault.
             self.shared.update_router(Some(&self.queue), &target, &end.failure);
             return Some(end);
         }
+    }
+
+    /// Reads the window under one lock. Returns `None` if the producer is closed and its window is empty.
+    fn activity(&self) -> Option<Activity> {
+        let now = Instant::now();
+        let state = self.window.lock();
+        if state.is_finished() {
+            return None;
+        }
+        Some(Activity {
+            has_batch: state.has_batch_to_send(now),
+            awaits_response: state.sent_count > 0,
+            // A timer in the past would fire immediately, and spin the loop while the batch cannot be sent.
+            lingers_until: state.lingers_until().filter(|due| *due > now),
+        })
     }
 
     /// Applies the confirmations of one response. Returns `Err` at the first one that ends the stream.
@@ -203,7 +216,7 @@ impl ProducerWorker {
 }
 
 /// Sleeps until `time`, or forever if it is `None`.
-async fn until(time: Option<Instant>) {
+async fn sleep_until_or_forever(time: Option<Instant>) {
     match time {
         Some(time) => tokio::time::sleep_until(time).await,
         None => std::future::pending().await,

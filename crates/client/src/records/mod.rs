@@ -85,7 +85,9 @@ impl Records {
     /// Returns only the errors that any call can return, such as [`Error::Unavailable`] and
     /// [`Error::Denied`].
     pub async fn get(&self, kind: &str, key: &str) -> Result<Option<Record>, Error> {
-        let (namespace, kind, key) = (self.namespace(), kind.to_owned(), key.to_owned());
+        let namespace = self.namespace();
+        let kind = kind.to_owned();
+        let key = key.to_owned();
         let request = v1::GetRecordRequest { namespace, kind, key };
         let call = self.client.shared.to_any_node(Idempotency::ReadOnly);
         let answer = self.client.shared.call(call, |target, _| {
@@ -240,7 +242,8 @@ impl Records {
     /// Returns only the errors that any call can return, such as [`Error::Unavailable`] and
     /// [`Error::Denied`].
     pub async fn list(&self, kind: &str, prefix: &str) -> Result<Vec<Record>, Error> {
-        let (mut records, mut token) = (Vec::new(), None);
+        let mut records = Vec::new();
+        let mut token = None;
         loop {
             let page = self.list_page(kind, prefix, limits::PAGE_SIZE, token).await?;
             records.extend(page.records);

@@ -49,7 +49,8 @@ impl Requester {
         client.admin().create_queue(&reply_to, settings).await?;
         let consumer = client.consumer(&reply_to).consumer_id(id).name("replies").window(REPLIES_WINDOW);
         let consumer = consumer.open().await?;
-        let (pending_requests, stop) = (Arc::new(PendingRequests::default()), CancellationToken::new());
+        let pending_requests = Arc::new(PendingRequests::default());
+        let stop = CancellationToken::new();
         let task = pending::dispatch_replies(
             consumer,
             client.clone(),

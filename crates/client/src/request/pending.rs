@@ -53,11 +53,11 @@ impl PendingRequests {
             return Err(Error::Unavailable { message: "the reply queue is gone".into() });
         };
         if reply_senders.len() >= REQUESTS_MAX {
-            let message = format!("too many requests: {REQUESTS_MAX} wait for their replies");
+            let message = format!("too many requests: {REQUESTS_MAX} are waiting for their replies");
             return Err(Error::Unavailable { message });
         }
         if reply_senders.contains_key(correlation_id) {
-            let message = format!("another request with correlation id {correlation_id:?} waits");
+            let message = format!("another request with correlation id {correlation_id:?} is pending");
             return Err(Error::Invalid { message });
         }
         let (sender, reply) = oneshot::channel();
@@ -76,7 +76,10 @@ impl PendingRequests {
         match sender {
             // The receiver may have given up just now.
             Some(sender) => drop(sender.send(reply)),
-            None => tracing::debug!(correlation_id = reply.correlation_id, "a reply that nobody waits for"),
+            None => tracing::debug!(
+                correlation_id = reply.correlation_id,
+                "dropping a reply without a pending request"
+            ),
         }
     }
 
@@ -105,7 +108,7 @@ pub(super) async fn dispatch_replies(
                 // If the acknowledgement is lost, the reply is redelivered and ignored.
                 drop(delivery.ack());
             }
-            Err(error) => tracing::warn!(queue, %error, "no more replies come"),
+            Err(error) => tracing::warn!(queue, %error, "the consumer of replies failed"),
         }
     }
     pending_requests.close();

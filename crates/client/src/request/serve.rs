@@ -40,7 +40,8 @@ impl Client {
         let window = u32::try_from(limit.max(1)).unwrap_or(u32::MAX);
         let consumer = self.consumer(queue).window(window).open().await?;
         let served = consumer.for_each_concurrent(limit, stop, |request| {
-            let (work, client) = (handler(Arc::clone(&request)), self.clone());
+            let work = handler(Arc::clone(&request));
+            let client = self.clone();
             async move {
                 let reply = work.await?;
                 client.reply(&request, reply).await

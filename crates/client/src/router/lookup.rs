@@ -21,12 +21,12 @@ use crate::status::Failure;
 /// Maximum number of nodes that one lookup asks.
 const NODES_ASKED_MAX: usize = 6;
 /// A leader that has responded within this time is not checked again.
-const ANSWER_AGE_MAX: Duration = Duration::from_secs(1);
+const RESPONSE_AGE_MAX: Duration = Duration::from_secs(1);
 /// Round trips of a first call: TCP, TLS, and the call itself.
 const FIRST_CALL_ROUND_TRIPS: u32 = 3;
 
 /// A node's response to a lookup.
-struct Answer {
+struct NodeResponse {
     /// `None` if the node rejected the lookup, for example because it does not know a new queue yet. It can
     /// still forward calls.
     topology: Option<v1::TopologyResponse>,
@@ -37,7 +37,7 @@ impl Router {
     /// Returns the queue's leader if it responds, and otherwise a node that does.
     pub(super) fn look_up<'a>(&'a self, queue: &'a QueueKey) -> BoxFuture<'a, Target> {
         Box::pin(async move {
-            let Some((seed, answer)) = self.first_answer(queue).await else { return self.any_node() };
+            let Some((seed, answer)) = self.first_response(queue).await else { return self.any_node() };
             let Some(topology) = answer.topology else { return seed };
             if let Some(leader) = self.unchecked_leader(&topology) {
                 // If the leader fails this check, `learn` sees that it is avoided.
@@ -47,19 +47,19 @@ impl Router {
         })
     }
 
-    async fn first_answer(&self, queue: &QueueKey) -> Option<(Target, Answer)> {
+    async fn first_response(&self, queue: &QueueKey) -> Option<(Target, NodeResponse)> {
         let mut asked: Vec<Target> = Vec::new();
-        let mut questions = FuturesUnordered::new();
+        let mut requests = FuturesUnordered::new();
         loop {
-            let next = if asked.is_empty() { Some(self.any_node()) } else { self.node_beside(&asked) };
+            let next = if asked.is_empty() { Some(self.any_node()) } else { self.next_node_to_ask(&asked) };
             if let Some(target) = next {
                 asked.push(target.clone());
-                questions.push(async move {
+                requests.push(async move {
                     let answer = self.ask(&target, queue, Duration::MAX).await?;
                     Some((target, answer))
                 });
             }
-            let Ok(ended) = tokio::time::timeout(limits::DOUBT_AFTER, questions.next()).await else {
+            let Ok(ended) = tokio::time::timeout(limits::DOUBT_AFTER, requests.next()).await else {
                 continue;
             };
             if let Some((target, answer)) = ended? {
@@ -73,8 +73,9 @@ impl Router {
 
     /// The next node to ask. Configured addresses come first, because they often lead to any node that is
     /// ready.
-    fn node_beside(&self, asked: &[Target]) -> Option<Target> {
-        let (state, now) = (self.cluster.state.lock(), Instant::now());
+    fn next_node_to_ask(&self, asked: &[Target]) -> Option<Target> {
+        let state = self.cluster.state.lock();
+        let now = Instant::now();
         let is_new = |target: &Target| asked.iter().all(|one| one.address != target.address);
         let others = state.nodes.iter().filter(|node| is_new(&node.target) && self.may_call(&node.target));
         let node =
@@ -85,17 +86,19 @@ impl Router {
     /// The leader, if it would be used and has not responded recently.
     fn unchecked_leader(&self, topology: &v1::TopologyResponse) -> Option<Target> {
         let leader = self.add_nodes(topology).filter(|leader| self.may_call(leader))?;
-        let (state, now) = (self.cluster.state.lock(), Instant::now());
+        let state = self.cluster.state.lock();
+        let now = Instant::now();
         let node = state.nodes.iter().find(|node| node.target.address == leader.address)?;
-        let has_answered = node.answered_at.is_some_and(|at| now.duration_since(at) < ANSWER_AGE_MAX);
-        (!has_answered && !node.is_avoided(now)).then(|| self.for_caller(leader))
+        let has_responded = node.responded_at.is_some_and(|at| now.duration_since(at) < RESPONSE_AGE_MAX);
+        (!has_responded && !node.is_avoided(now)).then(|| self.for_caller(leader))
     }
 
     /// Asks one node for the topology, and records whether it responded.
-    async fn ask(&self, target: &Target, queue: &QueueKey, limit: Duration) -> Option<Answer> {
+    async fn ask(&self, target: &Target, queue: &QueueKey, limit: Duration) -> Option<NodeResponse> {
         let request =
             v1::TopologyRequest { namespace: queue.namespace.to_string(), queue: queue.name.to_string() };
-        let (mut client, begin) = (cluster_client(target), Instant::now());
+        let mut client = cluster_client(target);
+        let begin = Instant::now();
         let limit = limit.min(self.cluster.settings.stall_timeout);
         let topology = match tokio::time::timeout(limit, client.topology(request)).await {
             Ok(Ok(response)) => Some(response.into_inner()),
@@ -107,8 +110,8 @@ impl Router {
         };
         let mut state = self.cluster.state.lock();
         if let Some(node) = state.nodes.iter_mut().find(|node| node.target.address == target.address) {
-            node.answered_at = Some(Instant::now());
+            node.responded_at = Some(Instant::now());
         }
-        Some(Answer { topology, took: begin.elapsed() })
+        Some(NodeResponse { topology, took: begin.elapsed() })
     }
 }

@@ -111,7 +111,8 @@ impl TopicLog {
     /// than its producer's last 8 batches, an error for which [`Error::is_producer_fenced`] is true, the
     /// error of one of its conditions, or any error of a send.
     pub async fn append(&self, batches: Vec<AppendBatch>) -> Result<Vec<Result<Appended, Error>>, Error> {
-        let (shared, count) = (&self.client.shared, batches.len());
+        let shared = &self.client.shared;
+        let count = batches.len();
         let checksum_for = shared.settings.checksums.then_some(&self.topic);
         let batches =
             batches.into_iter().map(|batch| batch.into_wire(checksum_for, || self.client.random_id()));
@@ -304,7 +305,7 @@ impl TopicLog {
             });
             let results = response.await?.results;
             if results.is_empty() {
-                return Err(Error::Unavailable { message: "the node answered for no key".into() });
+                return Err(Error::Unavailable { message: "the node returned no result for any key".into() });
             }
             for result in results {
                 latest.push(result.message.map(FetchedMessage::from_wire).transpose()?);

@@ -120,7 +120,8 @@ impl EarlierReads {
             reads.progressed_at = now.at;
         }
         if now.at - reads.newer.at >= RATE_SPAN_MIN {
-            (reads.older, reads.newer) = (reads.newer, now);
+            reads.older = reads.newer;
+            reads.newer = now;
         }
         reads
     }
@@ -158,7 +159,8 @@ mod tests {
 
     #[test]
     fn reads_in_quick_succession_have_the_same_earlier_read() {
-        let (mut earlier, start) = (EarlierReads::default(), Instant::now());
+        let mut earlier = EarlierReads::default();
+        let start = Instant::now();
         let mut rate = |ms, sent| {
             earlier
                 .estimate(&ListedQueue::default(), &info(sent, 0), start + Duration::from_millis(ms))
@@ -172,7 +174,8 @@ mod tests {
 
     #[test]
     fn a_queue_is_stalled_only_after_a_minute_of_reads_without_an_acknowledgement() {
-        let (mut earlier, start) = (EarlierReads::default(), Instant::now());
+        let mut earlier = EarlierReads::default();
+        let start = Instant::now();
         let mut is_stalled = |second, acked| {
             let row = earlier.estimate(
                 &ListedQueue::default(),

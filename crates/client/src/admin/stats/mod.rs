@@ -106,7 +106,8 @@ impl Admin {
     /// namespace that has a queue or topic. Returns an [unsupported](Error::is_unsupported) error if the node
     /// is too old.
     pub async fn list_namespaces(&self) -> Result<Vec<String>, Error> {
-        let (namespace, page_size) = (self.namespace(), limits::PAGE_SIZE);
+        let namespace = self.namespace();
+        let page_size = limits::PAGE_SIZE;
         let mut request = v1::ListNamespacesRequest { namespace, page_size, page_token: String::new() };
         let mut namespaces = Vec::new();
         loop {

@@ -64,12 +64,12 @@ impl QueueStatsReader {
         }
         // The lookup's error says whether the queue is missing or forbidden.
         admin.lookup(name).await?;
-        Err(Error::QueueNotFound { message: format!("{name:?} is no queue or subscription") })
+        Err(Error::QueueNotFound { message: format!("{name:?} is not a queue or subscription") })
     }
 
     async fn estimate_page(&self, admin: &Admin, query: &QueueStatsQuery) -> Result<QueueStatsPage, Error> {
-        let (request, with_schedules) =
-            (query.to_wire(String::new()), query.filter == QueueFilter::Scheduled);
+        let request = query.to_wire(String::new());
+        let with_schedules = query.filter == QueueFilter::Scheduled;
         let invalid = |(field, why)| Error::Invalid { message: format!("{field}: {why}") };
         let selector = QueueSelector::new(&request).map_err(invalid)?;
         let mut listed = list_all(admin).await?;
@@ -124,7 +124,8 @@ impl QueueStatsReader {
 
 /// All queues, then the subscriptions of all topics.
 async fn list_all(admin: &Admin) -> Result<Vec<ListedQueue>, Error> {
-    let (mut listed, mut targets) = (Vec::new(), BTreeSet::new());
+    let mut listed = Vec::new();
+    let mut targets = BTreeSet::new();
     for queue in admin.list_queues().await? {
         let limits = (queue.settings.length_max, queue.settings.bytes_max);
         listed.push(ListedQueue { name: queue.name, limits, ..ListedQueue::default() });
@@ -137,7 +138,8 @@ async fn list_all(admin: &Admin) -> Result<Vec<ListedQueue>, Error> {
             subscriptions => subscriptions?,
         };
         for subscription in subscriptions {
-            let (name, limits) = (subscription.queue, (topic.settings.length_max, topic.settings.bytes_max));
+            let name = subscription.queue;
+            let limits = (topic.settings.length_max, topic.settings.bytes_max);
             listed.push(ListedQueue { name, limits, is_subscription: true, ..ListedQueue::default() });
             targets.extend(subscription.settings.dead_letter);
         }
