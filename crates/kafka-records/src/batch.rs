@@ -16,18 +16,18 @@ use crate::record::{Record, RecordView, write_bytes};
 pub const CONTENT_TYPE: &str = "application/x-kafka-batch";
 
 // Byte offsets of the header's fields, named as in Kafka's specification.
-const LENGTH: usize = 8;
-const LEADER_EPOCH: usize = 12;
+const BATCH_LENGTH: usize = 8;
+const PARTITION_LEADER_EPOCH: usize = 12;
 pub(crate) const MAGIC: usize = 16;
-const CHECKSUM: usize = 17;
+const CRC: usize = 17;
 const ATTRIBUTES: usize = 21;
 const LAST_OFFSET_DELTA: usize = 23;
-const BASE_TIME: usize = 27;
-const HIGHEST_TIME: usize = 35;
+const BASE_TIMESTAMP: usize = 27;
+const MAX_TIMESTAMP: usize = 35;
 const PRODUCER_ID: usize = 43;
 const PRODUCER_EPOCH: usize = 51;
 const BASE_SEQUENCE: usize = 53;
-const COUNT: usize = 57;
+const RECORDS_COUNT: usize = 57;
 const RECORDS: usize = 61;
 
 // Bits of the `attributes` field.
@@ -79,10 +79,10 @@ impl RecordBatch {
         if input.len() > MAGIC && input[MAGIC] != 2 {
             return Err(invalid("only record batches of version 2 are accepted"));
         }
-        let length = (input.len() >= RECORDS).then(|| u32::from_be_bytes(batch.field(LENGTH)) as usize);
-        match length.map(|length| length + LEADER_EPOCH) {
+        let length = (input.len() >= RECORDS).then(|| u32::from_be_bytes(batch.field(BATCH_LENGTH)) as usize);
+        match length.map(|length| length + PARTITION_LEADER_EPOCH) {
             Some(length) if (RECORDS..=input.len()).contains(&length) => Ok(Self(input.split_to(length))),
-            _ => Err(BatchError::Corrupt("the batch is not as long as it says")),
+            _ => Err(BatchError::Corrupt("the length of the batch does not match its header")),
         }
     }
 
@@ -96,7 +96,7 @@ impl RecordBatch {
         if !input.is_empty() {
             return Err(invalid("a request must have one batch for each partition"));
         }
-        if u32::from_be_bytes(batch.field(CHECKSUM)) != crc32c::crc32c(&batch.0[ATTRIBUTES..]) {
+        if u32::from_be_bytes(batch.field(CRC)) != crc32c::crc32c(&batch.0[ATTRIBUTES..]) {
             return Err(BatchError::Corrupt("the batch does not match its checksum"));
         }
         let last_delta = i32::from_be_bytes(batch.field(LAST_OFFSET_DELTA));
@@ -126,7 +126,7 @@ impl RecordBatch {
     /// Returns the number of records according to the header.
     #[must_use]
     pub fn count(&self) -> u32 {
-        u32::from_be_bytes(self.field(COUNT))
+        u32::from_be_bytes(self.field(RECORDS_COUNT))
     }
 
     /// Returns the base offset, to which the records' offset deltas are relative.
@@ -183,7 +183,8 @@ impl RecordBatch {
     }
 
     fn summarize_opened(&self, opened: &[u8]) -> Result<BatchSummary, BatchError> {
-        let (mut position, mut is_numbered) = (0, true);
+        let mut position = 0;
+        let mut is_numbered = true;
         let mut summary = BatchSummary {
             highest_time_ms: i64::MIN,
             opened_bytes: opened.len(),
@@ -208,7 +209,8 @@ impl RecordBatch {
     /// # Errors
     /// Returns the same errors as [`Self::summarize`].
     pub fn records(&self) -> Result<Vec<(i64, Record)>, BatchError> {
-        let (opened, mut records) = (self.open()?, Vec::new());
+        let opened = self.open()?;
+        let mut records = Vec::new();
         self.walk(&opened, |view, time_ms| {
             records.push((view.offset_delta, view.to_record(&opened, time_ms)));
             ControlFlow::Continue(())
@@ -289,7 +291,7 @@ impl RecordBatch {
     pub fn with_append_time(&self, time_ms: i64) -> Self {
         let mut bytes = self.0.to_vec();
         (&mut bytes[ATTRIBUTES..]).put_i16(self.attributes() | HAS_APPEND_TIME);
-        (&mut bytes[HIGHEST_TIME..]).put_i64(time_ms);
+        (&mut bytes[MAX_TIMESTAMP..]).put_i64(time_ms);
         seal(&mut bytes);
         Self(bytes.into())
     }
@@ -311,7 +313,7 @@ impl RecordBatch {
     /// which is unchanged.
     pub(crate) fn write_start(&self, offset: u64, output: &mut Vec<u8>) -> Bytes {
         output.put_u64(offset);
-        output.put_slice(&self.0[LENGTH..LEADER_EPOCH]);
+        output.put_slice(&self.0[BATCH_LENGTH..PARTITION_LEADER_EPOCH]);
         // The leader epoch is always -1 (unknown), because clients ignore metadata with a lower epoch than
         // one that they have seen.
         output.put_i32(-1);
@@ -339,13 +341,17 @@ impl RecordBatch {
                 return Ok(());
             }
         }
-        if opened.is_empty() { Ok(()) } else { Err(invalid("the batch has more records than it says")) }
+        if opened.is_empty() {
+            Ok(())
+        } else {
+            Err(invalid("the batch has more records than its header declares"))
+        }
     }
 
     /// Returns a function that computes a record's timestamp, in milliseconds.
     pub(crate) fn record_times(&self) -> impl Fn(&RecordView<'_>) -> i64 + use<> {
-        let base_time_ms = i64::from_be_bytes(self.field(BASE_TIME));
-        let append_time_ms = self.has_append_time().then(|| i64::from_be_bytes(self.field(HIGHEST_TIME)));
+        let base_time_ms = i64::from_be_bytes(self.field(BASE_TIMESTAMP));
+        let append_time_ms = self.has_append_time().then(|| i64::from_be_bytes(self.field(MAX_TIMESTAMP)));
         move |view| append_time_ms.unwrap_or(base_time_ms.wrapping_add(view.time_delta_ms))
     }
 
@@ -378,7 +384,6 @@ impl BatchBuilder {
     /// Starts an empty batch with this base offset.
     #[must_use]
     pub fn new(base_offset: u64) -> Self {
-        let (records, scratch) = Default::default();
         Self {
             base_offset,
             last_offset: base_offset,
@@ -387,8 +392,8 @@ impl BatchBuilder {
             attributes: 0,
             highest_time_ms: -1,
             count: 0,
-            records,
-            scratch,
+            records: Vec::new(),
+            scratch: Vec::new(),
         }
     }
 
@@ -443,7 +448,7 @@ impl BatchBuilder {
         let stamp =
             producer.unwrap_or(ProducerStamp { id: -1, epoch: -1, sequence: -1, is_transactional: false });
         output.put_u64(self.base_offset);
-        output.put_u32((RECORDS - LEADER_EPOCH + self.records.len()) as u32);
+        output.put_u32((RECORDS - PARTITION_LEADER_EPOCH + self.records.len()) as u32);
         output.put_i32(-1);
         output.put_u8(2);
         output.put_u32(0);
@@ -464,12 +469,12 @@ impl BatchBuilder {
 
 /// The record count in the batch header at the start of `bytes`.
 pub(crate) fn claimed_count(bytes: &[u8]) -> Option<u32> {
-    bytes.get(COUNT..)?.first_chunk().copied().map(u32::from_be_bytes)
+    bytes.get(RECORDS_COUNT..)?.first_chunk().copied().map(u32::from_be_bytes)
 }
 
 fn seal(batch: &mut [u8]) {
     let checksum = crc32c::crc32c(&batch[ATTRIBUTES..]);
-    (&mut batch[CHECKSUM..]).put_u32(checksum);
+    (&mut batch[CRC..]).put_u32(checksum);
 }
 
 pub(crate) fn invalid(why: &str) -> BatchError {

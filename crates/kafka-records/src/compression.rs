@@ -59,7 +59,7 @@ fn snappy(input: &[u8], output: &mut Vec<u8>, bytes_max: usize) -> Result<(), Ba
     }
     let mut rest = input.get(XERIAL_HEADER_BYTES..).unwrap_or_default();
     while let Ok(length) = rest.try_get_u32() {
-        let block = rest.split_off(..length as usize).ok_or_else(|| damaged("a block is cut off"))?;
+        let block = rest.split_off(..length as usize).ok_or_else(|| damaged("a block is truncated"))?;
         snappy_block(block, output, bytes_max)?;
     }
     Ok(())
@@ -70,7 +70,7 @@ fn snappy_block(block: &[u8], output: &mut Vec<u8>, bytes_max: usize) -> Result<
     let end = start + snap::raw::decompress_len(block).map_err(damaged)?;
     check_size(end, bytes_max)?;
     if end - start > block.len() * SNAPPY_RATIO_MAX {
-        return Err(damaged("a block claims more than it can have"));
+        return Err(damaged("a block declares an impossible length"));
     }
     output.resize(end, 0);
     snap::raw::Decoder::new().decompress(block, &mut output[start..]).map(drop).map_err(damaged)

@@ -341,7 +341,8 @@ mod tests {
 
     fn bytes() -> impl Strategy<Value = Bytes> {
         let long = Just(vec![7; KEY_BYTES_MAX + 1]);
-        let (short, binary) = (vec(b'a'..b'c', 0..2), vec(any::<u8>(), 0..9));
+        let short = vec(b'a'..b'c', 0..2);
+        let binary = vec(any::<u8>(), 0..9);
         let reserved =
             proptest::sample::select(&[EXTRAS, "sqs-sender", "sqs-attribute-sns-a"][..]).prop_map(Vec::from);
         prop_oneof![4 => short, 1 => binary, 1 => long, 2 => reserved].prop_map(Bytes::from)

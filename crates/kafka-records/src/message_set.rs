@@ -10,10 +10,10 @@ use crate::error::BatchError;
 use crate::record::{Record, RecordView};
 
 // Byte offsets of a message's fields.
-const LENGTH: usize = 8;
-const CHECKSUM: usize = 12;
+const MESSAGE_SIZE: usize = 8;
+const CRC: usize = 12;
 
-const CUT_OFF: BatchError = BatchError::Corrupt("a message is not as long as it says");
+const TRUNCATED: BatchError = BatchError::Corrupt("the length of a message does not match its header");
 
 /// The format version of a legacy message set. Neither version has headers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +37,9 @@ pub fn is_message_set(bytes: &[u8]) -> bool {
 /// Returns an error if the set is malformed, or if its compressed messages together expand to more than
 /// `opened_bytes_max`.
 pub fn from_message_set(mut set: Bytes, opened_bytes_max: usize) -> Result<RecordBatch, BatchError> {
-    let (mut builder, mut count, mut room) = (BatchBuilder::new(0), 0, opened_bytes_max);
+    let mut builder = BatchBuilder::new(0);
+    let mut count = 0;
+    let mut room = opened_bytes_max;
     let mut push = |record: &Record| {
         builder.push(count, record);
         count += 1;
@@ -53,7 +55,7 @@ pub fn from_message_set(mut set: Bytes, opened_bytes_max: usize) -> Result<Recor
         while !inner.is_empty() {
             match split_message(&mut inner)? {
                 (0, record) => push(&record),
-                _ => return Err(invalid("a compressed message is inside another")),
+                _ => return Err(invalid("compressed messages must not be nested")),
             }
         }
     }
@@ -64,24 +66,25 @@ pub fn from_message_set(mut set: Bytes, opened_bytes_max: usize) -> Result<Recor
 
 /// Splits the first message off `set`, and returns its codec and contents.
 fn split_message(set: &mut Bytes) -> Result<(i16, Record), BatchError> {
-    set.try_get_i64().map_err(|_| CUT_OFF)?;
-    let mut message = split_sized(set)?.ok_or(CUT_OFF)?;
-    if message.try_get_u32().map_err(|_| CUT_OFF)? != checksum(&message) {
+    set.try_get_i64().map_err(|_| TRUNCATED)?;
+    let mut message = split_sized(set)?.ok_or(TRUNCATED)?;
+    if message.try_get_u32().map_err(|_| TRUNCATED)? != checksum(&message) {
         return Err(BatchError::Corrupt("a message does not match its checksum"));
     }
-    let [magic, attributes] = message.try_get_u16().map_err(|_| CUT_OFF)?.to_be_bytes();
+    let [magic, attributes] = message.try_get_u16().map_err(|_| TRUNCATED)?.to_be_bytes();
     let time_ms = match magic {
         0 => -1,
-        1 => message.try_get_i64().map_err(|_| CUT_OFF)?,
-        _ => return Err(invalid("a message set has only the formats 0 and 1")),
+        1 => message.try_get_i64().map_err(|_| TRUNCATED)?,
+        _ => return Err(invalid("a message set must be in format 0 or 1")),
     };
-    let (key, value) = (split_sized(&mut message)?, split_sized(&mut message)?);
+    let key = split_sized(&mut message)?;
+    let value = split_sized(&mut message)?;
     Ok((i16::from(attributes) & CODEC, Record { time_ms, key, value, headers: Vec::new() }))
 }
 
 fn split_sized(input: &mut Bytes) -> Result<Option<Bytes>, BatchError> {
-    match usize::try_from(input.try_get_i32().map_err(|_| CUT_OFF)?) {
-        Ok(length) if length > input.len() => Err(CUT_OFF),
+    match usize::try_from(input.try_get_i32().map_err(|_| TRUNCATED)?) {
+        Ok(length) if length > input.len() => Err(TRUNCATED),
         length => Ok(length.ok().map(|length| input.split_to(length))),
     }
 }
@@ -129,10 +132,11 @@ impl MessageSetWriter {
         if offset < self.first_offset {
             return ControlFlow::Continue(());
         }
-        let (start, output) = (self.output.len(), &mut self.output);
+        let start = self.output.len();
+        let output = &mut self.output;
         let has_time = self.format == MessageFormat::WithTime;
         output.put_i64(offset);
-        output.put_bytes(0, MAGIC - LENGTH);
+        output.put_bytes(0, MAGIC - MESSAGE_SIZE);
         output.put_u8(self.format as u8);
         output.put_u8(if has_time && batch.has_append_time() { HAS_APPEND_TIME as u8 } else { 0 });
         if has_time {
@@ -149,9 +153,10 @@ impl MessageSetWriter {
             output.put_slice(bytes.unwrap_or_default());
         }
         let message = &mut output[start..];
-        let (length, sum) = (message.len() - CHECKSUM, checksum(&message[MAGIC..]));
-        (&mut message[LENGTH..]).put_u32(length as u32);
-        (&mut message[CHECKSUM..]).put_u32(sum);
+        let length = message.len() - CRC;
+        let sum = checksum(&message[MAGIC..]);
+        (&mut message[MESSAGE_SIZE..]).put_u32(length as u32);
+        (&mut message[CRC..]).put_u32(sum);
         ControlFlow::Continue(())
     }
 }

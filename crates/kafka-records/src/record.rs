@@ -31,9 +31,12 @@ impl<'a> RecordView<'a> {
     /// Reads the next record. Returns `None` if it is malformed.
     pub(crate) fn read(input: &mut &'a [u8]) -> Option<Self> {
         let mut rest = read_bytes(input)??.get(1..)?;
-        let (time_delta_ms, offset_delta) = (read_varint(&mut rest)?, read_varint(&mut rest)?);
-        let (key, value) = (read_bytes(&mut rest)?, read_bytes(&mut rest)?);
-        let (headers, mut header_count) = (rest, 0);
+        let time_delta_ms = read_varint(&mut rest)?;
+        let offset_delta = read_varint(&mut rest)?;
+        let key = read_bytes(&mut rest)?;
+        let value = read_bytes(&mut rest)?;
+        let headers = rest;
+        let mut header_count = 0;
         read_headers(&mut rest, |_, _| header_count += 1)?;
         rest.is_empty().then_some(Self { time_delta_ms, offset_delta, key, value, header_count, headers })
     }

@@ -36,9 +36,11 @@ mod tests {
     use crate::BatchBuilder;
 
     fn packed() -> Message {
-        let (mut builder, mut body) = (BatchBuilder::new(0), Vec::new());
+        let mut builder = BatchBuilder::new(0);
+        let mut body = Vec::new();
         for (offset, value) in [(0, "first"), (1, "second")] {
-            let (key, value) = (Some("k".into()), Some(value.into()));
+            let key = Some("k".into());
+            let value = Some(value.into());
             builder.push(offset, &Record { key, value, time_ms: 70 + offset as i64, ..Record::default() });
         }
         builder.finish(None, &mut body);

@@ -35,7 +35,7 @@ const HEARTBEAT: Duration = Duration::from_millis(50);
 
 /// The error returned when the broker fails to start.
 #[derive(Debug, thiserror::Error)]
-#[error("the broker in memory does not start")]
+#[error("the in-memory broker failed to start")]
 pub struct StartError(#[from] phalanx_server::StartError);
 
 /// An in-process broker for tests. It stops when it is dropped.
@@ -144,7 +144,9 @@ impl MemoryBroker {
         let fatal = self.fatal_error.clone();
         let mut raft = RaftOptions::default();
         if self.config.peers.len() == 1 {
-            (raft.heartbeat, raft.election_min, raft.election_max) = (HEARTBEAT, ELECTION_MIN, ELECTION_MAX);
+            raft.heartbeat = HEARTBEAT;
+            raft.election_min = ELECTION_MIN;
+            raft.election_max = ELECTION_MAX;
         }
         let executor: Arc<dyn Executor> = Arc::new(TaskExecutor { job_time: Duration::ZERO });
         Platform {
