@@ -1,15 +1,17 @@
-//! The books: what a queue, topic or subscription has accepted, and how those messages have ended (ADR 0085).
+//! The *books*: a ledger of how many messages a queue, topic or subscription has accepted, and how they
+//! ended, for example as acknowledged, expired or purged (ADR 0085).
 //!
-//! All times here are times of day, so a move or a restore does not shift them.
+//! All times here are wall-clock times, so a move or a restore does not shift them.
 
 use crate::ids::{QueueUid, TimestampMs};
 use crate::limits::OUTBOX_PREFIX;
 
-/// Recent ends are those of the present period of this length and of the one before it, ms.
+/// Recent ends are those of the current period of this length and of the one before it, ms.
 pub const RECENT_PERIOD_MS: u64 = 300_000;
 /// How long the books of a deleted queue can be read, ms.
 pub const DELETED_BOOKS_KEPT_MS: u64 = 86_400_000;
-/// The most deleted queues whose books a shard keeps by name, and the most sums of the others.
+/// The maximum number of deleted queues whose books a shard keeps by name, and also of the sums of the
+/// others.
 pub const DELETED_BOOKS_MAX: usize = 4_096;
 /// The name of a sum of deleted queues.
 pub const DELETED_SUM_NAME: &str = "~deleted.others";
@@ -26,9 +28,10 @@ const HOUSEKEEPING_PREFIXES: [&str; 7] = [
     "~gateway.kafka.coordinator",
     "~gateway.kafka.stage.",
 ];
-/// The same holds for these topics, but the messages of their subscriptions stand for records.
+/// The prefix of topics that are housekeeping too, although the messages of their subscriptions stand for
+/// records.
 const HOUSEKEEPING_TOPIC_PREFIX: &str = "~gateway.kafka.share.";
-/// Begins the name of a subscription that delivers the backlog of one that SNS is about to delete.
+/// The name prefix of a subscription that delivers the backlog of one that SNS is about to delete.
 pub(crate) const SUCCESSOR_PREFIX: &str = "/sns:";
 
 /// Why a message has ended. The values are those of `phalanx.v1.EndReason`. Stored.
@@ -55,7 +58,7 @@ pub enum EndReason {
     Superseded = 33,
     /// Its transaction was not committed.
     Aborted = 34,
-    /// It repeated a message that was accepted before.
+    /// It duplicated a message that was accepted before.
     Duplicate = 35,
     /// Its subscriber had asked not to get such messages.
     Filtered = 36,
@@ -111,7 +114,7 @@ pub struct QueueBooks {
     /// The messages that it has now, in any state.
     #[prost(uint64, tag = "7")]
     pub here: u64,
-    /// The messages that have ended, by rising reason.
+    /// The messages that have ended, by ascending reason.
     #[prost(message, repeated, tag = "8")]
     pub ends: Vec<EndRow>,
     /// Messages that ended before this time without an ack are in no count; 0 = there were none.
@@ -120,7 +123,8 @@ pub struct QueueBooks {
     /// When it was deleted; 0 = it exists.
     #[prost(uint64, tag = "10")]
     pub deleted_ms: TimestampMs,
-    /// What a group has missed may be counted too high, and `AgedOut` too low by as much.
+    /// Whether the records that a consumer group has missed may be overcounted, and `AgedOut` undercounted by
+    /// as much.
     #[prost(bool, tag = "11")]
     pub is_upper_bound: bool,
 }
@@ -135,7 +139,7 @@ pub struct BooksRow {
     /// The part of `acked_total` that `ends` counts under another reason.
     #[prost(uint64, tag = "2")]
     pub relabelled_acks: u64,
-    /// All ends but acks, by rising reason. In a topic, `Retention` is a part of `AgedOut`.
+    /// All ends but acks, by ascending reason. In a topic, `Retention` is a part of `AgedOut`.
     #[prost(message, repeated, tag = "3")]
     pub ends: Vec<EndRow>,
     /// See [`QueueBooks::since_ms`].
@@ -147,8 +151,9 @@ pub struct BooksRow {
     /// The offset up to which records of a topic were reported as unread.
     #[prost(uint64, tag = "6")]
     pub reported_end: u64,
-    /// The start and the end of each run of offsets that has aged out of a topic, rising. Markers, and
-    /// aborted or superseded records, lie between the runs. What lies before `reported_end` is left out.
+    /// The start and the end of each run of offsets that has aged out of a topic, in ascending order.
+    /// Markers, and aborted or superseded records, lie between the runs. What lies before `reported_end` is
+    /// left out.
     #[prost(uint64, repeated, tag = "7")]
     pub aged_out_runs: Vec<u64>,
     /// Records from this offset up to `reported_end` were still stored when they were reported.
@@ -201,7 +206,7 @@ impl EndReason {
         self >= Self::Expired
     }
 
-    /// The reason that a command names, or else the usual one of that command.
+    /// This reason if a command has named one, or else the command's `usual` reason.
     pub(crate) fn or(self, usual: Self) -> Self {
         if self == Self::Unspecified { usual } else { self }
     }

@@ -65,7 +65,7 @@ use crate::ids::{QueueUid, ReplicaId, Sequence, TimestampMs, Token};
 /// One Raft entry: a batch of commands, applied in order at one machine time.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Batch {
-    /// Format of this batch. Written as [`Batch::VERSION`]; a higher one is refused as a whole.
+    /// Format of this batch. Written as [`Batch::VERSION`]; a higher one is rejected as a whole.
     #[prost(uint32, tag = "1")]
     pub version: u32,
     /// The proposer's machine time, milliseconds since the Unix epoch. `apply` takes the larger of this and
@@ -80,7 +80,8 @@ pub struct Batch {
     /// entries, so a command may change its meaning only from a level on.
     #[prost(uint32, tag = "4")]
     pub level: u32,
-    /// Time of day minus machine time, ms: see [`crate::wall_clock`]. Ignored in an entry without a level.
+    /// Wall-clock time minus machine time, ms: see [`crate::wall_clock`]. Ignored in an entry without a
+    /// level.
     #[prost(sint64, tag = "5")]
     pub wall_offset_ms: i64,
     /// The memory that one kind of remembered ids, the group states or the changed headers of one queue may
@@ -101,7 +102,7 @@ impl Batch {
     }
 }
 
-/// One command. `None` (an unknown kind from a newer version) is answered `Rejection::Unsupported`.
+/// One command. `None` (an unknown kind from a newer version) gets `Rejection::Unsupported`.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Command {
     /// The command.
@@ -162,7 +163,7 @@ pub enum CommandKind {
     /// Moves a subscription to another position of its topic's log.
     #[prost(message, tag = "13")]
     Seek(Seek),
-    /// Names the present position of a subscription, to seek back to it.
+    /// Names the current position of a subscription, to seek back to it.
     #[prost(message, tag = "14")]
     Mark(Mark),
     /// Tells which past messages match a subscription that was moved back.
@@ -171,14 +172,14 @@ pub enum CommandKind {
     /// Brings messages of a binding, or of another queue, to their target.
     #[prost(message, tag = "16")]
     Transfer(Transfer),
-    /// Tells a binding or queue which of its messages its target has. The catalog keeps it for a shard that
-    /// does not answer, as an [`Arrival`](crate::catalog::Arrival).
+    /// Tells a binding or queue which of its messages its target has. If the shard is unreachable, the
+    /// catalog keeps this as an [`Arrival`](crate::catalog::Arrival).
     #[prost(message, tag = "17")]
     Transferred(Transferred),
     /// Lets a binding feed a queue or topic.
     #[prost(message, tag = "18")]
     OpenInbox(Inbox),
-    /// Ends that for good.
+    /// Permanently stops a binding from feeding a queue or topic.
     #[prost(message, tag = "19")]
     CloseInbox(Inbox),
     /// Removes some messages that are not in flight.
@@ -214,8 +215,8 @@ pub enum CommandKind {
     /// Removes messages of a queue or topic that still wait for the time of their first delivery.
     #[prost(message, tag = "30")]
     CancelScheduled(DeleteMessages),
-    /// Has a subscription take up to [`PULLS_PER_COMMAND_MAX`](crate::limits::PULLS_PER_COMMAND_MAX) messages
-    /// from its topic, so that it knows their groups.
+    /// Makes a subscription pull up to [`PULLS_PER_COMMAND_MAX`](crate::limits::PULLS_PER_COMMAND_MAX)
+    /// messages from its topic, so that it knows their ordering groups.
     #[prost(message, tag = "31")]
     PullWaiting(PullWaiting),
     /// Lets scheduled messages that are due enter their queue or topic, as if they were sent now.
@@ -242,7 +243,8 @@ pub enum CommandKind {
     /// Replays changes of queues that come from another shard, which still serves them.
     #[prost(message, tag = "34")]
     CatchUp(CatchUp),
-    /// Later entries remove messages that another shard has taken over, so a standby needs that one's first.
+    /// Records that a standby needs another shard's entries first, because later entries here remove messages
+    /// that were transferred to that shard.
     #[prost(message, tag = "80")]
     DependOn(DependOn),
     /// Catalog: the first entry of a cluster.
@@ -269,10 +271,10 @@ pub enum CommandKind {
     /// Catalog: a setting, a measurement or a move of the balancer of queues.
     #[prost(message, tag = "49")]
     BalanceQueues(BalanceQueues),
-    /// Catalog: as `CreateQueue`, with annotations. Nodes below feature level 4 do not know them.
+    /// Catalog: like `CreateQueue`, with annotations. Nodes below feature level 4 do not know them.
     #[prost(message, tag = "47")]
     CreateAnnotated(CreateAnnotated),
-    /// Catalog: as `UpdateQueue`, and replace the annotations.
+    /// Catalog: like `UpdateQueue`, and replace the annotations.
     #[prost(message, tag = "48")]
     UpdateAnnotated(UpdateAnnotated),
     /// Catalog: a node joins with its disk, or has new addresses.
@@ -311,7 +313,7 @@ pub enum CommandKind {
     /// Catalog: delete an access entry.
     #[prost(message, tag = "63")]
     DeleteAccess(DeleteAccess),
-    /// Catalog: as `PutAccess`, for an entry that nodes of the first feature level do not know.
+    /// Catalog: like `PutAccess`, for an entry that nodes of the first feature level do not know.
     #[prost(message, tag = "64")]
     PutNewAccess(Access),
     /// Catalog: create or replace a record, a small value that programs share.
@@ -332,7 +334,7 @@ pub enum CommandKind {
 }
 
 impl CommandKind {
-    /// Whether it has something that no node proposes below
+    /// Whether the command uses a feature that no node proposes below
     /// [`HOLDS_LEVEL`](crate::feature_level::HOLDS_LEVEL).
     #[must_use]
     pub fn needs_holds_level(&self) -> bool {
@@ -435,14 +437,14 @@ impl QueueKind {
     }
 }
 
-/// See [`CommandKind::PutQueue`]. A lower or equal `version` than the queue has does nothing and is answered
-/// as done.
+/// See [`CommandKind::PutQueue`]. If the queue already has this `version` or a higher one, the command
+/// succeeds without effect.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct PutQueue {
     /// The queue.
     #[prost(uint64, tag = "1")]
     pub uid: QueueUid,
-    /// Rises by one with each change of settings.
+    /// Increases by one with each change of settings.
     #[prost(uint64, tag = "2")]
     pub version: u64,
     /// Namespace of the queue.
@@ -458,18 +460,18 @@ pub struct PutQueue {
     /// The catalog's leader sends [`first_token`](crate::limits::first_token) of the uid.
     #[prost(uint64, tag = "6")]
     pub first_token: Token,
-    /// Fixed when the queue is created.
+    /// The kind of queue, which is fixed at creation.
     #[prost(enumeration = "QueueKind", tag = "7")]
     pub kind: i32,
-    /// Of a subscription or binding: where its messages come from.
+    /// Subscriptions and bindings only: where its messages come from.
     #[prost(message, optional, tag = "8")]
     pub source: Option<Source>,
-    /// Of a new subscription or binding: where it begins; absent = behind the last message.
+    /// New subscriptions and bindings only: where it begins; absent = after the last message.
     #[prost(message, optional, tag = "9")]
     pub start: Option<TopicPosition>,
 }
 
-/// See [`CommandKind::DropQueue`]. Repeating it is answered as done.
+/// See [`CommandKind::DropQueue`]. A retry succeeds without effect.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct DropQueue {
     /// The queue.

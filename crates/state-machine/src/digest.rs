@@ -33,7 +33,7 @@ pub fn words(kind: u64, words: &[u64]) -> u64 {
     fold(hash ^ K2, K0)
 }
 
-/// As [`words`], but 0 if all values are 0. State that is not used adds nothing, so older checkpoints keep
+/// Like [`words`], but 0 if all values are 0. State that is not used adds nothing, so older checkpoints keep
 /// their digest.
 #[must_use]
 pub fn words_if_used(kind: u64, values: &[u64]) -> u64 {

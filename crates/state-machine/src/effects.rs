@@ -1,8 +1,12 @@
-//! Collects the effects of an entry, if anybody takes them.
+//! Collects the effects of an entry: deliveries and other hints for the leader's node.
+//!
+//! A replica without consumer streams has no use for them, and so can skip building them.
 
 use crate::reply::Effect;
 
-/// The effects of one entry so far. Invariant: state and replies do not depend on whether they are kept.
+/// The effects of the current entry so far; `None` if they are discarded.
+///
+/// Invariant: state and replies do not depend on whether effects are kept.
 pub(crate) struct Effects(Option<Vec<Effect>>);
 
 impl Effects {
@@ -14,7 +18,7 @@ impl Effects {
         Self(None)
     }
 
-    /// The list to add to; `None`: effects need not be made at all.
+    /// The list to add effects to; `None` if they are discarded, and so need not be built.
     pub(crate) fn list(&mut self) -> Option<&mut Vec<Effect>> {
         self.0.as_mut()
     }

@@ -1,7 +1,8 @@
-//! Feature levels: what a cluster may do only once all its nodes know it (ADR 0031).
+//! Feature levels: a cluster may use a feature only once all its nodes support it (ADR 0031). This keeps
+//! replicas of different versions identical during a rolling upgrade.
 //!
-//! Level 1 is everything before there were levels. A change of what `apply` does gets a constant here, in the
-//! order of the levels. A setting of queues names its level in its [rule](crate::command::SETTING_RULES).
+//! Level 1 is everything before there were levels. Each change to what `apply` does gets a constant here, in
+//! the order of the levels. A queue setting names its level in its [rule](crate::command::SETTING_RULES).
 
 /// The newest feature level that this version knows.
 pub const LEVEL: u32 = 10;
@@ -22,7 +23,7 @@ pub const ANNOTATIONS_LEVEL: u32 = 4;
 /// The catalog has records.
 pub const RECORDS_LEVEL: u32 = 4;
 /// The machine counts a queue again when a transaction has planned a send to it, even if the transaction is
-/// refused: the queue may have forgotten expired ids.
+/// rejected: the queue may have forgotten expired ids.
 pub const PLANS_COUNTED_LEVEL: u32 = 4;
 
 /// The options that other protocols need: late acks, details of a reject, owners of queues, and the options
@@ -152,7 +153,7 @@ pub const ENQUEUE_DUE_LEVEL: u32 = 10;
 /// Consumers have a group mode and can send failed messages behind the others, acks can keep their order, and
 /// `count_all_deliveries` counts the deliveries that end with their batch.
 pub const GROUP_MODES_LEVEL: u32 = 10;
-/// A topic that retains as much as any topic can refuses further messages, and no longer drops its oldest.
+/// A topic that retains as much as any topic can rejects further messages, and no longer drops its oldest.
 pub const FULL_RETENTION_LEVEL: u32 = 10;
 /// A consumer whose id names a node's process ends the leases of that node's earlier processes.
 /// A detach can say that a process is gone.

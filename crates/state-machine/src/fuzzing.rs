@@ -1,8 +1,7 @@
-//! What the decoders of stored bytes must do with any input, one function each. Property tests and fuzz
-//! targets call them.
+//! Entry points for property tests and fuzz targets, one for each decoder of stored bytes.
 //!
-//! Each function returns whether the bytes were accepted. It panics if a decoder does, or if one accepts
-//! something that changes when it is encoded again. Not for use in products.
+//! Each function returns whether the bytes were accepted. It panics if a decoder does, or if a decoder
+//! accepts something that changes when it is encoded again. Not for use in products.
 
 use bytes::Bytes;
 use prost::Message;

@@ -40,13 +40,13 @@ impl fmt::Display for Id128 {
 /// another uid.
 pub type QueueUid = u64;
 
-/// Position of a message in its queue: from 1, strictly rising, never reused.
+/// Position of a message in its queue: from 1, strictly increasing, never reused.
 pub type Sequence = u64;
 /// Position of a record in a topic: how many records were published before it.
 pub type Offset = u64;
 
-/// Fencing token of one delivery: strictly rising per queue, never reused, not even by a later queue of the
-/// same name: see [`first_token`](crate::limits::first_token).
+/// Fencing token of one delivery: strictly increasing per queue, never reused, not even by a later queue of
+/// the same name: see [`first_token`](crate::limits::first_token).
 pub type Token = u64;
 
 /// Machine time, milliseconds since the Unix epoch. Never goes back.

@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::machine::Machine;
 
-/// Fails with the text unless the condition holds. The text is only made then.
+/// Fails with `text` unless the condition holds. The text is formatted only on failure.
 pub(crate) fn ensure(condition: bool, text: impl fmt::Display) -> Result<(), String> {
     if condition { Ok(()) } else { Err(text.to_string()) }
 }
@@ -14,7 +14,7 @@ pub(crate) fn ensure(condition: bool, text: impl fmt::Display) -> Result<(), Str
 /// Takes time in proportion to the state.
 ///
 /// # Errors
-/// The text says which invariant is broken.
+/// The error says which invariant is broken.
 pub fn check(machine: &Machine) -> Result<(), String> {
     machine.check()
 }

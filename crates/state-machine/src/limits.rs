@@ -1,21 +1,21 @@
 //! Every limit of the machine, with its unit, in one place.
 //!
 //! They bound memory, the work of one entry, and the size of rows. A command beyond a limit is rejected or
-//! clamped, always the same way on every replica: changing a limit changes what `apply` answers, so it needs
-//! a new feature level. A bound that only the [rule of a setting](crate::command::SETTING_RULES) needs stands
-//! beside that rule.
+//! clamped, the same way on every replica. Changing a limit changes the results of `apply`, so it needs a new
+//! feature level. A bound that only the [rule of a setting](crate::command::SETTING_RULES) needs is defined
+//! next to that rule.
 
 use crate::feature_level::MESSAGE_LIMITS_LEVEL;
 use crate::ids::{QueueUid, Sequence, Token};
 
-/// Most messages of one send.
+/// Maximum number of messages of one send.
 pub const SEND_MESSAGES_MAX: usize = 16_384;
-/// Most payload bytes of one send.
+/// Maximum number of payload bytes of one send.
 pub const SEND_BYTES_MAX: u64 = 20 * MIB;
 /// Names and values of the headers of one message, bytes. Senders are promised 1 MiB. The rest is for what is
 /// added to a message before a gateway sends it on, for example as a dead letter.
 pub const HEADERS_BYTES_MAX: usize = 1536 * 1024;
-/// What a payload may hold beside its body: headers, attributes and their encoding, bytes.
+/// What a payload may hold in addition to its body: headers, attributes and their encoding, bytes.
 pub const PAYLOAD_OVERHEAD_BYTES_MAX: u64 = 2 * MIB;
 /// Longest group key, bytes.
 pub const GROUP_KEY_BYTES_MAX: usize = 1024;
@@ -28,11 +28,11 @@ pub const BODY_BYTES_DEFAULT: u64 = MIB;
 pub const BODY_BYTES_MAX: u64 = 16 * MIB;
 /// Queue length when the settings say nothing, messages.
 pub const LENGTH_DEFAULT: u64 = 10_000_000;
-/// Most messages that settings may allow.
+/// Maximum number of messages that settings may allow.
 pub const LENGTH_MAX: u64 = 1_000_000_000;
 /// Queue size when the settings say nothing, payload bytes.
 pub const BYTES_DEFAULT: u64 = 8 * 1024 * MIB;
-/// Most payload bytes that settings may allow.
+/// Maximum number of payload bytes that settings may allow.
 pub const BYTES_MAX: u64 = 64 * 1024 * 1024 * MIB;
 
 /// Lease when neither the queue nor the consumer says one, ms.
@@ -41,7 +41,8 @@ pub const LEASE_DEFAULT_MS: u64 = 30_000;
 pub const LEASE_MAX_MS: u64 = 12 * 3_600_000;
 /// How long leases wait for a consumer that lost its stream, when the settings say nothing, ms.
 pub const RESUME_DEFAULT_MS: u64 = 10_000;
-/// The same for a `single_active` queue, where all messages wait for that one consumer, ms.
+/// The default reconnect grace period of a `single_active` queue, ms. It is shorter because all messages wait
+/// for that one consumer.
 pub const RESUME_SINGLE_DEFAULT_MS: u64 = 1_000;
 /// How long a consumer of a `single_active` queue keeps its place without a stream, ms. One that comes back
 /// later would unseat a successor that has settled in.
@@ -52,7 +53,8 @@ pub const RESUME_MAX_MS: u64 = 600_000;
 pub const RECEIPT_WAIT_MS: u64 = 5_000;
 /// The least grace that a new leader leaves to a detached consumer with `resume_min_ms`, ms.
 pub const NEW_TERM_GRACE_MS: u64 = 4_000;
-/// Most groups that stay with one stream between their messages. Beyond them it lets go of the oldest.
+/// Maximum number of groups that stay with one stream between their messages. Beyond them it lets go of the
+/// oldest.
 pub const OWNED_GROUPS_MAX: usize = 2_048;
 /// Longest time for which a failed message lets others pass, ms.
 pub const YIELD_MAX_MS: u64 = 60_000;
@@ -66,37 +68,39 @@ pub const DEDUP_WINDOW_MAX_MS: u64 = 7 * DAY_MS;
 
 /// Largest window of a consumer, messages; also the most leases one consumer may hold.
 pub const WINDOW_MESSAGES_MAX: u32 = 65_536;
-/// Most messages of one receive.
+/// Maximum number of messages of one receive.
 pub const RECEIVE_MESSAGES_MAX: u32 = 1024;
-/// Most payload bytes of one receive (the first message is always given).
+/// Maximum number of payload bytes of one receive (the first message is always given).
 pub const RECEIVE_BYTES_MAX: u64 = 64 * MIB;
 /// Prefix of the queues through which transactions send to other shards. The number of their shard follows.
 /// No policy applies to them.
 pub const OUTBOX_PREFIX: &str = "~outbox.";
 /// Past deliveries that are kept for each message: the last ones.
 pub const PAST_DELIVERIES_MAX: usize = 16;
-/// Most past deliveries that are kept of all messages of one queue.
+/// Maximum number of past deliveries that are kept of all messages of one queue.
 pub const PAST_DELIVERIES_PER_QUEUE_MAX: usize = 16_384;
-/// Most live leases of one queue; beyond it nothing is assigned.
+/// Maximum number of live leases of one queue; beyond it nothing is assigned.
 pub const LEASES_PER_QUEUE_MAX: u64 = 1_000_000;
-/// Most consumers of one queue, attached, waiting to resume, or with remembered answers.
+/// Maximum number of consumers of one queue: attached, waiting to reconnect, or with remembered settle
+/// results.
 pub const CONSUMERS_PER_QUEUE_MAX: usize = 16_384;
-/// Up to this number, a queue still takes consumers without a stream. Programs may use one for each receive.
+/// The number of consumers up to which a queue still accepts those without a stream. Programs may use one for
+/// each receive.
 pub const RECEIVERS_PER_QUEUE_MAX: usize = 131_072;
 /// Longest name of a consumer, bytes; more is cut at a character.
 pub const CONSUMER_NAME_BYTES_MAX: usize = 255;
 
-/// Most items of one settle.
+/// Maximum number of items of one settle.
 pub const SETTLE_ITEMS_MAX: usize = 65_536;
-/// Most ranges in all items of one settle, and in the `in_flight` list of an attach.
+/// Maximum number of ranges in all items of one settle, and in the `in_flight` list of an attach.
 pub const SETTLE_RANGES_MAX: usize = 65_536;
-/// Most outcomes of one settle; tokens beyond it are left untouched and unanswered.
+/// Maximum number of outcomes of one settle. Tokens beyond it are left untouched, and get no outcome.
 pub const SETTLE_OUTCOMES_MAX: usize = 131_072;
-/// Most tokens that one settle examines for its ranges and `up_to`s, the caller's own or not; later ranges
-/// are left untouched and unanswered. A range costs its width or the number of the caller's leases, whichever
-/// is less.
+/// Maximum number of tokens that one settle examines for its ranges and `up_to`s, whether they are the
+/// caller's or not. Later ranges are left untouched, and get no outcomes. A range costs its width or the
+/// number of the caller's leases, whichever is less.
 pub const SETTLE_STEPS_MAX: usize = 4 * 1024 * 1024;
-/// Most tokens that an attach may name as in flight; those beyond it are ignored.
+/// Maximum number of tokens that an attach may name as in flight; those beyond it are ignored.
 pub const IN_FLIGHT_TOKENS_MAX: usize = 65_536;
 /// Settle results remembered for each consumer, at least.
 pub const SETTLE_RESULTS_MIN: usize = 65_536;
@@ -110,32 +114,32 @@ pub const TOKEN_RANGES: u64 = 1 << 19;
 /// Highest token that a queue may begin with. From there, no queue can give so many that the numbers run out.
 pub const FIRST_TOKEN_MAX: Token = 1 << 63;
 /// Counters start low and count events, so none can get this high, and none overflows. Rows with a higher one
-/// are refused.
+/// are rejected.
 pub(crate) const COUNTER_END: u64 = 1 << 60;
-/// The same for sequences.
+/// An upper bound that no sequence can reach. Rows with a higher one are rejected.
 pub(crate) const SEQUENCE_END: Sequence = 1 << 58;
 /// Highest priority of a message; the lowest is 0.
 pub const PRIORITY_MAX: u32 = 255;
 
-/// Most subscriptions of one topic.
+/// Maximum number of subscriptions of one topic.
 pub const SUBSCRIPTIONS_MAX: usize = 10_000;
-/// Most bindings that feed one queue or topic.
+/// Maximum number of bindings that feed one queue or topic.
 pub const INBOXES_MAX: usize = 256;
-/// Most sources of which one queue or topic remembers what it has taken: bindings, and queues whose dead
-/// letters and moved messages come there.
+/// Maximum number of sources of which one queue or topic remembers what it has taken: bindings, and queues
+/// whose dead letters and moved messages come there.
 pub const SOURCES_MAX: usize = 10_000;
-/// Most bytes that the headers of a dead letter add to its payload.
+/// Maximum number of bytes that the headers of a dead letter add to its payload.
 pub const DEAD_LETTER_HEADERS_BYTES_MAX: u64 = 64 * 1024;
 /// Largest details of a reject as they are stored, bytes.
 pub const REJECT_DETAILS_STORED_BYTES_MAX: usize = 4_608;
-/// Most bindings in a chain, from a topic to the last queue that it feeds.
+/// Maximum number of bindings in a chain, from a topic to the last queue that it feeds.
 pub const HOPS_MAX: usize = 16;
-/// The same for `forward_to`. It is lower, because a cycle through a topic multiplies a message, and so that
-/// the message can still become a dead letter.
+/// Maximum number of hops through `forward_to`. It is lower than `HOPS_MAX` because a cycle through a topic
+/// multiplies a message, and so that the message can still become a dead letter.
 pub const FORWARD_HOPS_MAX: usize = 8;
 /// `forward_to` fills the outbox up to this many messages.
 pub const FORWARD_WINDOW_MESSAGES: u64 = 2_048;
-/// The same for payload bytes.
+/// `forward_to` fills the outbox up to this many payload bytes.
 pub const FORWARD_WINDOW_BYTES: u64 = 4 * MIB;
 /// Longest `forward_dedup_by`.
 pub const FORWARD_DEDUP_BY_BYTES_MAX: usize = 256;
@@ -145,38 +149,38 @@ pub const OWN_DEAD_LETTER_SUFFIX: &str = "/$deadletterqueue";
 /// The bindings of the topic with this name are IBM MQ's subscriptions. From feature level 10 on, they feed
 /// whatever queue has the name of their target.
 pub const TOPIC_TREE_NAME: &str = "amqp.topics";
-/// Ends the names of SNS's topics. A binding of such a topic that is named after its target is a subscription
-/// from below feature level 9. From level 10 on, it also feeds whatever queue has that name.
+/// The suffix of the names of SNS's topics. A binding of such a topic that is named after its target is a
+/// subscription from below feature level 9. From level 10 on, it also feeds whatever queue has that name.
 pub const SNS_TOPIC_SUFFIX: &str = ".topic";
-/// Most messages that bindings transfer in the entry that published them; a leader transfers the others
-/// later.
+/// Maximum number of messages that bindings transfer in the entry that published them; a leader transfers the
+/// others later.
 pub const TRANSFERS_PER_COMMAND_MAX: usize = 65_536;
-/// Most matches by filter in one publish: (message, subscription) pairs.
+/// Maximum number of matches by filter in one publish: (message, subscription) pairs.
 pub const FANOUT_MAX: usize = 1_048_576;
-/// Most copies and actions, together, that filters make of one publish.
+/// Maximum number of copies and actions, together, that filters make of one publish.
 pub const COPY_STEPS_MAX: usize = 131_072;
-/// Most payload bytes of these copies.
+/// Maximum number of payload bytes of these copies.
 pub const COPY_BYTES_MAX: u64 = 128 * MIB;
 const _: () = assert!(phalanx_filter::FIELD_BYTES_MAX <= GROUP_KEY_BYTES_MAX);
-/// Most messages that one command takes from the topic into a subscription; the rest is due in the next
-/// entry.
+/// Maximum number of messages that one command takes from the topic into a subscription; the rest is due in
+/// the next entry.
 pub const PULLS_PER_COMMAND_MAX: usize = 4_096;
-/// Most changes of one queue's settings that have not reached all its messages yet.
+/// Maximum number of changes of one queue's settings that have not reached all its messages yet.
 pub const REVISIONS_MAX: usize = 16;
-/// Most earlier times to live that a subscription remembers for its backlog.
+/// Maximum number of earlier times to live that a subscription remembers for its backlog.
 pub const EARLIER_TTLS_MAX: usize = 32;
-/// Most messages that one `AssignSelected` names.
+/// Maximum number of messages that one `AssignSelected` names.
 pub const SELECTED_PER_COMMAND_MAX: usize = 4_096;
-/// Most messages of a topic that one entry checks for subscriptions that still need them, besides those that
-/// it publishes.
+/// Maximum number of messages of a topic that one entry checks for subscriptions that still need them,
+/// besides those that it publishes.
 pub const TRIM_PER_ENTRY_MAX: usize = 4_096;
 
 /// Longest retention of a topic, ms: 10 years.
 pub const RETAIN_MAX_MS: u64 = 3_653 * DAY_MS;
-/// Retained messages from which a topic whose `length_max` is [`LENGTH_MAX`] refuses more. The rest is for
-/// the last batch, and for what cannot be refused, such as the markers of transactions.
+/// Retained messages from which a topic whose `length_max` is [`LENGTH_MAX`] rejects more. The rest is for
+/// the last batch, and for what cannot be rejected, such as the markers of transactions.
 pub const RETAINED_FULL_MESSAGES: u64 = LENGTH_MAX / 100 * 99;
-/// The same in payload bytes, for a topic whose `retain_bytes` is [`BYTES_MAX`].
+/// Retained payload bytes from which a topic whose `retain_bytes` is [`BYTES_MAX`] rejects more messages.
 pub const RETAINED_FULL_BYTES: u64 = BYTES_MAX / 64 * 63;
 /// Shortest disuse after which a queue may expire, ms: receives that find nothing are noted every quarter of
 /// it.
@@ -185,32 +189,33 @@ pub const EXPIRES_MIN_MS: u64 = 1_000;
 pub const EXPIRES_MAX_MS: u64 = 365 * DAY_MS;
 /// Messages leave the retention of a topic in steps of this, ms, so that they cause few ticks.
 pub const RETAIN_STEP_MS: u64 = 1_000;
-/// Most marks of a subscription.
+/// Maximum number of marks of a subscription.
 pub const MARKS_MAX: usize = 64;
-/// Most messages that one replay command covers.
+/// Maximum number of messages that one replay command covers.
 pub const REPLAY_MESSAGES_MAX: u64 = 65_536;
 
-/// Most batches of one append. Together they have the limits of one send.
+/// Maximum number of batches of one append. Together they have the limits of one send.
 pub const APPEND_BATCHES_MAX: usize = 1_024;
-/// Most conditions on newest messages in all batches of one append.
+/// Maximum number of conditions on newest messages in all batches of one append.
 pub const APPEND_CONDITIONS_MAX: usize = 1_024;
-/// Most records that one message may count for.
+/// Maximum number of records that one message may count for.
 pub const MESSAGE_RECORDS_MAX: u32 = 1 << 24;
 /// A producer numbers its records modulo this.
 pub const RECORD_NUMBERS: u64 = 1 << 31;
-/// A batch has fewer records, so that the number of a repeated batch is not that of the next one.
+/// An exclusive bound on the records of a batch, so that the number of a retried batch is never that of the
+/// next one.
 pub const BATCH_RECORDS_END: u64 = RECORD_NUMBERS / 2;
 /// Batches whose offsets are remembered for each producer that numbers its records.
 pub const PRODUCER_BATCHES_MAX: usize = 8;
-/// Most transactions that are open in one topic.
+/// Maximum number of transactions that are open in one topic.
 pub const OPEN_TRANSACTIONS_MAX: usize = PRODUCERS_PER_QUEUE_MAX;
 /// How long other appends wait for the next part of a batch, ms.
 pub const CONTINUATION_WAIT_MS: u64 = 5_000;
 
 /// Largest state of an ordering group, bytes.
 pub const GROUP_STATE_BYTES_MAX: usize = 64 * 1024;
-/// The same for a state that the holder of the group sets. Its deliveries do not carry the state, but those
-/// of consumers without a hold do, so it must fit into one response with the largest message.
+/// Largest state that the holder of a group can set, bytes. The holder's deliveries do not carry the state,
+/// but those of consumers without a hold do, so it must fit into one response with the largest message.
 pub const HELD_STATE_BYTES_MAX: usize = 1024 * 1024;
 /// Group states that a queue of any size may keep. Further ones count in its `bytes_max`.
 pub const GROUP_STATES_ALLOWANCE: u64 = 100_000;
@@ -218,16 +223,17 @@ pub const GROUP_STATES_ALLOWANCE: u64 = 100_000;
 pub const GROUP_STATE_OVERHEAD_BYTES: u64 = 192;
 /// Bytes of keys and states that a queue of any size may keep. Further ones count in its `bytes_max`.
 pub const GROUP_STATES_BYTES_ALLOWANCE: u64 = 64 * 1024 * 1024;
-/// Most [bytes](crate::command::HeaderChanges::bytes) of all changes to the headers of one message.
+/// Maximum number of [bytes](crate::command::HeaderChanges::bytes) of all changes to the headers of one
+/// message.
 pub const HEADER_CHANGES_BYTES_MAX: u64 = 256 * 1024;
 /// Bytes of such changes that a queue of any size may keep. Further ones are bounded by its `bytes_max`.
 pub const HEADER_CHANGES_BYTES_ALLOWANCE: u64 = 64 * MIB;
-/// Most schedules of one queue.
+/// Maximum number of schedules of one queue.
 pub const SCHEDULES_MAX: usize = 256;
 /// If the clock is set back by less, schedules do not fire again at the times that come again, ms.
 pub const SCHEDULE_REPEAT_MIN_MS: u64 = 60_000;
-/// From this change of the time of day against machine time on, the clock counts as set, ms. A smaller one is
-/// a correction.
+/// From this change of the wall-clock time against machine time on, the clock counts as set, ms. A smaller
+/// one is a correction.
 pub const WALL_STEP_MIN_MS: u64 = 1_000;
 /// Largest message of a schedule, payload bytes.
 pub const SCHEDULE_BYTES_MAX: usize = 64 * 1024;
@@ -238,13 +244,13 @@ pub const GATEWAY_PREFIX: &str = "~gateway.";
 pub const RECORD_KEY_BYTES_MAX: usize = 1024;
 /// Largest value of a record, bytes.
 pub const RECORD_VALUE_BYTES_MAX: usize = 64 * 1024;
-/// Most records of one namespace.
+/// Maximum number of records of one namespace.
 pub const RECORDS_PER_NAMESPACE_MAX: u64 = 100_000;
-/// Most records of a cluster.
+/// Maximum number of records of a cluster.
 pub const RECORDS_MAX: u64 = 200_000;
-/// Most bytes of the records of one namespace: kinds, keys and values together.
+/// Maximum number of bytes of the records of one namespace: kinds, keys and values together.
 pub const RECORD_BYTES_PER_NAMESPACE_MAX: u64 = 128 * MIB;
-/// Most bytes of all records, since every node keeps them in memory.
+/// Maximum number of bytes of all records, since every node keeps them in memory.
 pub const RECORD_BYTES_MAX: u64 = 256 * MIB;
 /// Deleted records that the catalog remembers, so that readers who were away learn of them.
 pub const RECORD_DELETIONS_MAX: usize = 16_384;
@@ -252,18 +258,18 @@ pub const RECORD_DELETIONS_MAX: usize = 16_384;
 /// Results remembered for each producer.
 pub const PRODUCER_RESULTS_MAX: u64 = 1024;
 /// Producers remembered for each queue. A further one replaces the one that has been idle for the longest
-/// time, if that is at least [`REQUEST_WINDOW_MS`], and is refused otherwise.
+/// time, if that is at least [`REQUEST_WINDOW_MS`], and is rejected otherwise.
 pub const PRODUCERS_PER_QUEUE_MAX: usize = 100_000;
 /// A producer that has sent nothing for this long is forgotten, ms.
 pub const PRODUCER_IDLE_MS: u64 = 7 * DAY_MS;
 /// Deduplication ids that a queue of any size may remember. More must fit into its `bytes_max`.
 pub const DEDUP_IDS_ALLOWANCE: usize = 1_000_000;
-/// The same for request ids: so many of sends, and so many of receives.
+/// Request ids that a queue of any size may remember: this many for sends, and this many for receives.
 pub const REQUESTS_ALLOWANCE: usize = 2_000_000;
 /// What a remembered id counts, bytes: about its memory. A result that is more than a range of sequences
 /// adds its encoded size.
 pub const ID_BYTES: u64 = 32;
-/// The same for the request id of a receive, which is remembered with its consumer.
+/// What the request id of a receive counts, bytes. It is larger because it is remembered with its consumer.
 pub const RECEIVE_ID_BYTES: u64 = 48;
 /// Highest [`memory_bytes_max`](crate::command::Batch::memory_bytes_max) that has an effect, bytes. The index
 /// of remembered ids numbers them in 32 bits.
@@ -273,35 +279,36 @@ pub const REQUEST_WINDOW_MS: u64 = 120_000;
 /// Longest time for which a receive can ask to be remembered, ms.
 pub const RECEIVE_WINDOW_MAX_MS: u64 = 300_000;
 
-/// Most messages that one peek examines; it returns where to go on.
+/// Maximum number of messages that one peek examines; it returns where to go on.
 pub const PEEK_STEPS_MAX: usize = 16_384;
-/// Most leases, or delayed messages, that one peek goes through to find the next ones by sequence. If a queue
-/// has more, they are not rare, and the peek walks its messages instead.
+/// Maximum number of leases, or delayed messages, that one peek goes through to find the next ones by
+/// sequence. If a queue has more, they are not rare, and the peek walks its messages instead.
 pub const PEEK_INDEX_ENTRIES_MAX: usize = 16 * PEEK_STEPS_MAX;
-/// Most groups that one read compares in a search for the oldest ones.
+/// Maximum number of groups that one read compares in a search for the oldest ones.
 pub const GROUP_STEPS_MAX: usize = 4_096;
-/// Most messages that one command deletes by sequence, or purges one by one.
+/// Maximum number of messages that one command deletes by sequence, or purges one by one.
 pub const DELETE_MESSAGES_MAX: usize = 16_384;
-/// Most messages that one command or sweep drops from a queue over its limits; the rest is due in the next
-/// entry.
+/// Maximum number of messages that one command or sweep drops from a queue over its limits; the rest is due
+/// in the next entry.
 pub const DROPS_PER_COMMAND_MAX: usize = 65_536;
 /// Longest name of a header in `fair_by`, bytes: as long as the name of any header.
 pub const FAIR_BY_BYTES_MAX: usize = 255;
-/// Most bytes of the annotations of one queue, topic, subscription or binding, keys and values together.
+/// Maximum number of bytes of the annotations of one queue, topic, subscription or binding, keys and values
+/// together.
 pub const ANNOTATION_BYTES_MAX: u64 = 64 * 1024;
-/// Most bytes of all annotations of a cluster, since every node has them in memory.
+/// Maximum number of bytes of all annotations of a cluster, since every node has them in memory.
 pub const ANNOTATION_BYTES_TOTAL_MAX: u64 = 256 * MIB;
-/// Most policies of a cluster.
+/// Maximum number of policies of a cluster.
 pub const POLICIES_MAX: usize = 256;
-/// Most queues that a policy may match when it is put, by its old or its new pattern. One entry changes them
-/// all, and every node waits for that. A cluster below
+/// Maximum number of queues that a policy may match when it is put, by its old or its new pattern. One entry
+/// changes them all, and every node waits for that. A cluster below
 /// [`MANY_QUEUES_LEVEL`](crate::feature_level::MANY_QUEUES_LEVEL) has no more queues than this.
 pub const POLICY_QUEUES_MAX: usize = 100_000;
-/// Most access entries of a cluster.
+/// Maximum number of access entries of a cluster.
 pub const ACCESS_MAX: usize = 10_000;
-/// Most rules of one access entry.
+/// Maximum number of rules of one access entry.
 pub const ACCESS_RULES_MAX: usize = 256;
-/// Most roles of one access entry.
+/// Maximum number of roles of one access entry.
 pub const ACCESS_ROLES_MAX: usize = 64;
 /// The role that every caller with an access entry has, without naming it.
 pub const COMMON_ROLE: &str = "role:*";
@@ -309,34 +316,36 @@ pub const COMMON_ROLE: &str = "role:*";
 pub const PASSWORD_HASH_BYTES_MAX: usize = 256;
 /// Attempts of a message when the settings say nothing.
 pub const DELIVERIES_DEFAULT: u32 = 20;
-/// Most deliveries of one message that do not count because its consumer was lost with others in flight.
+/// Maximum number of deliveries of one message that do not count because its consumer was lost with others in
+/// flight.
 pub const UNPROVEN_ATTEMPTS_MAX: u32 = 3;
 /// How long a consumer gets nothing behind a suspect, unless it settles that before, ms. The index is how
 /// often a consumer was lost with the message. What crashes a process at once does so within the first
 /// second; what exhausts its memory may take minutes.
 pub const TRIAL_MS: [u64; 4] = [0, 1_000, 30_000, 300_000];
-/// Most parked messages that one command offers again.
+/// Maximum number of parked messages that one command offers again.
 pub const REDRIVE_MESSAGES_MAX: usize = 4_096;
-/// Most parts of one transaction. A part is what one consumer settles in one queue, or what is sent to one
-/// queue.
+/// Maximum number of parts of one transaction. A part is what one consumer settles in one queue, or what is
+/// sent to one queue.
 pub const TRANSACTION_QUEUES_MAX: usize = 64;
-/// The same from [`LARGE_TRANSACTIONS_LEVEL`](crate::feature_level::LARGE_TRANSACTIONS_LEVEL) on.
+/// Maximum number of parts of one transaction from
+/// [`LARGE_TRANSACTIONS_LEVEL`](crate::feature_level::LARGE_TRANSACTIONS_LEVEL) on.
 pub const LARGE_TRANSACTION_PARTS_MAX: usize = 16_384;
-/// Most queues in these parts. Each remembers a result for every send.
+/// Maximum number of queues in these parts. Each remembers a result for every send.
 pub const LARGE_TRANSACTION_QUEUES_MAX: usize = 256;
-/// Most leases and delays that end, and messages that expire, in one entry.
+/// Maximum number of leases and delays that end, and messages that expire, in one entry.
 pub const DUE_PER_ENTRY_MAX: usize = 4096;
-/// Most due messages that one command enqueues.
+/// Maximum number of due messages that one command enqueues.
 pub const ENQUEUE_MESSAGES_MAX: usize = 1_024;
 /// A due message whose copies exceed the limits of a publish is tried again after this time, ms.
 pub const ENQUEUE_RETRY_MS: u64 = 60_000;
-/// Most remembered ids that one entry forgets.
+/// Maximum number of remembered ids that one entry forgets.
 pub const FORGET_PER_ENTRY_MAX: usize = 16_384;
 /// Remembered ids are forgotten in steps of this, ms, so that they cause few ticks.
 pub const FORGET_STEP_MS: u64 = 10_000;
-/// Most chunks of purged messages (64 each) that one entry frees. In addition it frees one for each
-/// [`FREE_SENDS_PER_CHUNK`] messages that it sends, and two for each purge: so the memory that waits to be
-/// freed cannot grow without end.
+/// Maximum number of chunks of purged messages (64 each) that one entry frees. In addition it frees one for
+/// each [`FREE_SENDS_PER_CHUNK`] messages that it sends, and two for each purge: so the memory that waits to
+/// be freed cannot grow without end.
 pub const FREE_CHUNKS_PER_ENTRY_MAX: usize = 256;
 /// See [`FREE_CHUNKS_PER_ENTRY_MAX`].
 pub const FREE_SENDS_PER_CHUNK: usize = 16;
@@ -345,11 +354,11 @@ pub const TOMBSTONES_MAX: usize = 65_536;
 /// Digests of recent entries that are kept for comparison.
 pub const RECENT_DIGESTS_MAX: usize = 256;
 
-/// Most payload bytes in one page row; a longer payload has a page of its own.
+/// Maximum number of payload bytes in one page row; a longer payload has a page of its own.
 pub const PAGE_BYTES_MAX: usize = 8 * 1024;
 /// From this size on, a checkpoint may leave a payload with a page of its own where the log has it, bytes.
 pub const LARGE_PAYLOAD_BYTES_MIN: usize = 2 * 1024;
-/// Most messages of an arriving queue that one step of a live move indexes.
+/// Maximum number of messages of an arriving queue that one step of a live move indexes.
 pub const PREPARED_MESSAGES_MAX: usize = 128 * 1024;
 
 const MIB: u64 = 1024 * 1024;

@@ -1,8 +1,14 @@
 //! The state machine of one Raft group: the catalog, or a shard of queues.
 //!
-//! `apply` first does what is due by time, then the commands in order, then recounts every queue it touched.
-//! Invariant: between entries, the indexes by time, `digest_sum`, `resident_bytes` and the dirty counters
-//! match the queues.
+//! `apply` handles one committed log entry in three steps. It runs the timers that are due (the *sweep*),
+//! applies the entry's commands in order, and then *recounts* every queue that changed: it updates that
+//! queue's share of the machine's totals and indexes.
+//!
+//! Fields that are described as local are not replicated, and are not in the digest (the hash of the state
+//! that replicas compare).
+//!
+//! Invariant: between entries, the timer indexes, `digest_sum`, `resident_bytes` and the dirty counters match
+//! the queues.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -71,97 +77,103 @@ pub use targets::WantedRoom;
 #[derive(Debug)]
 pub struct Machine {
     kind: MachineKind,
+    /// Machine time: the highest timestamp of all applied entries. It never goes back.
     now_ms: TimestampMs,
-    /// Highest leader term seen.
+    /// The highest Raft term that a `TermStart` command has announced.
     term: u64,
-    /// The highest feature level that an entry named. It never falls, even if a new leader has not heard of
-    /// the last rise.
+    /// The highest feature level that any entry carried. It never decreases, even if a new leader has not
+    /// learned of the last increase.
     level: u32,
-    /// The time of day, as of the last entry that carries one.
+    /// The offset from machine time to wall-clock time, as of the last entry that carried one.
     wall: WallClock,
-    /// [`Batch::memory_bytes_max`] of the entry that is being applied. Not part of the state.
+    /// [`Batch::memory_bytes_max`] of the entry that is being applied. Valid only during that entry.
     memory_bytes_max: u64,
     applied_index: u64,
     catalog: Catalog,
-    /// Queues and subscriptions. Boxed, since rising keys leave half of each node of the map empty.
+    /// Queues, subscriptions and bindings. Boxed, because ascending keys leave each B-tree node half empty.
     queues: BTreeMap<QueueUid, Box<Queue>>,
     topics: BTreeMap<QueueUid, Box<Queue>>,
-    /// Queues that were dropped here: a late command must not create one again.
+    /// Uids of the queues that were dropped here, so that a late command cannot create one again.
     tombstones: BTreeSet<QueueUid>,
+    /// The final message accounting (*books*) of dropped queues.
     deleted_books: deleted_books::DeletedBooks,
-    /// The queues that an overview or a scrape reads the books of, so that it need not walk the others.
+    /// Queues whose books an overview or a metrics scrape reads. This index saves scanning all other queues.
     notable_books: BTreeSet<QueueUid>,
     /// Queues that moved to or from another shard, or are about to.
     migrations: BTreeMap<QueueUid, queue_migration::MigrationState>,
-    /// Queues by the machine time at which something is due in them.
+    /// Timer index: each queue by the machine time of its next timer.
     due: BTreeSet<(TimestampMs, QueueUid)>,
-    /// Queues by the time of day at which something is due in them.
+    /// Timer index: each queue by the wall-clock time of its next wall-clock timer.
     wall_due: BTreeSet<(TimestampMs, QueueUid)>,
-    /// Queues with schedules, by the last time of day at which one fired.
+    /// Queues with schedules, by the wall-clock time of their last firing. It finds the schedules to plan
+    /// again after the clock was set back.
     last_fired: BTreeSet<(TimestampMs, QueueUid)>,
-    /// Subscriptions that wait for a [`Replay`](crate::command::Replay).
+    /// Subscriptions that wait for the leader to propose a [`Replay`](crate::command::Replay).
     replaying: BTreeSet<QueueUid>,
-    /// Queues and subscriptions that have expired, until the catalog has them dropped.
+    /// Queues, topics and subscriptions that have expired, and wait for the catalog to delete them.
     expired: BTreeSet<QueueUid>,
-    /// Queues with a schedule whose next firing the leader has to work out.
+    /// Queues with a schedule whose next firing the leader has to compute.
     unplanned: BTreeSet<QueueUid>,
     /// Queues and topics with messages that wait for an [`EnqueueDue`](crate::command::EnqueueDue).
     enqueuing: BTreeSet<QueueUid>,
-    /// Routes on which messages wait for their transfer.
+    /// Pairs of source and target for which messages wait to be transferred by the leader.
     pending_routes: BTreeSet<TransferRoute>,
-    /// How often a route was added to `pending_routes`. Not part of the state.
+    /// The number of insertions into `pending_routes`. Local.
     routes_opened_total: u64,
-    /// Queues that this entry changed.
+    /// Queues that the current entry has changed. They are recounted at its end.
     touched: Vec<QueueUid>,
     /// Queues that changed since the last checkpoint.
     dirty: BTreeSet<QueueUid>,
     dirty_rows: usize,
     dirty_bytes: u64,
-    /// Queues whose rows were taken for a checkpoint that is not known to be durable yet.
+    /// Queues whose rows are in a checkpoint that is not known to be durable yet.
     unconfirmed: Vec<QueueUid>,
     /// Changed rows and garbage that no queue reports, such as those of dropped queues.
     pending_changes: Changes,
-    /// Pages that the next checkpoint writes again. Not part of the state.
+    /// Page rows that the next checkpoint rewrites. Local.
     rewritten_pages: pages::RewrittenPages,
+    /// Payload bytes in memory, over all queues.
     resident_bytes: u64,
-    /// The queues and topics that have some of these bytes.
+    /// The queues and topics that have payloads in memory.
     resident: BTreeSet<QueueUid>,
-    /// See [`Self::id_memory_bytes`].
+    /// Memory used by idempotency state, over all queues: see [`Self::id_memory_bytes`].
     id_memory_bytes: u64,
     /// Sum of the digests of all queues, tombstones and migrations.
     digest_sum: u64,
-    /// Memory of purged and dropped queues. Each entry frees a part of it.
+    /// Memory of purged and dropped queues. Each entry frees a bounded part, so that no entry stalls the
+    /// shard.
     deferred_frees: VecDeque<DeferredFree>,
-    /// Log index and digest of recent entries. Not part of the state.
+    /// Log index and digest of recent entries, for `CheckDigest`. Local.
     recent_digests: VecDeque<(u64, u64)>,
     /// `applied_index` at the last checkpoint.
     checkpoint_index: u64,
-    /// The newest backup or migration that was loaded into this shard.
+    /// Progress of the latest restore or incoming migration on this shard.
     restoring: Option<restore::RestoreState>,
     /// Bytes of restored rows in `pending_changes`.
     restored_bytes: u64,
-    /// Restored rows were taken for a checkpoint that is not known to be durable yet.
+    /// Whether restored rows are in a checkpoint that is not known to be durable yet.
     restored_unconfirmed: bool,
-    /// Changes of queues that this replica copies to another shard. Not part of the state.
+    /// The change log of the queues that this replica is copying to another shard. Local.
     journal: Option<Box<Journal>>,
-    /// See [`Self::dependencies`]. No command reads them, so they are not in the digest.
+    /// What a standby needs of other shards: see [`Self::dependencies`]. No command reads this, so it is not
+    /// in the digest.
     dependencies: BTreeMap<RaftGroupId, u64>,
 }
 
 impl Machine {
-    /// An empty catalog.
+    /// Creates an empty catalog.
     #[must_use]
     pub fn catalog() -> Self {
         Self::new(MachineKind::Catalog)
     }
 
-    /// An empty shard.
+    /// Creates an empty shard.
     #[must_use]
     pub fn shard(group: RaftGroupId) -> Self {
         Self::new(MachineKind::Shard(group))
     }
 
-    /// An empty machine.
+    /// Creates an empty machine of either kind.
     #[must_use]
     pub fn new(kind: MachineKind) -> Self {
         let mut machine = Self {
@@ -218,25 +230,27 @@ impl Machine {
         self.kind
     }
 
-    /// Applies one committed entry: first what is due by time, then the commands in order. Never panics,
-    /// whatever the entry says.
+    /// Applies one committed entry: first the timers that are due, then the commands in order. Never panics,
+    /// whatever the entry contains.
     pub fn apply(&mut self, entry: Entry) -> Applied {
         let mut effects = Effects::kept();
         let replies = self.apply_entry(&entry, &mut effects);
         Applied { replies, effects: effects.into_list() }
     }
 
-    /// As [`Self::apply`], for a replica that has no consumers to tell. It saves making a delivery for each
-    /// lease.
+    /// Like [`Self::apply`], but produces no effects. A replica without consumer streams uses this to avoid
+    /// building a delivery for each lease.
     pub fn apply_without_effects(&mut self, entry: Entry) -> Applied {
         Applied { replies: self.apply_entry(&entry, &mut Effects::dropped()), effects: Vec::new() }
     }
 
     fn apply_entry(&mut self, entry: &Entry, effects: &mut Effects) -> Vec<Reply> {
+        // A batch in a newer format cannot be interpreted safely, so none of it is applied, not even its
+        // time.
         if entry.batch.version > Batch::VERSION {
-            let refused = |_| Reply::Rejected(Rejection::Unsupported);
+            let rejected = |_| Reply::Rejected(Rejection::Unsupported);
             self.applied_index = self.applied_index.max(entry.index);
-            return entry.batch.commands.iter().map(refused).collect();
+            return entry.batch.commands.iter().map(rejected).collect();
         }
         let last_entry_ms = self.now_ms;
         self.now_ms = self.now_ms.max(entry.batch.now_ms);
@@ -245,6 +259,8 @@ impl Machine {
         if entry.batch.level >= LEVEL_IN_BATCHES {
             self.wall.set(entry.batch.wall_offset_ms, self.now_ms);
         }
+        // A new leader's first entry. Consumers could not reconnect while there was no leader, so their grace
+        // periods are extended before the sweep would end them.
         if let [only] = &entry.batch.commands[..]
             && matches!(&only.kind, Some(CommandKind::TermStart(start)) if start.term > self.term)
         {
@@ -252,7 +268,8 @@ impl Machine {
         }
         self.sweep(effects);
         let mut replies = Vec::with_capacity(entry.batch.commands.len());
-        let (mut sent, deferred_before) = (0, self.deferred_frees.len());
+        let mut sent = 0;
+        let deferred_before = self.deferred_frees.len();
         for command in &entry.batch.commands {
             let reply = match &command.kind {
                 None => Reply::Rejected(Rejection::Unsupported),
@@ -274,7 +291,9 @@ impl Machine {
         self.applied_index = self.applied_index.max(entry.index);
         self.finish_entry(effects);
         self.finish_journal_entry();
-        // Even the smallest item takes two steps: one to free it, one to see that nothing is left.
+        // The more an entry allocates, the more it frees, so that the backlog of deferred frees stays
+        // bounded. Even the smallest item takes two steps: one to free it, and one to see that nothing is
+        // left.
         let added = self.deferred_frees.len() - deferred_before;
         self.free_deferred(sent / limits::FREE_SENDS_PER_CHUNK + 2 * added);
         replies
@@ -289,14 +308,16 @@ impl Machine {
         }
     }
 
-    /// The room for a queue's group states and changed headers. A subscription has the size of its topic.
-    fn state_room(&self, queue: &Queue) -> MemoryQuota {
+    /// The memory quota for a queue's group states and changed headers. A subscription uses its topic's
+    /// quota.
+    fn state_quota(&self, queue: &Queue) -> MemoryQuota {
         self.topic_of(queue).unwrap_or(queue).room(self.memory_bytes_max)
     }
 
-    /// Does what is due by time, as much as one entry may.
+    /// Runs the timers that are due, within the work budget of one entry. The rest is left to the next entry.
     fn sweep(&mut self, effects: &mut Effects) {
-        let (mut budget, mut forget) = (limits::DUE_PER_ENTRY_MAX, limits::FORGET_PER_ENTRY_MAX);
+        let mut budget = limits::DUE_PER_ENTRY_MAX;
+        let mut forget = limits::FORGET_PER_ENTRY_MAX;
         for uid in self.due_queues() {
             if budget == 0 || forget == 0 {
                 break;
@@ -307,6 +328,8 @@ impl Machine {
         }
     }
 
+    /// Runs the due timers of one queue or topic. Decrements `budget` for each timer, and `forget` for each
+    /// expired id that is evicted. `shift_ms` is 0, except when a live move replays its journal.
     fn sweep_queue(
         &mut self,
         uid: QueueUid,
@@ -328,11 +351,12 @@ impl Machine {
                 has_expired = queue.has_expired();
                 Reply::Done
             });
-            // The commands of this entry must find it gone.
+            // Record the expiry at once, so that the commands of this same entry already get `QueueGone`.
             self.expired.extend(has_expired.then_some(uid));
         }
     }
 
+    /// Handles a leader change. Streams end with the leader that served them, so all consumers are detached.
     fn start_term(&mut self, start: TermStart, effects: &mut Effects) -> Reply {
         if start.term <= self.term {
             return Reply::Done;
@@ -352,7 +376,7 @@ impl Machine {
         });
     }
 
-    /// Compares this replica's digest after an entry with the leader's.
+    /// Compares this replica's digest after an earlier entry with the leader's digest after the same entry.
     fn check_digest(&self, check: &CheckDigest) -> Reply {
         let known = self.recent_digests.iter().rev().find(|(index, _)| *index == check.index);
         match known {
@@ -362,13 +386,14 @@ impl Machine {
     }
 }
 
-/// Notes that a queue is about to change: it is recounted at the end of the entry.
+/// Records that a queue is about to change, so that it is recounted at the end of the entry.
 fn mark_touched(touched: &mut Vec<QueueUid>, queue: &mut Queue) {
     if queue.touch() {
         touched.push(queue.uid());
     }
 }
 
+/// Looks up a queue or topic. It takes the two maps, so that the caller can still borrow other fields.
 fn queue_mut<'a>(
     queues: &'a mut BTreeMap<QueueUid, Box<Queue>>,
     topics: &'a mut BTreeMap<QueueUid, Box<Queue>>,
@@ -377,7 +402,7 @@ fn queue_mut<'a>(
     queues.get_mut(&uid).or_else(|| topics.get_mut(&uid)).map(Box::as_mut)
 }
 
-/// How many messages a command has appended.
+/// The number of messages that the command with this reply has appended.
 fn sent_count(reply: &Reply) -> usize {
     match reply {
         Reply::Sent(sent) => sent.count as usize,

@@ -1,17 +1,19 @@
 //! The parts of a partitioned queue: their names, sequences and tokens (ADR 0073).
 //!
-//! Each part counts in a range of its own, so a sequence or a token tells a client which part to call.
+//! Each part has its own range of sequences and of tokens, so either one tells a client which part to call.
 
 use crate::command::QueueSettings;
 use crate::ids::{QueueUid, Sequence, Token};
 use crate::limits::{SEQUENCE_END, TOKEN_RANGES};
 
-/// Most parts of one queue.
+/// Maximum number of parts of one queue.
 pub const PARTS_MAX: u32 = 64;
-/// Decimal, so that people can read the part from a sequence. All sequences stay exact in JSON.
+/// The size of each part's range of sequences. It is a power of ten, so that people can read the part from a
+/// sequence. All sequences stay exact in JSON.
 pub(crate) const SEQUENCES_PER_PART: u64 = 100_000_000_000_000;
 const TOKENS_PER_PART: u64 = 1 << 53;
-/// A later queue of the same name begins higher. Half of the range is left for restores and promotions.
+/// How much higher the tokens of a queue start for each uid, so that a later queue of the same name gets
+/// other tokens. Half of the range is left for restores and promotions.
 const TOKENS_PER_UID: u64 = TOKENS_PER_PART / 2 / TOKEN_RANGES;
 const _: () = assert!((PARTS_MAX as u64 + 1) * SEQUENCES_PER_PART < SEQUENCE_END);
 
@@ -20,7 +22,7 @@ const _: () = assert!((PARTS_MAX as u64 + 1) * SEQUENCES_PER_PART < SEQUENCE_END
 pub struct Part<'a> {
     /// Name of the partitioned queue.
     pub whole: &'a str,
-    /// From 1. Its uid is this much above that of the partitioned queue.
+    /// The part's number, from 1. Its uid is this much above that of the partitioned queue.
     pub number: u32,
     /// Parts of that queue.
     pub count: u32,

@@ -1,4 +1,7 @@
-//! Replies to the proposer, and effects for the consumers' streams on the leader's node.
+//! The output of applying an entry: a reply to the proposer of each command, and effects.
+//!
+//! An effect tells the leader's node to do something outside the machine, such as writing a delivery to a
+//! consumer's stream.
 
 use std::sync::Arc;
 
@@ -11,104 +14,107 @@ use crate::ids::{Id128, Offset, QueueUid, Sequence, TimestampMs, Token};
 /// What `apply` returns for one entry.
 #[derive(Debug, Default)]
 pub struct Applied {
-    /// One for each command of the batch, in order.
+    /// One reply for each command of the batch, in order.
     pub replies: Vec<Reply>,
-    /// Hints for the leader's node, in order. Only the leases in the machine are binding.
+    /// Hints for the leader's node, in order. They may be lost: only the leases in the machine are
+    /// authoritative.
     pub effects: Vec<Effect>,
 }
 
-/// The answer to one command.
+/// The reply to one command.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Reply {
-    /// Applied; there is nothing to add.
+    /// The command was applied, and has no result.
     Done,
-    /// `Purge`.
+    /// The reply to `Purge`.
     Purged {
-        /// Messages removed.
+        /// The number of messages removed.
         count: u64,
     },
-    /// `DeleteMessages`, `CancelScheduled`. Messages in neither list do not exist, or are not scheduled.
+    /// The reply to `DeleteMessages` and `CancelScheduled`. Messages in neither list do not exist, or are not
+    /// scheduled.
     Deleted {
-        /// In the order asked for.
+        /// The removed messages, in the order of the request.
         removed: Vec<Sequence>,
-        /// Messages in flight: they stay.
+        /// Messages that stay because they are in flight.
         leased: Vec<Sequence>,
     },
-    /// `MoveMessages`. Messages in neither list do not exist.
+    /// The reply to `MoveMessages`. Messages in neither list do not exist.
     Moved {
-        /// Messages on their way to the target, in the order asked for.
+        /// Messages on their way to the target, in the order of the request.
         moved: Vec<Sequence>,
-        /// Messages in flight: they stay.
+        /// Messages that stay because they are in flight.
         leased: Vec<Sequence>,
     },
-    /// `Redrive`.
+    /// The reply to `Redrive`.
     Redriven {
         /// Messages that are offered again.
         count: u64,
         /// Messages that are still parked.
         parked_count: u64,
     },
-    /// `Seek`, `Mark`: the position.
+    /// The reply to `Seek` and `Mark`.
     Position {
-        /// The first message from there on, or the next one that will be published.
+        /// The first message at or after the position, or the next one that will be published.
         sequence: Sequence,
     },
-    /// `Send`.
+    /// The reply to `Send`.
     Sent(Sent),
-    /// `Append`: a result for each batch, in order.
+    /// The reply to `Append`: a result for each batch, in order.
     Appended(Vec<Result<Appended, Rejection>>),
-    /// `TrimTopic`: where the log begins and ends now.
+    /// The reply to `TrimTopic`: the new bounds of the log.
     Trimmed(LogBounds),
-    /// `Transaction`: everything was settled and sent.
+    /// The reply to a `Transaction` that committed.
     Transacted {
-        /// One for each send, in order.
+        /// One result for each send, in order.
         sent: Vec<Sent>,
-        /// A repetition: this is the remembered result of the first time.
+        /// Whether the command was a retry, and this is the remembered result of the first attempt.
         repeated: bool,
     },
-    /// `Transfer`.
+    /// The reply to `Transfer`.
     Transferred {
-        /// The last message that the target has of the source; 0 = none.
+        /// The number of the last message that the target has from this source; 0 = none.
         through: Sequence,
     },
-    /// `Receive`: may be empty.
+    /// The reply to `Receive`.
     Received {
-        /// In sequence order.
+        /// The deliveries, in the order of their tokens. May be empty.
         deliveries: Vec<Delivery>,
-        /// A repeated request: these are its leases that are still live. Another repetition brings no more.
+        /// Whether the request was a retry. If so, `deliveries` are the first attempt's leases that are still
+        /// live, and another retry gets no new ones.
         repeated: bool,
     },
-    /// `Attach`: leases that the client named and does not have any more. The others follow as effects.
+    /// The reply to `Attach`. Deliveries follow as effects.
     Attached {
-        /// In rising order.
+        /// Tokens that the client named as in flight, and whose leases it has lost, in ascending order.
         lost: Vec<Token>,
     },
-    /// `Settle`: one outcome for each token that the items name. Of ranges and `up_to` these are the caller's
-    /// own.
+    /// The reply to `Settle`: one outcome for each token that the items name. Ranges and `up_to` cover only
+    /// the caller's own tokens.
     Settled {
-        /// In the order of the items.
+        /// The outcomes, in the order of the items.
         outcomes: Vec<SettleOutcome>,
     },
-    /// `Hold`: the hold after the command. `None`: it was released, or no group was free.
+    /// The reply to `Hold`: the hold after the command. `None` if it was released, or if no group was free.
     Held(Option<Box<HeldGroup>>),
-    /// `CreateQueue`, `UpdateQueue`, `DeleteQueue`: the queue's row after the command.
+    /// The reply to `CreateQueue`, `UpdateQueue` and `DeleteQueue`: the queue's row after the command.
     Queue(Box<QueueEntry>),
-    /// `BeginRestore`.
+    /// The reply to `BeginRestore`.
     Restoring {
-        /// The restore's queues get the uids above this one. Its other commands name it by this uid.
+        /// The restored queues get the uids above this one. Later commands identify the restore by this uid.
         uids_above: QueueUid,
     },
-    /// `PutRecord`, `DeleteRecord`.
+    /// The reply to `PutRecord` and `DeleteRecord`.
     RecordVersion {
-        /// Whoever has all changes of records up to this version knows what the command has done.
+        /// A reader that has seen all record changes up to this version has seen the effect of the command.
         version: u64,
     },
-    /// `CheckDigest`.
+    /// The reply to `CheckDigest`.
     Digest {
-        /// `false` = this replica has another state than the leader had: raise an alarm.
+        /// `false` if this replica has diverged from the leader. The node must then raise an alarm.
         agrees: bool,
     },
-    /// Nothing was changed, except what `Rejection` says.
+    /// The command was rejected. Nothing was changed, unless the `Rejection` says otherwise.
     Rejected(Rejection),
 }
 
@@ -123,34 +129,34 @@ pub struct HeldGroup {
     pub state: Bytes,
 }
 
-/// Result of a `Send`. Stored for idempotent producers and requests.
+/// The result of a `Send`. It is stored, so that a retry gets the same result.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sent {
     /// Sequence of the first message that was appended; the others follow without gaps. 0 when none was.
     pub first: Sequence,
-    /// Messages appended.
+    /// The number of messages appended.
     pub count: u32,
     /// Messages suppressed by their deduplication id: (position in the batch, sequence of the original).
     pub duplicates: Vec<(u32, Sequence)>,
-    /// To a topic: (message, subscription) pairs that matched.
+    /// The number of (message, subscription) pairs that matched. Only for a topic.
     pub matched: u64,
-    /// A repetition: this is the remembered result of the first time.
+    /// Whether the send was a retry, and this is the remembered result of the first attempt.
     pub repeated: bool,
 }
 
-/// Where the records of a batch are.
+/// The position at which a batch of records was appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
     /// Offset of the first record; the others follow without gaps.
     pub first_offset: Offset,
     /// Sequence of the first message.
     pub first_sequence: Sequence,
-    /// Messages that this command has appended; 0 for a repetition.
+    /// The number of messages that this command appended; 0 for a retry.
     pub new_messages: u32,
 }
 
 impl Appended {
-    /// Whether this is the remembered result of the first time.
+    /// Whether the batch was a retry, and this is the remembered result of the first attempt.
     #[must_use]
     pub fn is_repeated(self) -> bool {
         self.new_messages == 0
@@ -160,39 +166,41 @@ impl Appended {
 /// Where the records of a topic begin and end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogBounds {
-    /// Records before this one cannot be read any more. Always 0 in a compacted topic.
+    /// Records before this offset can no longer be read. In a compacted topic, compaction alone does not
+    /// advance it.
     pub first_offset: Offset,
     /// The offset of the next record that is published.
     pub end_offset: Offset,
 }
 
-/// The outcome for one token.
+/// The outcome of settling one token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SettleOutcome {
-    /// The token.
+    /// The token of the delivery.
     pub token: Token,
-    /// The result; the same when asked again.
+    /// The result. A retry gets the same one.
     pub result: SettleResult,
 }
 
-/// See [`SettleOutcome`].
+/// What settling a token did to its lease and message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SettleResult {
     /// Acknowledged: the message is gone.
     Acked,
-    /// Returned to its position.
+    /// Returned to its position in the queue, or parked.
     Nacked,
-    /// Rejected for good.
+    /// Rejected permanently: dead-lettered, or dropped if the queue has no dead-letter target.
     Rejected,
     /// The lease now ends at this machine time, ms.
     Extended(TimestampMs),
-    /// The lease had ended before (deadline, another delivery, returned group, purge): nothing was changed.
+    /// The lease had already ended, so nothing was changed. Causes include its deadline, another delivery,
+    /// the return of an earlier message of its group, and a purge.
     LeaseOver,
 }
 
 impl SettleResult {
-    /// Whether this settle ended the lease. `LeaseOver` means that it had ended before, `Extended` that it
-    /// goes on.
+    /// Whether this settle ended the lease. With `LeaseOver` it had already ended, and with `Extended` it
+    /// continues.
     #[must_use]
     pub fn ends_lease(self) -> bool {
         matches!(self, Self::Acked | Self::Nacked | Self::Rejected)
@@ -202,7 +210,7 @@ impl SettleResult {
 /// A message that is delivered to a consumer.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Delivery {
-    /// Fencing token.
+    /// The fencing token that identifies this delivery and its lease.
     pub token: Token,
     /// Position in the queue.
     pub sequence: Sequence,
@@ -210,17 +218,17 @@ pub struct Delivery {
     pub attempt: u32,
     /// End of the lease, machine time, ms, exclusive.
     pub deadline_ms: TimestampMs,
-    /// When it was sent, machine time, ms.
+    /// When the message was sent, machine time, ms.
     pub enqueued_ms: TimestampMs,
     /// When the message expires, machine time, ms; 0 = never.
     pub expires_ms: TimestampMs,
-    /// Why the attempt before this one ended; `None` on the first.
+    /// Why the previous delivery ended; `None` on the first.
     pub redelivery: Option<ReturnReason>,
     /// Ordering key; empty = none.
     pub group: Bytes,
-    /// State that consumers keep with the group. Boxed, since few deliveries have any.
+    /// The state that consumers keep with the ordering group. Boxed, because few deliveries have any.
     pub group_state: Option<Box<Bytes>>,
-    /// To be applied to the headers in the payload.
+    /// Changes that the reader must apply to the headers in the payload.
     pub header_changes: Option<Arc<HeaderChanges>>,
     /// The payload, or where to read it.
     pub payload: Payload,
@@ -229,14 +237,14 @@ pub struct Delivery {
 /// A payload, in memory or in the checkpoint.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Payload {
-    /// In memory.
+    /// The payload is in memory.
     Resident(Bytes),
-    /// In the checkpoint, under uid and sequence. Size in bytes.
+    /// Only in the checkpoint, where it is found by uid and sequence. The value is its size in bytes.
     Spilled(u32),
 }
 
 impl Payload {
-    /// Its size, bytes.
+    /// The payload's size, bytes.
     #[must_use]
     pub fn len(&self) -> u64 {
         match self {
@@ -245,13 +253,13 @@ impl Payload {
         }
     }
 
-    /// Whether it has to be read from the checkpoint.
+    /// Whether the payload has to be read from the checkpoint.
     #[must_use]
     pub fn is_spilled(&self) -> bool {
         matches!(self, Self::Spilled(_))
     }
 
-    /// Whether there is nothing in it.
+    /// Whether the payload has no bytes.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
@@ -264,15 +272,15 @@ impl Payload {
 pub enum ReturnReason {
     /// Not set.
     Unspecified = 0,
-    /// The consumer returned it.
+    /// The consumer returned the message.
     Nacked = 1,
     /// The deadline passed.
     Expired = 2,
-    /// The consumer went away and did not resume.
+    /// The consumer's stream broke, and it did not reconnect in time.
     ConsumerLost = 3,
     /// An earlier message of its group was returned. The attempt is not counted.
     GroupReturned = 4,
-    /// The consumer closed its stream with the message in flight. The attempt is not counted.
+    /// The consumer released the message, or closed its stream with it in flight. The attempt is not counted.
     ConsumerClosed = 5,
 }
 
@@ -292,11 +300,11 @@ pub enum LeaveReason {
     Unspecified = 0,
     /// Its consumer rejected it.
     Rejected = 1,
-    /// It has had all its attempts.
+    /// It used up its delivery attempts.
     MaxDeliveries = 2,
     /// It expired.
     Expired = 3,
-    /// The queue was full, or with `targets_by_name` the one that it forwards to.
+    /// The queue was full or, with `targets_by_name`, the queue that it forwards to was full.
     Overflow = 4,
     /// A user moved it.
     Moved = 5,
@@ -308,9 +316,9 @@ pub enum LeaveReason {
     NotForwarded = 8,
     /// It has no ordering key, and its queue has `requires_group`.
     NoGroup = 9,
-    /// Nothing takes it under the name of `forward_to`, and its queue has `targets_by_name`.
+    /// No queue or topic with the name in `forward_to` accepts it, and its queue has `targets_by_name`.
     NoTarget = 12,
-    /// The filter of its subscription has failed on it.
+    /// Evaluating its subscription's filter on it failed.
     FilterFailed = 17,
 }
 
@@ -325,7 +333,7 @@ impl LeaveReason {
         1 << self as u32
     }
 
-    /// Whether it becomes a dead letter.
+    /// Whether a message that leaves for this reason is a dead letter.
     #[must_use]
     pub fn is_dead_letter(self) -> bool {
         !matches!(self, Self::Moved | Self::Sent | Self::Forwarded)
@@ -355,28 +363,33 @@ impl LeaveReason {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum ParkReason {
-    /// It is not parked, or an older version parked it.
+    /// The message is not parked, or an older version parked it.
     Unspecified = 0,
-    /// It has had all its attempts.
+    /// It used up its delivery attempts.
     MaxDeliveries = 1,
-    /// A consumer deferred it. It is stored only below feature level 10, where gateways also defer failures.
+    /// A consumer deferred it. This value is stored only below feature level 10, where gateways also defer
+    /// failed messages.
     Deferred = 2,
-    /// It was to go to another queue, which was deleted.
+    /// Its target queue was deleted while it was on its way there.
     TargetDeleted = 3,
-    /// It has become a dead letter too often, without anybody deciding about it.
+    /// It was dead-lettered too often in a row without anybody handling it.
     DeadLetterCycle = 4,
     /// No replica could read its body.
     Damaged = 5,
     /// A consumer could not process it, and has kept it for an operator.
     Failed = 6,
-    /// It was deferred from feature level 10 on, and so has not failed. Peeks show it as `Deferred`.
+    /// A consumer deferred it at feature level 10 or higher, so it is known not to have failed. Peeks show
+    /// this as `Deferred`.
     Awaited = 7,
 }
 
-/// Why a command was not carried out.
+/// Why a command was rejected.
+///
+/// Some rejections *consume the producer's sequence*: they are remembered like a result, so a retry gets the
+/// same rejection, and the producer continues with its next sequence.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Rejection {
-    /// The uid names no queue here: it was deleted.
+    /// No queue has this uid here: it was deleted.
     #[error("queue is gone")]
     QueueGone,
     /// The queue is on another shard now, or is about to be. Nothing was changed.
@@ -391,32 +404,33 @@ pub enum Rejection {
     /// A mandatory message matches no subscription of the topic. Consumes the producer's sequence.
     #[error("{0}")]
     Unroutable(String),
-    /// Already sent, and the result is no longer remembered (older than the last 1,024).
+    /// The send was already applied, but its result is no longer remembered: only the last 1,024 are.
     #[error("duplicate: producer sequence is older than the remembered results")]
     Duplicate,
-    /// A lease that a transaction was to settle is over. Nothing was done. Consumes the producer's sequence.
+    /// A lease that a transaction was to settle has ended. Nothing was changed. Consumes the producer's
+    /// sequence.
     #[error("the lease of delivery {token} is over: nothing of the transaction was done")]
     LeaseOver {
-        /// Of the delivery.
+        /// The token of the delivery.
         token: Token,
     },
-    /// A send of this producer is missing before this one.
+    /// An earlier send of this producer is missing.
     #[error("gap in the producer's sequence: expected {expected}")]
     SequenceGap {
-        /// The only one that would be accepted.
+        /// The only producer sequence that would be accepted.
         expected: u64,
     },
-    /// The producer's state was dropped, since it was idle or there were too many producers: the outcome of
-    /// earlier sends is unknown.
+    /// The producer's state was evicted, because it was idle or there were too many producers. The outcome of
+    /// its earlier sends is unknown.
     #[error("producer was forgotten")]
     ProducerForgotten,
     /// The producer has appended with a higher epoch.
     #[error("the producer was replaced by one with epoch {epoch}")]
     ProducerFenced {
-        /// Its highest epoch.
+        /// The producer's highest epoch.
         epoch: u32,
     },
-    /// The newest message of a key is not the one that a batch names.
+    /// A conditional append failed: the newest message of a key is not the one that the batch expects.
     #[error("the key of condition {position} has {}", describe_latest(*.actual))]
     NotLatest {
         /// Position among the conditions of the batch, from 0.
@@ -424,11 +438,11 @@ pub enum Rejection {
         /// Offset of the key's newest message, if it has one.
         actual: Option<Offset>,
     },
-    /// A batch was only for a topic without subscriptions and bindings.
+    /// The batch requires a topic without subscriptions and bindings.
     #[error("the topic has subscriptions or bindings")]
     HasSubscriptions,
-    /// The queue remembers as many deduplication ids, requests or producers as it may, and all of them are in
-    /// use.
+    /// The queue has reached its limit of remembered deduplication ids, requests or producers, and none of
+    /// them can be evicted yet.
     #[error("too many remembered ids: {0}")]
     DedupFull(String),
     /// A newer stream of the same consumer is attached.
@@ -446,7 +460,7 @@ pub enum Rejection {
     /// The consumer holds no group. In a transaction, this consumes the producer's sequence.
     #[error("the hold on the group has expired or was released")]
     HoldLost,
-    /// The queue has as many consumers as it may.
+    /// The queue has reached its limit of consumers.
     #[error("too many consumers")]
     TooManyConsumers,
     /// Catalog: the name is taken, by a queue with other settings or by one that is being deleted.
@@ -461,10 +475,10 @@ pub enum Rejection {
     /// Catalog: `if_version` did not match.
     #[error("the present version is {actual}")]
     VersionMismatch {
-        /// The version it has.
+        /// The current version.
         actual: u64,
     },
-    /// A command this version does not know, or one for another kind of group.
+    /// This version does not know the command, or the command is for another kind of Raft group.
     #[error("command is not supported by this group")]
     Unsupported,
 }
@@ -473,88 +487,88 @@ fn describe_latest(offset: Option<Offset>) -> String {
     offset.map_or("no message".into(), |offset| format!("its newest message at offset {offset}"))
 }
 
-/// A hint for the leader's node.
+/// Something that the leader's node should do after an entry. Effects are hints, and are not replicated.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
-    /// Send this to the consumer's stream, if it is attached here with this incarnation.
+    /// Write a delivery to the consumer's stream, if that stream is on this node and has this incarnation.
     Deliver {
         /// The queue.
         uid: QueueUid,
         /// The consumer.
         consumer: Id128,
-        /// Incarnation of its stream.
+        /// The incarnation of the consumer's stream, which increases with each attach.
         incarnation: u64,
         /// The message.
         delivery: Delivery,
     },
-    /// The lease ended without the consumer's doing: it should stop working on the message.
+    /// A lease ended without being settled. Tell the consumer to stop working on the message.
     LeaseEnded {
         /// The queue.
         uid: QueueUid,
-        /// The consumer that had it.
+        /// The consumer that held the lease.
         consumer: Id128,
-        /// The token.
+        /// The token of the lease.
         token: Token,
-        /// Why it ended.
+        /// Why the lease ended.
         reason: ReturnReason,
     },
-    /// The stream was replaced by a newer incarnation, or detached since a new term began: close it.
+    /// Close a stream: a newer incarnation replaced it, or a new term began.
     Detached {
         /// The queue.
         uid: QueueUid,
         /// The consumer.
         consumer: Id128,
-        /// Streams up to this incarnation are over.
+        /// All streams up to this incarnation are to be closed.
         incarnation: u64,
     },
-    /// The hold of a consumer is over, and so is its stream: end that and its waiting receives.
+    /// A consumer's hold on a group has ended. End its stream and its waiting receives.
     HoldEnded {
         /// The queue.
         uid: QueueUid,
         /// The consumer that held the group.
         consumer: Id128,
     },
-    /// A drain is complete: all its deliveries came before this, and the stream has no credit left.
+    /// A drain is complete: all its deliveries precede this effect, and the stream has no credit left.
     Drained {
         /// The queue.
         uid: QueueUid,
         /// The consumer.
         consumer: Id128,
-        /// Incarnation of its stream.
+        /// The incarnation of the consumer's stream.
         incarnation: u64,
-        /// What the stream was sent since its attach.
+        /// The credit that the stream has used since it attached.
         used: Credit,
     },
-    /// A message can be received, and no attached consumer has room for it: wake a waiting receive of any
+    /// A message is ready, and no attached consumer has capacity for it. Wake a waiting receive of any
     /// consumer.
     Ready {
         /// The queue.
         uid: QueueUid,
     },
-    /// The next message of a group can be received, and the consumer that holds the group has no stream: wake
-    /// its waiting receive. No other consumer may get the message.
+    /// The next message of a group is ready, and the consumer that holds the group has no stream. Wake that
+    /// consumer's waiting receive: no other consumer may get the message.
     GroupReady {
         /// The queue.
         uid: QueueUid,
-        /// The holder.
+        /// The consumer that holds the group.
         consumer: Id128,
     },
-    /// A queue has changed in which a stream with a selector has room: look for its messages.
+    /// A queue has changed in which a stream with a selector has capacity. Search for matching messages.
     Selecting {
         /// The queue.
         uid: QueueUid,
     },
-    /// A topic has new messages: wake those who wait at the end of its log.
+    /// A topic has new messages. Wake the readers that wait at the end of its log.
     Published {
         /// The topic.
         uid: QueueUid,
     },
-    /// The queue migrates: end its streams and waits, so that their callers look it up again.
+    /// The queue is migrating. End its streams and waiting calls, so that their clients look it up again.
     QueueMoved {
         /// The queue.
         uid: QueueUid,
     },
-    /// The queue was dropped: end its streams and waits.
+    /// The queue was dropped. End its streams and waiting calls.
     QueueGone {
         /// The queue.
         uid: QueueUid,

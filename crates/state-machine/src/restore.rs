@@ -1,9 +1,10 @@
 //! Translates the rows of a backup for the cluster that it is restored into.
 //!
-//! Queues get other uids, and tokens that none of their consumers has seen. Deduplication windows resume with
-//! the time that was left when the backup was made. Times that messages name (delays, expiry) keep their time
-//! of day. Invariant: messages that a binding carried after its topic was backed up are never mistaken for
-//! those that the topic publishes next.
+//! Queues get new uids, and tokens that none of their consumers has seen. Deduplication windows resume with
+//! the time that was left when the backup was made. Delays and expiries keep their wall-clock time.
+//!
+//! Invariant: messages that a binding transferred after its topic was backed up are never mistaken for those
+//! that the topic publishes next.
 
 mod levels;
 
@@ -30,7 +31,7 @@ use crate::rows::{
     RecordProducerRow, Table,
 };
 
-/// More messages than can leave a queue for another one while a backup is made.
+/// An upper bound on the messages that can leave a queue for another one while a backup is made.
 const TRANSFERS_DURING_BACKUP_MAX: u64 = 1 << 32;
 
 impl RestoredRow {
@@ -47,11 +48,11 @@ impl RestoredRow {
         Ok(Self { key: self.key.clone(), value })
     }
 
-    /// As [`Self::shifted`], and with the end of a consumer's trial. Older replicas leave that out when they
-    /// apply a restore, so only a sender may shift it.
+    /// Like [`Self::shifted`], and with the end of a consumer's trial. Older replicas leave that out when
+    /// they apply a restore, so only a sender may shift it.
     ///
     /// # Errors
-    /// As [`Self::shifted`].
+    /// The same as for [`Self::shifted`].
     pub fn fully_shifted(&self, by_ms: i64) -> Result<Self, LoadError> {
         let mut row = self.shifted(by_ms)?;
         if row.key.get(9) == Some(&(Table::Consumers as u8)) {
@@ -73,13 +74,13 @@ pub struct Translator {
     shift_ms: u64,
     /// When the rows were written, machine time, ms.
     machine_time_ms: u64,
-    /// When they are restored, time of day, ms.
+    /// When they are restored, wall-clock time, ms.
     now_ms: u64,
-    /// Time of day minus machine time on the shard that the rows come from, ms.
+    /// Wall-clock time minus machine time on the shard that the rows come from, ms.
     wall_offset_ms: i64,
     /// Next sequence of each topic when it was backed up.
     topics: BTreeMap<QueueUid, Sequence>,
-    /// The same, by binding.
+    /// The next sequence of each binding's topic when that was backed up.
     bindings: BTreeMap<QueueUid, Sequence>,
     /// The deleted queues whose books have come. A backup can have several passes over one shard.
     deleted: BTreeSet<QueueUid>,
@@ -91,7 +92,8 @@ pub struct Translator {
     level: u32,
 }
 
-/// Consumers do not come back, so they must neither keep their leases nor lock others out.
+/// Translates a consumer's row. Consumers do not reconnect after a restore, so they must neither keep their
+/// leases nor lock others out.
 fn translate_consumer(mut row: ConsumerRow) -> ConsumerRow {
     // Its leases may be in an order that only a hold allows, so the hold expires instead of being dropped.
     row.hold.iter_mut().for_each(|hold| hold.deadline_ms = 1);
@@ -136,9 +138,10 @@ impl Translator {
     }
 
     /// Begins with the rows of another machine: they were written at `machine_time_ms`, and are restored at
-    /// `now_ms`, time of day.
+    /// `now_ms`, wall-clock time.
     pub fn begin(&mut self, machine_time_ms: u64, now_ms: u64) {
-        (self.machine_time_ms, self.now_ms) = (machine_time_ms, now_ms);
+        self.machine_time_ms = machine_time_ms;
+        self.now_ms = now_ms;
         self.set_wall_offset(0);
         self.current_uids = (0, 0);
     }
@@ -149,8 +152,8 @@ impl Translator {
         self.shift_ms = self.now_ms.saturating_sub(written_ms);
     }
 
-    /// Translates a row of a shard, and its machine times to times of day; `None` for one that means nothing
-    /// elsewhere.
+    /// Translates a row of a shard, and its machine times to wall-clock times; `None` for one that means
+    /// nothing elsewhere.
     ///
     /// # Errors
     /// If this version cannot read the row.
@@ -258,7 +261,7 @@ impl Translator {
     }
 
     fn translate_copy(&self, row: CopyRow) -> Result<CopyRow, LoadError> {
-        // Below the level, the state row of a copy that still needs its recipient is refused.
+        // Below the level, the state row of a copy that still needs its recipient is rejected.
         let has_recipient = row.recipient != 0 && self.level >= ENQUEUE_DUE_LEVEL;
         let recipient = if has_recipient { self.new_uid(row.recipient)? } else { 0 };
         Ok(CopyRow { recipient, ..row })
@@ -334,7 +337,7 @@ impl Translator {
                 row.name
             )));
         }
-        // Older nodes keep no books. They open anew after the upgrade.
+        // Older nodes keep no books. They open again after the upgrade.
         row.books.take_if(|_| self.level < BOOKS_LEVEL);
         self.is_in_topic = row.kind == QueueKind::Topic as i32;
         // With `keep_scheduled`, the inboxes of its bindings have numbers of outboxes, not its sequences.
@@ -397,8 +400,10 @@ impl Translator {
         entry.own_settings.iter_mut().try_for_each(|own| self.translate_settings(own))?;
         entry.policies.clear();
         entry.group = restored_shard(entry.group, groups);
-        (entry.migration, entry.previous_shard, entry.move_failure, entry.last_migration_id) =
-            (None, None, String::new(), 0);
+        entry.migration = None;
+        entry.previous_shard = None;
+        entry.move_failure = String::new();
+        entry.last_migration_id = 0;
         entry.colocated_with =
             if entry.colocated_with == 0 { 0 } else { self.new_uid(entry.colocated_with)? };
         // The log of a deleted topic may have been saved before these messages arrived.

@@ -57,7 +57,7 @@ pub const DELETED_BOOKS: u8 = 0x04;
 pub const QUEUE: u8 = 0x10;
 /// First key byte of the catalog's rows.
 pub const CATALOG: u8 = 0x40;
-/// Newest format of the rows as a whole; a machine row with a higher one is refused.
+/// Newest format of the rows as a whole; a machine row with a higher one is rejected.
 pub const FORMAT: u32 = 1;
 
 /// The machine row. Stored.
@@ -81,10 +81,10 @@ pub struct MachineRow {
     /// The highest feature level that an entry named; 0 = none did.
     #[prost(uint32, tag = "6")]
     pub level: u32,
-    /// Time of day minus machine time, ms.
+    /// Wall-clock time minus machine time, ms.
     #[prost(sint64, tag = "7")]
     pub wall_offset_ms: i64,
-    /// Machine time at which the time of day was last set; 0: no entry has carried one.
+    /// Machine time at which the wall-clock time was last set; 0: no entry has carried one.
     #[prost(uint64, tag = "8")]
     pub wall_stepped_ms: TimestampMs,
     /// See [`Machine::dependencies`](crate::machine::Machine::dependencies).
@@ -95,10 +95,10 @@ pub struct MachineRow {
 /// How far a backup or migration is loaded. Without this row there never was one. Stored.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct RestoreRow {
-    /// Its queues have uids above this one.
+    /// The restore's queues have uids above this one.
     #[prost(uint64, tag = "1")]
     pub uids_above: QueueUid,
-    /// And up to this one.
+    /// The last uid of the restore's queues.
     #[prost(uint64, tag = "2")]
     pub uids_through: QueueUid,
     /// The last step that was taken.
@@ -122,11 +122,11 @@ pub struct RestoreRow {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum CopyState {
-    /// They are as their rows came.
+    /// The staged queues are as their rows arrived, and do not change.
     Frozen = 0,
-    /// The source serves them, and they follow its changes.
+    /// The source still serves the queues, and the staged ones replay its changes.
     Following = 1,
-    /// They have the state in which the source closed them.
+    /// The staged queues are proved equal to the state in which the source closed them.
     Proved = 2,
 }
 
@@ -192,9 +192,9 @@ pub enum Table {
     SendResults = 8,
     /// [`IdWindowRow`] by ordinal / 256: deduplication ids.
     Dedup = 9,
-    /// The same: requests of sends.
+    /// [`IdWindowRow`] by ordinal / 256: request ids of sends.
     SendRequests = 10,
-    /// The same: requests of receives.
+    /// [`IdWindowRow`] by ordinal / 256: request ids of receives.
     ReceiveRequests = 11,
     /// [`MatchRow`] by sequence / 64.
     Matches = 12,
@@ -353,49 +353,49 @@ pub struct QueueRow {
     /// Deliveries ever made.
     #[prost(uint64, tag = "15")]
     pub delivered_total: u64,
-    /// Of those, redeliveries.
+    /// How many of `delivered_total` were redeliveries.
     #[prost(uint64, tag = "16")]
     pub redelivered_total: u64,
     /// Queue, topic, subscription or binding.
     #[prost(enumeration = "QueueKind", tag = "17")]
     pub kind: i32,
-    /// Of a subscription or binding: which messages it takes, and from where.
+    /// Subscriptions and bindings only: which messages it takes, and from where.
     #[prost(message, optional, tag = "18")]
     pub source: Option<Source>,
-    /// Of a subscription: its [`MatchRow`]s say which messages wait for it. Otherwise all messages of its
+    /// Subscriptions only: its [`MatchRow`]s say which messages wait for it. Otherwise all messages of its
     /// topic from `next_sequence` on do.
     #[prost(bool, tag = "19")]
     pub has_match_rows: bool,
-    /// Of a topic: messages below this one are kept only for the subscriptions that still need them.
+    /// Topics only: messages below this one are kept only for the subscriptions that still need them.
     #[prost(uint64, tag = "20")]
     pub trimmed_to: Sequence,
-    /// Of a subscription: it has more messages to take from its topic than one command may.
+    /// Subscriptions only: it has more messages to take from its topic than one command may.
     #[prost(bool, tag = "21")]
     pub needs_pull: bool,
-    /// Of a topic: messages from here on are retained, even if all subscriptions have settled them; at most
+    /// Topics only: messages from here on are retained, even if all subscriptions have settled them; at most
     /// `next_sequence`. 0 = `next_sequence`.
     #[prost(uint64, tag = "22")]
     pub retained_from: Sequence,
-    /// Of a subscription: messages from here to `replay_end` are yet to be compared with its conditions. 0 =
+    /// Subscriptions only: messages from here to `replay_end` are yet to be compared with its conditions. 0 =
     /// none are.
     #[prost(uint64, tag = "23")]
     pub replay_at: Sequence,
-    /// See `replay_at`.
+    /// The exclusive end of the range that starts at `replay_at`.
     #[prost(uint64, tag = "24")]
     pub replay_end: Sequence,
-    /// Of a subscription: that replay removes the matches that fail its conditions, and adds none.
+    /// Subscriptions only: that replay removes the matches that fail its conditions, and adds none.
     #[prost(bool, tag = "61")]
     pub replay_narrows: bool,
-    /// Of a subscription: its marks.
+    /// Subscriptions only: its marks.
     #[prost(message, repeated, tag = "25")]
     pub marks: Vec<MarkRow>,
-    /// Of a topic: from here on no message is missing. 0 = from `trimmed_to` on.
+    /// Topics only: from here on no message is missing. 0 = from `trimmed_to` on.
     #[prost(uint64, tag = "26")]
     pub kept_from: Sequence,
     /// When it was last used, machine time, if it expires by disuse.
     #[prost(uint64, tag = "27")]
     pub used_ms: TimestampMs,
-    /// It has expired, and is to be deleted.
+    /// Whether the queue has expired, and is to be deleted.
     #[prost(bool, tag = "28")]
     pub expired: bool,
     /// The bindings and queues that messages came from, by uid.
@@ -410,13 +410,13 @@ pub struct QueueRow {
     /// Messages that became dead letters of another queue, ever.
     #[prost(uint64, tag = "41")]
     pub dead_letter_total: u64,
-    /// Of a topic: the sequence behind the last message that had a priority; 0 = none had.
+    /// Topics only: the sequence after the last message that had a priority; 0 = none had.
     #[prost(uint64, tag = "31")]
     pub priority_end: Sequence,
     /// Messages that were dropped to make room, ever.
     #[prost(uint64, tag = "32")]
     pub dropped_total: u64,
-    /// Of a fair queue: the last round that a message was delivered of, by priority, rising.
+    /// Fair queues only: the last round that a message was delivered of, by priority, in ascending order.
     #[prost(message, repeated, tag = "33")]
     pub rounds: Vec<RoundRow>,
     /// How many messages a consumer may have in flight while it tries a suspect: see
@@ -427,7 +427,7 @@ pub struct QueueRow {
     /// has. 0 = the uid in the keys.
     #[prost(uint64, tag = "42")]
     pub uid: QueueUid,
-    /// Of a topic that has taken an `Append` or was trimmed.
+    /// The state for offsets. Only for a topic that has had an `Append` or was trimmed.
     #[prost(message, optional, tag = "60")]
     pub record_log: Option<RecordLogRow>,
     /// With `priority_burst`: the messages that have left since the oldest one had its turn.
@@ -436,13 +436,13 @@ pub struct QueueRow {
     /// Changes of settings that have not reached all messages yet, oldest first.
     #[prost(message, repeated, tag = "81")]
     pub revisions: Vec<RevisionRow>,
-    /// Of a subscription: the times to live under which its backlog was published, oldest first.
+    /// Subscriptions only: the times to live under which its backlog was published, oldest first.
     #[prost(message, repeated, tag = "82")]
     pub earlier_ttls: Vec<EarlierTtlRow>,
-    /// Of a subscription: its time to live counts at the earliest from this machine time.
+    /// Subscriptions only: its time to live counts at the earliest from this machine time.
     #[prost(uint64, tag = "83")]
     pub ttl_start_ms: TimestampMs,
-    /// Set once its books are open.
+    /// The queue's books; absent until they are open.
     #[prost(message, optional, tag = "85")]
     pub books: Option<BooksRow>,
 }
@@ -453,7 +453,7 @@ pub struct RoundRow {
     /// The priority of the messages.
     #[prost(uint32, tag = "1")]
     pub priority: u32,
-    /// From 1.
+    /// The round, from 1.
     #[prost(uint64, tag = "2")]
     pub round: u64,
 }
@@ -467,7 +467,7 @@ pub struct InboxRow {
     /// The last message that was taken; 0 = none.
     #[prost(uint64, tag = "2")]
     pub through: Sequence,
-    /// The last message behind that one which was refused permanently; 0 = none.
+    /// The last message after that one which was rejected permanently; 0 = none.
     #[prost(uint64, tag = "260")]
     pub refused: Sequence,
 }
@@ -509,16 +509,16 @@ pub struct ScheduleRow {
     /// The message that it sends.
     #[prost(message, required, tag = "4")]
     pub message: NewMessage,
-    /// The next firing, time of day, ms; 0 = the leader has not worked it out yet.
+    /// The next firing, wall-clock time, ms; 0 = the leader has not worked it out yet.
     #[prost(uint64, tag = "5")]
     pub next_ms: TimestampMs,
-    /// The next firing is the first one after this time of day, ms.
+    /// The next firing is the first one after this wall-clock time, ms.
     #[prost(uint64, tag = "6")]
     pub after_ms: TimestampMs,
     /// The schedule is paused.
     #[prost(bool, tag = "7")]
     pub paused: bool,
-    /// When it last fired, time of day, ms; 0 = never.
+    /// When it last fired, wall-clock time, ms; 0 = never.
     #[prost(uint64, tag = "8")]
     pub last_ms: TimestampMs,
     /// Messages that it sent, ever.
@@ -527,7 +527,7 @@ pub struct ScheduleRow {
     /// Firings that sent nothing since the queue was full, ever.
     #[prost(uint64, tag = "10")]
     pub skipped_total: u64,
-    /// If the clock was set back: the time of day up to which it had fired before, ms; 0 = it never was.
+    /// If the clock was set back: the wall-clock time up to which it had fired before, ms; 0 = it never was.
     #[prost(uint64, tag = "11")]
     pub fired_until_ms: TimestampMs,
 }
@@ -535,10 +535,10 @@ pub struct ScheduleRow {
 /// The state that consumers keep with an ordering group. Stored.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct GroupStateRow {
-    /// Never empty.
+    /// The state; never empty.
     #[prost(bytes = "bytes", tag = "1")]
     pub state: Bytes,
-    /// When a holder of the group set it, time of day, ms; 0 = it was set with a delivery.
+    /// When a holder of the group set it, wall-clock time, ms; 0 = it was set with a delivery.
     #[prost(uint64, tag = "2")]
     pub updated_ms: TimestampMs,
 }

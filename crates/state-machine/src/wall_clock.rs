@@ -1,14 +1,14 @@
-//! The time of day, kept as its distance from machine time.
+//! Wall-clock time, kept as an offset from machine time.
 //!
-//! Spans are measured in machine time, which runs evenly. Each entry carries the leader's distance from it to
-//! the time of day. So a clock that is set, forwards or backwards, affects only what waits for a time of day.
-//! Entries below [`LEVEL_IN_BATCHES`](crate::feature_level::LEVEL_IN_BATCHES) carry no distance:
-//! there the two times are equal.
+//! Durations are measured in machine time, which is monotonic. Each entry carries the leader's offset from
+//! machine time to wall-clock time. So setting the clock, forwards or backwards, affects only what waits for
+//! a wall-clock time. Entries below [`LEVEL_IN_BATCHES`](crate::feature_level::LEVEL_IN_BATCHES) carry no
+//! offset, and there the two times are equal.
 
 use crate::ids::TimestampMs;
 use crate::limits::WALL_STEP_MIN_MS;
 
-/// The distance between machine time and the time of day.
+/// The offset between machine time and wall-clock time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WallClock {
     offset_ms: i64,
@@ -22,12 +22,13 @@ impl WallClock {
         Self { offset_ms, last_step_ms }
     }
 
-    /// Takes the distance that an entry carries, ms: how far the time of day is ahead of machine time.
+    /// Takes the offset that an entry carries: how far wall-clock time is ahead of machine time, ms.
     pub(crate) fn set(&mut self, offset_ms: i64, now_ms: TimestampMs) {
         if offset_ms.abs_diff(self.offset_ms) >= WALL_STEP_MIN_MS {
             self.last_step_ms = now_ms.max(1);
         }
-        (self.offset_ms, self.last_step_ms) = (offset_ms, self.last_step_ms.max(1));
+        self.offset_ms = offset_ms;
+        self.last_step_ms = self.last_step_ms.max(1);
     }
 
     /// The same clock for a machine time that is ahead by so much.
@@ -39,39 +40,39 @@ impl WallClock {
         Self { offset_ms: self.offset_ms.saturating_sub(by_ms), last_step_ms }
     }
 
-    /// Whether an entry has carried a time of day yet.
+    /// Whether an entry has carried a wall-clock time yet.
     #[must_use]
     pub fn is_known(self) -> bool {
         self.last_step_ms != 0
     }
 
-    /// Time of day minus machine time, ms.
+    /// Wall-clock time minus machine time, ms.
     #[must_use]
     pub fn offset_ms(self) -> i64 {
         self.offset_ms
     }
 
     /// Machine time at which the clock was last set by [`WALL_STEP_MIN_MS`] or more. 1: never; 0: no entry
-    /// has carried a time of day.
+    /// has carried a wall-clock time.
     #[must_use]
     pub fn last_step_ms(self) -> TimestampMs {
         self.last_step_ms
     }
 
-    /// The time of day at a machine time, by the present distance.
+    /// Converts a machine time to wall-clock time, with the current offset.
     #[must_use]
     pub fn wall_ms(self, machine_ms: TimestampMs) -> TimestampMs {
         machine_ms.saturating_add_signed(self.offset_ms)
     }
 
-    /// The machine time of a time of day, by the present distance.
+    /// Converts a wall-clock time to machine time, with the current offset.
     #[must_use]
     pub fn machine_ms(self, wall_ms: TimestampMs) -> TimestampMs {
         wall_ms.saturating_add_signed(self.offset_ms.saturating_neg())
     }
 
-    /// Machine time at which a past time of day was reached. If the clock was set past it, that is when it
-    /// was set.
+    /// Machine time at which a past wall-clock time was reached. If the clock was set past it, that is when
+    /// it was set.
     pub(crate) fn reached_ms(self, wall_ms: TimestampMs) -> TimestampMs {
         self.machine_ms(wall_ms).max(self.last_step_ms)
     }
@@ -82,7 +83,7 @@ impl WallClock {
 pub(crate) struct ApplyTime {
     /// Machine time, ms.
     pub(crate) ms: TimestampMs,
-    /// The distance to the time of day.
+    /// The offset to wall-clock time.
     pub(crate) wall: WallClock,
     /// The feature level at that time.
     pub(crate) level: u32,
@@ -91,7 +92,7 @@ pub(crate) struct ApplyTime {
 }
 
 impl ApplyTime {
-    /// The time of day.
+    /// The wall-clock time.
     pub(crate) fn wall_ms(self) -> TimestampMs {
         self.wall.wall_ms(self.ms)
     }

@@ -1,7 +1,7 @@
-//! Access entries: the rules and quotas of principals, roles and namespaces, which every node reads here. The
-//! server works out what they allow for a call; the quota of a namespace is enforced here.
+//! Access entries: the rules and quotas of principals, roles and namespaces. Every node reads them from the
+//! catalog. The server decides what they permit for a call; the quota of a namespace is enforced here.
 //!
-//! Invariants: the roles of an entry exist; no version is ever given twice, so that a late copy of a change
+//! Invariants: the roles of an entry exist; no version is ever reused, so that a late duplicate of a change
 //! never affects a later entry of the same name.
 
 use std::collections::BTreeSet;
@@ -24,19 +24,19 @@ const CERTIFICATE_PREFIX: &str = "cert:";
 const TOKEN_PREFIX: &str = "token:";
 /// Prefix of entries about a namespace.
 const NAMESPACE_PREFIX: &str = "namespace:";
-/// The feature level from which on there are quotas, and entries for tokens.
+/// The feature level from which there are quotas, and entries for tokens.
 const QUOTA_LEVEL: u32 = 2;
-/// The feature level from which on access keys can be revoked.
+/// The feature level from which access keys can be revoked.
 const REVOCATION_LEVEL: u32 = 4;
-/// The feature level from which on the gateways' own queues do not count in a quota.
+/// The feature level from which the gateways' own queues do not count in a quota.
 const GATEWAYS_EXEMPT_LEVEL: u32 = 9;
 
-/// Checks an entry by itself.
+/// Validates an entry, without comparing it with others.
 pub(super) fn check_access(access: &Access) -> Result<(), String> {
     let Access { name, rules, roles, password, quota, .. } = access;
     names::check("the name", name)?;
     let has_kind = |kind: &str| name.strip_prefix(kind).is_some_and(|rest| !rest.is_empty());
-    // Names are compared byte by byte and sent in headers: letters that only look alike are refused.
+    // Names are compared byte by byte and sent in headers: letters that only look alike are rejected.
     let is_allowed = |letter: char| match name.split_once(':') {
         Some(("cert" | "token", _)) => letter.is_ascii_graphic(),
         Some(("namespace", _)) => true,
@@ -47,7 +47,7 @@ pub(super) fn check_access(access: &Access) -> Result<(), String> {
     let violations = [
         (
             ![ROLE_PREFIX, USER_PREFIX, CERTIFICATE_PREFIX, TOKEN_PREFIX, NAMESPACE_PREFIX].into_iter().any(has_kind),
-            "a name begins with user:, cert:, token:, role: or namespace:, and has more behind that".to_owned(),
+            "a name begins with user:, cert:, token:, role: or namespace:, followed by at least one character".to_owned(),
         ),
         (
             !rest.chars().all(is_allowed) && name != COMMON_ROLE,
@@ -80,7 +80,8 @@ fn is_plain(letter: char) -> bool {
     letter.is_ascii_alphanumeric() || ".-_@".contains(letter)
 }
 
-/// Older replicas refuse other than plain names of roles.
+/// Validates a role name. Below its feature level only plain names pass, because older replicas reject
+/// others.
 fn check_role_name(name: &str, level: u32) -> Result<(), String> {
     let has_punctuation = name.strip_prefix(ROLE_PREFIX).is_some_and(|role| !role.chars().all(is_plain));
     if has_punctuation && name != COMMON_ROLE && level < ROLE_PUNCTUATION_LEVEL {
@@ -108,13 +109,13 @@ fn check_rule(rule: &AccessRule) -> Result<(), String> {
         return Err(format!("a rule with no actions, or with unknown ones: {}", rule.actions));
     }
     if rule.actions & AccessRule::CLUSTER != 0 && !rule.covers_everything() {
-        return Err("who may administrate the cluster may do so with all of it: such a rule names no namespace and no queue".to_owned());
+        return Err("a rule that allows or denies administering the cluster applies to all of it, so it names no namespace and no queue".to_owned());
     }
     Ok(())
 }
 
 impl Access {
-    /// `uid` is that of its row.
+    /// The generation of the entry's access keys. `uid` is the uid of its row.
     pub(crate) fn generation_of_keys(&self, uid: QueueUid) -> u64 {
         if self.key_generation == 0 { uid } else { self.key_generation }
     }
@@ -132,8 +133,8 @@ impl Catalog {
         self.access.values()
     }
 
-    /// The name of each entry with the generation of its access keys. No generation is ever given twice, so
-    /// none outlives its entry: until the first revocation it is the uid that the entry had first.
+    /// The name of each entry with the generation of its access keys. No generation is ever reused, so none
+    /// outlives its entry: until the first revocation it is the uid that the entry had first.
     pub fn key_generations(&self) -> impl Iterator<Item = (&str, u64)> {
         self.access.iter().map(|(uid, access)| (access.name.as_str(), access.generation_of_keys(*uid)))
     }
@@ -148,7 +149,8 @@ impl Catalog {
         self.access.iter().find(|(_, known)| known.name == name).map(|(uid, known)| (*uid, known))
     }
 
-    /// Replicas of the releases refuse an action that they do not know, so all must.
+    /// Rejects actions above the cluster's feature level. Replicas of older releases reject them, so all
+    /// replicas must.
     fn check_actions(&self, access: &Access) -> Result<(), String> {
         if access.names_subscribe() && self.level() < OBJECT_RULES_LEVEL {
             return Err(format!(
@@ -183,7 +185,8 @@ impl Catalog {
             added += u64::from(before.is_none() && counts_in_quota(row));
             after = after.saturating_sub(before.map_or(0, quota_bytes)).saturating_add(quota_bytes(row));
         }
-        // Own dead-letter queues have the same limit apart. Without one, their name would evade the quota.
+        // Own dead-letter queues are counted separately, against the same limit. Without a limit, such a name
+        // would evade the quota.
         let dead_letter_count = index.map_or(0, Namespace::dead_letter_rows);
         let count = match rows {
             [row] if row.is_own_dead_letter_queue() => dead_letter_count,
@@ -205,7 +208,7 @@ impl Catalog {
         Ok(())
     }
 
-    /// As [`Self::put_access`], for entries that the first feature level does not know.
+    /// Like [`Self::put_access`], for entries that the first feature level does not know.
     pub(super) fn put_new_access(&mut self, command: &Access) -> Result<Reply, Rejection> {
         if self.level() < QUOTA_LEVEL {
             return Err(Rejection::Invalid(format!(
@@ -217,7 +220,7 @@ impl Catalog {
         self.replace_access(command)
     }
 
-    /// Creates or replaces an entry. Repeating it is answered as done.
+    /// Creates or replaces an entry. A retry succeeds without effect.
     pub(super) fn put_access(&mut self, command: &Access) -> Result<Reply, Rejection> {
         if !command.is_known_at_level_1() {
             return Err(Rejection::Unsupported);
@@ -291,8 +294,8 @@ impl Catalog {
         self.set_access(version, Some(Access { version, ..access.clone() }));
     }
 
-    /// Gives an entry that was here before a restore the keys of its namesake in the backup. Both clusters have
-    /// counted generations from the start, so its own may be one that the other cluster has revoked.
+    /// Gives an entry that was here before a restore the keys of its namesake in the backup. Both clusters
+    /// have counted generations from the start, so its own may be one that the other cluster has revoked.
     pub(super) fn adopt_restored_keys(&mut self, restored: &Access) {
         let key_generation = restored.key_generation;
         if let Some((uid, known)) = self.find_access(&restored.name)
@@ -322,7 +325,7 @@ impl Catalog {
         Ok(Reply::Done)
     }
 
-    /// Deletes an entry, unless it is a role that another one has. Repeating it is answered as done.
+    /// Deletes an entry, unless it is a role that another one has. A retry succeeds without effect.
     pub(super) fn delete_access(&mut self, command: &DeleteAccess) -> Result<Reply, Rejection> {
         if let Some(user) = self.access.values().find(|access| access.roles.contains(&command.name)) {
             let text = format!("{:?} has {:?}: take it away first", user.name, command.name);

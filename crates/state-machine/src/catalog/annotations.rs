@@ -1,7 +1,7 @@
-//! Annotations: what programs keep with a queue, topic, subscription or binding, by key.
+//! Annotations: key-value pairs that programs store with a queue, topic, subscription or binding.
 //!
-//! Gateways for other protocols keep there what Phalanx has no setting for. The shard does not know them, so
-//! a change of annotations alone is confirmed in the step that makes it.
+//! Gateways use them for attributes for which Phalanx has no setting. Shards never see them, so a change to
+//! annotations alone needs no confirmation from the shard.
 
 use bytes::Bytes;
 
@@ -23,12 +23,12 @@ pub(super) fn counted_bytes(entry: &QueueEntry) -> u64 {
     annotation_bytes(&entry.annotations) + long_filter_bytes(entry.source.as_ref())
 }
 
-/// The same annotations in memory of their own: those of a command keep its whole entry in memory.
+/// Copies annotations, because slices of a command would keep its whole log entry in memory.
 pub(super) fn with_own_memory(annotations: &Annotations) -> Annotations {
     annotations.iter().map(|(key, value)| (key.clone(), Bytes::copy_from_slice(value))).collect()
 }
 
-/// Checks the annotations of one row by themselves.
+/// Validates the annotations of one row, without the cluster's total.
 pub(super) fn check_annotations(annotations: &Annotations) -> Result<(), String> {
     annotations.keys().try_for_each(|key| names::check("the key of an annotation", key))?;
     let bytes = annotation_bytes(annotations);
@@ -70,7 +70,7 @@ impl Catalog {
         )))
     }
 
-    /// As [`Self::create_queue`], with annotations.
+    /// Like [`Self::create_queue`], with annotations.
     pub(super) fn create_annotated(
         &mut self,
         now_ms: TimestampMs,
@@ -81,7 +81,7 @@ impl Catalog {
         self.create_queue(now_ms, queue, &with_own_memory(annotations))
     }
 
-    /// As [`Self::update_queue`], with annotations.
+    /// Like [`Self::update_queue`], with annotations.
     pub(super) fn update_annotated(
         &mut self,
         now_ms: TimestampMs,

@@ -1,7 +1,8 @@
-//! What a deleted target has taken from a source whose shard did not answer.
+//! *Arrivals*: record which messages a deleted target had accepted from a source whose shard was unreachable.
 //!
-//! The source's row keeps it, so that the deletion need not wait. It is a new version of that row: the
-//! catalog's leader tells the shard before it confirms the version, and the confirmation removes it.
+//! The record is kept in the source's catalog row, so that the deletion need not wait for that shard. It
+//! makes a new version of the row: the catalog's leader tells the shard before it confirms the version, and
+//! the confirmation removes the record.
 
 use super::{Catalog, QueueEntry};
 use crate::command::Transferred;
@@ -24,7 +25,7 @@ pub struct Arrival {
 }
 
 impl Catalog {
-    /// A repeated or late command changes nothing.
+    /// Records an arrival in the source's row. A retried or late command changes nothing.
     pub(super) fn note_arrival(&mut self, command: Transferred) -> Result<Reply, Rejection> {
         if self.level() < NAMED_TARGETS_LEVEL {
             return Err(Rejection::Unsupported);
@@ -42,7 +43,8 @@ impl Catalog {
         Ok(Reply::Done)
     }
 
-    /// After a promotion, the log of a deleted topic may lack what it had taken in the first region.
+    /// Drops all arrivals after a promotion, because the log of a deleted topic may lack what it had accepted
+    /// in the original region.
     pub(super) fn forget_arrivals(&mut self) {
         let rows: Vec<QueueEntry> = self.queues().filter(|row| !row.arrivals.is_empty()).cloned().collect();
         for row in rows {

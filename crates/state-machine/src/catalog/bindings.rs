@@ -1,5 +1,5 @@
-//! Bindings: rows that say which topic feeds which queue or topic. They form no cycles, so no message goes
-//! round for ever.
+//! Bindings: the catalog rows that say which topic feeds which queue or topic. Cycles are rejected, so no
+//! message circulates forever.
 
 use std::collections::BTreeMap;
 
@@ -110,7 +110,7 @@ impl Catalog {
         }
     }
 
-    /// Refuses a new partitioned queue that a binding waits for, since its messages would never arrive.
+    /// Rejects a new partitioned queue that a binding waits for, since its messages would never arrive.
     pub(super) fn check_inherits_no_binding(&self, queue: &QueueEntry) -> Result<(), Rejection> {
         match self.bindings_into_name(queue).next() {
             Some(binding) if self.level() >= NAMED_TARGETS_LEVEL => Err(Rejection::Invalid(format!(
@@ -132,7 +132,8 @@ impl Catalog {
             })
     }
 
-    /// How many bindings the longest path from there has. `seen` has that number for everything on the way.
+    /// The number of bindings on the longest path from this queue or topic. `seen` caches it for every node
+    /// on the way.
     fn longest_path(
         &self,
         from: QueueUid,

@@ -1,4 +1,4 @@
-//! `Bootstrap`: the cluster's identity, nodes and groups.
+//! `Bootstrap`: the first command of a cluster, which sets its identity, nodes and Raft groups.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use crate::reply::{Rejection, Reply};
 
 impl Catalog {
     /// Founds the cluster. The leader of group 0 proposes this whenever it finds no cluster here, so it may
-    /// come twice: the second does nothing, one of another cluster is refused.
+    /// come twice: the second does nothing, one of another cluster is rejected.
     pub(super) fn bootstrap(&mut self, command: &Bootstrap) -> Result<Reply, Rejection> {
         if let Some(cluster) = self.cluster {
             if cluster == command.cluster {

@@ -1,7 +1,7 @@
-//! The names by which clients know what gateways store under another name (ADR 0088).
+//! Maps between the names that clients use and the names under which gateways store those objects (ADR 0088).
 //!
-//! These are stored forms of the releases, and never change. They are here because access rules must mean the
-//! same on every node, whichever gateways it runs.
+//! Released versions have stored these forms, so they must never change. They are in this crate because
+//! access rules must mean the same on every node, whichever gateways it runs.
 
 use std::collections::BTreeMap;
 
@@ -48,11 +48,11 @@ pub enum NameForm {
 /// What a row says about its other names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NameMarks {
-    /// It is fixed when the row is created, so no caller can shed it.
+    /// The row's kind. It is fixed at creation, so no caller can remove it to evade a rule.
     pub kind: QueueKind,
-    /// Kafka's gateway has made it.
+    /// Whether the Kafka gateway created the row.
     pub is_partition: bool,
-    /// The gateway of Service Bus has made it.
+    /// Whether the Service Bus gateway created the row.
     pub is_entity: bool,
 }
 
@@ -206,7 +206,8 @@ impl NameDigests {
 }
 
 impl Catalog {
-    /// They change whenever a row comes, goes, or gets another name or other [`NameMarks`].
+    /// The digests of all names. They change whenever a row is added, removed or renamed, or its
+    /// [`NameMarks`] change.
     #[must_use]
     pub fn name_digests(&self) -> &NameDigests {
         &self.name_digests

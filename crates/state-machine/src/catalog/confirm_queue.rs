@@ -1,4 +1,4 @@
-//! `ConfirmQueue`: a shard has done what the catalog asked for.
+//! `ConfirmQueue`: reports that a shard has created, updated or dropped a queue as its catalog row asked.
 
 use super::{Catalog, QueueState};
 use crate::command::ConfirmQueue;
@@ -7,8 +7,8 @@ use crate::reply::{Rejection, Reply};
 impl Catalog {
     /// Moves the row on: creating → live, deleting → gone, settings confirmed up to `version`.
     ///
-    /// The catalog's leader repeats confirmations that it is not sure of, and they may arrive late. One that
-    /// is behind the row does nothing and is answered as done; one for a version that never was is refused.
+    /// The catalog's leader retries confirmations that it is not sure of, and they may arrive late. One that
+    /// is behind the row succeeds without effect; one for a version that never was is rejected.
     pub(super) fn confirm_queue(&mut self, command: ConfirmQueue) -> Result<Reply, Rejection> {
         let Some(entry) = self.queue(command.uid) else {
             let gone = command.uid != 0 && command.uid <= self.last_uid;

@@ -1,4 +1,4 @@
-//! `CreateQueue`: a row in `creating`, on the shard with the least load.
+//! `CreateQueue`: adds a row in the state `creating`, and places the queue on the least loaded shard.
 
 use super::annotations::check_same_annotations;
 use super::policies::ResolvedSettings;
@@ -9,8 +9,8 @@ use crate::ids::{RaftGroupId, TimestampMs};
 use crate::reply::{Rejection, Reply};
 
 impl Catalog {
-    /// Creates the queue. If there is one of that name with the same settings, its row is the answer: so a
-    /// caller that lost the answer can ask again. Its annotations count only if the caller names some.
+    /// Creates the queue. If one with this name and the same settings exists, the reply is its row, so a
+    /// caller that lost the reply can retry. Annotations are compared only if the caller names some.
     pub(super) fn create_queue(
         &mut self,
         now_ms: TimestampMs,
@@ -28,7 +28,7 @@ impl Catalog {
         let known = self.lookup(&command.namespace, &command.name);
         let owner = self.owner_for(command, known)?;
         let neighbour = match self.neighbour_of(command) {
-            // The neighbour may have been deleted since: a repeated call gets its answer all the same.
+            // The neighbour may have been deleted since the first attempt, and a retry must still succeed.
             Err(Rejection::Invalid(_)) if known.is_some() && self.level() >= TRANSACTION_RESULTS_LEVEL => {
                 None
             }
@@ -128,7 +128,7 @@ impl Catalog {
     }
 }
 
-/// Checks the command by itself.
+/// Validates the command, without looking at the catalog.
 fn check_command(command: &CreateQueue) -> Result<(), Rejection> {
     if QueueKind::try_from(command.kind).is_err() {
         return Err(Rejection::Unsupported);

@@ -1,8 +1,8 @@
-//! Dead-letter targets: the settings of a queue or policy name a queue or topic, and the catalog adds its
-//! uid.
+//! Resolves dead-letter targets: the settings of a queue or policy name a queue or topic, and the catalog
+//! adds its uid.
 //!
-//! Routes may lead back, as from a retry queue that returns messages after a while: the node that carries
-//! them counts the hops.
+//! Cycles are allowed, such as a retry queue that returns messages after a while. The node that transfers the
+//! messages counts their hops.
 
 use super::standalone::is_standalone_name;
 use super::{Catalog, QueueEntry, QueueState};
@@ -16,15 +16,17 @@ use crate::reply::Rejection;
 pub(super) type FollowedName = (String, String, QueueUid);
 
 impl QueueEntry {
-    /// A part follows its queue, and the target of a policy stays the one that the policy has found.
+    /// The dead-letter name that this row follows, if any. A part follows its partitioned queue instead, and
+    /// a policy's target stays the one that the policy resolved.
     pub(super) fn followed_name(&self) -> Option<FollowedName> {
         let target = &self.own_settings.as_deref().unwrap_or(&self.settings).dead_letter;
         let follows = self.is_standalone() || (self.settings.targets_by_name && self.part().is_none());
         (follows && !target.is_empty()).then(|| (self.namespace.clone(), target.clone(), self.uid))
     }
 
-    /// The name alone does not tell: anything could have it before feature level 9. `ignore_groups` came with
-    /// that level, and is fixed at creation.
+    /// Whether this is another queue's own dead-letter queue. The name alone does not tell, because any queue
+    /// could have such a name before feature level 9. `ignore_groups` came with that level, and is fixed at
+    /// creation.
     pub(super) fn is_own_dead_letter_queue(&self) -> bool {
         self.kind() == QueueKind::Queue
             && self.settings.ignore_groups
@@ -38,7 +40,7 @@ impl QueueEntry {
 }
 
 impl Catalog {
-    /// What is named like a queue's own dead-letter queue, or like a part, without being one.
+    /// The rows that are named like a queue's own dead-letter queue, or like a part, without being one.
     pub fn namesakes(&self) -> impl Iterator<Item = &QueueEntry> {
         self.namesakes.iter().filter_map(|uid| self.queue(*uid))
     }
@@ -51,13 +53,13 @@ impl Catalog {
         (is_used && target.is_own_dead_letter_queue()).then_some(source)
     }
 
-    /// Changes whenever [`Self::namesakes`] does.
+    /// A digest that changes whenever [`Self::namesakes`] does.
     #[must_use]
     pub fn namesakes_digest(&self) -> u64 {
         self.namesakes_digest
     }
 
-    /// Tells those that follow the name of `target` that it was created or deleted.
+    /// Updates the rows that follow the name of `target`, after that was created or deleted.
     pub(super) fn follow_dead_letter_target(&mut self, target: &QueueEntry) {
         if target.source.is_some() || target.settings.parts != 0 || self.dead_letter_names.is_empty() {
             return;

@@ -1,7 +1,7 @@
-//! `DeleteQueue`: the row goes to `deleting`; its shard then drops the queue.
+//! `DeleteQueue`: puts the row into the state `deleting`, after which its shard drops the queue.
 //!
-//! The subscriptions and bindings of a topic go with it, and so do the queues that a queue owns.
-//! Standalone subscriptions stay, unless it is the log of their deleted topic that is deleted.
+//! A topic's subscriptions and bindings are deleted with it, and so are the queues that a queue owns.
+//! Standalone subscriptions stay, unless the remaining log of their deleted topic is deleted too.
 
 use super::{Catalog, QueueEntry, QueueState};
 use crate::command::DeleteQueue;
@@ -9,8 +9,7 @@ use crate::ids::QueueUid;
 use crate::reply::{Rejection, Reply};
 
 impl Catalog {
-    /// Begins the deletion. A repeated call is answered with the row as long as there is one, then with
-    /// `NotFound`.
+    /// Begins the deletion. A retried call gets the row as long as there is one, then `NotFound`.
     pub(super) fn delete_queue(&mut self, command: &DeleteQueue) -> Result<Reply, Rejection> {
         let Some(entry) = self.lookup(&command.namespace, &command.name) else {
             return Err(Rejection::NotFound);

@@ -1,4 +1,4 @@
-//! Which conditions a subscription or binding may get.
+//! Validates the conditions (routing-key pattern and header filter) of a subscription or binding.
 
 use phalanx_filter::{BASIC_BYTES_MAX, Filter, Options};
 
@@ -46,7 +46,8 @@ impl Source {
 }
 
 impl Catalog {
-    /// `before` is the row that has the name now.
+    /// Checks that a subscription or binding may have these conditions. `before` is the row that has the name
+    /// now.
     pub(super) fn check_conditions(
         &self,
         source: &Source,
@@ -83,7 +84,8 @@ impl Catalog {
         }
     }
 
-    /// A copy would replace its original as the newest message of their key.
+    /// Rejects compaction for a topic whose filters make copies: a copy would replace its original as the
+    /// newest message of their key.
     pub(super) fn check_may_compact(&self, topic: &QueueEntry) -> Result<(), Rejection> {
         let mut sources = self.subscriptions(topic).filter_map(|entry| entry.source.as_ref());
         if sources.any(Source::makes_copies) { Err(invalid(NO_COMPACTED_COPIES)) } else { Ok(()) }

@@ -1,11 +1,13 @@
-//! `forward_to` follows a name: its uid is that of the queue or topic which has the name now, or else 0.
+//! Resolves the setting `forward_to`, which follows a name. Its uid is that of the queue or topic that has
+//! the name now, or else 0.
 
 use super::upgrade_filters::JMS_ANNOTATION;
 use super::{Catalog, QueueEntry};
 use crate::feature_level::NAMED_TARGETS_LEVEL;
 use crate::ids::QueueUid;
 
-/// Behind the name of a JMS subscription: the subscription that brings it the messages of a second topic.
+/// The suffix for a JMS subscription's *feed*: the subscription that brings it the messages of a second
+/// topic.
 const FEED_SUFFIX: &str = ".feed";
 
 /// Namespace, name of the target, and the queue or subscription that forwards to it.
@@ -19,7 +21,8 @@ impl QueueEntry {
 }
 
 impl Catalog {
-    /// 0: no queue or topic has this name, or it refuses forwarded messages.
+    /// The uid to forward to under this name; 0 if no queue or topic has the name, or if that rejects
+    /// forwarded messages.
     pub(super) fn forward_target(&self, namespace: &str, name: &str) -> QueueUid {
         let target = self
             .lookup(namespace, name)

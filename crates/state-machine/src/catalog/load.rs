@@ -42,13 +42,13 @@ impl Catalog {
         self.dirty.remove(&id);
         self.dirty_bytes = 0;
         if self.encode_row(id).is_none_or(|canonical| canonical != value) {
-            // Also refuses rows with fields that only a newer version knows: dropping them would lose state.
+            // Also rejects rows with fields that only a newer version knows: dropping them would lose state.
             return Err(error("a row of the catalog holds more than this version understands"));
         }
         Ok(())
     }
 
-    /// Called after the last row.
+    /// Completes the load after the last row.
     ///
     /// # Errors
     /// If the rows together contradict each other.
@@ -198,7 +198,7 @@ impl Catalog {
     /// See [`crate::invariants::check`]: everything that follows from the rows is derived again and compared.
     ///
     /// # Errors
-    /// The text says which invariant is broken.
+    /// The error says which invariant is broken.
     pub fn check(&self) -> Result<(), String> {
         let mut again = Self::new();
         again.replace_header(&self.header());

@@ -1,9 +1,11 @@
-//! The nodes of the cluster, and where the replicas of its groups are to be.
+//! Cluster membership: the nodes, and the placement of each Raft group's replicas.
 //!
-//! The rows are the desired state. The members of a group follow, one step at a time, and `ConfirmGroup`
-//! reports that they have. Invariants: a slot is never given twice; a disk has only replicas whose slots were
-//! given after it joined, so that an empty disk never passes for an earlier one of the same node; a replica
-//! stays in `leaving` until its group has confirmed that it is not a member.
+//! The rows are the desired state. The actual members of a group follow one step at a time, and
+//! `ConfirmGroup` reports when they match.
+//!
+//! Invariants: a replica slot is never reused; a disk has only replicas whose slots were assigned after it
+//! joined, so an empty disk can never impersonate an earlier disk of the same node; a replica stays in
+//! `leaving` until its group has confirmed that it is no longer a member.
 
 use super::{Catalog, GROUPS_MAX, NODE_ID_MAX, NODES_MAX, REPLICAS_MAX, invalid};
 use crate::command::{
@@ -24,7 +26,7 @@ const SLOT_MAX: u64 = u32::MAX as u64;
 const _: () = assert!(MEMBERS_MAX <= NODES_MAX && MEMBERS_MAX * GROUPS_MAX < SLOT_MAX as usize);
 
 impl Catalog {
-    /// Whether a replica is on the present disk of its node, and the node is in the cluster.
+    /// Whether a replica is on the current disk of its node, and the node is in the cluster.
     #[must_use]
     pub fn is_on_current_disk(&self, replica: &ReplicaRow) -> bool {
         self.nodes.get(&replica.node).is_some_and(|node| {
@@ -33,7 +35,8 @@ impl Catalog {
         })
     }
 
-    /// The newest slot that was given. A replica with a slot up to there that is in no row is gone for good.
+    /// The newest slot that was given. A replica with a slot up to there that is in no row is gone
+    /// permanently.
     #[must_use]
     pub fn last_slot(&self) -> u64 {
         let rows = self.groups.values().flat_map(|group| group.replicas.iter().chain(&group.leaving));
@@ -62,7 +65,8 @@ impl Catalog {
     /// since these rows are about to change.
     pub(super) fn store_derived_layout(&mut self) {
         if self.last_slot == 0 || self.replicas_per_shard == 0 {
-            let (last_slot, replicas_per_shard) = (self.last_slot(), self.replicas_per_shard() as u32);
+            let last_slot = self.last_slot();
+            let replicas_per_shard = self.replicas_per_shard() as u32;
             self.replace_header(&super::rows::HeaderRow { last_slot, replicas_per_shard, ..self.header() });
         }
     }
@@ -106,8 +110,9 @@ impl Catalog {
             row.machine.clone_from(&command.machine);
         }
         if let Some(before) = before {
-            // The command is repeated, or the node has other addresses now.
-            (row.state, row.slots_above) = (before.state, before.slots_above);
+            // The command is retried, or the node has other addresses now.
+            row.state = before.state;
+            row.slots_above = before.slots_above;
             if before.peer_address != row.peer_address {
                 self.announce_address(row.node);
             }
@@ -239,8 +244,8 @@ impl Catalog {
         let others = self.nodes.values().filter(|other| {
             other.node != node && matches!(other.state(), NodeState::Up | NodeState::Joining)
         });
-        let (others, needed) =
-            (others.count(), self.shard_rows().map(|group| group.replicas.len()).max().unwrap_or(1));
+        let others = others.count();
+        let needed = self.shard_rows().map(|group| group.replicas.len()).max().unwrap_or(1);
         if others < needed {
             return Err(invalid(format!(
                 "without node {node} there are {others} nodes for {needed} replicas of each shard: let another node join first"

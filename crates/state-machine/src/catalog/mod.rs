@@ -1,10 +1,12 @@
-//! The catalog: which queues exist, and where. Raft group 0 replicates it.
+//! The catalog: which queues exist, and on which shard. Raft group 0 replicates it.
 //!
-//! It holds nodes, groups (shards) and queues with their settings. Topics and subscriptions are queues of
-//! another kind; a subscription is called `topic/subscription`, and is on its topic's shard. A queue's row
-//! goes creating → live → deleting → gone: the shard does what the row asks for, and `ConfirmQueue` reports
-//! that. Invariants: a name has at most one row; a uid is never given twice; every queue's group is a shard
-//! that exists; `confirmed_version <= version`. The catalog does not know what is in a queue.
+//! It holds nodes, Raft groups (shards), and queues with their settings, but no messages. Topics and
+//! subscriptions are queues of other kinds. A subscription is named `topic/subscription`, and is on its
+//! topic's shard. A queue's row goes creating → live → deleting → gone: the shard does what the row asks for,
+//! and `ConfirmQueue` reports that.
+//!
+//! Invariants: a name has at most one row; a uid is never reused; every queue's group is a shard that exists;
+//! `confirmed_version <= version`.
 
 mod access;
 mod annotations;
@@ -60,17 +62,17 @@ use records::RecordStore;
 use rows::{RestoreRange, RowId};
 pub use standalone::{TopicName, is_standalone_name};
 
-/// Most queues of a cluster, in any state.
+/// Maximum number of queues of a cluster, in any state.
 pub const QUEUES_MAX: usize = 1_000_000;
-/// Most queues below [`MANY_QUEUES_LEVEL`].
+/// Maximum number of queues below [`MANY_QUEUES_LEVEL`].
 const QUEUES_MAX_BELOW_LEVEL: usize = 100_000;
-/// Most nodes of a cluster.
+/// Maximum number of nodes of a cluster.
 pub const NODES_MAX: usize = 1_000;
 /// Highest id of a node.
 const NODE_ID_MAX: u64 = 65_535;
-/// Most groups of a cluster, the catalog included.
+/// Maximum number of groups of a cluster, the catalog included.
 pub const GROUPS_MAX: usize = 4_096;
-/// Most replicas of one group.
+/// Maximum number of replicas of one group.
 pub const REPLICAS_MAX: usize = 9;
 
 /// State of a queue. Its name is free again only when its row is gone.
@@ -81,7 +83,7 @@ pub enum QueueState {
     Unspecified = 0,
     /// In the catalog; its shard has not confirmed it.
     Creating = 1,
-    /// Its shard serves it.
+    /// The queue is served by its shard.
     Live = 2,
     /// Its shard has not confirmed that it is dropped.
     Deleting = 3,
@@ -114,19 +116,19 @@ pub struct QueueEntry {
     /// All settings, with the defaults filled in.
     #[prost(message, required, tag = "8")]
     pub settings: QueueSettings,
-    /// Time of day of its creation, ms.
+    /// Wall-clock time of its creation, ms.
     #[prost(uint64, tag = "9")]
     pub created_ms: u64,
     /// Queue, topic, subscription or binding.
     #[prost(enumeration = "QueueKind", tag = "10")]
     pub kind: i32,
-    /// Of a subscription or binding: which messages it takes, and from where.
+    /// Subscriptions and bindings only: which messages it takes, and from where.
     #[prost(message, optional, tag = "11")]
     pub source: Option<Source>,
-    /// Of a subscription or a binding: where it began.
+    /// Subscriptions and bindings only: where it began.
     #[prost(message, optional, tag = "12")]
     pub start: Option<TopicPosition>,
-    /// Of a binding: the name of its target. Commands use the uid in `source`.
+    /// Bindings only: the name of its target. Commands use the uid in `source`.
     #[prost(string, tag = "13")]
     pub target: String,
     /// The queue's own settings, if `settings` do not show them: because policies set others, or because the
@@ -151,20 +153,21 @@ pub struct QueueEntry {
     /// The migration that brought it to its shard; 0: it was created there.
     #[prost(uint64, tag = "20")]
     pub last_migration_id: u64,
-    /// What programs keep with it.
+    /// Key-value pairs that programs store with the queue.
     #[prost(btree_map = "string, bytes", tag = "21")]
     pub annotations: Annotations,
-    /// Time of day at which an update last changed it, ms; 0: none has, or the cluster did not note it yet.
+    /// Wall-clock time at which an update last changed it, ms; 0: none has, or the cluster did not note it
+    /// yet.
     #[prost(uint64, tag = "22")]
     pub updated_ms: u64,
     /// Name of the queue with which it is deleted; empty: none.
     #[prost(string, tag = "23")]
     pub owner: String,
-    /// Of a standalone subscription: its topic, until that is deleted.
+    /// Standalone subscriptions only: its topic, until that is deleted.
     #[prost(message, optional, boxed, tag = "24")]
     pub topic: Option<Box<TopicName>>,
-    /// Of a queue or topic: the balancer may move it. Not so if an operator has placed it, if transactions
-    /// rely on its shard, or if it is older than the balancer.
+    /// Whether the balancer may move this queue or topic. It may not if an operator has placed it, if
+    /// transactions rely on its shard, or if it is older than the balancer.
     #[prost(bool, tag = "30")]
     pub is_balanced: bool,
     /// What deleted targets have taken of its messages, until its shard knows. One for each target.
@@ -196,13 +199,13 @@ pub struct Migration {
     /// The balancer asked for it.
     #[prost(bool, tag = "7")]
     pub is_automatic: bool,
-    /// Of a live move: a queue was colocated since the newest attempt began, which would leave it behind.
+    /// Live moves only: a queue was colocated since the newest attempt began, which would leave it behind.
     #[prost(bool, tag = "8")]
     pub is_outdated: bool,
-    /// Of a live move: the attempts that have begun.
+    /// Live moves only: the attempts that have begun.
     #[prost(uint32, tag = "9")]
     pub attempts: u32,
-    /// Of a live move: what the newest attempt has copied.
+    /// Live moves only: what the newest attempt has copied.
     #[prost(uint64, tag = "10")]
     pub copied_bytes: u64,
 }
@@ -245,11 +248,11 @@ pub struct Catalog {
     cluster: Option<Id128>,
     nodes: BTreeMap<NodeId, NodeRow>,
     groups: BTreeMap<RaftGroupId, GroupRow>,
-    /// Boxed, since rising keys leave half of each node of the map empty.
+    /// Boxed, since ascending keys leave half of each node of the map empty.
     queues: BTreeMap<QueueUid, Box<QueueEntry>>,
-    /// By uid.
+    /// The policies, by uid.
     policies: BTreeMap<QueueUid, PutPolicy>,
-    /// By uid.
+    /// The access entries, by uid.
     access: BTreeMap<QueueUid, Access>,
     records: RecordStore,
     /// The newest uid that was given; 0: none was.
@@ -270,36 +273,37 @@ pub struct Catalog {
     level: u32,
     /// The newest restore of a backup.
     restore: Option<RestoreRange>,
-    /// Those that have a row, by name. Follows from `queues`.
+    /// The namespaces that have a row, by name. Derived from `queues`.
     namespaces: BTreeMap<String, Namespace>,
-    /// Queues on each shard, empty shards included. Follows from `queues` and `groups`.
+    /// Queues on each shard, empty shards included. Derived from `queues` and `groups`.
     queue_counts: BTreeMap<RaftGroupId, u64>,
-    /// Queues whose shard has something left to do. Follows from `queues`.
+    /// Queues whose shard has something left to do. Derived from `queues`.
     pending: BTreeSet<QueueUid>,
-    /// Those of them that migrate, or have not left their previous shard yet. Follows from `queues`.
+    /// The `pending` queues that are migrating, or have not left their previous shard yet. Derived from
+    /// `queues`.
     migrating: BTreeSet<QueueUid>,
-    /// Bytes of all annotations. Follows from `queues`.
+    /// Bytes of all annotations. Derived from `queues`.
     annotation_bytes: u64,
-    /// Bindings by topic. Follows from `queues`.
+    /// Bindings by topic. Derived from `queues`.
     bindings_by_topic: BTreeSet<(QueueUid, QueueUid)>,
-    /// Bindings by what they feed. Follows from `queues`.
+    /// Bindings by what they feed. Derived from `queues`.
     bindings_by_target: BTreeSet<(QueueUid, QueueUid)>,
-    /// Bindings by the name of their target, in all namespaces. Follows from `queues`.
+    /// Bindings by the name of their target, in all namespaces. Derived from `queues`.
     bindings_by_target_name: BTreeSet<(String, QueueUid)>,
-    /// Queues by their owner. Follows from `queues`.
+    /// Queues by their owner. Derived from `queues`.
     ownerships: BTreeSet<owners::Ownership>,
-    /// Queues by their `forward_to`. Follows from `queues`.
+    /// Queues by their `forward_to`. Derived from `queues`.
     forwardings: BTreeSet<forwarding::Forwarding>,
-    /// Queues by the dead-letter target whose name they follow. Follows from `queues`.
+    /// Queues by the dead-letter target whose name they follow. Derived from `queues`.
     dead_letter_names: BTreeSet<dead_letter::FollowedName>,
-    /// Follows from `queues`, like its digest.
+    /// The rows that `Self::namesakes` returns. Derived from `queues`, like their digest.
     namesakes: BTreeSet<QueueUid>,
     namesakes_digest: u64,
-    /// Follows from `queues`.
+    /// Digests of all names. Derived from `queues`.
     name_digests: client_names::NameDigests,
-    /// Follows from `queues`.
+    /// The standalone subscriptions, by topic. Derived from `queues`.
     standalone: standalone::StandaloneIndex,
-    /// Sum of the hashes of all rows. Follows from the rows.
+    /// Sum of the hashes of all rows. Derived from the rows.
     digest: u64,
     /// Sum of the hashes of the rows of nodes and groups.
     layout_digest: u64,
@@ -307,7 +311,7 @@ pub struct Catalog {
     access_digest: u64,
     /// Rows that changed since the last checkpoint took them.
     dirty: BTreeSet<RowId>,
-    /// Their bytes. A row counts again with each change.
+    /// The bytes of the `dirty` rows. A row counts again with each change.
     dirty_bytes: u64,
 }
 
@@ -323,9 +327,10 @@ impl Catalog {
     /// Checks that the cluster may have `added` more queues.
     ///
     /// # Errors
-    /// The text names the limit, and how to get below it.
+    /// The error names the limit, and how to get below it.
     pub fn check_queue_count(&self, added: usize) -> Result<(), Rejection> {
-        let (count, level) = (self.queues.len() + added, self.level());
+        let count = self.queues.len() + added;
+        let level = self.level();
         let why = if count > QUEUES_MAX {
             format!("{QUEUES_MAX}: delete some first")
         } else if count > QUEUES_MAX_BELOW_LEVEL && level < MANY_QUEUES_LEVEL {
@@ -336,7 +341,7 @@ impl Catalog {
         Err(invalid(format!("the cluster would have {count} queues, and may have {why}")))
     }
 
-    /// Applies one command of the catalog; any other is answered with `Unsupported`. Never panics.
+    /// Applies one command of the catalog; any other gets `Unsupported`. Never panics.
     pub fn apply(&mut self, now_ms: TimestampMs, wall: WallClock, command: &CommandKind) -> Reply {
         let wall_ms = wall.wall_ms(now_ms);
         let result = match command {

@@ -1,10 +1,12 @@
-//! Migrations of queues between shards, one at a time, and the cluster's feature level.
+//! The catalog's side of migrating queues between shards, one at a time, and of raising the cluster's feature
+//! level.
 //!
-//! The subscriptions and bindings of a topic migrate with it, and so do the queues and topics that always
-//! share a shard with it. `migration` names the other shard. Once that has all rows, the queue's row names
-//! it, and `previous_shard` the one before, until that has dropped the queue. A migration that fails is given
-//! up: the queue opens again where it was, and `move_failure` says why. Invariant: a migration that was given
-//! up never switches the shard, so the first shard may open the queue again.
+//! A topic's subscriptions and bindings migrate with it, and so do the queues and topics that are colocated
+//! with it. In the row, `migration` names the destination. Once that has all rows, the queue's row switches
+//! to it, and `previous_shard` names the source until that has dropped the queue. A migration that fails is
+//! aborted: the queue reopens where it was, and `move_failure` says why.
+//!
+//! Invariant: an aborted migration never switches the shard, so the source can safely reopen the queue.
 
 use super::{Catalog, Migration, PreviousShard, QueueEntry, QueueState, invalid};
 use crate::command::{MoveQueue, MoveStep, QueueKind, RaiseLevel, StepMove};
@@ -32,7 +34,7 @@ impl QueueEntry {
 }
 
 impl Catalog {
-    /// The feature level of the cluster. Commands of a higher one are refused, since some node may not know
+    /// The feature level of the cluster. Commands of a higher one are rejected, since some node may not know
     /// them.
     #[must_use]
     pub fn level(&self) -> u32 {
@@ -55,8 +57,8 @@ impl Catalog {
         Ok(Reply::Done)
     }
 
-    /// An operator's move. It goes before the balancer's, and the queue stays where it was put. Naming the
-    /// present shard cancels a live move.
+    /// Starts a move that an operator has asked for. It takes precedence over the balancer's, and pins the
+    /// queue to its new shard. Naming the current shard cancels a live move.
     pub(super) fn move_queue(
         &mut self,
         now_ms: TimestampMs,
@@ -67,7 +69,7 @@ impl Catalog {
             if moving.migration.map_or(moving.is_balanced, |migration| migration.is_automatic) {
                 self.queue_to_move(command)?;
                 self.cancel_move(moving, "an operator moved a queue");
-                // The caller repeats it, until that move has ended.
+                // The caller retries until that move has ended.
                 return Err(Rejection::Moved);
             }
             let stays = (&moving.namespace, &moving.name, moving.group)
@@ -85,7 +87,7 @@ impl Catalog {
         Ok(reply)
     }
 
-    /// Does nothing once the shard was switched.
+    /// Aborts a move, unless the shard was already switched.
     pub(super) fn cancel_move(&mut self, mut entry: QueueEntry, why: &str) {
         if let Some(migration) = entry.migration.as_mut().filter(|migration| !migration.given_up) {
             migration.given_up = true;
@@ -179,14 +181,14 @@ impl Catalog {
         self.migrating.iter().filter_map(|uid| self.queue(*uid))
     }
 
-    /// Whether one of these queues is closed for its whole migration: nothing can be created beside it.
+    /// Whether one of these queues is closed for its whole migration: nothing can be colocated with it.
     pub(super) fn is_closed(&self, colocation_uid: QueueUid) -> bool {
         self.migrating().any(|entry| {
             entry.migration.is_some_and(|moving| !moving.is_live) && entry.colocation_uid() == colocation_uid
         })
     }
 
-    /// Has a live move of these queues begin again, since there are more of them now.
+    /// Restarts a live move of these colocated queues, because another queue has joined them.
     pub(super) fn outdate_move_of(&mut self, colocation_uid: QueueUid) {
         let moving = self.migrating().find(|entry| entry.colocation_uid() == colocation_uid).cloned();
         if let Some(mut entry) = moving
@@ -198,8 +200,8 @@ impl Catalog {
         }
     }
 
-    /// Has a queue or topic, and all that share its shard, always share it with those of `colocation_uid`,
-    /// which are on that shard already.
+    /// Colocates a queue or topic, and all that are colocated with it, with the queues of `colocation_uid`,
+    /// which are already on the same shard.
     pub(super) fn colocate(
         &mut self,
         entry: QueueEntry,
@@ -220,13 +222,13 @@ impl Catalog {
         Ok(Reply::Queue(Box::new(QueueEntry { colocated_with: colocation_uid, ..entry })))
     }
 
-    /// The colocation uid of a new queue that is created beside `neighbour`; 0: it may be on any shard.
+    /// The colocation uid of a new queue that is colocated with `neighbour`; 0: it may be on any shard.
     pub(super) fn colocation_for_new(&self, name: &str, neighbour: Option<&QueueEntry>) -> QueueUid {
         let may_move = self.level() >= MIGRATION_LEVEL && !is_outbox(name);
         neighbour.filter(|_| may_move).map_or(0, QueueEntry::colocation_uid)
     }
 
-    /// Records a step of a migration. A late one is refused, or answered as done.
+    /// Records a step of a migration. A late one is rejected, or succeeds without effect.
     pub(super) fn step_move(&mut self, command: &StepMove) -> Result<Reply, Rejection> {
         let mut entry = self.queue(command.uid).cloned().ok_or(Rejection::NotFound)?;
         let step = MoveStep::try_from(command.step).map_err(|_| Rejection::Unsupported)?;
@@ -255,7 +257,8 @@ impl Catalog {
                     migration.copied_bytes = 0;
                 }
                 let number = self.last_uid.max(1);
-                (migration.id, migration.row_uids_through) = (number, number + count);
+                migration.id = number;
+                migration.row_uids_through = number + count;
                 self.replace_header(&super::rows::HeaderRow { last_uid: number + count, ..self.header() });
             }
             (MoveStep::Progress, _) if migration.is_live => migration.copied_bytes = command.copied_bytes,
@@ -291,7 +294,9 @@ impl Catalog {
         self.put_queue(entry.clone());
         let all: Vec<QueueEntry> = self.migrating_with(&entry).cloned().collect();
         for mut one in all {
-            (one.group, one.confirmed_version, one.last_migration_id) = (migration.shard, 0, migration.id);
+            one.group = migration.shard;
+            one.confirmed_version = 0;
+            one.last_migration_id = migration.id;
             if one.state() == QueueState::Live {
                 one.state = QueueState::Creating.into();
             }

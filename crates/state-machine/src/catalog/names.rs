@@ -1,16 +1,16 @@
-//! Names of queues and namespaces.
+//! Validates the names of queues and namespaces.
 
 use crate::limits::NAME_BYTES_MAX;
 
 /// Checks a name. `what` is how the error calls it.
 ///
 /// # Errors
-/// The text says which rule was broken.
+/// The error says which rule was broken.
 pub fn check(what: &str, name: &str) -> Result<(), String> {
     check_within(what, name, NAME_BYTES_MAX)
 }
 
-/// As [`check`], for names of up to `bytes_max` bytes.
+/// Like [`check`], for names of up to `bytes_max` bytes.
 pub(super) fn check_within(what: &str, name: &str, bytes_max: usize) -> Result<(), String> {
     if name.is_empty() {
         return Err(format!("{what} is empty: give it 1 to {bytes_max} bytes of UTF-8"));

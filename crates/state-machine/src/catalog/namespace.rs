@@ -1,6 +1,6 @@
-//! The index of one namespace: its names, and what counts against its quota.
+//! The index of one namespace: its names, and its usage against its quota.
 //!
-//! Each kind has a map of its own, so that a page of topics costs the same beside a million queues.
+//! Each kind has its own map, so that listing a page of topics costs the same even among a million queues.
 //! Invariant: a name is in at most one map.
 
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ use crate::limits::OUTBOX_PREFIX;
 const KINDS: [QueueKind; 4] =
     [QueueKind::Queue, QueueKind::Topic, QueueKind::Subscription, QueueKind::Binding];
 
-/// See the module.
+/// The names and the quota usage of one namespace.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Namespace {
     uids_by_kind: [BTreeMap<String, QueueUid>; KINDS.len()],
@@ -28,7 +28,8 @@ struct Usage {
     rows: u64,
     /// Those of `rows` that are a queue's own dead-letter queue.
     dead_letter_rows: u64,
-    /// Wide enough for the exact sum, so that a row can be subtracted again.
+    /// The bytes that count in the quota. Wide enough for the exact sum, so that a row can be subtracted
+    /// again.
     bytes: u128,
 }
 
@@ -41,7 +42,7 @@ impl Namespace {
         self.uids_by_kind.iter().all(BTreeMap::is_empty)
     }
 
-    /// The names of one kind from `first` on, rising.
+    /// The names of one kind from `first` on, in ascending order.
     pub(super) fn of_kind<'a>(
         &'a self,
         kind: QueueKind,
@@ -51,7 +52,7 @@ impl Namespace {
         uids.map(|(name, uid)| (name.as_str(), *uid))
     }
 
-    /// The names of all kinds from `first` on, rising.
+    /// The names of all kinds from `first` on, in ascending order.
     pub(super) fn of_all_kinds<'a>(
         &'a self,
         first: Bound<&str>,

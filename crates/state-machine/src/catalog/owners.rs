@@ -1,10 +1,11 @@
-//! Queues that are deleted with another queue, their owner.
+//! Owned queues, which are deleted together with another queue, their *owner*.
 //!
 //! A program that creates many temporary queues keeps one `auto_delete` queue alive, and makes that their
-//! owner. A row can name its owner by name: it is never live for longer than the owner's row. Owners have no
+//! owner. A row can refer to its owner by name, because it never outlives the owner's row. Owners have no
 //! owners, so a deletion reaches each row once.
 //!
-//! A queue whose dead letters go to a gateway only loses its owner. The gateway deletes it after them.
+//! A queue whose dead letters go to a gateway only loses its owner. The gateway deletes it after it has got
+//! them.
 
 use super::{Catalog, QueueEntry, QueueState, invalid};
 use crate::command::{CreateQueue, QueueKind};

@@ -1,8 +1,9 @@
 //! Partitioned queues: one row that has the name and no messages, and a row for each part.
 //!
-//! Invariants: the parts have the uids behind that of their queue. They are created, changed and deleted in
-//! the same entry as it, so they have its settings. No other queue passes messages on to any of these rows
-//! by a setting or a binding, because it would not choose the part of their ordering group.
+//! Invariants: the parts have the uids that follow their queue's. They are created, changed and deleted in
+//! the same entry as the queue, so they have its settings. None of these rows can be the target of a setting
+//! or a binding, because such a transfer would not choose the part that a message's ordering group belongs
+//! to.
 
 use super::{Catalog, QueueEntry, QueueState, invalid, names};
 use crate::command::{Annotations, CreateQueue, QueueSettings};
@@ -36,7 +37,7 @@ impl QueueEntry {
     }
 }
 
-/// Refuses the settings that need all messages or all consumers in one place.
+/// Rejects the settings that need all messages or all consumers in one place.
 pub(super) fn check_settings(settings: &QueueSettings) -> Result<(), String> {
     let conflicts = [
         (settings.strict, "strict", "parts keep the order only within each ordering group"),
@@ -58,7 +59,7 @@ impl Catalog {
         whole.parts().filter_map(|(_, uid)| self.queue(uid))
     }
 
-    /// Refuses a partitioned queue or a part as the target of `what`.
+    /// Rejects a partitioned queue or a part as the target of `what`.
     pub(super) fn check_target_has_no_parts(
         &self,
         namespace: &str,
@@ -73,7 +74,7 @@ impl Catalog {
         )))
     }
 
-    /// Refuses what ties a partitioned queue to one shard, or to the life of another queue.
+    /// Rejects what ties a partitioned queue to one shard, or to the life of another queue.
     pub(super) fn check_parts_are_free(&self, command: &CreateQueue) -> Result<(), Rejection> {
         let has_parts = command.settings.parts != 0;
         let neighbour = self.lookup(&command.namespace, &command.colocate_with);

@@ -1,10 +1,11 @@
 //! Policies: settings for all queues of a namespace whose names match a pattern.
 //!
-//! Each setting of a queue is the queue's own; if it has none, that of the policy with the highest precedence
-//! among those that set it; otherwise the default. A setting that is 0 or off counts as not set: a policy can
-//! switch something on that a queue does not, never the reverse. A change of a policy changes the settings of
-//! its queues in the same entry. Invariant: `QueueEntry::settings` follows from the queue's own settings and
-//! the policies.
+//! For each setting, the queue's own value wins. Otherwise the value comes from the policy with the highest
+//! precedence that sets it, and otherwise from the default. A value of 0 or off counts as not set, so a
+//! policy can switch something on for a queue, but never off. A change to a policy changes the settings of
+//! its queues in the same entry.
+//!
+//! Invariant: `QueueEntry::settings` is derived from the queue's own settings and the policies.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -65,7 +66,8 @@ pub(super) struct RankedPolicies {
     policies: Vec<ParsedPolicy>,
     /// Whether they are for queues. Nothing else has policies.
     for_queues: bool,
-    /// Whoever may put policies must not thereby redirect or drop the messages in the queues of gateways.
+    /// Whether the gateways' own queues are exempt. The permission to put policies must not allow redirecting
+    /// or dropping their messages.
     skips_gateways: bool,
 }
 
@@ -98,7 +100,8 @@ fn infer_own_settings(settings: &QueueSettings) -> QueueSettings {
     // Defaults of other settings depend on these.
     let QueueSettings { single_active, auto_delete, .. } = *settings;
     let with_dependencies = QueueSettings { single_active, auto_delete, ..QueueSettings::default() };
-    let (mut own, defaults) = (fields_of(settings), fields_of(&with_dependencies.resolved()));
+    let mut own = fields_of(settings);
+    let defaults = fields_of(&with_dependencies.resolved());
     own.retain(|number, value| defaults.get(number) != Some(value));
     QueueSettings { single_active, auto_delete, ..settings_from(&own) }
 }
@@ -137,7 +140,8 @@ impl RankedPolicies {
                 share.remove(&FAIR_BY); // its messages are in one order
             }
             if !share.is_empty() {
-                let (name, precedence) = (policy.name.clone(), policy.precedence);
+                let name = policy.name.clone();
+                let precedence = policy.precedence;
                 policies.push(PolicyShare { name, precedence, settings: settings_from(&share) });
                 all_fields.extend(share);
             }
@@ -147,7 +151,7 @@ impl RankedPolicies {
         ResolvedSettings { own_settings: explicit_own.cloned().map(Box::new), settings, policies }
     }
 
-    /// As [`Self::resolve`], for a queue whose settings are all replaced. A caller that changes one setting
+    /// Like [`Self::resolve`], for a queue whose settings are all replaced. A caller that changes one setting
     /// sends the others as they were. So the queue's own settings are those that were its own before and have
     /// not changed, and those that would have another value if they were not its own.
     pub(super) fn resolve_replaced(&self, entry: &QueueEntry, wanted: &QueueSettings) -> ResolvedSettings {
@@ -155,7 +159,8 @@ impl RankedPolicies {
             return self.resolve(&entry.name, wanted);
         }
         let before = own_settings_of(entry);
-        let (own_fields, before) = (fields_of(&before), fields_of(&before.resolved()));
+        let own_fields = fields_of(&before);
+        let before = fields_of(&before.resolved());
         let wanted = fields_of(wanted);
         let mut own = wanted.clone();
         own.retain(|number, value| own_fields.contains_key(number) && before.get(number) == Some(value));
@@ -174,16 +179,16 @@ impl RankedPolicies {
         }
     }
 
-    /// As [`Self::resolve`], for a queue that exists.
+    /// Like [`Self::resolve`], for a queue that exists.
     fn resolve_existing(&self, entry: &QueueEntry) -> ResolvedSettings {
         self.resolve(&entry.name, &own_settings_of(entry))
     }
 }
 
-/// Checks a policy by itself, as it is stored.
+/// Validates a policy in its stored form, without looking at any queue.
 ///
 /// # Errors
-/// The text says which rule was broken.
+/// The error says which rule was broken.
 pub fn check_policy(policy: &PutPolicy) -> Result<(), String> {
     names::check("namespace", &policy.namespace)?;
     names::check("policy name", &policy.name)?;
@@ -209,7 +214,8 @@ pub fn check_policy(policy: &PutPolicy) -> Result<(), String> {
     if policy.settings.dead_letter.is_empty() != (policy.settings.dead_letter_uid == 0) {
         return Err("where dead letters go has a name without a uid, or the reverse".into());
     }
-    // Its limits need not fit together by themselves: the resulting settings of each queue are checked.
+    // A policy's limits need not be consistent with each other, because the resulting settings of each queue
+    // are checked.
     let without_bytes = QueueSettings { bytes_max: 0, ..policy.settings.clone() };
     let of_bytes =
         QueueSettings { bytes_max: policy.settings.bytes_max, body_bytes_max: 1, ..QueueSettings::default() };
@@ -260,7 +266,7 @@ impl Catalog {
                 format!("the cluster has {POLICIES_MAX} policies, as many as it may: delete one first");
             return Err(Rejection::Invalid(text));
         }
-        // A repetition changes nothing, however many queues the policy matches by now.
+        // A retry changes nothing, however many queues the policy matches by now.
         let is_repeated = known.and_then(|uid| self.policies.get(&uid)) == Some(&policy);
         if is_repeated && self.level() >= MANY_QUEUES_LEVEL {
             return Ok(Reply::Done);

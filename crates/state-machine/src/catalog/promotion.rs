@@ -1,4 +1,4 @@
-//! The catalog's part of a [promotion](crate::promotion).
+//! The catalog's share of the [promotion](crate::promotion) of a standby region.
 
 use super::rows::HeaderRow;
 use super::{Catalog, QueueEntry, QueueState};
@@ -6,7 +6,8 @@ use crate::command::DeleteQueue;
 use crate::ids::{CATALOG, replica_slot};
 use crate::promotion::{Promotion, QueueCorrection};
 
-/// More changes of records than the first region can have made unseen.
+/// The record versions that a promotion skips: more than the original region can have used without the
+/// standby seeing them.
 const RECORD_VERSIONS_SKIPPED: u64 = 1 << 24;
 
 impl Catalog {

@@ -1,4 +1,4 @@
-//! Queries of the catalog.
+//! Read-only queries of the catalog: nodes, Raft groups and queues.
 
 use std::ops::Bound;
 
@@ -85,18 +85,18 @@ impl Catalog {
         self.queues.values().map(Box::as_ref)
     }
 
-    /// As [`Self::queues`], from the uid `first` on.
+    /// Like [`Self::queues`], from the uid `first` on.
     pub fn queues_from(&self, first: QueueUid) -> impl Iterator<Item = &QueueEntry> {
         self.queues.range(first..).map(|(_, entry)| entry.as_ref())
     }
 
-    /// The namespaces behind `after` that have a queue or topic, by name.
+    /// The namespaces following `after` that have a queue or topic, by name.
     pub fn namespaces_after(&self, after: &str) -> impl Iterator<Item = &str> {
         let later = self.namespaces.range::<str, _>((Bound::Excluded(after), Bound::Unbounded));
         later.map(|(name, _)| name.as_str())
     }
 
-    /// The names of a namespace behind `after`, of all kinds and in whatever state, rising.
+    /// The names of a namespace following `after`, of all kinds and in whatever state, in ascending order.
     pub fn names_after(&self, namespace: &str, after: &str) -> impl Iterator<Item = &str> {
         let names = self.namespaces.get(namespace).map(|names| names.of_all_kinds(Bound::Excluded(after)));
         names.into_iter().flatten().map(|(name, _)| name)
@@ -108,14 +108,14 @@ impl Catalog {
         self.last_uid
     }
 
-    /// A page: up to `limit` rows of a kind of a namespace with names after `after` (empty = from the first),
-    /// by name.
+    /// A page: up to `limit` rows of a kind of a namespace with names following `after` (empty = from the
+    /// first), by name.
     #[must_use]
     pub fn list(&self, kind: QueueKind, namespace: &str, after: &str, limit: usize) -> Vec<&QueueEntry> {
         self.entries_after(kind, namespace, after).take(limit).collect()
     }
 
-    /// All rows of a kind of a namespace with names after `after`, by name.
+    /// All rows of a kind of a namespace with names following `after`, by name.
     pub(super) fn entries_after(
         &self,
         kind: QueueKind,

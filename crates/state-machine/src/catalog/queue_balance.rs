@@ -1,6 +1,6 @@
-//! Which shard a new queue goes to, and which queues the balancer may move.
+//! Queue placement: which shard a new queue goes to, and which queues the balancer may move.
 //!
-//! The catalog's leader measures the loads and plans the moves. The catalog checks each move again, since
+//! The catalog's leader measures the loads and plans the moves. The catalog checks each move again, because
 //! an operator may have placed the queue meanwhile.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,13 +37,13 @@ impl Catalog {
         shards.iter().map(|(_, shard)| *shard).cycle().take(count).collect()
     }
 
-    /// Of equally loaded shards, the lowest id.
+    /// The shard with the lowest expected load, and on a tie the lowest id.
     pub(super) fn least_loaded_shard(&self) -> Option<RaftGroupId> {
         self.expected_loads().min().map(|(_, shard)| shard)
     }
 
-    /// Each queue also counts with the average load. Otherwise all queues that are created between two
-    /// measurements would go to one shard.
+    /// The expected load of each shard: the measured one, plus the average load for each of its queues.
+    /// Otherwise all queues that are created between two measurements would go to one shard.
     fn expected_loads(&self) -> impl Iterator<Item = (u64, RaftGroupId)> {
         let total = self.shard_loads.values().copied().fold(0, u64::saturating_add);
         let per_queue = (total / self.queues.len().max(1) as u64).max(QUEUE_LOAD_MIN);
@@ -93,7 +93,8 @@ impl Catalog {
                 if !self.may_balance(entry, command.shard) {
                     return Err(invalid("the balancer may not move this queue there"));
                 }
-                let (namespace, name) = (entry.namespace.clone(), entry.name.clone());
+                let namespace = entry.namespace.clone();
+                let name = entry.name.clone();
                 return self.begin_move(now_ms, &MoveQueue { namespace, name, shard: command.shard }, true);
             }
         }
@@ -113,7 +114,7 @@ impl Catalog {
         self.balances_queues() && self.colocated_queues(entry).all(is_free)
     }
 
-    /// Sets it for all that share a shard with the queue, or with one of its parts.
+    /// Sets `is_balanced` for all queues that are colocated with this one, or with one of its parts.
     pub(super) fn set_balanced(&mut self, uid: QueueUid, is_balanced: bool) -> Result<(), Rejection> {
         let root = self.root_of(uid).ok_or(Rejection::NotFound)?;
         let colocations: BTreeSet<QueueUid> =

@@ -1,12 +1,13 @@
-//! Records: small values that programs share, found by namespace, kind and key. Programs that stand in front
-//! of the cluster, such as gateways for other protocols, keep there what all of them must know.
+//! Records: a small key-value store in the catalog, addressed by namespace, kind and key. Programs in front
+//! of the cluster, such as gateways, keep their shared state there.
 //!
-//! Each change has a version, which counts all changes of records in the cluster. A record has one row: its
-//! last change, under the version of that change. So the rows in the order of their versions are what a
-//! reader has to catch up with, however long it was away. A deletion leaves a row without a value. Only the
-//! newest [`RECORD_DELETIONS_MAX`] of these are kept; a reader that is further behind has to list the records
-//! again. Invariant: no version is given twice, and the newest one always follows from the rows and the
-//! header.
+//! Each change gets a version from one counter for the whole cluster. A record has one row: its last change,
+//! stored under that version. So the rows in version order are the change stream with which a reader catches
+//! up, however long it was away. A deletion leaves a row without a value. Only the newest
+//! [`RECORD_DELETIONS_MAX`] of those are kept, and a reader that is further behind must list the records
+//! again.
+//!
+//! Invariant: no version is reused, and the newest one can always be derived from the rows and the header.
 
 mod kafka_topics;
 mod store;
@@ -41,13 +42,13 @@ pub struct RecordRow {
     /// Its key.
     #[prost(string, tag = "3")]
     pub key: String,
-    /// Its value; empty if it was deleted.
+    /// The value; empty if the record was deleted.
     #[prost(bytes = "bytes", tag = "4")]
     pub value: Bytes,
-    /// It was deleted.
+    /// Whether the record was deleted.
     #[prost(bool, tag = "5")]
     pub is_deleted: bool,
-    /// The request that put the value, so that a repetition is recognised. A deletion keeps it: a late copy
+    /// The request that put the value, so that a retry is recognised. A deletion keeps it: a late duplicate
     /// of the request must not bring the record back.
     #[prost(message, optional, tag = "6")]
     pub request: Option<Id128>,
@@ -77,7 +78,7 @@ impl RecordRow {
 /// Checks the kind and the key of a record.
 ///
 /// # Errors
-/// The text says which rule was broken.
+/// The error says which rule was broken.
 pub fn check_name(kind: &str, key: &str) -> Result<(), String> {
     names::check("kind", kind)?;
     names::check_within("key", key, RECORD_KEY_BYTES_MAX)
@@ -86,7 +87,7 @@ pub fn check_name(kind: &str, key: &str) -> Result<(), String> {
 /// Checks the value of a record.
 ///
 /// # Errors
-/// The text has the limit.
+/// The error names the limit.
 pub fn check_value(value: &[u8]) -> Result<(), String> {
     if value.len() > RECORD_VALUE_BYTES_MAX {
         return Err(format!("value has {} bytes: at most {RECORD_VALUE_BYTES_MAX} are allowed", value.len()));
@@ -117,9 +118,9 @@ impl RecordSelection {
     }
 }
 
-/// Changes.
+/// Commands that change records.
 impl Catalog {
-    /// Creates or replaces a record. A repetition is answered with the version of the last change.
+    /// Creates or replaces a record. A retry gets the version of the last change.
     pub(super) fn put_record(&mut self, command: &PutRecord) -> Result<Reply, Rejection> {
         self.check_records_level()?;
         let PutRecord { namespace, kind, key, value, if_version, request } = command;
@@ -265,7 +266,7 @@ impl Catalog {
     }
 }
 
-/// Queries.
+/// Queries of records.
 impl Catalog {
     /// Version of the newest change of a record; 0: there was none.
     #[must_use]

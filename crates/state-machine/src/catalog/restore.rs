@@ -1,7 +1,8 @@
-//! Restores, as the catalog sees them: which uids the queues of a backup get, and when they get their names.
+//! The catalog's side of restoring a backup: it reserves uids for the backup's queues, and gives them their
+//! names once they are loaded.
 //!
-//! Gateways and nodes create queues for themselves, at any moment. These do not keep a backup out, and where
-//! the backup has the same name, its queue replaces them.
+//! Gateways and nodes create internal queues at any moment. Those do not block a restore: if the backup has a
+//! queue of the same name, it replaces the internal one.
 
 use super::annotations::with_own_memory;
 use super::rows::RestoreRange;
@@ -14,7 +15,8 @@ use crate::ids::QueueUid;
 use crate::limits::{GATEWAY_PREFIX, OUTBOX_PREFIX};
 use crate::reply::{Rejection, Reply};
 
-/// Most uids of one restore. Most uids of a backup are those of queues that were deleted long ago.
+/// Maximum number of uids for one restore. It is large because most uids of a backup belong to queues that
+/// were deleted long ago.
 const UIDS_MAX: u64 = 1 << 40;
 
 impl QueueEntry {
@@ -79,7 +81,7 @@ impl Catalog {
         Ok(())
     }
 
-    /// Names restored queues, and adds what else the backup has. Repeating it is answered as done.
+    /// Names restored queues, and adds what else the backup has. A retry succeeds without effect.
     pub(super) fn name_restored(&mut self, command: &NameRestored) -> Result<Reply, Rejection> {
         let Some(range) = self.restore.filter(|range| range.uids_above == command.uids_above) else {
             return Err(Rejection::Invalid("another restore, or the move of a queue, has begun".into()));
@@ -175,7 +177,8 @@ impl Catalog {
             entry.colocated_with = 0;
         }
         if self.level() < ANNOTATIONS_LEVEL {
-            (entry.annotations, entry.updated_ms) = (Annotations::new(), 0);
+            entry.annotations = Annotations::new();
+            entry.updated_ms = 0;
         }
         if self.level() < GATEWAY_OPTIONS_LEVEL {
             entry.owner.clear();

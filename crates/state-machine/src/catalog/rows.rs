@@ -1,8 +1,8 @@
-//! The catalog's rows. All changes of its maps are made here, so that digest, indexes and dirty rows follow
-//! each one.
+//! The catalog's checkpoint rows. All changes to its maps are made here, so that the digest, the indexes and
+//! the dirty rows follow every change.
 //!
 //! There is one row for each node, group, queue, policy, access entry and record, and one header. A key is
-//! [`CATALOG`], a table byte and the big-endian id; values are protobuf. The digest is the sum of the hashes
+//! [`CATALOG`], a table byte and the big-endian id. Values are protobuf. The digest is the sum of the hashes
 //! of all rows (table, id and value).
 
 use std::collections::BTreeMap;
@@ -23,13 +23,13 @@ use crate::machine::RowChange;
 use crate::rows::CATALOG;
 
 /// Newest format of the catalog's rows. 2 came with the feature levels: a version that does not know them
-/// refuses a cluster that uses one.
+/// rejects a cluster that uses one.
 pub(super) const FORMAT: u32 = 2;
 
 /// The header: all that has no row of its own. Stored.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct HeaderRow {
-    /// [`FORMAT`], or 1 at the first feature level. A higher one is refused.
+    /// [`FORMAT`], or 1 at the first feature level. A higher one is rejected.
     #[prost(uint32, tag = "1")]
     pub(super) format: u32,
     /// The cluster, after `Bootstrap`.
@@ -70,7 +70,7 @@ pub(super) struct HeaderRow {
 /// The uids of a restore. Stored.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub(super) struct RestoreRange {
-    /// Its queues have uids above this one.
+    /// The restore's queues have uids above this one.
     #[prost(uint64, tag = "1")]
     pub(super) uids_above: QueueUid,
     /// The last uid of its queues.

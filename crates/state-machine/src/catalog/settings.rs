@@ -1,7 +1,7 @@
-//! Checks of queue settings.
+//! Validates queue settings.
 //!
-//! The catalog refuses what is out of bounds and stores the rest with the defaults filled in
-//! ([`QueueSettings::resolved`]), so that a later change of a default never changes a queue that exists.
+//! The catalog rejects values that are out of bounds. It stores the others with the defaults filled in
+//! ([`QueueSettings::resolved`]), so that a later change of a default never affects an existing queue.
 
 use super::Catalog;
 use crate::command::{
@@ -13,7 +13,7 @@ use crate::reply::{LeaveReason, Rejection};
 
 impl Catalog {
     /// Checks that all nodes know these settings. A node asks before it proposes them: an older replica skips
-    /// a field that it does not know, and would apply a command that the others refuse.
+    /// a field that it does not know, and would apply a command that the others reject.
     ///
     /// # Errors
     /// If the cluster is below the feature level of a setting.
@@ -35,7 +35,7 @@ impl Catalog {
 /// Checks settings against their bounds. 0 is always allowed: it means the default.
 ///
 /// # Errors
-/// The text names the setting, its value and the bound.
+/// The error names the setting, its value and the bound.
 pub fn check(settings: &QueueSettings) -> Result<(), String> {
     let backoff = settings.backoff.unwrap_or_default();
     let bounds = SETTING_RULES.iter().map(|rule| (rule.name, (rule.value)(settings), rule.max));
@@ -94,10 +94,10 @@ fn check_dead_letter_reasons(settings: &QueueSettings) -> Result<(), String> {
 }
 
 /// Checks the settings of a queue, topic or subscription. A setting that has no meaning for its kind is
-/// refused, unless it has the default value.
+/// rejected, unless it has the default value.
 ///
 /// # Errors
-/// As [`check`].
+/// The same as for [`check`].
 pub fn check_kind(kind: QueueKind, settings: &QueueSettings) -> Result<(), String> {
     check(settings)?;
     for SettingRule { name, scope, value, .. } in SETTING_RULES {
@@ -148,7 +148,7 @@ pub fn check_kind(kind: QueueKind, settings: &QueueSettings) -> Result<(), Strin
 /// Checks that no setting changes that is fixed at creation: see [`QueueSettings::with_fixed_of`].
 ///
 /// # Errors
-/// The text names the setting.
+/// The error names the setting.
 pub fn check_fixed(made: &QueueSettings, wanted: &QueueSettings) -> Result<(), String> {
     let made = &QueueSettings { compact: made.compact || wanted.may_begin_compaction(), ..made.clone() };
     match SETTING_RULES.iter().find(|rule| rule.is_fixed && (rule.value)(made) != (rule.value)(wanted)) {

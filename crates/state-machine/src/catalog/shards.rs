@@ -1,7 +1,7 @@
-//! `AddShards` and `OpenShard`: more shards for a running cluster (docs/adr/0070).
+//! `AddShards` and `OpenShard`: add shards to a running cluster (ADR 0070).
 //!
-//! Invariants: shards are numbered without gaps; the founders of a shard are named once, by replica ids,
-//! which a new disk never inherits; no queue is on a shard that is not open.
+//! Invariants: shards are numbered without gaps; the founders (first members) of a shard are named once, by
+//! replica ids, which a new disk never inherits; no queue is on a shard that is not open.
 
 use super::{Catalog, GROUPS_MAX, REPLICAS_MAX, invalid};
 use crate::command::{AddShards, Founder, GroupRow, NewShard, NodeState, OpenShard, ReplicaRow};
@@ -54,7 +54,7 @@ impl Catalog {
         Ok(Reply::Done)
     }
 
-    /// A new shard must survive as many failures as the others.
+    /// The minimum number of voters of a new shard, which must survive as many failures as the others.
     fn new_shard_voters_min(&self) -> usize {
         let voters = |row: &GroupRow| row.replicas.iter().filter(|replica| !replica.learner).count();
         let most = self.groups().filter(|row| row.group != CATALOG).map(voters).max().unwrap_or(1);

@@ -1,7 +1,8 @@
-//! Standalone subscriptions: called `/name`, in any namespace, and outliving their topic (ADR 0058).
+//! Standalone subscriptions: they are named `/name`, can be in any namespace, and outlive their topic (ADR
+//! 0058).
 //!
 //! No topic has an empty name, so no other subscription has such a name. A deleted topic that still has
-//! standalone subscriptions is renamed, takes no messages, and is dropped with the last of them.
+//! standalone subscriptions is renamed, accepts no messages, and is dropped with the last of them.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +12,7 @@ use crate::feature_level::STANDALONE_LEVEL;
 use crate::ids::QueueUid;
 use crate::reply::{Rejection, Reply};
 
-/// Stands before the uid in the name of a deleted topic.
+/// The prefix before the uid in the name of a deleted topic.
 const DELETED_PREFIX: &str = "~deleted.";
 
 /// The topic of a standalone subscription. Stored.
@@ -76,7 +77,8 @@ impl Catalog {
         uids.filter_map(|(_, uid)| self.queue(*uid))
     }
 
-    /// Below the level such a name is refused, as older replicas do.
+    /// Whether the command creates a standalone subscription. Below the feature level such a name is
+    /// rejected, as older replicas reject it.
     pub(super) fn creates_standalone(&self, command: &CreateQueue) -> bool {
         command.kind() == QueueKind::Subscription
             && is_standalone_name(&command.name)

@@ -1,4 +1,4 @@
-//! The subscriptions and bindings of topics.
+//! Lists the subscriptions and bindings of a topic, and resolves the source of a new one.
 
 use std::ops::Bound;
 
@@ -43,7 +43,8 @@ impl Catalog {
             QueueKind::Binding => self.find_target(topic, command)?,
             QueueKind::Queue | QueueKind::Topic | QueueKind::Subscription => 0,
         };
-        let (pattern, filter) = (command.pattern.clone(), command.filter.clone());
+        let pattern = command.pattern.clone();
+        let filter = command.filter.clone();
         let source = Source { topic: topic.uid, pattern, filter, target };
         let known = self.lookup(&command.namespace, &command.name);
         self.check_conditions(&source, known, command.start.as_ref())?;

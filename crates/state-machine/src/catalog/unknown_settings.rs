@@ -1,4 +1,5 @@
-//! Completes an update with the settings that its sender does not know (ADR 0052).
+//! Fills in the settings that the sender of an update does not know, so that an older client does not clear
+//! newer settings (ADR 0052).
 //!
 //! The leader does this before it proposes the update. So the log has complete settings, which replicas of
 //! every version apply alike.
@@ -49,7 +50,7 @@ impl Catalog {
         complete(row.kind(), &update.settings, &own_settings_of(row), (lowest, highest), &changes)
     }
 
-    /// As [`Self::complete_update`], for a policy that may replace one of its name.
+    /// Like [`Self::complete_update`], for a policy that may replace one of its name.
     #[must_use]
     pub fn complete_policy(
         &self,
@@ -122,7 +123,7 @@ fn without_derived(settings: &QueueSettings) -> QueueSettings {
     }
 }
 
-/// Queues of SQS and partitions of Kafka may have no annotation.
+/// Whether a gateway created this row. Queues of SQS and partitions of Kafka may have no annotation.
 fn is_of_gateway(row: &QueueEntry) -> bool {
     let is_partition = row.kind() == QueueKind::Topic
         && row.name.rsplit_once('~').is_some_and(|(_, number)| number.parse::<u32>().is_ok());

@@ -1,4 +1,4 @@
-//! `UpdateQueue`: new settings, conditions or annotations, and a new version.
+//! `UpdateQueue`: replaces a queue's settings, conditions or annotations, and increments its version.
 
 use super::policies::ResolvedSettings;
 use super::{Catalog, QueueEntry, settings};
@@ -9,8 +9,8 @@ use crate::reply::{Rejection, Reply};
 
 impl Catalog {
     /// Replaces all settings, and the annotations if there are some. If they are in force already, nothing
-    /// changes: so a repeated update is answered with the row of the first, although its `if_version` is one
-    /// behind by then.
+    /// changes: so a retried update gets the row of the first, although its `if_version` is one behind by
+    /// then.
     pub(super) fn update_queue(
         &mut self,
         now_ms: TimestampMs,

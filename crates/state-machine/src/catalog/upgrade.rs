@@ -1,9 +1,10 @@
-//! Gives the objects that gateways made below feature level 10 the settings that they would get now.
+//! Upgrades the objects that gateways created below feature level 10 to the settings that new ones get.
 //!
-//! The marks below are stored forms of those releases, and never change. A gateway could not do this: its
-//! objects forward and dead-letter also while it is switched off.
+//! The constants below are stored forms of those releases, and must never change. A gateway could not do this
+//! upgrade itself, because its objects also forward and dead-letter while it is switched off.
 //!
-//! The `Status` of a Service Bus entity did not stop forwarding, so it waits for the next update (ADR 0087).
+//! In those releases, the `Status` of a Service Bus entity did not stop forwarding. So it takes effect only
+//! with the entity's next update (ADR 0087).
 
 use std::collections::BTreeSet;
 
@@ -22,7 +23,8 @@ pub(super) const SQS_TENANT_HEADER: &str = "sqs-tenant";
 pub(super) const SQS_FIFO_SUFFIX: &str = ".fifo";
 
 impl Catalog {
-    /// Call it when the level has risen, and when a backup is restored.
+    /// Upgrades the gateways' objects with uids above `uids_above`. Call this when the level has risen, and
+    /// when a backup is restored.
     pub(super) fn upgrade_gateway_objects(&mut self, uids_above: QueueUid) {
         if self.level() < NAMED_TARGETS_LEVEL {
             return;
@@ -44,7 +46,7 @@ impl Catalog {
         }
     }
 
-    /// A subscription of Pub/Sub must not expire before its messages do.
+    /// Adjusts idle expiries, because a Pub/Sub subscription must not expire before its messages do.
     fn upgrade_idle_expiries(&mut self, uids_above: QueueUid) {
         let too_short: Vec<(QueueUid, u64)> = self
             .queues()
@@ -92,7 +94,8 @@ fn is_outdated(row: &QueueEntry) -> bool {
     is_of_gateway && !targets_by_name && !refuses_forwarded && row.part().is_none()
 }
 
-/// `ttl_ms` may be the longer retention of the topic. A duration in JSON has 0, 3, 6 or 9 decimals.
+/// The message retention of a Pub/Sub subscription. `ttl_ms` does not tell, because it may be the topic's
+/// longer retention. A duration in JSON has 0, 3, 6 or 9 decimals.
 fn pubsub_retention_ms(row: &QueueEntry) -> Option<u64> {
     let json = str::from_utf8(row.annotations.get(PUBSUB_ANNOTATION)?).ok()?;
     let (_, rest) = json.split_once(r#""messageRetentionDuration":""#)?;

@@ -1,4 +1,5 @@
-//! Gives the filters that gateways made below feature level 10 their options. See [`super::upgrade`].
+//! Adds options such as `use doubles;` to the filters that gateways created below feature level 10. See
+//! [`super::upgrade`].
 
 use phalanx_filter::Options;
 
@@ -7,13 +8,14 @@ use crate::ids::QueueUid;
 
 const RULES_ANNOTATION: &str = "servicebus.rules";
 pub(super) const JMS_ANNOTATION: &str = "amqp10.subscription";
-/// Begins the names of the bindings for IBM MQ's subscriptions.
+/// The name prefix of the bindings for IBM MQ's subscriptions.
 const MQ_BINDING_PREFIX: &str = "amqp.topics/";
-/// A translated selector that calculates has one of these.
+/// The operators by which a translated selector with arithmetic is recognised.
 const ARITHMETIC_SIGNS: [&str; 6] = [" + ", " - ", " * ", " / ", " % ", "-$"];
 
 impl Catalog {
-    /// Call it before `targets_by_name` is given, whose lack tells an older subscription of Service Bus.
+    /// Upgrades the filters. Call this before setting `targets_by_name`, whose absence identifies an older
+    /// Service Bus subscription.
     pub(super) fn upgrade_filters(&mut self, uids_above: QueueUid) {
         let rows = self.queues().filter(|row| row.uid > uids_above && !row.is_deleted());
         let changed: Vec<QueueEntry> = rows.filter_map(with_options).collect();
@@ -23,7 +25,7 @@ impl Catalog {
     }
 }
 
-/// `None`: the row stays as it is.
+/// The row with options added to its filter; `None` if it needs no change.
 fn with_options(row: &QueueEntry) -> Option<QueueEntry> {
     let source = row.source.as_ref()?;
     let filter = source.filter.as_str();

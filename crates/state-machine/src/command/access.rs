@@ -1,4 +1,5 @@
-//! Commands about who may do what. See the catalog's `access`.
+//! Commands that manage permissions: access entries with their rules, roles and quotas. `catalog::access`
+//! applies them.
 
 use std::fmt;
 
@@ -9,23 +10,23 @@ pub struct Access {
     /// `user:NAME`, `cert:URI`, `token:SUBJECT`, `role:NAME` or `namespace:NAME`.
     #[prost(string, tag = "1")]
     pub name: String,
-    /// Rises with every change of an entry. In a command: the version of the entry to replace; 0 = there is
-    /// none.
+    /// Increases with every change of an entry. In a command: the version of the entry to replace; 0 = there
+    /// is none.
     #[prost(uint64, tag = "2")]
     pub version: u64,
-    /// What no rule allows is refused. A rule that denies wins over all that allow.
+    /// What no rule allows is rejected. A rule that denies wins over all that allow.
     #[prost(message, repeated, tag = "3")]
     pub rules: Vec<AccessRule>,
     /// Roles whose rules apply as well. A role itself has none.
     #[prost(string, repeated, tag = "4")]
     pub roles: Vec<String>,
-    /// Of a user: hash of the password, as a PHC string. Empty: the user has no password to log in with.
+    /// Users only: hash of the password, as a PHC string. Empty: the user has no password to log in with.
     #[prost(string, tag = "5")]
     pub password: String,
     /// Limits on what the principal or namespace may use; absent: none.
     #[prost(message, optional, tag = "6")]
     pub quota: Option<Quota>,
-    /// Of a principal: generation of its access keys; 0: the uid of the entry. A [`RevokeAccessKeys`] or a
+    /// Principals only: generation of its access keys; 0: the uid of the entry. A [`RevokeAccessKeys`] or a
     /// restore sets it. Other commands leave it as it is, whatever they have here.
     #[prost(uint64, tag = "7")]
     pub key_generation: u64,
@@ -48,22 +49,22 @@ impl Access {
 /// Limits of a principal on each node, or of a namespace in the cluster. 0: no limit. Stored.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Quota {
-    /// Of a principal: open connections.
+    /// Principals only: open connections.
     #[prost(uint64, tag = "1")]
     pub connections: u64,
-    /// Of a principal: concurrent calls; a stream counts as one.
+    /// Principals only: concurrent calls; a stream counts as one.
     #[prost(uint64, tag = "2")]
     pub calls: u64,
-    /// Of a principal: bytes that it sends per second.
+    /// Principals only: bytes that it sends per second.
     #[prost(uint64, tag = "3")]
     pub bytes_per_second: u64,
-    /// Of a principal: messages in flight.
+    /// Principals only: messages in flight.
     #[prost(uint64, tag = "4")]
     pub unacked: u64,
-    /// Of a namespace: queues, topics, subscriptions and bindings together.
+    /// Namespaces only: queues, topics, subscriptions and bindings together.
     #[prost(uint64, tag = "5")]
     pub queues: u64,
-    /// Of a namespace: the sum of `bytes_max` of its queues and topics.
+    /// Namespaces only: the sum of `bytes_max` of its queues and topics.
     #[prost(uint64, tag = "6")]
     pub bytes: u64,
 }
@@ -81,7 +82,7 @@ impl fmt::Debug for Access {
 /// A rule that allows or denies actions on queues and topics.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct AccessRule {
-    /// It denies; otherwise it allows.
+    /// Whether the rule denies the actions. Otherwise it allows them.
     #[prost(bool, tag = "1")]
     pub deny: bool,
     /// The actions, as bits: [`AccessRule::SEND`] and the others.

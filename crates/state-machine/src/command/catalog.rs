@@ -1,4 +1,4 @@
-//! Commands that found a cluster, and create, change and delete queues.
+//! Commands that bootstrap a cluster, and create, update and delete queues in its catalog.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use super::{GroupRow, NodeRow, QueueKind, QueueSettings, TopicPosition};
 use super::{PutQueue, Source};
 use crate::ids::{Id128, QueueUid};
 
-/// What programs keep with a queue, topic, subscription or binding, by key.
+/// Key-value pairs that programs store with a queue, topic, subscription or binding.
 pub type Annotations = BTreeMap<String, Bytes>;
 
 /// See [`CommandKind::Bootstrap`]. Applied twice, the second does nothing.
@@ -34,10 +34,10 @@ pub struct Bootstrap {
 /// See [`CommandKind::CreateQueue`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct CreateQueue {
-    /// 1–255 bytes of UTF-8, no control characters.
+    /// The namespace: 1–255 bytes of UTF-8, without control characters.
     #[prost(string, tag = "1")]
     pub namespace: String,
-    /// 1–255 bytes of UTF-8, no control characters.
+    /// The name: 1–255 bytes of UTF-8, without control characters.
     #[prost(string, tag = "2")]
     pub name: String,
     /// All settings.
@@ -46,29 +46,29 @@ pub struct CreateQueue {
     /// Queue, topic, subscription or binding.
     #[prost(enumeration = "QueueKind", tag = "4")]
     pub kind: i32,
-    /// Of a subscription or a binding: the name of its topic.
+    /// Subscriptions and bindings only: the name of its topic.
     #[prost(string, tag = "5")]
     pub topic: String,
-    /// Of a subscription or a binding: see [`Source::pattern`].
+    /// Subscriptions and bindings only: see [`Source::pattern`].
     #[prost(string, tag = "6")]
     pub pattern: String,
-    /// Of a subscription or a binding: see [`Source::filter`].
+    /// Subscriptions and bindings only: see [`Source::filter`].
     #[prost(string, tag = "7")]
     pub filter: String,
-    /// Of a subscription or a binding: see [`PutQueue::start`]. Not a mark: a new subscription has none.
+    /// Subscriptions and bindings only: see [`PutQueue::start`]. Not a mark: a new subscription has none.
     #[prost(message, optional, tag = "8")]
     pub start: Option<TopicPosition>,
-    /// Of a binding: the name of the queue or topic that it feeds, in the same namespace.
+    /// Bindings only: the name of the queue or topic that it feeds, in the same namespace.
     #[prost(string, tag = "9")]
     pub target: String,
-    /// Of a queue or topic: another one of its namespace, whose shard it is to share. Empty = the shard with
-    /// the least load.
+    /// Queues and topics only: another one of its namespace, whose shard it is to share. Empty = the shard
+    /// with the least load.
     #[prost(string, tag = "40")]
     pub colocate_with: String,
-    /// Of a queue: another one of its namespace, with which it is deleted. Empty = none.
+    /// Queues only: another one of its namespace, with which it is deleted. Empty = none.
     #[prost(string, tag = "41")]
     pub owner: String,
-    /// Of a standalone subscription: the namespace of its topic. Empty = its own.
+    /// Standalone subscriptions only: the namespace of its topic. Empty = its own.
     #[prost(string, tag = "42")]
     pub topic_namespace: String,
 }
@@ -79,7 +79,7 @@ pub struct CreateAnnotated {
     /// What to create.
     #[prost(message, required, tag = "1")]
     pub queue: CreateQueue,
-    /// Its annotations. Empty: it has none if it is new, and any if it exists.
+    /// The annotations. If empty, a new queue gets none, and an existing queue matches whichever it has.
     #[prost(btree_map = "string, bytes", tag = "2")]
     pub annotations: Annotations,
 }
@@ -96,13 +96,13 @@ pub struct UpdateQueue {
     /// All settings after the change.
     #[prost(message, required, tag = "3")]
     pub settings: QueueSettings,
-    /// Refused unless the queue has this version; 0 = any.
+    /// Rejected unless the queue has this version; 0 = any.
     #[prost(uint64, tag = "4")]
     pub if_version: u64,
-    /// Of a subscription or a binding, after the change: see [`Source::pattern`].
+    /// Subscriptions and bindings only, after the change: see [`Source::pattern`].
     #[prost(string, tag = "5")]
     pub pattern: String,
-    /// Of a subscription or a binding, after the change: see [`Source::filter`].
+    /// Subscriptions and bindings only, after the change: see [`Source::filter`].
     #[prost(string, tag = "6")]
     pub filter: String,
     /// Its kind. A queue of another kind is not found.

@@ -8,7 +8,7 @@ use super::{AckOrder, GroupMode, HeaderChanges};
 use crate::books::EndReason;
 use crate::ids::{Id128, QueueUid, Sequence, Token};
 
-/// See [`CommandKind::Receive`]. A repeated request gets the same leases again, as far as they are live. An
+/// See [`CommandKind::Receive`]. A retried request gets the same leases again, as far as they are live. An
 /// empty result is remembered only with `remember_empty`.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Receive {
@@ -18,20 +18,20 @@ pub struct Receive {
     /// The consumer that will hold the leases.
     #[prost(message, required, tag = "2")]
     pub consumer: Id128,
-    /// Identifies the call, so that it can be repeated.
+    /// Identifies the call, so that it can be retried.
     #[prost(message, required, tag = "3")]
     pub request: Id128,
-    /// Most messages.
+    /// Maximum number of messages.
     #[prost(uint32, tag = "4")]
     pub messages_max: u32,
-    /// Most payload bytes; the first message always fits.
+    /// Maximum number of payload bytes; the first message always fits.
     #[prost(uint64, tag = "5")]
     pub bytes_max: u64,
     /// Lease, ms; 0 = the queue's.
     #[prost(uint64, tag = "6")]
     pub lease_ms: u64,
-    /// The caller gets this result even if it is empty, so an empty one is remembered, too: a late copy of
-    /// the command must not lease anything.
+    /// Remember the result even if it is empty. The client gets this result, so a late duplicate of the
+    /// command must not lease anything.
     #[prost(bool, tag = "7")]
     pub remember_empty: bool,
     /// The messages are not delivered again, unless the consumer returns them.
@@ -43,7 +43,7 @@ pub struct Receive {
     /// How long the request is remembered, ms, if that is longer than usual.
     #[prost(uint64, tag = "10")]
     pub remember_ms: u64,
-    /// Refused with `HoldLost` unless the consumer holds a group.
+    /// Rejected with `HoldLost` unless the consumer holds a group.
     #[prost(bool, tag = "11")]
     pub held: bool,
     /// With `sequences`: a parked message is deferred again when it is returned or its lease ends.
@@ -52,11 +52,11 @@ pub struct Receive {
     /// With `sequences`: also takes ready messages, unless their group holds them back.
     #[prost(bool, tag = "13")]
     pub include_ready: bool,
-    /// A message that has had all its attempts becomes a dead letter when such a receive comes to it, and not
+    /// A message that has used up its attempts becomes a dead letter when such a receive comes to it, and not
     /// when a lease of such a receive ends.
     #[prost(bool, tag = "30")]
     pub dead_letter_at_receive: bool,
-    /// A repetition of the request starts its live leases anew.
+    /// A retry of the request starts its live leases again.
     #[prost(bool, tag = "31")]
     pub renew_on_repeat: bool,
     /// With `sequences`: a deferred message keeps its expiry, and expires now if that has passed.
@@ -71,7 +71,7 @@ pub struct Receive {
 }
 
 impl Receive {
-    /// `sequences` that name no message. Such a receive is still refused, repeated or remembered.
+    /// `sequences` that name no message. Such a receive is still rejected, retried or remembered.
     pub const NO_MESSAGES: [Sequence; 1] = [0];
 }
 
@@ -84,16 +84,16 @@ pub struct Attach {
     /// Identity of the consumer. It stays the same over reconnects.
     #[prost(message, required, tag = "2")]
     pub consumer: Id128,
-    /// Rises with each attach of this consumer. A lower one than the attached one is refused.
+    /// Increases with each attach of this consumer. A lower one than the attached one is rejected.
     #[prost(uint64, tag = "3")]
     pub incarnation: u64,
     /// Name of the consumer for listings; may be empty.
     #[prost(string, tag = "4")]
     pub name: String,
-    /// Window: most messages in flight.
+    /// Window: the maximum number of messages in flight.
     #[prost(uint32, tag = "5")]
     pub window_messages: u32,
-    /// Window: most payload bytes in flight; one message is always allowed.
+    /// Window: the maximum number of payload bytes in flight; one message is always allowed.
     #[prost(uint64, tag = "6")]
     pub window_bytes: u64,
     /// Lease, ms; 0 = the queue's.
@@ -109,13 +109,13 @@ pub struct Attach {
     /// The messages are not delivered again, unless the consumer returns them.
     #[prost(bool, tag = "10")]
     pub auto_ack: bool,
-    /// It is the only consumer for as long as it has a stream or may come back.
+    /// The consumer is the only one for as long as it has a stream or may reconnect.
     #[prost(bool, tag = "11")]
     pub exclusive: bool,
     /// Its leases last until their deadlines when its stream breaks.
     #[prost(bool, tag = "12")]
     pub keep_leases: bool,
-    /// Refused with `HoldLost` unless the consumer holds a group.
+    /// Rejected with `HoldLost` unless the consumer holds a group.
     #[prost(bool, tag = "13")]
     pub held: bool,
     /// The first credit of the stream; absent = only the window limits it. Leases that are delivered again
@@ -131,19 +131,19 @@ pub struct Attach {
     /// What the consumer's process has received, if it says so.
     #[prost(message, optional, boxed, tag = "17")]
     pub progress: Option<Box<ConsumerProgress>>,
-    /// Most messages in flight of one ordering group; 0 = no limit.
+    /// Maximum number of messages in flight of one ordering group; 0 = no limit.
     #[prost(uint32, tag = "18")]
     pub group_window: u32,
     /// With `keep_leases`: deliveries that have no receipt are released soon after the stream breaks.
     #[prost(bool, tag = "19")]
     pub receipts: bool,
-    /// The least time that it has to attach again, whatever the queue's `resume_ms` is.
+    /// The minimum reconnect grace period, whatever the queue's `resume_ms` is.
     #[prost(uint64, tag = "20")]
     pub resume_min_ms: u64,
-    /// It has [retired](SetWindow::retire), or does so now. Refused unless the queue knows the consumer.
+    /// It has [retired](SetWindow::retire), or does so now. Rejected unless the queue knows the consumer.
     #[prost(bool, tag = "50")]
     pub retired: bool,
-    /// It is subtracted from `priority`.
+    /// Subtracted from `priority`, so that a consumer can rank below the default.
     #[prost(uint32, tag = "51")]
     pub negative_priority: u32,
     /// How ordering groups bind the consumer.
@@ -165,8 +165,8 @@ pub struct ConsumerProgress {
     pub last_token: Token,
 }
 
-/// See [`CommandKind::Detach`]. Does nothing if another incarnation is attached. A repetition renews the
-/// grace of a consumer with [`Attach::resume_min_ms`].
+/// See [`CommandKind::Detach`]. Does nothing if another incarnation is attached. A retry renews the grace of
+/// a consumer with [`Attach::resume_min_ms`].
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct Detach {
     /// The queue.
@@ -198,10 +198,10 @@ pub struct SetWindow {
     /// The incarnation of its stream.
     #[prost(uint64, tag = "3")]
     pub incarnation: u64,
-    /// Most messages in flight; 0 pauses delivery.
+    /// Maximum number of messages in flight; 0 pauses delivery.
     #[prost(uint32, tag = "4")]
     pub window_messages: u32,
-    /// Most payload bytes in flight.
+    /// Maximum number of payload bytes in flight.
     #[prost(uint64, tag = "5")]
     pub window_bytes: u64,
     /// The stream gets no more messages. It keeps its leases, and no longer counts as a consumer.
@@ -233,7 +233,7 @@ pub struct SetCredit {
     /// The incarnation of its stream.
     #[prost(uint64, tag = "3")]
     pub incarnation: u64,
-    /// Replaces the earlier one, and may be lower.
+    /// The new limit. It replaces the previous one, and may be lower.
     #[prost(message, required, tag = "4")]
     pub credit: Credit,
     /// The credit for messages that cannot be used at once is given up. Leads to `Effect::Drained`.
@@ -244,10 +244,10 @@ pub struct SetCredit {
 /// The tokens `first..=last`.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct TokenRange {
-    /// Lowest.
+    /// The lowest token.
     #[prost(uint64, tag = "1")]
     pub first: Token,
-    /// Highest, inclusive.
+    /// The highest token, inclusive.
     #[prost(uint64, tag = "2")]
     pub last: Token,
 }
@@ -256,7 +256,7 @@ pub struct TokenRange {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum SettleAction {
-    /// Not set: refused.
+    /// Not set: rejected.
     Unspecified = 0,
     /// The message is done and is removed.
     Ack = 1,
@@ -266,13 +266,14 @@ pub enum SettleAction {
     Reject = 3,
     /// The consumer needs more time: the deadline becomes now + `lease_ms`.
     Extend = 4,
-    /// The consumer has not begun with it: it returns at once, and the delivery is no attempt. Answered as a
-    /// nack.
+    /// The consumer has not started on the message: it returns at once, and the delivery is not an attempt.
+    /// The result is that of a nack.
     Release = 5,
-    /// The message is parked until a consumer asks for its sequence. Answered as a nack.
+    /// The message is parked until a consumer asks for its sequence. The result is that of a nack.
     Defer = 6,
-    /// The body cannot be read: the message is parked, and the delivery is no attempt. Only a leader says
-    /// that, from [`LOST_BODIES_LEVEL`](crate::feature_level::LOST_BODIES_LEVEL) on. Answered as a nack.
+    /// The body cannot be read: the message is parked, and the delivery is not an attempt. Only a leader
+    /// proposes this, from [`LOST_BODIES_LEVEL`](crate::feature_level::LOST_BODIES_LEVEL) on. The result is
+    /// that of a nack.
     ParkDamaged = 7,
 }
 
@@ -322,10 +323,10 @@ pub struct SettleItem {
 /// Names a delivery whose lease the machine may have forgotten.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct LateAck {
-    /// Its message.
+    /// The sequence of the delivered message.
     #[prost(uint64, tag = "1")]
     pub sequence: Sequence,
-    /// Its attempt. A message that has had more attempts stays.
+    /// The attempt of the delivery. A message that has had more attempts stays.
     #[prost(uint32, tag = "2")]
     pub attempt: u32,
 }
@@ -336,10 +337,10 @@ pub struct Settle {
     /// The queue.
     #[prost(uint64, tag = "1")]
     pub uid: QueueUid,
-    /// The consumer that has the tokens. A token of another one is answered with `LeaseOver`.
+    /// The consumer that has the tokens. A token of another one gets `LeaseOver`.
     #[prost(message, required, tag = "2")]
     pub consumer: Id128,
-    /// Applied in order.
+    /// The actions, applied in order.
     #[prost(message, repeated, tag = "3")]
     pub items: Vec<SettleItem>,
 }

@@ -1,4 +1,4 @@
-//! What a consumer and an ack can ask of ordering groups. Both are ignored below
+//! The ordering options of consumers (`GroupMode`) and of acks (`AckOrder`). Both are ignored below
 //! [`GROUP_MODES_LEVEL`](crate::feature_level::GROUP_MODES_LEVEL).
 
 /// How ordering groups bind a consumer. Stored, with the numbers of the API.
@@ -9,7 +9,7 @@ pub enum GroupMode {
     Ordered = 0,
     /// A returned message ends no other lease.
     KeepLeases = 1,
-    /// As `KeepLeases`, but messages may pass others of their group, and a group stays with its stream.
+    /// Like `KeepLeases`, but messages may pass others of their group, and a group stays with its stream.
     Sticky = 2,
     /// Messages may pass others of their group, and their leases do not hold the group.
     Labels = 3,
@@ -19,11 +19,11 @@ pub enum GroupMode {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum AckOrder {
-    /// It takes effect.
+    /// The ack takes effect at once.
     Any = 0,
-    /// It takes effect when the earlier messages have gone, and is void if one of them returns.
+    /// The ack takes effect when the earlier messages have gone, and is void if one of them is returned.
     Wait = 1,
-    /// It is not carried out, and the lease goes on.
+    /// The ack is not carried out, and the lease continues.
     Refuse = 2,
 }
 

@@ -1,4 +1,5 @@
-//! Changes to the headers of a message. A payload never changes, so they are kept beside it.
+//! Changes to the headers of a message. A payload is immutable, so they are stored separately and applied on
+//! delivery.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +8,7 @@ use bytes::Bytes;
 /// Changes to the headers of one message.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct HeaderChanges {
-    /// Applied in order.
+    /// The changes, applied in order.
     #[prost(message, repeated, tag = "1")]
     pub changes: Vec<HeaderChange>,
 }
@@ -18,7 +19,7 @@ pub struct HeaderChange {
     /// Name of the header.
     #[prost(string, tag = "1")]
     pub name: String,
-    /// Its new value; absent = it is removed.
+    /// The new value; absent = the header is removed.
     #[prost(bytes = "vec", optional, tag = "2")]
     pub value: Option<Vec<u8>>,
 }
@@ -34,7 +35,8 @@ impl HeaderChanges {
         }
     }
 
-    /// These changes after `earlier` ones: the last one for each name, by name.
+    /// Merges these changes onto `earlier` ones. The result has the last change for each name, sorted by
+    /// name.
     pub(crate) fn after(&self, earlier: Option<&Self>) -> Self {
         let mut by_name = BTreeMap::new();
         for change in earlier.into_iter().chain([self]).flat_map(|all| &all.changes) {

@@ -1,4 +1,5 @@
-//! Commands of a consumer that holds an ordering group.
+//! Commands for *holds*: exclusive locks of a consumer on an ordering group, like the sessions of Service
+//! Bus.
 
 use bytes::Bytes;
 
@@ -6,7 +7,7 @@ use bytes::Bytes;
 use super::CommandKind;
 use crate::ids::{Id128, QueueUid};
 
-/// See [`CommandKind::Hold`]. Every action is safe to repeat.
+/// See [`CommandKind::Hold`]. Every action is safe to retry.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Hold {
     /// The queue or subscription.
@@ -34,15 +35,15 @@ pub struct Hold {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum HoldAction {
-    /// Not set: refused.
+    /// Not set: rejected.
     Unspecified = 0,
-    /// Begins the hold. A repetition gets the same one, or `HoldLost` if it has ended.
+    /// Begins the hold. A retry gets the same one, or `HoldLost` if it has ended.
     Acquire = 1,
     /// Moves the deadline of the hold and of its leases.
     Renew = 2,
     /// Ends the hold; unsettled deliveries are no attempts. It also cancels an acquire that comes late.
     Release = 3,
-    /// Only answers with the hold and the state.
+    /// Only returns the hold and the group's state.
     Read = 4,
 }
 

@@ -1,4 +1,5 @@
-//! The journal of a live move: all that changed the moving queues since their rows were read.
+//! The journal of a live move: every change to the moving queues since their rows were read. The destination
+//! shard replays it on its copy.
 
 use bytes::Bytes;
 
@@ -8,8 +9,8 @@ use super::{Command, PutQueue, Send, Transaction};
 use crate::ids::{QueueUid, TimestampMs};
 use crate::rows::SendResultRow;
 
-/// See [`CommandKind::CatchUp`]. A step that was taken before is answered as done. After any refusal but
-/// that of a step out of order, the copy is discarded.
+/// See [`CommandKind::CatchUp`]. A step that was taken before succeeds without effect. After any rejection
+/// but that of a step out of order, the copy is discarded.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct CatchUp {
     /// The migration, as the catalog numbers it.
@@ -35,10 +36,11 @@ pub struct CatchUp {
 /// Hashes of a set of queues that do not depend on their shard.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct MoveProof {
-    /// Of their whole state. It includes machine times, so it counts only without a shift.
+    /// Hash of the queues' whole state. It includes machine times, so it is compared only if those were not
+    /// shifted.
     #[prost(fixed64, tag = "1")]
     pub digest: u64,
-    /// Of their counters, and the number of messages in each state.
+    /// Hash of the queues' counters, and of the number of messages in each state.
     #[prost(fixed64, tag = "2")]
     pub counters: u64,
 }
@@ -52,13 +54,13 @@ pub struct JournalEntry {
     /// Its feature level.
     #[prost(uint32, tag = "2")]
     pub level: u32,
-    /// Its time of day minus its machine time, ms.
+    /// The source's wall-clock time minus its machine time, ms.
     #[prost(sint64, tag = "3")]
     pub wall_offset_ms: i64,
-    /// Machine time at which its time of day was last set.
+    /// Machine time at which its wall-clock time was last set.
     #[prost(uint64, tag = "4")]
     pub wall_stepped_ms: TimestampMs,
-    /// In order.
+    /// The changes, in order.
     #[prost(message, repeated, tag = "5")]
     pub steps: Vec<JournalStep>,
     /// See [`Batch::memory_bytes_max`](super::Batch::memory_bytes_max).
@@ -69,12 +71,12 @@ pub struct JournalEntry {
 /// One change.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct JournalStep {
-    /// `None`: one of a newer version.
+    /// The change; `None` if it is of a kind that only a newer version knows.
     #[prost(oneof = "JournalChange", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
     pub change: Option<JournalChange>,
 }
 
-/// A transaction may also use queues that stay, so it is recorded in parts.
+/// A change to the moving queues. A transaction may also use queues that stay, so it is recorded in parts.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum JournalChange {
     /// A command that concerns only moving queues.
@@ -89,7 +91,7 @@ pub enum JournalChange {
     /// A subscription or binding was created.
     #[prost(message, tag = "4")]
     Subscribe(JournalSubscription),
-    /// A queue forgot expired ids to make room for this one of a transaction.
+    /// A queue evicted expired ids to make room for this transaction's id.
     #[prost(message, tag = "5")]
     MakeRoom(Send),
     /// A transaction checked this send.
@@ -112,10 +114,10 @@ pub struct JournalSweep {
     /// The queue.
     #[prost(uint64, tag = "1")]
     pub uid: QueueUid,
-    /// Timers that other queues had left of the entry's budget.
+    /// How many timers were left of the entry's budget after other queues.
     #[prost(uint32, tag = "2")]
     pub timers_max: u32,
-    /// The same for ids to forget.
+    /// How many evictions of ids were left of the entry's budget after other queues.
     #[prost(uint32, tag = "3")]
     pub forgotten_max: u32,
 }

@@ -1,4 +1,5 @@
-//! Commands for a topic as a log of records. From [`OFFSETS_LEVEL`](crate::feature_level::OFFSETS_LEVEL) on.
+//! Commands that use a topic as a Kafka-style log of records with offsets. They need
+//! [`OFFSETS_LEVEL`](crate::feature_level::OFFSETS_LEVEL).
 
 use bytes::Bytes;
 
@@ -13,7 +14,7 @@ pub struct Append {
     /// The topic.
     #[prost(uint64, tag = "1")]
     pub uid: QueueUid,
-    /// Judged one by one, in order.
+    /// The batches. Each succeeds or fails independently, in order.
     #[prost(message, repeated, tag = "2")]
     pub batches: Vec<AppendBatch>,
 }
@@ -24,26 +25,26 @@ pub struct AppendBatch {
     /// The messages, which have no deduplication ids, and the request id if there is no `producer`.
     #[prost(message, required, tag = "1")]
     pub send: Send,
-    /// One for each message.
+    /// The records in each message, one item for each message.
     #[prost(message, repeated, tag = "2")]
     pub contents: Vec<MessageRecords>,
     /// The idempotent producer, if any.
     #[prost(message, optional, tag = "3")]
     pub producer: Option<ProducerSequence>,
-    /// All of them must hold.
+    /// Conditions on the newest messages of keys. All of them must hold.
     #[prost(message, repeated, tag = "4")]
     pub if_latest: Vec<IfLatest>,
-    /// Refused if the topic has a subscription or binding.
+    /// Rejected if the topic has a subscription or binding.
     #[prost(bool, tag = "5")]
     pub if_no_subscriptions: bool,
-    /// Size of the largest body, bytes. The machine compares it with the topic's limit, so that a repetition
-    /// gets its first answer even if the limit was lowered since.
+    /// Size of the largest body, bytes. The machine compares it with the topic's limit, so that a retry gets
+    /// its original result even if the limit was lowered since.
     #[prost(uint64, tag = "6")]
     pub largest_body_bytes: u64,
     /// An unknown producer may begin with this batch, whatever its first number is.
     #[prost(bool, tag = "7")]
     pub resumes_producer: bool,
-    /// The topic's limits of length, bytes and bodies do not refuse it. From
+    /// The topic's limits of length, bytes and bodies do not reject it. From
     /// [`IGNORED_LIMITS_LEVEL`](crate::feature_level::IGNORED_LIMITS_LEVEL) on.
     #[prost(bool, tag = "8")]
     pub ignores_limits: bool,
@@ -83,7 +84,7 @@ pub enum Marker {
 /// What the sender says about the records in a message.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct MessageRecords {
-    /// 1 to [`MESSAGE_RECORDS_MAX`](crate::limits::MESSAGE_RECORDS_MAX).
+    /// The number of records: 1 to [`MESSAGE_RECORDS_MAX`](crate::limits::MESSAGE_RECORDS_MAX).
     #[prost(uint32, tag = "1")]
     pub count: u32,
     /// Their highest time, by the sender's clock.
@@ -107,7 +108,7 @@ pub struct ProducerSequence {
     /// The producer.
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    /// A higher one begins with record 0, and fences the lower ones.
+    /// The producer's epoch. A higher one starts with record 0, and fences the lower ones.
     #[prost(uint32, tag = "2")]
     pub epoch: u32,
     /// Number of the first record, modulo [`RECORD_NUMBERS`](crate::limits::RECORD_NUMBERS).
@@ -138,7 +139,8 @@ pub struct TrimTopic {
     /// A consumer group has not read the records from here up to `unread_end`.
     #[prost(uint64, tag = "3")]
     pub unread_from: Offset,
-    /// 0 = nothing is reported as unread. The largest offset also covers what a deletion of the topic ends.
+    /// The end of the unread records; 0 = nothing is reported as unread. The largest offset also covers the
+    /// records that a deletion of the topic ends.
     #[prost(uint64, tag = "4")]
     pub unread_end: Offset,
 }

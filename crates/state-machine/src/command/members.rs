@@ -11,9 +11,9 @@ pub enum NodeState {
     Up = 0,
     /// Admitted, but not a member of the catalog's group yet.
     Joining = 1,
-    /// Its replicas are moved to other nodes, so that it can be stopped for good.
+    /// Its replicas are moved to other nodes, so that it can be stopped permanently.
     Draining = 2,
-    /// Its disk is gone for good: an empty one may replace it under the same node id.
+    /// Its disk is gone permanently: an empty one may replace it under the same node id.
     Lost = 3,
     /// Not a member any more.
     Removed = 4,
@@ -25,7 +25,7 @@ pub struct NodeRow {
     /// Id of the node.
     #[prost(uint64, tag = "1")]
     pub node: NodeId,
-    /// Identity of its disk. A node that comes back with another one is refused.
+    /// Identity of its disk. A node that comes back with another one is rejected.
     #[prost(message, required, tag = "2")]
     pub disk_id: Id128,
     /// Where clients reach it, `host:port`.
@@ -41,7 +41,7 @@ pub struct NodeRow {
     #[prost(enumeration = "NodeState", tag = "6")]
     pub state: i32,
     /// Replicas on this disk have slots above this one, see [`replica_slot`](crate::ids::replica_slot): those
-    /// in lower slots were on an earlier disk of the node. Rises with each disk.
+    /// in lower slots were on an earlier disk of the node. Increases with each disk.
     #[prost(uint64, tag = "7")]
     pub slots_above: u64,
     /// The machine that it runs on; may be empty.
@@ -52,7 +52,7 @@ pub struct NodeRow {
 /// One replica of a group.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct ReplicaRow {
-    /// Its id in Raft.
+    /// The replica's id in Raft.
     #[prost(uint64, tag = "1")]
     pub replica: ReplicaId,
     /// The node that holds it.
@@ -72,7 +72,7 @@ pub struct GroupRow {
     /// The replicas that it is to have.
     #[prost(message, repeated, tag = "2")]
     pub replicas: Vec<ReplicaRow>,
-    /// Rises with each change of `replicas`.
+    /// Increases with each change of `replicas`.
     #[prost(uint64, tag = "3")]
     pub epoch: u64,
     /// The newest epoch whose replicas are the group's members.
@@ -101,7 +101,7 @@ impl GroupRow {
     }
 }
 
-/// See [`CommandKind::JoinNode`](super::CommandKind::JoinNode). May be repeated.
+/// See [`CommandKind::JoinNode`](super::CommandKind::JoinNode). Safe to retry.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct JoinNode {
     /// Id of the node.
@@ -127,7 +127,7 @@ pub struct JoinNode {
     pub machine: String,
 }
 
-/// See [`CommandKind::SetNode`](super::CommandKind::SetNode). May be repeated.
+/// See [`CommandKind::SetNode`](super::CommandKind::SetNode). Safe to retry.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct SetNode {
     /// Id of the node.
@@ -136,7 +136,7 @@ pub struct SetNode {
     /// The new state: any but `Joining`.
     #[prost(enumeration = "NodeState", tag = "2")]
     pub state: i32,
-    /// The node does not answer, so it may be removed although it holds replicas.
+    /// The node is unreachable, so it may be removed although it holds replicas.
     #[prost(bool, tag = "3")]
     pub is_dead: bool,
     /// Does nothing unless the node has this disk: a late command must not affect the disk that replaced it.
@@ -150,7 +150,7 @@ pub struct PlaceGroup {
     /// Id of the group.
     #[prost(uint64, tag = "1")]
     pub group: RaftGroupId,
-    /// The epoch that this was decided upon. Refused if the group has another one by now.
+    /// The epoch that this was decided upon. Rejected if the group has another one by now.
     #[prost(uint64, tag = "2")]
     pub epoch: u64,
     /// All replicas that the group is to have. A new one comes with the id 0, and the catalog assigns its id.
@@ -158,7 +158,7 @@ pub struct PlaceGroup {
     pub replicas: Vec<ReplicaRow>,
 }
 
-/// See [`CommandKind::ConfirmGroup`](super::CommandKind::ConfirmGroup). May be repeated.
+/// See [`CommandKind::ConfirmGroup`](super::CommandKind::ConfirmGroup). Safe to retry.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct ConfirmGroup {
     /// Id of the group.
@@ -172,7 +172,7 @@ pub struct ConfirmGroup {
 /// See [`CommandKind::Balance`](super::CommandKind::Balance).
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Balance {
-    /// Begin; otherwise end.
+    /// Whether to start balancing. Otherwise it stops.
     #[prost(bool, tag = "1")]
     pub begin: bool,
 }

@@ -56,8 +56,8 @@ pub struct DeliveryOptions {
     /// Delay after the send, ms; 0 = none, even if the queue has a `delay_ms`.
     #[prost(uint64, optional, tag = "1")]
     pub delay_ms: Option<u64>,
-    /// Not to be delivered before this time of day, ms; 0 = no such time. With a delay, the later of the two
-    /// counts.
+    /// Not to be delivered before this wall-clock time, ms; 0 = no such time. With a delay, the later of the
+    /// two counts.
     #[prost(uint64, tag = "2")]
     pub deliver_at_ms: TimestampMs,
     /// Time to live after the message is first offered, ms; 0 = none. If the queue has a `ttl_ms` as well,
@@ -65,7 +65,7 @@ pub struct DeliveryOptions {
     #[prost(uint64, tag = "3")]
     pub ttl_ms: u64,
     /// Expires at this machine time, ms; 0 = never. Used for messages that come from another queue. It is a
-    /// time of day if the message waits for one.
+    /// wall-clock time if the message waits for one.
     #[prost(uint64, tag = "4")]
     pub expires_ms: TimestampMs,
     /// Messages with a higher priority are delivered first; at most
@@ -87,7 +87,7 @@ pub struct NewMessage {
     /// Hash of the deduplication id, if the message has one.
     #[prost(message, optional, tag = "3")]
     pub dedup_hash: Option<Id128>,
-    /// Most messages have none.
+    /// The delay, expiry and priority. Boxed, because most messages have none.
     #[prost(message, optional, boxed, tag = "4")]
     pub options: Option<Box<DeliveryOptions>>,
 }
@@ -101,16 +101,16 @@ pub struct Send {
     /// The idempotent producer, if any. It comes with a `producer_sequence`.
     #[prost(message, optional, tag = "2")]
     pub producer: Option<Id128>,
-    /// From 1, one more with each send of this producer to this queue.
+    /// The producer's sequence number. It starts at 1, and increases by one with each send to this queue.
     #[prost(uint64, tag = "3")]
     pub producer_sequence: u64,
-    /// For a send without a producer: identifies it, so that a repetition does not send again.
+    /// For a send without a producer: identifies it, so that a retry does not send again.
     #[prost(message, optional, tag = "4")]
     pub request: Option<Id128>,
     /// At least one message.
     #[prost(message, repeated, tag = "5")]
     pub messages: Vec<NewMessage>,
-    /// To a topic: the send is refused unless every message matches a subscription.
+    /// To a topic: the send is rejected unless every message matches a subscription.
     #[prost(bool, tag = "6")]
     pub mandatory: bool,
     /// The queue or topic on another shard that the messages are for: the queue of this send is only their
@@ -119,8 +119,8 @@ pub struct Send {
     pub outbox_target: QueueUid,
 }
 
-/// See [`CommandKind::Transaction`]. Refused as a whole if one of its leases is over or one of its sends is
-/// refused.
+/// See [`CommandKind::Transaction`]. Rejected as a whole if one of its leases is over or one of its sends is
+/// rejected.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Transaction {
     /// The queue that remembers the transaction: one of those below.
@@ -135,11 +135,11 @@ pub struct Transaction {
     /// See [`Send::request`].
     #[prost(message, optional, tag = "4")]
     pub request: Option<Id128>,
-    /// At most one for each queue and consumer. Only single tokens, and no extensions.
+    /// The settles: at most one for each queue and consumer, with only single tokens and no extensions.
     #[prost(message, repeated, tag = "5")]
     pub settles: Vec<Settle>,
-    /// At most one for each queue, or for each target of an outbox. Without producer
-    /// and request.
+    /// The sends: at most one for each queue, or for each target of an outbox. They have no producer or
+    /// request id.
     #[prost(message, repeated, tag = "6")]
     pub sends: Vec<Send>,
     /// Messages that are removed without a delivery; at most one item for each queue. All of them must be
@@ -149,7 +149,7 @@ pub struct Transaction {
     /// New states of held groups. All the holds must be live.
     #[prost(message, repeated, tag = "8")]
     pub held_states: Vec<HeldState>,
-    /// As [`CommandKind::CancelScheduled`]. All of the messages must still be scheduled.
+    /// Like [`CommandKind::CancelScheduled`]. All of the messages must still be scheduled.
     #[prost(message, repeated, tag = "9")]
     pub cancels: Vec<DeleteMessages>,
     /// Messages that earlier entries have put into an outbox queue, and that now leave it as sent ones. All
@@ -159,7 +159,7 @@ pub struct Transaction {
 }
 
 impl Transaction {
-    /// A send with the ids by which a repetition of the transaction is recognised.
+    /// A send with the ids by which a retry of the transaction is recognised.
     #[must_use]
     pub fn repetition_key(&self) -> Send {
         let Self { uid, producer, producer_sequence, request, .. } = *self;

@@ -1,8 +1,9 @@
 //! Commands that migrate a queue or topic to another shard, and the one that raises the feature level.
 //!
-//! The shard that has the queue closes it, so that nothing changes it any more. Its rows go to the other
-//! shard as those of a backup do ([`Restore`](super::Restore)). Then the catalog names that shard, and the
-//! first one drops the queue. In a *live* move the rows go first, and [`CatchUp`](super::CatchUp) follows.
+//! The source shard closes the queue, so that nothing changes it any more. Its rows go to the destination
+//! like those of a backup ([`Restore`](super::Restore)). Then the catalog switches to the destination, and
+//! the source drops the queue. In a *live* move the rows are copied while the queue is open, and
+//! [`CatchUp`](super::CatchUp) replays the changes.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,7 @@ use std::collections::BTreeMap;
 use super::CommandKind;
 use crate::ids::{QueueUid, RaftGroupId};
 
-/// See [`CommandKind::HandOver`]. Refused if the shard has heard of a newer migration of the queue.
+/// See [`CommandKind::HandOver`]. Rejected if the shard has heard of a newer migration of the queue.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct HandOver {
     /// The queue or topic. The subscriptions and bindings of a topic go with it.
@@ -44,7 +45,7 @@ pub enum HandOverStep {
     Copy = 4,
 }
 
-/// See [`CommandKind::MoveQueue`]. Repeating it is answered with the row as it is.
+/// See [`CommandKind::MoveQueue`]. A retry gets the row as it is.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct MoveQueue {
     /// Namespace of the queue or topic.
@@ -129,9 +130,9 @@ pub enum BalanceAction {
     SwitchOn = 1,
     /// Stop that, and cancel such a move.
     SwitchOff = 2,
-    /// The same for one queue, and all that share its shard.
+    /// Stop moving one queue, and all that are colocated with it, automatically.
     Pin = 3,
-    /// Let the balancer move them.
+    /// Let the balancer move that queue and its colocated ones again.
     Unpin = 4,
     /// Begin an automatic move, if it is allowed.
     Move = 5,

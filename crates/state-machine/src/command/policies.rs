@@ -1,4 +1,5 @@
-//! Commands about policies. See the catalog's `policies`.
+//! Commands that manage policies: settings for all queues whose names match a pattern. `catalog::policies`
+//! applies them.
 
 use super::QueueSettings;
 

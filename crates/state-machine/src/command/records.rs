@@ -1,4 +1,4 @@
-//! Commands about records. See the catalog's `records`.
+//! Commands that change records, the catalog's small key-value store. `catalog::records` applies them.
 
 use bytes::Bytes;
 
@@ -24,12 +24,12 @@ pub struct PutRecord {
     /// Only if the record has this version; 0: only if there is no such record; absent: in any case.
     #[prost(uint64, optional, tag = "5")]
     pub if_version: Option<u64>,
-    /// Identifies repetitions of this command.
+    /// Identifies retries of this command.
     #[prost(message, optional, tag = "6")]
     pub request: Option<Id128>,
 }
 
-/// See [`CommandKind::DeleteRecord`]. If there is no such record, it is answered as done.
+/// See [`CommandKind::DeleteRecord`]. If there is no such record, it succeeds without effect.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct DeleteRecord {
     /// Namespace of the record.

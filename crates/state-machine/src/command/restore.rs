@@ -1,8 +1,8 @@
-//! Commands that bring a backup into a cluster.
+//! Commands that restore a backup into a cluster.
 //!
-//! Rows go to the shards step by step. Then the catalog names the queues, and with its first command about
-//! one of them a shard puts all of them to use. The queues get uids that no queue of the cluster has had, so
-//! that no late command, of this restore or of another one, can reach them.
+//! The rows go to the shards in steps. Then the catalog names the queues, and its first command for one of
+//! them makes the shard open them all. The queues get uids that the cluster has never used, so that no late
+//! command, of this restore or another, can reach them.
 
 use bytes::Bytes;
 
@@ -11,8 +11,8 @@ use crate::catalog::QueueEntry;
 use crate::catalog::records::RecordRow;
 use crate::ids::QueueUid;
 
-/// See [`CommandKind::Restore`](super::CommandKind::Restore). A step that was taken before is answered as
-/// done.
+/// See [`CommandKind::Restore`](super::CommandKind::Restore). A step that was taken before succeeds without
+/// effect.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Restore {
     /// The restore, as the catalog numbers it: its queues have uids above this one. A higher one ends the
@@ -22,7 +22,7 @@ pub struct Restore {
     /// The last uid of the restore.
     #[prost(uint64, tag = "2")]
     pub uids_through: QueueUid,
-    /// From 1, one more with each command to this shard.
+    /// The step's number. It starts at 1, and increases by one with each command to this shard.
     #[prost(uint64, tag = "3")]
     pub step: u64,
     /// Rows of queues: queue by queue, each queue's in the order of their keys, a topic before its
@@ -35,8 +35,8 @@ pub struct Restore {
     /// With `Complete`: queues to leave out, since they were deleted while the backup was made.
     #[prost(uint64, repeated, tag = "6")]
     pub dropped: Vec<QueueUid>,
-    /// The times in `rows` are times of day, and the shard converts them to its machine time. Otherwise they
-    /// are its machine times already.
+    /// The times in `rows` are wall-clock times, and the shard converts them to its machine time. Otherwise
+    /// they are its machine times already.
     #[prost(bool, tag = "7")]
     pub by_wall_clock: bool,
 }

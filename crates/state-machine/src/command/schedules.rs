@@ -35,11 +35,11 @@ pub struct PlanSchedule {
     /// Name of the schedule.
     #[prost(string, tag = "2")]
     pub name: String,
-    /// Time of day behind which `next_ms` was looked for. If the schedule is at another one by now, the
+    /// Wall-clock time after which `next_ms` was looked for. If the schedule is at another one by now, the
     /// command does nothing.
     #[prost(uint64, tag = "3")]
     pub after_ms: TimestampMs,
-    /// The first firing after that, time of day; `u64::MAX` = there is none.
+    /// The first firing after that, wall-clock time; `u64::MAX` = there is none.
     #[prost(uint64, tag = "4")]
     pub next_ms: TimestampMs,
 }
@@ -70,7 +70,8 @@ pub struct DropSchedule {
 }
 
 /// See [`CommandKind::EnqueueDue`](super::CommandKind::EnqueueDue). Messages that are not due, or have
-/// entered already, are skipped. If the others match too often, only the first ones enter.
+/// entered already, are skipped. If the others have too many matches for one publish, only the first ones
+/// enter.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct EnqueueDue {
     /// The queue or topic.

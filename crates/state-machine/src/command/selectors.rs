@@ -1,4 +1,5 @@
-//! The leader's command for consumers with selectors.
+//! The command with which the leader assigns messages to consumers that have a selector (a filter on
+//! headers).
 
 #[cfg(doc)]
 use super::CommandKind;
@@ -27,7 +28,7 @@ pub struct SelectedMessages {
     /// The incarnation of its stream.
     #[prost(uint64, tag = "2")]
     pub incarnation: u64,
-    /// In the order of delivery.
+    /// The sequences of the messages, in delivery order.
     #[prost(uint64, repeated, tag = "3")]
     pub sequences: Vec<Sequence>,
 }

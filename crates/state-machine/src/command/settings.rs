@@ -28,10 +28,10 @@ pub struct QueueSettings {
     /// The whole queue is one ordering group.
     #[prost(bool, tag = "2")]
     pub strict: bool,
-    /// Most messages, waiting and leased together. Default 10,000,000.
+    /// Maximum number of messages, waiting and leased together. Default 10,000,000.
     #[prost(uint64, tag = "3")]
     pub length_max: u64,
-    /// Most payload bytes, waiting and leased together. Default 8 GiB.
+    /// Maximum number of payload bytes, waiting and leased together. Default 8 GiB.
     #[prost(uint64, tag = "4")]
     pub bytes_max: u64,
     /// Deduplication window, ms. Default 300,000; at most 7 days.
@@ -43,24 +43,24 @@ pub struct QueueSettings {
     /// Largest body of one message, bytes. Default 1 MiB; at most 16 MiB.
     #[prost(uint64, tag = "7")]
     pub body_bytes_max: u64,
-    /// Of a topic: keeps messages for this time, even if all subscriptions have settled them, ms. 0: keeps
+    /// Topics only: keeps messages for this time, even if all subscriptions have settled them, ms. 0: keeps
     /// them without a limit by time if `retain_bytes` is set, otherwise not at all.
     #[prost(uint64, tag = "8")]
     pub retain_ms: u64,
-    /// Of a topic: keeps the newest messages up to this many payload bytes, even if all subscriptions have
+    /// Topics only: keeps the newest messages up to this many payload bytes, even if all subscriptions have
     /// settled them. Default 8 GiB if `retain_ms` is set; otherwise 0: none are kept.
     #[prost(uint64, tag = "9")]
     pub retain_bytes: u64,
-    /// Of a topic: keeps the newest message of each ordering key. See [`Self::may_begin_compaction`].
+    /// Topics only: keeps the newest message of each ordering key. See [`Self::may_begin_compaction`].
     #[prost(bool, tag = "10")]
     pub compact: bool,
-    /// Of a subscription, fixed at creation: of each ordering key only the newest message waits.
+    /// Subscriptions only, fixed at creation: of each ordering key only the newest message waits.
     #[prost(bool, tag = "11")]
     pub latest_only: bool,
     /// The queue is deleted after this time without a consumer or a receive, ms; 0 = never. At most 365 days.
     #[prost(uint64, tag = "12")]
     pub expires_ms: u64,
-    /// Only one consumer at a time may attach; others are refused.
+    /// Only one consumer at a time may attach; others are rejected.
     #[prost(bool, tag = "13")]
     pub exclusive: bool,
     /// Default delay of messages that set none themselves, ms.
@@ -79,13 +79,13 @@ pub struct QueueSettings {
     /// Attempts after which a message is parked or becomes a dead letter. Default 20.
     #[prost(uint32, tag = "18")]
     pub max_deliveries: u32,
-    /// A message that has had all its attempts blocks its group, instead of leaving it.
+    /// A message that has used up its attempts blocks its group, instead of leaving it.
     #[prost(bool, tag = "19")]
     pub exhausted_block: bool,
     /// Every lost lease counts as an attempt at once: no message becomes a suspect.
     #[prost(bool, tag = "43")]
     pub count_all_deliveries: bool,
-    /// The queue or topic of the same namespace that gets messages which were rejected, have had all their
+    /// The queue or topic of the same namespace that gets messages which were rejected, have used up their
     /// attempts, or have expired. Empty: none.
     #[prost(string, tag = "40")]
     pub dead_letter: String,
@@ -101,23 +101,24 @@ pub struct QueueSettings {
     /// Only one consumer gets messages. When it is gone, the next one by priority takes over.
     #[prost(bool, tag = "21")]
     pub single_active: bool,
-    /// The queue is deleted when its last consumer with a stream has gone for good.
+    /// The queue is deleted when its last consumer with a stream has gone permanently.
     #[prost(bool, tag = "22")]
     pub auto_delete: bool,
     /// Header by whose value deliveries rotate, such as a customer id. Empty: they do not rotate. Not allowed
     /// with `strict`.
     #[prost(string, tag = "23")]
     pub fair_by: String,
-    /// Most ready messages: those that are not leased, delayed, parked or leaving. 0 = no such limit.
+    /// Maximum number of ready messages: those that are not leased, delayed, parked or leaving. 0 = no such
+    /// limit.
     #[prost(uint64, tag = "44")]
     pub ready_max: u64,
-    /// Of a compacted topic: keeps a tombstone at least this long, and while it is the last message, ms.
+    /// Compacted topics only: keeps a tombstone at least this long, and while it is the last message, ms.
     #[prost(uint64, tag = "45")]
     pub tombstone_ms: u64,
-    /// Of a compacted topic: a key expires this long after its newest message, ms; 0 = never.
+    /// Compacted topics only: a key expires this long after its newest message, ms; 0 = never.
     #[prost(uint64, tag = "46")]
     pub key_ttl_ms: u64,
-    /// Of a compacted topic: the oldest keys expire while the newest messages of all keys have more payload
+    /// Compacted topics only: the oldest keys expire while the newest messages of all keys have more payload
     /// bytes than this; 0 = no such limit.
     #[prost(uint64, tag = "47")]
     pub compacted_bytes: u64,
@@ -140,13 +141,13 @@ pub struct QueueSettings {
     /// Only messages without a body may wait, whatever `ready_bytes_max` says.
     #[prost(bool, tag = "111")]
     pub ready_bytes_max_zero: bool,
-    /// Only the limits of ready messages evict; the others refuse sends.
+    /// Only the limits of ready messages evict; the others reject sends.
     #[prost(bool, tag = "112")]
     pub evicts_only_ready: bool,
     /// After this many deliveries by priority, the oldest goes next, whatever its priority. 0 = never.
     #[prost(uint64, tag = "55")]
     pub priority_burst: u64,
-    /// Receives are served beside an exclusive or single active consumer, and do not hold it up.
+    /// Receives are served alongside an exclusive or single active consumer, and do not hold it up.
     #[prost(bool, tag = "56")]
     pub shared_receives: bool,
     /// Fixed at creation: ordering keys are delivered, and order nothing.
@@ -161,7 +162,7 @@ pub struct QueueSettings {
     /// Set by the catalog: the dead-letter target was deleted, and the next one of its name will replace it.
     #[prost(bool, tag = "60")]
     pub dead_letter_deleted: bool,
-    /// Of a topic, fixed at creation: it keeps a delayed message until that is due, and its bindings pass it
+    /// Topics only, fixed at creation: it keeps a delayed message until that is due, and its bindings pass it
     /// on only then. So it can be listed and cancelled.
     #[prost(bool, tag = "61")]
     pub keep_scheduled: bool,
@@ -180,10 +181,10 @@ pub struct QueueSettings {
     /// The headers that give a forwarded message its deduplication id here, between commas. Empty: none.
     #[prost(string, tag = "66")]
     pub forward_dedup_by: String,
-    /// Of a topic: the longest time to live of a new message, ms; 0 = no limit.
+    /// Topics only: the longest time to live of a new message, ms; 0 = no limit.
     #[prost(uint64, tag = "67")]
     pub message_ttl_ms: u64,
-    /// Of a partitioned queue and of each of its parts, fixed at creation: the number of parts.
+    /// For a partitioned queue and each of its parts, fixed at creation: the number of parts.
     #[prost(uint32, tag = "70")]
     pub parts: u32,
     /// Dead letters go to whatever has the name `dead_letter`, and attempts have no limit while nothing has
@@ -202,7 +203,7 @@ pub struct QueueSettings {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum Overflow {
-    /// The send is refused.
+    /// The send is rejected.
     Reject = 0,
     /// The oldest messages that are not in flight are dropped to make room.
     DropOldest = 1,
@@ -214,11 +215,11 @@ pub enum Overflow {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum Growth {
-    /// It stays the same.
+    /// The delay stays the same.
     Fixed = 0,
-    /// It grows by `delay_ms` each time.
+    /// The delay grows by `delay_ms` with each attempt.
     Linear = 1,
-    /// It doubles each time.
+    /// The delay doubles with each attempt (exponential back-off).
     Exponential = 2,
 }
 
@@ -240,12 +241,12 @@ pub struct Backoff {
     pub jitter_percent: u32,
 }
 
-/// What has a setting.
+/// The kinds of queue that a setting applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SettingScope {
-    /// What is consumed: queues and subscriptions.
+    /// The kinds that are consumed from: queues and subscriptions.
     Consumers,
-    /// What is sent to: queues and topics.
+    /// The kinds that are sent to: queues and topics.
     Senders,
     /// One kind.
     Only(QueueKind),
@@ -254,15 +255,15 @@ pub enum SettingScope {
 /// What the catalog allows for one setting.
 #[derive(Clone, Copy, Debug)]
 pub struct SettingRule {
-    /// Its name in the API.
+    /// The setting's name in the API.
     pub name: &'static str,
-    /// What has it.
+    /// The kinds of queue that have the setting.
     pub scope: SettingScope,
-    /// Its value as a number: 0 if it is not set, and the hash of a text.
+    /// The setting's value as a number: 0 if it is not set, and a hash if it is a string.
     pub value: fn(&QueueSettings) -> u64,
     /// Largest value.
     pub max: u64,
-    /// The feature level from which on all nodes know it.
+    /// The feature level from which all nodes know it.
     pub level: u32,
     /// Whether it is fixed at creation: see [`QueueSettings::with_fixed_of`].
     pub is_fixed: bool,
@@ -509,7 +510,7 @@ const fn rule(name: &'static str, scope: SettingScope, value: fn(&QueueSettings)
     SettingRule { name, scope, value, max: u64::MAX, level: 1, is_fixed: false }
 }
 
-/// The value of a text for its rule. Only an empty one has 0.
+/// The numeric value of a string setting for its rule. Only an empty string gives 0.
 fn text_value(text: &str) -> u64 {
     if text.is_empty() { 0 } else { digest::bytes(text.as_bytes()) | 1 }
 }

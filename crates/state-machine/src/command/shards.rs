@@ -5,7 +5,7 @@ use crate::ids::{NodeId, RaftGroupId, ReplicaId};
 /// One of the first members of a shard that was added.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Founder {
-    /// Its id in Raft.
+    /// The replica's id in Raft.
     #[prost(uint64, tag = "1")]
     pub replica: ReplicaId,
     /// The node that holds it.
@@ -16,10 +16,11 @@ pub struct Founder {
     pub peer_address: String,
 }
 
-/// See [`CommandKind::AddShards`](super::CommandKind::AddShards). May be repeated.
+/// See [`CommandKind::AddShards`](super::CommandKind::AddShards). Safe to retry.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct AddShards {
-    /// In order, and without a gap after the last shard. Those that exist are left as they are.
+    /// The shards, in order and without a gap after the last existing one. Those that exist are left
+    /// unchanged.
     #[prost(message, repeated, tag = "1")]
     pub shards: Vec<NewShard>,
 }
@@ -35,7 +36,7 @@ pub struct NewShard {
     pub nodes: Vec<NodeId>,
 }
 
-/// See [`CommandKind::OpenShard`](super::CommandKind::OpenShard). May be repeated.
+/// See [`CommandKind::OpenShard`](super::CommandKind::OpenShard). Safe to retry.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct OpenShard {
     /// Number of the shard.

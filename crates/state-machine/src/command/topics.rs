@@ -9,7 +9,7 @@ use crate::ids::{QueueUid, Sequence, TimestampMs};
 /// A position in a topic's log.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct TopicPosition {
-    /// What it is given by.
+    /// How the position is given.
     #[prost(oneof = "TopicPositionKind", tags = "1, 2, 3, 4, 5, 6")]
     pub kind: Option<TopicPositionKind>,
 }
@@ -20,16 +20,16 @@ pub enum TopicPositionKind {
     /// The first message that is kept (`true`).
     #[prost(bool, tag = "1")]
     Earliest(bool),
-    /// Behind the last message (`true`).
+    /// After the last message (`true`).
     #[prost(bool, tag = "2")]
     Latest(bool),
-    /// This message, or the next one that is kept. Refused if messages from there on are gone.
+    /// This message, or the next one that is kept. Rejected if messages from there on are gone.
     #[prost(uint64, tag = "3")]
     Sequence(Sequence),
-    /// The first message that is kept and was published at this time of day or later, ms.
+    /// The first message that is kept and was published at this wall-clock time or later, ms.
     #[prost(uint64, tag = "4")]
     Time(TimestampMs),
-    /// The position of a [`Mark`] of the subscription. Refused if messages from there on are gone.
+    /// The position of a [`Mark`] of the subscription. Rejected if messages from there on are gone.
     #[prost(string, tag = "5")]
     Mark(String),
     /// Exactly the messages that a subscription has not settled.
@@ -43,7 +43,7 @@ pub struct Backlog {
     /// A subscription of the same topic. It may be the one that is moved.
     #[prost(uint64, tag = "1")]
     pub subscription: QueueUid,
-    /// Only messages that were published at this time of day or later, ms; 0 = all.
+    /// Only messages that were published at this wall-clock time or later, ms; 0 = all.
     #[prost(uint64, tag = "2")]
     pub since_ms: TimestampMs,
     /// Also the settled messages that can still be read in the log.
@@ -95,10 +95,10 @@ pub struct Replay {
     /// The first message that was compared.
     #[prost(uint64, tag = "3")]
     pub from: Sequence,
-    /// The sequence behind the last message that was compared.
+    /// The sequence after the last message that was compared.
     #[prost(uint64, tag = "4")]
     pub end: Sequence,
-    /// The messages that match, in rising order.
+    /// The messages that match, in ascending order.
     #[prost(message, repeated, tag = "5")]
     pub matches: Vec<ChunkMatches>,
 }
@@ -126,12 +126,12 @@ pub struct Source {
     /// Expression over headers; empty = every message.
     #[prost(string, tag = "3")]
     pub filter: String,
-    /// Of a binding: the queue or topic that it feeds; 0 = this is a subscription.
+    /// Bindings only: the queue or topic that it feeds; 0 = this is a subscription.
     #[prost(uint64, tag = "4")]
     pub target: QueueUid,
 }
 
-/// See [`CommandKind::OpenInbox`] and [`CommandKind::CloseInbox`]. Repeating it is answered as done.
+/// See [`CommandKind::OpenInbox`] and [`CommandKind::CloseInbox`]. A retry succeeds without effect.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Inbox {
     /// The queue or topic that is fed.
@@ -159,7 +159,7 @@ pub struct Transfer {
     /// The target need not know it yet. Otherwise it is a binding.
     #[prost(bool, tag = "40")]
     pub from_queue: bool,
-    /// After `QueueFull`, the source makes dead letters of these messages. So the target must also refuse an
+    /// After `QueueFull`, the source makes dead letters of these messages. So the target must also reject an
     /// earlier attempt that arrives late. From feature level 10.
     #[prost(bool, tag = "260")]
     pub refusal_is_final: bool,
@@ -189,21 +189,21 @@ pub struct TransferMessage {
     /// The clock of both times.
     #[prost(enumeration = "TransferTimes", tag = "7")]
     pub times: i32,
-    /// Of a forwarded message, or one of a transaction: the target drops it if it remembers this id.
+    /// For a forwarded message, or one of a transaction: the target drops it if it remembers this id.
     #[prost(message, optional, tag = "8")]
     pub dedup_hash: Option<crate::ids::Id128>,
 }
 
 /// The clock of a [`TransferMessage`]'s times. Each shard has a machine time of its own, and all have the
-/// same time of day.
+/// same wall-clock time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum TransferTimes {
     /// Machine times of the shard that has the target.
     Machine = 0,
-    /// Machine times, converted to times of day for the transfer: a delay, and the end of a time to live.
+    /// Machine times, converted to wall-clock times for the transfer: a delay, and the end of a time to live.
     Spans = 1,
-    /// Times of day: the message waits for one.
+    /// Wall-clock times: the message waits for one.
     TimeOfDay = 2,
 }
 
@@ -216,7 +216,7 @@ pub struct Transferred {
     /// The target has all messages up to this one.
     #[prost(uint64, tag = "2")]
     pub through: Sequence,
-    /// Of a queue or subscription: where the messages went. 0 = `uid` is a binding.
+    /// Queues and subscriptions only: where the messages went. 0 = `uid` is a binding.
     #[prost(uint64, tag = "40")]
     pub target: QueueUid,
 }
@@ -237,7 +237,7 @@ pub struct ParkUndeliverable {
     /// `targets_by_name`, so only from feature level 10.
     #[prost(bool, tag = "230")]
     pub lacks_group: bool,
-    /// The target has refused these forwarded messages: see [`Transfer::refusal_is_final`].
+    /// The target has rejected these forwarded messages: see [`Transfer::refusal_is_final`].
     #[prost(bool, tag = "260")]
     pub is_full: bool,
 }

@@ -1,5 +1,8 @@
-//! Totals and indexes over all queues: digest, due times, memory, and what waits to be freed. They are
-//! brought up to date at the end of each entry.
+//! Maintains the machine's totals and indexes over all queues: digest, timers, memory use and dirty rows.
+//!
+//! Commands only mark a queue as touched. At the end of the entry each touched queue is *recounted*: its
+//! previous contribution (`Counts`) is replaced by its current one. So an entry costs nothing for the queues
+//! that it does not touch.
 
 use std::collections::BTreeSet;
 
@@ -7,12 +10,12 @@ use super::{Machine, TransferRoute, queue_mut};
 use crate::effects::Effects;
 use crate::ids::{QueueUid, TimestampMs};
 use crate::limits;
-use crate::queue::{Counts, is_ahead};
+use crate::queue::{Counts, fired_before_clock_reset};
 use crate::reply::Effect;
 
 impl Machine {
-    /// Queues in which something is due by either clock, the first due first. Each comes once, and there are
-    /// no more than one entry may look at.
+    /// The queues with a timer that is due by machine time or wall-clock time, earliest first and without
+    /// duplicates. Returns no more queues than one entry may process.
     pub(super) fn due_queues(&self) -> Vec<QueueUid> {
         let is_due = |(due_ms, _): &(TimestampMs, QueueUid)| *due_ms <= self.now_ms;
         let most = limits::DUE_PER_ENTRY_MAX;
@@ -21,6 +24,7 @@ impl Machine {
         let by_wall = self.wall_due.iter().map(|(due_ms, uid)| (self.wall.machine_ms(*due_ms), *uid));
         due.extend(by_wall.take_while(is_due).take(most));
         due.extend(self.queues_to_replan().take(most).map(|uid| (0, uid)));
+        // Only the wall-clock indexes can have added duplicates or broken the order.
         if due.len() > count {
             due.sort_unstable();
             let mut seen = BTreeSet::new();
@@ -30,15 +34,18 @@ impl Machine {
         due.into_iter().map(|(_, uid)| uid).collect()
     }
 
-    /// Queues with schedules that fired at a time of day which will come again, since the clock was set back.
+    /// Queues with a schedule whose last firing is in the future, because the wall clock was set back.
     pub(super) fn queues_to_replan(&self) -> impl Iterator<Item = QueueUid> {
         let wall_ms = self.wall.wall_ms(self.now_ms);
-        let ahead =
-            self.last_fired.iter().rev().take_while(move |(fired_ms, _)| is_ahead(*fired_ms, wall_ms));
+        let ahead = self
+            .last_fired
+            .iter()
+            .rev()
+            .take_while(move |(fired_ms, _)| fired_before_clock_reset(*fired_ms, wall_ms));
         ahead.map(|(_, uid)| *uid)
     }
 
-    /// Recounts the queues that this entry touched, and tells which of them have something to deliver.
+    /// Recounts the queues that this entry touched, and emits the effects that wake their waiting receives.
     pub(super) fn finish_entry(&mut self, effects: &mut Effects) {
         let now = self.apply_time();
         for uid in std::mem::take(&mut self.touched) {
@@ -57,7 +64,8 @@ impl Machine {
         self.record_digest();
     }
 
-    /// Frees a part of the memory that is not used any more: the chunks of one entry, and `extra_chunks`.
+    /// Frees a bounded part of the memory of purged and dropped queues: the fixed budget of one entry, plus
+    /// `extra_chunks`.
     pub(super) fn free_deferred(&mut self, extra_chunks: usize) {
         let mut budget = limits::FREE_CHUNKS_PER_ENTRY_MAX + extra_chunks;
         while let Some(deferred) = self.deferred_frees.front_mut().filter(|_| budget > 0) {
@@ -71,7 +79,7 @@ impl Machine {
         }
     }
 
-    /// Keeps the digest after this entry, for a later comparison with the leader's.
+    /// Saves the digest after this entry, for a later comparison with the leader's.
     pub(super) fn record_digest(&mut self) {
         self.recent_digests.push_back((self.applied_index, self.digest()));
         if self.recent_digests.len() > limits::RECENT_DIGESTS_MAX {
@@ -79,9 +87,10 @@ impl Machine {
         }
     }
 
-    /// Recounts a queue: its digest, due times, memory, and rows that changed.
+    /// Updates a queue's share of the totals and indexes: digest, timers, memory, dirty rows and leader
+    /// tasks.
     pub(super) fn recount(&mut self, uid: QueueUid) {
-        // Time changes nothing in a queue that is closed for a migration.
+        // A queue that is closed for a migration is frozen: it has no timers and no tasks for the leader.
         let is_open = self.migrations.get(&uid).is_none_or(|migration| migration.is_served_here());
         let Some(queue) = queue_mut(&mut self.queues, &mut self.topics, uid) else { return };
         let (before, now) = queue.recount(is_open);
@@ -109,7 +118,7 @@ impl Machine {
         self.set_routes(uid, &targets);
     }
 
-    /// Puts the counts of a queue in the place of its earlier ones.
+    /// Replaces a queue's previous contribution to the totals and timer indexes with its current one.
     pub(super) fn replace_counts(&mut self, uid: QueueUid, before: Counts, now: Counts) {
         self.digest_sum = self.digest_sum.wrapping_sub(before.digest).wrapping_add(now.digest);
         self.resident_bytes = self.resident_bytes + now.resident_bytes - before.resident_bytes;
@@ -134,7 +143,7 @@ impl Machine {
         }
     }
 
-    /// Sets the targets for which messages of a queue or binding wait; `targets` must rise.
+    /// Sets the targets for which a queue or binding has messages to transfer. `targets` must be sorted.
     pub(super) fn set_routes(&mut self, source: QueueUid, targets: &[QueueUid]) {
         if self.pending_routes.is_empty() && targets.is_empty() {
             return;

@@ -1,63 +1,65 @@
-//! How the queues of a shard are doing, for those who look at all of them. Nothing here changes the machine.
+//! Read-only statistics of all queues of a shard, for monitoring and for load balancing.
 
 use super::{Machine, QueueNumbers};
 use crate::command::QueueKind;
 use crate::ids::{QueueUid, TimestampMs};
 
-/// The numbers of a queue, and what else tells how it is doing. All of it takes little time to look up.
+/// The counters, limits and settings from which a queue's health is judged. All are cheap to look up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueueActivity<'a> {
-    /// Its name, counts and totals.
+    /// The queue's name, counts and totals.
     pub numbers: QueueNumbers<'a>,
     /// Queue, subscription or binding.
     pub kind: QueueKind,
-    /// It is closed for a move to another shard, which may serve it already.
+    /// Whether the queue is closed for a move to another shard, which may be serving it already.
     pub is_closed: bool,
-    /// The parked messages that are deferred.
+    /// The number of parked messages that are deferred.
     pub deferred_count: u64,
-    /// Of these: those from below feature level 10, when gateways also deferred what had failed.
+    /// How many of `deferred_count` were deferred below feature level 10, when gateways also deferred failed
+    /// messages.
     pub old_deferral_count: u64,
-    /// It has a message that any consumer could get.
+    /// Whether the queue has a message that any consumer could get.
     pub has_offered: bool,
-    /// Enqueue time of an old message that waits for a consumer, if there is one; else of the oldest message.
+    /// Enqueue time of an old message that waits for a consumer or, if none waits, of the oldest message.
     pub waiting_since_ms: Option<TimestampMs>,
-    /// Attached consumers, and those without a stream that hold messages or have just had some.
+    /// Attached consumers, plus consumers without a stream that hold messages or recently did.
     pub consumer_count: usize,
-    /// Ordering groups that have messages.
+    /// The number of ordering groups that have messages.
     pub group_count: u64,
-    /// Its schedules.
+    /// The number of recurring schedules.
     pub schedule_count: usize,
-    /// Most messages. That of a subscription is its topic's, which is full when a subscription is.
+    /// Maximum number of messages. A subscription reports its topic's limit, because the topic is full when
+    /// one of its subscriptions is.
     pub length_max: u64,
-    /// Most payload bytes, likewise.
+    /// Maximum payload bytes. A subscription reports its topic's limit.
     pub bytes_max: u64,
-    /// Most messages that wait for a consumer; 0: no such limit.
+    /// Maximum number of messages that wait for a consumer; 0 = no limit.
     pub ready_max: u64,
-    /// The same for their payload bytes.
+    /// Maximum body bytes of the messages that wait for a consumer; 0 = no limit.
     pub ready_bytes_max: u64,
-    /// What counts towards that limit; 0 if there is none.
+    /// The bytes that count towards `ready_bytes_max`; 0 if there is no such limit.
     pub ready_bytes: u64,
-    /// When it is full, it removes its oldest messages and refuses no send.
+    /// Whether a full queue evicts its oldest messages instead of rejecting sends.
     pub drops_oldest: bool,
-    /// Name of its dead-letter target; empty: none.
+    /// Name of the dead-letter target; empty = none.
     pub dead_letter: &'a str,
-    /// Its setting `parts`.
+    /// The `parts` setting: the number of parts of a partitioned queue.
     pub parts: u32,
 }
 
-/// What a queue, topic, subscription or binding asks of its shard.
+/// The load that a queue, topic, subscription or binding puts on its shard.
 #[derive(Clone, Copy, Debug)]
 pub struct QueueUsage {
-    /// Its uid.
+    /// The uid of the queue.
     pub uid: QueueUid,
-    /// Messages ever sent to it, plus those ever acknowledged.
+    /// Messages ever sent to the queue, plus messages ever acknowledged.
     pub operations_total: u64,
-    /// Payload bytes that it stores. Those of a subscription count for its topic.
+    /// Stored payload bytes. A subscription reports 0, because its topic stores the payloads.
     pub bytes: u64,
 }
 
 impl Machine {
-    /// The usage of up to `count` queues of any kind from the uid `first` on, in rising order.
+    /// The usage of up to `count` queues of any kind, in ascending order from the uid `first`.
     #[must_use]
     pub fn queue_usage(&self, first: QueueUid, count: usize) -> Vec<QueueUsage> {
         let later = self.queues.range(first..).take(count).chain(self.topics.range(first..).take(count));
@@ -72,8 +74,8 @@ impl Machine {
         usage
     }
 
-    /// All queues, subscriptions and bindings from the uid `first` on, in rising order. Take a few at a time:
-    /// no entry is applied meanwhile.
+    /// The activity of all queues, subscriptions and bindings, in ascending order from the uid `first`. Take
+    /// only a few at a time: no entry can be applied while the machine is borrowed.
     pub fn queue_activity(&self, first: QueueUid) -> impl Iterator<Item = QueueActivity<'_>> + '_ {
         let later = self.queues.range(first..);
         later.map(|(uid, queue)| queue.activity(self.topic_of(queue), self.is_closed_or_moved(*uid)))

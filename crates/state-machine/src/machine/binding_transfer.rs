@@ -1,8 +1,12 @@
-//! Transfers over bindings. If the target is on this shard, messages go on in the entry that published them.
-//! If it is on another one, or was full, a leader transfers them later.
+//! Transfers of messages from one queue to another: over a binding, or out of a queue's outbox.
 //!
-//! Invariant: a message goes on at once only if nothing before it waits in the binding. All others wait
-//! there, in order.
+//! A binding feeds the messages of a topic to a target queue or topic. If the target is on this shard, they
+//! are transferred in the entry that published them. If it is on another shard, or was full, the leader
+//! proposes a `Transfer` later. The target keeps an *inbox* for each source: the number of the last message
+//! that it accepted. That makes a retried transfer harmless.
+//!
+//! Invariant: a message is transferred at once only if no earlier message waits in the binding. All others
+//! wait there, in order.
 
 use std::collections::VecDeque;
 
@@ -15,20 +19,21 @@ use crate::limits::{SEND_BYTES_MAX, SEND_MESSAGES_MAX, TRANSFERS_PER_COMMAND_MAX
 use crate::queue::{ApplyContext, check_transfer, into_resident_transfer};
 use crate::reply::{Rejection, Reply};
 
-/// Transfers that one command sets off, from topic to topic.
+/// The work list of the transfers that one command triggers. A target may be a topic with bindings of its
+/// own, so one transfer can trigger more.
 #[derive(Debug, Default)]
 pub(super) struct Cascade {
-    /// Bindings with new messages, and the first new sequence of each.
+    /// Bindings with new messages, each with its first new sequence.
     pub(super) bindings: VecDeque<(QueueUid, Sequence)>,
-    /// Topics that took messages, and how many each took.
+    /// Topics that accepted messages, each with the number of messages.
     pub(super) topics: Vec<(QueueUid, usize)>,
-    /// Messages that were transferred.
+    /// The number of messages transferred so far, which bounds the work of the command.
     transferred_count: usize,
 }
 
 impl Machine {
-    /// Makes all transfers that are possible at once, and trims the topics. Ends even if bindings form a
-    /// cycle: the number of transferred messages is bounded.
+    /// Performs all transfers that are possible within this entry, then trims the topics. Terminates even if
+    /// bindings form a cycle, because the number of transferred messages is bounded.
     pub(super) fn run_cascade(&mut self, mut cascade: Cascade, effects: &mut Effects) {
         while let Some((binding, first)) = cascade.bindings.pop_front() {
             self.transfer_locally(binding, first, &mut cascade, effects);
@@ -41,7 +46,8 @@ impl Machine {
         }
     }
 
-    /// Transfers over one binding, unless earlier messages wait in it or its target is on another shard.
+    /// Transfers the new messages of one binding, which start at `first`. Does nothing if earlier messages
+    /// wait in the binding, or if its target is on another shard.
     fn transfer_locally(
         &mut self,
         binding: QueueUid,
@@ -54,18 +60,21 @@ impl Machine {
         if self.queue(target).is_none() || self.is_closed_or_moved(target) {
             return;
         }
-        // The copy of a moving queue could not replay a cascade through queues that stay.
+        // A live move replays changes on a copy of the moving queues only. The copy could not replay a
+        // cascade that passes through queues which stay here.
         if self.copying_id(topic.uid()) != self.copying_id(target) {
             return;
         }
         let count_max =
             TRANSFERS_PER_COMMAND_MAX.saturating_sub(cascade.transferred_count).min(SEND_MESSAGES_MAX);
         let mut next = queue.outgoing(topic, count_max, SEND_BYTES_MAX).peekable();
+        // Earlier messages must go first, and only the leader can read those that are no longer in memory.
         if next.peek().is_none_or(|message| message.sequence < first) {
             return;
         }
         let messages: Vec<TransferMessage> = next.map_while(into_resident_transfer).collect();
-        // If the target refuses (it is full, or does not know the binding yet), a leader tries again later.
+        // If the target rejects the messages (it is full, or has no inbox for the binding yet), the leader
+        // retries later.
         let transfer =
             Transfer { uid: target, source: binding, messages, from_queue: false, refusal_is_final: false };
         if let Ok(through) = self.apply_transfer(&transfer, cascade, effects) {
@@ -73,7 +82,8 @@ impl Machine {
         }
     }
 
-    /// Appends as many of the messages to the target as fit. Returns the last one that it has.
+    /// Appends as many of the messages to the target as fit. Returns the number of the last message that the
+    /// target has from this source.
     fn apply_transfer(
         &mut self,
         transfer: &Transfer,
@@ -84,7 +94,8 @@ impl Machine {
         if self.is_closed_or_moved(target) {
             return Err(Rejection::Moved);
         }
-        // Messages that left a queue were deleted with it.
+        // Messages in a queue's outbox were deleted with that queue, so a late transfer must not deliver
+        // them.
         if self.expired.contains(&target) || (from_queue && self.tombstones.contains(&source)) {
             return Err(Rejection::QueueGone);
         }
@@ -102,7 +113,7 @@ impl Machine {
         }
         let mut context = ApplyContext::new(now, effects, None);
         let through = if refusal_is_final {
-            queue.take_or_refuse(&mut context, source, messages)?
+            queue.take_or_reject(&mut context, source, messages)?
         } else {
             queue.take_transfer(&mut context, source, messages, from_queue)?
         };
@@ -114,7 +125,7 @@ impl Machine {
         Ok(through)
     }
 
-    /// Gives moved messages to one subscription of a topic. The others have had them already.
+    /// Gives moved messages to one subscription of a topic. The other subscriptions have had them already.
     fn transfer_to_subscription(
         &mut self,
         topic_uid: QueueUid,
@@ -126,7 +137,7 @@ impl Machine {
         if self.topics.get(&topic_uid).is_none_or(|topic| topic.is_deleted_topic() || topic.is_compact()) {
             return Err(Rejection::QueueGone);
         }
-        self.give_up_cursors(topic_uid);
+        self.replace_cursors_with_matches(topic_uid);
         let now = self.apply_time();
         let topic = self.topics.get_mut(&topic_uid).ok_or(Rejection::QueueGone)?;
         let subscription = self.queues.get_mut(&transfer.uid).ok_or(Rejection::QueueGone)?;
@@ -136,6 +147,7 @@ impl Machine {
         Ok(through)
     }
 
+    /// Removes the messages up to `through` from a binding, because its target has them.
     fn remove_transferred(&mut self, binding: QueueUid, through: Sequence) {
         let Some(queue) = self.queues.get_mut(&binding) else { return };
         let Some(topic) = queue.topic_uid().and_then(|topic| self.topics.get_mut(&topic)) else { return };
@@ -144,19 +156,21 @@ impl Machine {
         queue.remove_transferred(topic, through);
     }
 
-    /// Takes messages that a leader brings from a binding or queue to their target.
+    /// Applies a `Transfer`: the leader brings messages from a binding or queue to their target on this
+    /// shard.
     pub(super) fn transfer(&mut self, transfer: &Transfer, effects: &mut Effects) -> Reply {
         if let Err(rejection) = check_transfer(&transfer.messages, self.level) {
             return Reply::Rejected(rejection);
         }
-        let (target, source_uid) = (transfer.uid, transfer.source);
+        let target = transfer.uid;
+        let source_uid = transfer.source;
         let mut cascade = Cascade::default();
         let taken = self.apply_transfer(transfer, &mut cascade, effects);
         self.run_cascade(cascade, effects);
         match taken {
             Ok(through) => {
-                // If the source is on this shard, it learns of the transfer at once. One that is closed for a
-                // migration is told again wherever it opens.
+                // If the source is on this shard too, confirm the transfer at once. A source that is closed
+                // for a migration gets the confirmation later, on the shard where it opens.
                 let source = self.queues.get(&source_uid).filter(|_| !self.is_closed_or_moved(source_uid));
                 match source.map(|queue| queue.binding_target()) {
                     Some(_) if transfer.from_queue => {
@@ -173,7 +187,7 @@ impl Machine {
         }
     }
 
-    /// Notes in a binding which messages its target has.
+    /// Records that a binding's target has its messages up to `through`, and lets the topic trim them.
     pub(super) fn confirm_binding_transfer(&mut self, binding: QueueUid, through: Sequence) -> Reply {
         let Some(queue) = self.queues.get(&binding) else { return queue_gone() };
         let Some(topic) = queue.binding_target().and(queue.topic_uid()) else {
@@ -186,7 +200,7 @@ impl Machine {
         Reply::Done
     }
 
-    /// Notes in a queue which of its messages have arrived at their target.
+    /// Removes the messages up to the number `through` from a queue's outbox, because `target` has them.
     pub(super) fn confirm_outbox_transfer(
         &mut self,
         source: QueueUid,
@@ -201,6 +215,7 @@ impl Machine {
         })
     }
 
+    /// Lets a queue or topic accept transfers from a binding, unless that binding was deleted.
     pub(super) fn open_inbox(&mut self, inbox: Inbox) -> Reply {
         if self.tombstones.contains(&inbox.binding) {
             return queue_gone();
@@ -212,7 +227,7 @@ impl Machine {
         queue.open_inbox(inbox.binding)
     }
 
-    /// Closes an inbox for good: a late transfer of the binding is refused.
+    /// Closes an inbox permanently, so that a late transfer from the binding is rejected.
     pub(super) fn close_inbox(&mut self, inbox: Inbox) -> Reply {
         if let Some(queue) = queue_mut(&mut self.queues, &mut self.topics, inbox.uid) {
             mark_touched(&mut self.touched, queue);
@@ -222,7 +237,7 @@ impl Machine {
         Reply::Done
     }
 
-    /// Leaves a tombstone for a binding of another shard. One of this shard gets its own when it is dropped.
+    /// Adds a tombstone for a binding of another shard. A binding of this shard gets one when it is dropped.
     fn add_binding_tombstone(&mut self, binding: QueueUid) {
         if self.queue(binding).is_none() {
             self.add_tombstone(binding);

@@ -1,4 +1,5 @@
-//! Reads the books of a shard's queues.
+//! Reads the *books* of a shard's queues: how many messages each queue accepted, and how they ended
+//! (acknowledged, expired, purged and so on).
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -14,19 +15,20 @@ use crate::rows;
 /// Which books [`Machine::books_page`] returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BooksScope<'a> {
-    /// All books of this namespace.
+    /// The books of all queues of this namespace.
     Namespace(&'a str),
     /// The books of the deleted queues of this namespace.
     DeletedIn(&'a str),
-    /// The books in which a message has ended unread, and those of parts. No other queue is looked at.
+    /// The books in which a message has ended unread, and those of the parts of partitioned queues. An index
+    /// finds them, so no other queue is scanned.
     WithUnread,
-    /// The same in one namespace.
+    /// Like `WithUnread`, within one namespace.
     WithUnreadIn(&'a str),
 }
 
 impl Machine {
-    /// The books of a queue, topic, subscription or binding at this time of day, also if it was deleted
-    /// within the last day.
+    /// The books of a queue, topic, subscription or binding at the wall-clock time `wall_ms`. They stay
+    /// readable for a day after the queue's deletion.
     #[must_use]
     pub fn books(&self, uid: QueueUid, wall_ms: TimestampMs) -> Option<QueueBooks> {
         if let Some(queue) = self.queue(uid) {
@@ -36,8 +38,8 @@ impl Machine {
         (!is_outdated(books.deleted_ms, wall_ms)).then(|| books.clone())
     }
 
-    /// Looks at `count` queues from the uid `first` on. Returns the books of those in the scope, and the uid
-    /// with which the next page begins.
+    /// Scans `count` queues from the uid `first`. Returns the books of those in `scope`, and the uid at which
+    /// the next page starts.
     #[must_use]
     pub fn books_page(
         &self,
@@ -51,6 +53,8 @@ impl Machine {
             BooksScope::WithUnread => has_unread,
             BooksScope::WithUnreadIn(wanted) => has_unread && namespace == wanted,
         };
+        // Candidates from each index, and whether they are in scope. One more than `count` finds the next
+        // page.
         let mut seen: Vec<(QueueUid, bool)> = Vec::new();
         for (uid, books) in self.deleted_books.by_uid.range(first..).take(count + 1) {
             let has_unread = books.is_part || books.ends.iter().any(|end| end.reason().is_unread());
@@ -72,15 +76,16 @@ impl Machine {
             }
         }
         seen.sort_unstable();
-        // A restore creates a queue anew that was deleted while the backup was made.
+        // A uid can be both deleted and live: a restore recreates a queue that was deleted during the backup.
         seen.dedup_by_key(|(uid, _)| *uid);
         let wanted = seen.iter().take(count).filter(|(_, is_wanted)| *is_wanted);
         let page = wanted.filter_map(|(uid, _)| self.books(*uid, wall_ms)).collect();
         (page, seen.get(count).map(|(uid, _)| *uid))
     }
 
-    /// If this new subscription is the successor of another, that one's backlog ends as moved.
-    pub(super) fn note_hand_over(&mut self, put: &PutQueue) {
+    /// If this new subscription takes over the backlog of another one, tells that one's books, so that its
+    /// deletion counts the backlog as moved and not as lost.
+    pub(super) fn record_successor(&mut self, put: &PutQueue) {
         if self.level >= BOOKS_LEVEL
             && put.name.starts_with(SUCCESSOR_PREFIX)
             && let Some(TopicPosition { kind: Some(TopicPositionKind::Backlog(backlog)) }) = put.start
@@ -92,7 +97,7 @@ impl Machine {
     }
 
     /// Balances the books of a machine that was loaded with a [`replacement_page`](super::replacement_page).
-    /// Returns the rows that must be stored together with such pages.
+    /// Returns the rows that must be stored together with the replacement pages.
     pub fn count_damage(&mut self) -> Vec<(Bytes, Bytes)> {
         let now = self.apply_time();
         let mut changed = Vec::new();

@@ -1,4 +1,7 @@
-//! Cancels scheduled messages: in a queue, or in a topic with all its subscriptions and bindings at once.
+//! `CancelScheduled`: cancels messages that still wait for the time of their first delivery.
+//!
+//! In a topic, one command cancels them in all subscriptions and bindings, together with the copies that
+//! filters made of them.
 
 use std::collections::BTreeSet;
 
@@ -10,11 +13,12 @@ use crate::ids::Sequence;
 use crate::limits::PULLS_PER_COMMAND_MAX;
 use crate::reply::{Rejection, Reply};
 
-/// Most messages that all subscriptions together pull to reach the cancelled ones.
+/// Maximum number of messages that all subscriptions together pull from the topic to reach the cancelled
+/// ones.
 const PULLS_PER_CANCEL_MAX: usize = 4 * PULLS_PER_COMMAND_MAX;
 
 impl Machine {
-    /// Those of the messages that can be cancelled, each once.
+    /// Returns those of the named messages that can be cancelled, without duplicates.
     pub(super) fn find_scheduled(&self, cancel: &DeleteMessages) -> Result<Vec<Sequence>, Rejection> {
         let queue = self.served_queue(cancel.uid)?;
         queue.check_cancel(cancel.sequences.len())?;
@@ -30,6 +34,7 @@ impl Machine {
             Err(rejection) => return Reply::Rejected(rejection),
         };
         let mut with_copies = removed.clone();
+        // The queues to remove the messages from: the queue itself, or all subscriptions of a topic.
         let mut uids = vec![cancel.uid];
         if let Some(topic) = self.topics.get_mut(&cancel.uid) {
             mark_touched(&mut self.touched, topic);

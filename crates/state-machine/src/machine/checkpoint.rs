@@ -1,4 +1,7 @@
-//! Writes a machine to the rows of a checkpoint, and drops payloads that a checkpoint holds.
+//! Collects the changed rows for a checkpoint, and *spills* payloads: drops them from memory once a durable
+//! checkpoint has them.
+//!
+//! The caller takes the changes, writes them as one atomic batch, and then calls `checkpoint_done`.
 
 use std::collections::BTreeMap;
 
@@ -12,13 +15,13 @@ use crate::ids::{QueueUid, Sequence};
 use crate::rows::{self, MachineRow};
 
 impl Machine {
-    /// The rows that changed since the last call. They must become durable as one batch, or the process must
-    /// stop: the machine does not report them again.
+    /// Takes the rows that changed since the last call. They must become durable as one batch, or the process
+    /// must stop: the machine does not report them again.
     pub fn take_changes(&mut self) -> Changes {
         self.take_split_changes().joined()
     }
 
-    /// As [`Self::take_changes`], without copying large payloads: the caller must also write
+    /// Like [`Self::take_changes`], but does not copy large payloads. The caller must also write
     /// [`Changes::split_pages`].
     pub fn take_split_changes(&mut self) -> Changes {
         let mut changes = std::mem::take(&mut self.pending_changes);
@@ -32,7 +35,8 @@ impl Machine {
             }
             self.recount(uid);
         }
-        // A new page replaces the changes of its key so far, and gives way to those that follow.
+        // A split page supersedes the changes to its key so far. Changes that are added below supersede it in
+        // turn.
         changes.rows.retain(|row| !changes.split_pages.contains_key(&row.key));
         self.take_rewritten_pages(&mut changes.rows);
         if self.kind == MachineKind::Catalog {
@@ -43,7 +47,8 @@ impl Machine {
             let value = Some(Bytes::from(self.to_row().encode_to_vec()));
             changes.rows.push(RowChange { key: rows::machine_key(), value });
         }
-        // A key that was deleted and written again comes twice. The later change counts.
+        // A key that was deleted and written again appears twice. Collecting into a map keeps the later
+        // change.
         let rows: BTreeMap<Bytes, Option<Bytes>> =
             changes.rows.into_iter().map(|row| (row.key, row.value)).collect();
         changes.split_pages.retain(|key, _| !rows.contains_key(key));
@@ -51,8 +56,8 @@ impl Machine {
         changes
     }
 
-    /// The changes last taken are durable: their payloads may be dropped from memory, and are now if `spill`
-    /// is set.
+    /// Records that the changes last taken are durable, so that their payloads can be spilled. If `spill` is
+    /// set, spills them at once.
     pub fn checkpoint_done(&mut self, spill: bool) {
         self.restored_unconfirmed = false;
         self.copy_checkpoint_done();
@@ -66,8 +71,8 @@ impl Machine {
         }
     }
 
-    /// As [`Self::checkpoint_done`] and then [`Self::spill_down_to`], but only the payloads that stay are
-    /// copied out of their entries.
+    /// Has the effect of [`Self::checkpoint_done`] followed by [`Self::spill_down_to`], but is cheaper: only
+    /// the payloads that stay in memory are copied out of their log entries.
     pub fn checkpoint_done_within(&mut self, bytes_max: u64) {
         self.unconfirmed.sort_unstable();
         let mut first = 0;
@@ -83,12 +88,13 @@ impl Machine {
         self.checkpoint_done(false);
     }
 
-    /// The first queue from `first` on with payloads in memory, if all together have more than `bytes_max`.
+    /// The first queue from the uid `first` that has payloads in memory; `None` once all queues together have
+    /// at most `bytes_max`.
     fn next_to_spill(&self, first: QueueUid, bytes_max: u64) -> Option<QueueUid> {
         self.resident.range(first..).next().copied().filter(|_| self.resident_bytes > bytes_max)
     }
 
-    /// About how many rows and bytes [`Self::take_changes`] would return.
+    /// Estimates how many rows and bytes [`Self::take_changes`] would return.
     #[must_use]
     pub fn dirty_estimate(&self) -> (usize, u64) {
         let (rows, bytes) =
@@ -100,7 +106,7 @@ impl Machine {
         )
     }
 
-    /// How many queues [`Self::take_changes`] would write rows of.
+    /// The number of queues that have changed since the last checkpoint.
     #[must_use]
     pub fn dirty_queues(&self) -> usize {
         self.dirty.len()
@@ -125,7 +131,7 @@ impl Machine {
         }
     }
 
-    /// Has the next [`Self::take_changes`] return every row of the catalog, for a store that has lost them.
+    /// Makes the next [`Self::take_changes`] return every row of the catalog, for a store that has lost them.
     /// Returns `false` for a shard, which does not have all its rows in memory.
     pub fn mark_catalog_changed(&mut self) -> bool {
         let is_catalog = self.kind == MachineKind::Catalog;

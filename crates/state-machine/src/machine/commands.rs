@@ -1,5 +1,5 @@
-//! The commands of a shard: each goes to the queue that it names, or to the part of the machine that it
-//! concerns.
+//! Dispatches a shard's commands, each to the queue that it names or to the part of the machine that handles
+//! it.
 
 use super::{Machine, invalid, mark_touched, queue_gone, queue_migration};
 use crate::command::{CommandKind, Hold, Purge, QueueKind, Receive, Seek, Send, TopicPositionKind};
@@ -10,10 +10,13 @@ use crate::queue::{ApplyContext, Queue};
 use crate::reply::{Rejection, Reply};
 
 impl Machine {
+    /// Applies one command on a shard. First rejects it if its queue has expired or moved, or if the
+    /// cluster's feature level is too low for it.
     pub(super) fn apply_shard(&mut self, kind: &CommandKind, effects: &mut Effects) -> Reply {
         if !self.expired.is_empty() && kind.queue_uid().is_some_and(|uid| self.expired.contains(&uid)) {
             return queue_gone();
         }
+        // The catalog's first command for a restored queue opens all queues of that restore.
         if self.restoring.is_some() {
             self.open_restored_for(kind, effects);
         }
@@ -27,7 +30,7 @@ impl Machine {
             CommandKind::Tick(_) => Reply::Done,
             CommandKind::TermStart(start) => self.start_term(*start, effects),
             CommandKind::PutQueue(put) => self.put_and_assign(put, effects),
-            CommandKind::DropQueue(drop) => self.drop_unless_fed(*drop, effects),
+            CommandKind::DropQueue(drop) => self.drop_if_inboxes_match(*drop, effects),
             CommandKind::Purge(purge) => self.purge(*purge, effects),
             CommandKind::Send(send) => self.send(send, effects),
             CommandKind::Receive(receive) => self.receive(receive, effects),
@@ -58,7 +61,7 @@ impl Machine {
             }
             if let Some(Err(rejection)) = self
                 .queue(uid)
-                .map(|queue| queue.check_header_changes(settle, self.state_room(queue), self.level))
+                .map(|queue| queue.check_header_changes(settle, self.state_quota(queue), self.level))
             {
                 return Reply::Rejected(rejection);
             }
@@ -82,18 +85,20 @@ impl Machine {
             _ => Reply::Rejected(Rejection::Unsupported),
         });
         if matches!(kind, CommandKind::Detach(_) | CommandKind::Attach(_) | CommandKind::SetWindow(_)) {
-            // The next command of this entry must find it gone.
+            // An `auto_delete` queue expires with its last consumer. Record that at once, so that the next
+            // command of this entry already gets `QueueGone`.
             let has_expired = self.queues.get(&uid).is_some_and(|queue| queue.has_expired());
             self.expired.extend(has_expired.then_some(uid));
         }
         reply
     }
 
-    /// Applies what the leaders of the catalog and of other shards ask for when a change concerns more than
-    /// one shard.
+    /// Applies the commands that the leaders of the catalog and of other shards propose for a change that
+    /// spans shards.
     fn apply_cross_shard(&mut self, kind: &CommandKind, effects: &mut Effects) -> Reply {
         match kind {
             CommandKind::Transfer(transfer) => self.transfer(transfer, effects),
+            // Only a confirmation for an outbox names the target. A binding has just one.
             CommandKind::Transferred(command) if command.target != 0 => {
                 self.confirm_outbox_transfer(command.uid, command.target, command.through, effects)
             }
@@ -125,7 +130,8 @@ impl Machine {
         })
     }
 
-    /// Changes a queue or a subscription, and notes that it has to be recounted at the end of the entry.
+    /// Runs `change` on a queue or subscription, and marks it for the recount at the end of the entry. A
+    /// subscription gets its topic in the context.
     pub(super) fn with_queue(
         &mut self,
         uid: QueueUid,
@@ -138,6 +144,7 @@ impl Machine {
         let topic = queue.topic_uid().and_then(|topic| self.topics.get_mut(&topic)).map(Box::as_mut);
         let mut context = ApplyContext::new(now, effects, topic);
         let reply = change(queue, &mut context);
+        // Tell the topic which messages the subscription no longer needs, so that it can remove them.
         if let Some(topic) = context.topic {
             mark_touched(&mut self.touched, topic);
             queue.release_settled(topic);
@@ -145,7 +152,7 @@ impl Machine {
         reply
     }
 
-    /// As [`Self::with_queue`], for commands that make no sense for a binding.
+    /// Like [`Self::with_queue`], but rejects the command for a binding, which has no consumers.
     pub(super) fn with_consumer_queue(
         &mut self,
         uid: QueueUid,
@@ -158,7 +165,7 @@ impl Machine {
         })
     }
 
-    /// The reply to a command for a uid that is no queue or subscription here.
+    /// The rejection for a uid that is not a queue or subscription of this shard.
     fn missing_queue_reply(&self, uid: QueueUid) -> Reply {
         if self.topics.contains_key(&uid) {
             return invalid("a topic has no consumers: receive from one of its subscriptions");
@@ -166,7 +173,10 @@ impl Machine {
         queue_gone()
     }
 
+    /// Applies a `Receive`. A receive that changes nothing bypasses [`Self::with_queue`]: marking the queue
+    /// as touched would wake other waiting receives, and they would wake each other forever.
     fn receive(&mut self, receive: &Receive, effects: &mut Effects) -> Reply {
+        // Even a receive that finds nothing keeps an idle queue from expiring.
         if self.queues.get(&receive.uid).is_some_and(|queue| queue.must_record_use(self.now_ms, self.level)) {
             self.with_queue(receive.uid, effects, |queue, context| {
                 queue.record_poll(context.now_ms, context.level);
@@ -176,6 +186,7 @@ impl Machine {
         let now = self.apply_time();
         let Some(queue) = self.queues.get_mut(&receive.uid).filter(|queue| queue.binding_target().is_none())
         else {
+            // This only picks the right rejection: the uid is a binding's, a topic's or unknown.
             return self.with_consumer_queue(receive.uid, effects, |_, _| Reply::Done);
         };
         let topic = queue.topic_uid().and_then(|topic| self.topics.get_mut(&topic)).map(Box::as_mut);
@@ -192,6 +203,7 @@ impl Machine {
         }
     }
 
+    /// Applies a `Hold`. Like [`Self::receive`], it does not touch the queue if nothing changes.
     fn hold(&mut self, hold: &Hold, effects: &mut Effects) -> Reply {
         let queue = self.queues.get(&hold.uid).filter(|queue| queue.binding_target().is_none());
         if let Some(reply) =
@@ -218,6 +230,8 @@ impl Machine {
     }
 
     fn seek(&mut self, seek: &Seek, effects: &mut Effects) -> Reply {
+        // A backlog is copied first, because the other subscription cannot be borrowed while this one is
+        // changed.
         let mut copy = None;
         if let Some(TopicPositionKind::Backlog(backlog)) = seek.position.kind
             && self.level >= STANDALONE_LEVEL

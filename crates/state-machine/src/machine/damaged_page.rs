@@ -1,7 +1,9 @@
-//! Replaces a page row that has failed its checksum before the machine was loaded.
+//! Builds a replacement for a page (a checkpoint row of messages) that failed its checksum before the machine
+//! was loaded.
 //!
-//! Without the machine, nothing says which of the page's bodies are intact. So all are given up, and their
-//! messages stay as lost ones, to which state rows, leases and subscriptions can still refer.
+//! The hashes that could show which bodies are intact are only in a loaded machine. So all bodies are given
+//! up. Their messages stay, marked as lost, because state rows, leases and subscriptions may still refer to
+//! them.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -12,13 +14,13 @@ use crate::queue::body_bytes;
 use crate::queue::collections::seq_map::CHUNK;
 use crate::rows::{LostBody, PageMessage, PageRow};
 
-/// The row that stands in for the damaged page at `first`, which has no message from `end` on. Its messages
-/// are only a guess, also where the remains decode.
+/// Builds the row that replaces the damaged page at `first`, whose sequences are all below `end`. The list of
+/// messages is only a guess, even if the damaged bytes (`remains`) still decode.
 #[must_use]
 pub fn replacement_page(first: Sequence, end: Sequence, remains: &Bytes) -> Bytes {
     let count = end.saturating_sub(first).min(CHUNK - first % CHUNK) as u32;
     let decoded = PageRow::decode(remains.clone()).ok();
-    // A damaged tag or length makes the decoder skip fields, which the encoding then lacks.
+    // A damaged tag or length makes the decoder skip fields. Encoding the page again detects that.
     let decoded = decoded.filter(|page| page.first == first && page.encode_to_vec() == remains[..]);
     let mut page = decoded.filter(|page| is_plausible(page, count)).unwrap_or_else(|| guess(first, count));
     for message in page.messages.iter_mut().filter(|one| !one.is_settled && one.lost.is_none()) {
@@ -38,7 +40,8 @@ fn is_plausible(page: &PageRow, count: u32) -> bool {
         && page.messages.iter().all(fits)
 }
 
-/// Every message that the page can have had. A group of its own fits any state, and holds up no other.
+/// A page with every sequence that the damaged one can have had. Each message gets an ordering group of its
+/// own, which is consistent with any state row and blocks no other message.
 fn guess(first: Sequence, count: u32) -> PageRow {
     let message = |offset: u32| PageMessage {
         offset,

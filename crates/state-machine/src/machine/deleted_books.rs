@@ -1,6 +1,7 @@
-//! Keeps the last books of deleted queues: by name, or else in a sum for their namespace and day.
+//! Keeps the final *books* (counts of accepted and ended messages) of deleted queues.
 //!
-//! Outdated ones stay until their room is needed, so they wake no shard.
+//! They are kept by name up to a limit. Beyond it, they are merged into one sum for each namespace and day.
+//! Outdated books are removed only when their space is needed, so that no timer wakes an idle shard.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,10 +18,11 @@ use crate::{digest, rows};
 
 #[derive(Debug, Default)]
 pub(super) struct DeletedBooks {
-    /// A sum has the uid of its first queue.
+    /// All books, named ones and sums. A sum uses the uid of the first queue that was added to it.
     pub(super) by_uid: BTreeMap<QueueUid, Box<QueueBooks>>,
-    /// The named ones. Those without discards come first, so that reply queues do not displace the others.
-    by_worth: BTreeSet<(bool, TimestampMs, QueueUid)>,
+    /// The named books in eviction order: (has discards, deletion time, uid). Books without discards go
+    /// first, so that short-lived reply queues do not displace the ones that show a loss.
+    eviction_order: BTreeSet<(bool, TimestampMs, QueueUid)>,
     /// The sums by day and namespace.
     sums: BTreeSet<(u64, String, QueueUid)>,
     pub(super) hash_sum: u64,
@@ -29,7 +31,10 @@ pub(super) struct DeletedBooks {
 impl DeletedBooks {
     pub(super) fn load_row(&mut self, key: &Bytes, value: &Bytes) -> Result<(), LoadError> {
         self.insert(decode(key, value)?);
-        ensure(self.by_worth.len().max(self.sums.len()) <= DELETED_BOOKS_MAX, "too many deleted books")?;
+        ensure(
+            self.eviction_order.len().max(self.sums.len()) <= DELETED_BOOKS_MAX,
+            "too many deleted books",
+        )?;
         Ok(())
     }
 
@@ -39,7 +44,7 @@ impl DeletedBooks {
         if books.name == DELETED_SUM_NAME {
             self.sums.insert(sum_key(&books, books.uid));
         } else {
-            self.by_worth.insert(worth(&books));
+            self.eviction_order.insert(eviction_key(&books));
         }
         self.by_uid.insert(books.uid, Box::new(books));
     }
@@ -47,35 +52,38 @@ impl DeletedBooks {
     fn remove(&mut self, uid: QueueUid) -> Option<QueueBooks> {
         let books = *self.by_uid.remove(&uid)?;
         self.hash_sum = self.hash_sum.wrapping_sub(hash(&books));
-        self.by_worth.remove(&worth(&books));
+        self.eviction_order.remove(&eviction_key(&books));
         self.sums.remove(&sum_key(&books, uid));
         Some(books)
     }
 
-    /// The books that must give up their name because there are too many.
+    /// The books to evict because too many are kept by name: outdated ones with discards, or else the first
+    /// in eviction order.
     fn surplus(&self, wall_ms: TimestampMs) -> Option<QueueUid> {
-        if self.by_worth.len() <= DELETED_BOOKS_MAX {
+        if self.eviction_order.len() <= DELETED_BOOKS_MAX {
             return None;
         }
-        let with_discards = self.by_worth.range((true, 0, 0)..).next();
+        let with_discards = self.eviction_order.range((true, 0, 0)..).next();
         let outdated = with_discards.filter(|(_, deleted_ms, _)| is_outdated(*deleted_ms, wall_ms));
-        outdated.or(self.by_worth.first()).map(|(_, _, uid)| *uid)
+        outdated.or(self.eviction_order.first()).map(|(_, _, uid)| *uid)
     }
 
-    /// Whether it has these books under another uid, as the cluster that made a backup does.
+    /// Whether these restored books are here already under another uid. That happens when a backup is
+    /// restored into the cluster that made it.
     fn has_original(&self, books: &QueueBooks, uids_above: QueueUid) -> bool {
         if books.name == DELETED_SUM_NAME {
             return self.sums.contains(&sum_key(books, books.uid.saturating_sub(uids_above)));
         }
-        let (has_discards, at_ms, _) = worth(books);
-        let same_time = self.by_worth.range((has_discards, at_ms, 0)..=(has_discards, at_ms, QueueUid::MAX));
+        let (has_discards, at_ms, _) = eviction_key(books);
+        let same_time =
+            self.eviction_order.range((has_discards, at_ms, 0)..=(has_discards, at_ms, QueueUid::MAX));
         let mut known = same_time.filter_map(|(_, _, uid)| self.by_uid.get(uid));
         known.any(|known| known.name == books.name && known.namespace == books.namespace)
     }
 }
 
 impl Machine {
-    /// Keeps the books of a queue that is about to be dropped, unless they are empty.
+    /// Saves the books of a queue that is about to be dropped, unless it never accepted a message.
     pub(super) fn keep_last_books(&mut self, uid: QueueUid) {
         let now = self.apply_time();
         let queue = queue_mut(&mut self.queues, &mut self.topics, uid).filter(|_| now.level >= BOOKS_LEVEL);
@@ -84,7 +92,8 @@ impl Machine {
         }
     }
 
-    /// Takes a row of a backup at once, because nothing opens a restore that brings no queue to this shard.
+    /// Restores the books of a deleted queue from a backup. They bypass the staging machine, because a
+    /// restore that brings no queue to this shard is never opened.
     pub(super) fn restore_deleted_books(
         &mut self,
         row: &RestoredRow,
@@ -97,7 +106,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Takes back the books of a restore that has failed, so that its repetition counts nothing twice.
+    /// Removes the books of a failed restore, so that a retry counts nothing twice.
     pub(super) fn discard_restored_books(&mut self) {
         let all = self.deleted_books.by_uid.keys().copied();
         let restored: Vec<QueueUid> = all.filter(|uid| self.is_of_last_restore(*uid)).collect();
@@ -128,7 +137,7 @@ impl Machine {
     }
 
     fn add_to_sum(&mut self, books: &QueueBooks) {
-        // A restore has its own sums, so that it can be taken back.
+        // A restore gets separate sums, so that they can be removed if it fails.
         let is_restored = self.is_of_last_restore(books.uid);
         let sums = self.deleted_books.sums.range(sum_key(books, 0)..=sum_key(books, QueueUid::MAX));
         let known = sums.map(|(_, _, uid)| *uid).find(|uid| self.is_of_last_restore(*uid) == is_restored);
@@ -169,7 +178,7 @@ fn hash(books: &QueueBooks) -> u64 {
     digest::words(853, &[digest::bytes(&books.encode_to_vec())])
 }
 
-fn worth(books: &QueueBooks) -> (bool, TimestampMs, QueueUid) {
+fn eviction_key(books: &QueueBooks) -> (bool, TimestampMs, QueueUid) {
     (books.ends.iter().any(|end| end.reason().is_discard()), books.deleted_ms, books.uid)
 }
 

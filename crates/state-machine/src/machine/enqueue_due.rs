@@ -1,4 +1,7 @@
-//! Scheduled messages that are due: what the leader reads, and the command that it proposes.
+//! Enqueues scheduled messages when they are due.
+//!
+//! The sweep only marks such a message as due, because its payload may not be in memory. The leader finds it
+//! with the queries here, reads the payload, and proposes an `EnqueueDue` command that carries it.
 
 use std::ops::Bound::{Excluded, Unbounded};
 
@@ -18,8 +21,8 @@ impl Machine {
         !self.enqueuing.is_empty()
     }
 
-    /// Up to `count_max` queues and topics with such messages. They begin behind `after`, and go on with the
-    /// first, so that all get their turn.
+    /// Up to `count_max` queues and topics with due messages. The list starts after the uid `after` and wraps
+    /// around, so that no queue starves.
     #[must_use]
     pub fn queues_with_due_messages(&self, after: QueueUid, count_max: usize) -> Vec<QueueUid> {
         let later = self.enqueuing.range((Excluded(after), Unbounded));
@@ -41,8 +44,8 @@ impl Machine {
         if self.queue(command.uid).is_some_and(|queue| !queue.has_due_messages()) {
             return Reply::Done;
         }
-        // A scheduled copy enters for one subscription, and the others must skip it.
-        self.give_up_cursors(command.uid);
+        // A scheduled copy is for one subscription only. The others must skip it, which a cursor cannot do.
+        self.replace_cursors_with_matches(command.uid);
         let now = self.apply_time();
         let Some(queue) = queue_mut(&mut self.queues, &mut self.topics, command.uid) else {
             return queue_gone();

@@ -1,5 +1,8 @@
-//! Finds the reconnect graces that must not end because of a silent node or a missing leader, and the
-//! processes whose consumers may need none.
+//! Reconnect grace periods: how long a consumer whose stream broke keeps its leases.
+//!
+//! A grace period must not run out only because a node is unreachable or the shard has no leader, so the
+//! leader extends it. A consumer of a dead process needs none, so the leader also looks for the processes
+//! that hold messages: see `queue::commands::restarts`.
 
 use super::{Claim, Machine, NodeProcess, journal};
 use crate::command::{Detach, JournalChange};
@@ -9,15 +12,17 @@ use crate::limits::NEW_TERM_GRACE_MS;
 use crate::reply::Reply;
 
 impl Machine {
-    /// The commands that renew the graces which end before `before_ms`. It looks at every consumer.
+    /// The commands that renew the grace periods which end before `before_ms`. Scans every consumer of the
+    /// shard.
     #[must_use]
     pub fn grace_renewals(&self, before_ms: TimestampMs) -> Vec<Detach> {
         let graces = self.queues.values().flat_map(|queue| queue.renewable_graces());
         graces.filter(|(end_ms, _)| *end_ms < before_ms).map(|(_, renewal)| renewal).collect()
     }
 
-    /// The processes with a [`Claim`] in a queue, except that of `consumer`. Empty if that one has no order
-    /// to keep: it has had a delivery, or has a competitor in its own process.
+    /// The processes that have a [`Claim`] in a queue, except the process of `consumer`. Empty if `consumer`
+    /// has no order to preserve: it has had a delivery already, or competes with a consumer of its own
+    /// process.
     #[must_use]
     pub fn other_processes(&self, uid: QueueUid, consumer: Id128) -> Vec<NodeProcess> {
         self.queue(uid).map(|queue| queue.other_processes(consumer, self.level)).unwrap_or_default()
@@ -29,21 +34,22 @@ impl Machine {
         self.queue(uid).is_some_and(|queue| queue.knows_consumer(consumer))
     }
 
-    /// Whether a consumer of this process has such a claim in the queue.
+    /// Whether a consumer of `process` has this kind of claim in the queue.
     #[must_use]
     pub fn has_claim(&self, uid: QueueUid, process: NodeProcess, claim: Claim) -> bool {
         self.queue(uid).is_some_and(|queue| queue.has_claim(process, claim))
     }
 
-    /// Whether another stream without a selector consumes, outside of the `ignored` processes. It looks at a
-    /// bounded number of streams, and so may miss one.
+    /// Whether another stream without a selector consumes from the queue, not counting the `ignored`
+    /// processes. Scans a bounded number of streams, and so may miss one.
     #[must_use]
     pub fn has_competitor(&self, uid: QueueUid, consumer: Id128, ignored: &[NodeProcess]) -> bool {
         let counts = |process: Option<NodeProcess>| process.is_none_or(|one| !ignored.contains(&one));
         self.queue(uid).is_some_and(|queue| queue.has_competitor(consumer, counts))
     }
 
-    /// Comes before the first sweep of a term, which would end the graces that ran out while nobody led.
+    /// Extends the grace periods that ran out while there was no leader, or are about to. Must run before the
+    /// first sweep of a term, which would end them.
     pub(super) fn keep_graces_since(&mut self, last_entry_ms: TimestampMs, effects: &mut Effects) {
         let until_ms = self.now_ms.saturating_add(NEW_TERM_GRACE_MS);
         let mut uids = Vec::new();

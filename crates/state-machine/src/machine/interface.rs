@@ -1,4 +1,5 @@
-//! Inputs and outputs of a machine besides commands, replies and effects.
+//! The inputs and outputs of a machine other than commands, replies and effects: log entries, checkpoint
+//! rows, and the results of queries.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,11 +17,11 @@ use crate::rows::PastDelivery;
 /// One committed entry, decoded.
 #[derive(Clone, Debug)]
 pub struct Entry {
-    /// Log index; rises strictly, with gaps (blank and membership entries).
+    /// Log index. It increases strictly, with gaps for Raft's blank and membership entries.
     pub index: u64,
     /// Raft term of the entry.
     pub term: u64,
-    /// What to do.
+    /// The commands to apply.
     pub batch: Batch,
 }
 
@@ -38,10 +39,10 @@ pub struct RowChange {
 pub struct Changes {
     /// At most one change for each key.
     pub rows: Vec<RowChange>,
-    /// Key ranges `start..end` whose rows have no meaning any more. They may be deleted later, in slices:
-    /// `load` ignores such rows and reports them again.
+    /// Key ranges `start..end` whose rows are obsolete. They may be deleted later and in slices: `load`
+    /// ignores such rows and reports them again.
     pub garbage: Vec<(Bytes, Bytes)>,
-    /// New pages that consist of one large payload, by keys that `rows` does not have. Only
+    /// New pages that consist of one large payload. Their keys are not in `rows`. Only
     /// [`Machine::take_split_changes`](super::Machine::take_split_changes) returns any.
     pub split_pages: BTreeMap<Bytes, SplitPage>,
 }
@@ -62,14 +63,15 @@ impl Changes {
     }
 }
 
-/// An encoded page, in parts that spare a copy of its only payload.
+/// An encoded page with a single payload, in three parts so that the payload need not be copied.
 #[derive(Debug)]
 pub struct SplitPage {
-    /// What the row has before the payload.
+    /// The bytes of the row before the payload.
     pub head: Bytes,
-    /// It mostly shares the memory of the entry that has brought it, which tells where the log has it.
+    /// The payload. It usually shares memory with the log entry that carried it, so its address shows where
+    /// the log stores it.
     pub payload: Bytes,
-    /// What the row has after the payload.
+    /// The bytes of the row after the payload.
     pub tail: Bytes,
 }
 
@@ -95,26 +97,26 @@ impl From<&str> for LoadError {
 pub struct QueueInfo {
     /// Queue, topic, subscription or binding.
     pub kind: QueueKind,
-    /// Version of the settings in force.
+    /// Version of the current settings.
     pub version: u64,
-    /// Messages that wait, ready or delayed.
+    /// Messages that wait, whether ready or delayed.
     pub ready_count: u64,
-    /// Of those, messages that wait for a time.
+    /// How many of `ready_count` are delayed.
     pub delayed_count: u64,
     /// Messages that are parked: no consumer gets them.
     pub parked_count: u64,
-    /// Messages on their way to another queue that have not arrived there.
+    /// Messages in the outbox: on their way to another queue, and not yet confirmed there.
     pub leaving_count: u64,
     /// Messages under a lease.
     pub leased_count: u64,
-    /// Payload bytes, waiting and leased.
+    /// Payload bytes of waiting and leased messages.
     pub bytes: u64,
     /// Ordering groups that have messages.
     pub group_count: u64,
     /// Enqueue time of the oldest message, machine time, ms.
     pub oldest_enqueued_ms: Option<TimestampMs>,
-    /// The priorities of which a message could be delivered now, highest first, each with the enqueue time of
-    /// its first such message.
+    /// Each priority that has a deliverable message, highest first, with the enqueue time of its first such
+    /// message.
     pub offered: Vec<(u32, TimestampMs)>,
     /// Sequence of the next message.
     pub next_sequence: Sequence,
@@ -136,39 +138,38 @@ pub struct QueueInfo {
     pub dead_letter_total: u64,
     /// Messages that were dropped to make room, ever.
     pub dropped_total: u64,
-    /// Of a topic: its subscriptions.
+    /// The number of subscriptions. Only for a topic.
     pub subscription_count: u64,
-    /// Of a topic: from this sequence on no message is missing.
+    /// The sequence from which the log has no gaps. Only for a topic.
     pub kept_from: Sequence,
-    /// Of a subscription: past messages that have not been compared with its conditions yet.
+    /// Past messages that have not been checked against the filter yet. Only for a subscription.
     pub unseen_count: u64,
-    /// Of a subscription: its marks, by name, with their positions.
+    /// The marks (named positions to seek to), sorted by name. Only for a subscription.
     pub marks: Vec<(String, Sequence)>,
-    /// Its consumers, with and without a stream.
+    /// The queue's consumers, with and without a stream.
     pub consumers: Vec<ConsumerInfo>,
 }
 
-/// The numbers of [`QueueInfo`] that take no time to look up, so that monitoring can ask for those of every
-/// queue.
+/// The counters of [`QueueInfo`] that are cheap enough for monitoring to read them for every queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueueNumbers<'a> {
     /// Uid of the queue.
     pub uid: QueueUid,
     /// Namespace of the queue.
     pub namespace: &'a str,
-    /// Name of the queue. That of a subscription or binding contains its topic's.
+    /// Name of the queue. The name of a subscription or binding includes its topic's name.
     pub name: &'a str,
-    /// Messages that wait, ready or delayed.
+    /// Messages that wait, whether ready or delayed.
     pub ready_count: u64,
-    /// Of those, messages that wait for a time.
+    /// How many of `ready_count` are delayed.
     pub delayed_count: u64,
     /// Messages that are parked: no consumer gets them.
     pub parked_count: u64,
-    /// Messages on their way to another queue that have not arrived there.
+    /// Messages in the outbox: on their way to another queue, and not yet confirmed there.
     pub leaving_count: u64,
     /// Messages under a lease.
     pub leased_count: u64,
-    /// Payload bytes of all these.
+    /// Payload bytes of the messages in all states.
     pub bytes: u64,
     /// Enqueue time of the oldest message, machine time, ms.
     pub oldest_enqueued_ms: Option<TimestampMs>,
@@ -184,63 +185,64 @@ pub struct QueueNumbers<'a> {
     pub dead_letter_total: u64,
 }
 
-/// Past messages that the leader has to compare with a subscription's conditions.
+/// A range of past messages that the leader must read and check against a subscription's pattern and filter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplayTask {
     /// The subscription.
     pub uid: QueueUid,
-    /// Version of its settings.
+    /// Version of the subscription's settings.
     pub version: u64,
-    /// Its topic and its conditions.
+    /// The subscription's topic, pattern and filter.
     pub source: Source,
-    /// The first message.
+    /// Sequence of the first message.
     pub from: Sequence,
-    /// The sequence behind the last message.
+    /// End of the range, exclusive.
     pub end: Sequence,
 }
 
 impl ReplayTask {
-    /// The parsed conditions of the subscription.
+    /// Parses the pattern and filter of the subscription.
     ///
     /// # Errors
-    /// If they do not parse. Those of an existing subscription always do.
+    /// If they do not parse, which cannot happen for an existing subscription.
     pub fn conditions(&self) -> Result<Conditions, String> {
         let (pattern, filter) = parse_conditions(&self.source)?;
         Ok(Conditions { pattern, filter })
     }
 }
 
-/// The way of messages between two queues: from a binding to its target, or from a queue to where its dead
-/// letters or moved messages go.
+/// A source and a target between which messages are transferred: a binding and what it feeds, or a queue and
+/// the destination of its dead letters or moved messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TransferRoute {
     /// The binding, queue or subscription that the messages come from.
     pub source: QueueUid,
-    /// The queue or topic that they go to.
+    /// The queue or topic that the messages go to.
     pub target: QueueUid,
 }
 
 /// The next messages to transfer on a route.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OutboxPage {
-    /// The binding, queue or subscription that they come from.
+    /// The binding, queue or subscription that the messages come from.
     pub source: QueueUid,
-    /// The queue or topic that they go to.
+    /// The queue or topic that the messages go to.
     pub target: QueueUid,
     /// The queue or topic that stores the payloads, by sequence.
     pub payload_uid: QueueUid,
     /// Name of `source`.
     pub source_name: String,
-    /// In the order of their numbers.
+    /// The messages, in the order of their numbers.
     pub messages: Vec<OutboxMessage>,
 }
 
 /// A message that waits for its transfer.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OutboxMessage {
-    /// Strictly rising on each route. The target remembers the last one that it took.
+    /// The transfer number, strictly increasing on each route. The target remembers the last one that it
+    /// accepted, and so ignores retries.
     pub number: u64,
-    /// Its sequence in the topic or queue that stores it.
+    /// The message's sequence in the topic or queue that stores it.
     pub sequence: Sequence,
     /// The ordering key.
     pub group: Bytes,
@@ -250,38 +252,39 @@ pub struct OutboxMessage {
     pub deliver_at_ms: TimestampMs,
     /// Expires at this machine time, ms; 0 = never.
     pub expires_ms: TimestampMs,
-    /// The message waits for a time of day: both times above are times of day.
+    /// Whether the message waits for a wall-clock time. If so, `deliver_at_ms` and `expires_ms` are
+    /// wall-clock times.
     pub by_wall_clock: bool,
     /// Messages with a higher priority are delivered first.
     pub priority: u32,
-    /// Why it left its queue; `None` for a message of a binding.
+    /// Why the message left its queue; `None` for a message of a binding.
     pub transfer_info: Option<TransferInfo>,
 }
 
 /// Why and when a message left a queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransferInfo {
-    /// Why it left.
+    /// Why the message left.
     pub reason: LeaveReason,
-    /// When it left, machine time, ms.
+    /// When the message left, machine time, ms.
     pub left_ms: TimestampMs,
-    /// How often it was delivered there.
+    /// The number of delivery attempts in the source queue.
     pub attempts: u32,
-    /// It was parked there and then redriven, or leaves as a retry. Its count of hops begins anew.
+    /// Whether the message was parked and then redriven, or leaves as a retry. Its hop count then restarts.
     pub redriven: bool,
-    /// When it came into that queue, machine time, ms.
+    /// When the message entered the source queue, machine time, ms.
     pub enqueued_ms: TimestampMs,
     /// See [`SettleItem::reject_details`](crate::command::SettleItem::reject_details); empty = none.
     pub reject_details: Bytes,
     /// Name of the consumer whose lease ended in this dead letter; empty = none.
     pub last_holder: String,
-    /// When its first attempt in this queue began, machine time, if that is known.
+    /// When the first attempt in the source queue began, machine time, if known.
     pub first_delivered_ms: Option<TimestampMs>,
-    /// To be applied to the headers in the payload.
+    /// Changes that the reader must apply to the headers in the payload.
     pub header_changes: Option<Arc<HeaderChanges>>,
 }
 
-/// The conditions of a subscription: which messages it takes.
+/// A parsed routing-key pattern and header filter, which together select messages.
 #[derive(Debug)]
 pub struct Conditions {
     pattern: Option<Pattern>,
@@ -319,17 +322,17 @@ impl Conditions {
 pub struct ConsumerInfo {
     /// Identity of the consumer.
     pub consumer: Id128,
-    /// Its name, for listings.
+    /// The consumer's name, for listings.
     pub name: String,
-    /// It has a stream, and has not retired.
+    /// Whether the consumer has a stream and has not retired.
     pub is_attached: bool,
-    /// Messages in flight: its live leases.
+    /// The number of messages in flight, that is, of live leases.
     pub in_flight: u32,
-    /// Its window, messages.
+    /// The consumer's window (prefetch limit), in messages.
     pub window_messages: u32,
-    /// On a `single_active` queue: the consumer with the highest priority gets the messages.
+    /// The consumer's priority. On a `single_active` queue, the highest priority gets all messages.
     pub priority: u32,
-    /// It is on standby: another consumer of the `single_active` queue gets the messages.
+    /// Whether another consumer of the `single_active` queue is the active one.
     pub is_standby: bool,
 }
 
@@ -340,29 +343,29 @@ pub struct PeekQuery<'a> {
     pub from: Sequence,
     /// Only messages with this ordering key.
     pub group: Option<&'a [u8]>,
-    /// Most messages on the page; at least 1.
+    /// Maximum number of messages on the page; at least 1.
     pub count_max: usize,
-    /// Most bytes on the page, see [`PeekedMessage::bytes`]; one message is always allowed.
+    /// Maximum size of the page, counted by [`PeekedMessage::bytes`]. One message is always allowed.
     pub bytes_max: u64,
 }
 
 /// Narrows a [`PeekQuery`], and gives its direction.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct PeekScope<'a> {
-    /// By falling sequence; [`PeekQuery::from`] 0 then stands for the newest message.
+    /// Read in descending order. A [`PeekQuery::from`] of 0 then means the newest message.
     pub newest_first: bool,
     /// Only messages in this state.
     pub state: Option<StateFilter>,
-    /// Only messages with these sequences, which must rise; empty: any.
+    /// Only messages with these sequences, which must be sorted; empty = any.
     pub sequences: &'a [Sequence],
 }
 
-/// A state that messages are selected by.
+/// The message state that a peek selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StateFilter {
     /// See [`MessageState::Ready`].
     Ready,
-    /// Waits for a time, by either clock.
+    /// Delayed until a machine time or a wall-clock time.
     Delayed,
     /// See [`MessageState::Leased`].
     Leased,
@@ -373,56 +376,57 @@ pub enum StateFilter {
 /// Messages of a queue, read without delivering them, in the order that was asked for.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MessagePage {
-    /// May be empty although there are more: the work for a page is bounded.
+    /// The messages. May be empty although more follow, because the work for one page is bounded.
     pub messages: Vec<PeekedMessage>,
     /// First sequence of the next page; `None`: there are no more.
     pub next: Option<Sequence>,
 }
 
-/// Messages that wait for a time, the next due first.
+/// A page of delayed messages, the next one due first.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DelayedPage {
-    /// May be empty although there are more: the work for a page is bounded.
+    /// The messages. May be empty although more follow, because the work for one page is bounded.
     pub messages: Vec<PeekedMessage>,
-    /// The last position that was read: the next page begins behind it, see
-    /// [`Machine::delayed_page`](super::Machine::delayed_page). `None`: there are no more.
+    /// The last position that was read, to pass to [`Machine::delayed_page`](super::Machine::delayed_page)
+    /// for the next page. `None` on the last page.
     pub next: Option<(TimestampMs, Sequence)>,
 }
 
 /// A message that was read without delivering it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PeekedMessage {
-    /// Its position in the queue.
+    /// The message's position in the queue.
     pub sequence: Sequence,
-    /// When it was sent, machine time, ms.
+    /// When the message was sent, machine time, ms.
     pub enqueued_ms: TimestampMs,
-    /// Attempts so far, the present delivery included.
+    /// Attempts so far, including the current delivery.
     pub attempts: u32,
-    /// Further deliveries that may have been attempts: see `queue/delivery/suspects.rs`.
+    /// Further deliveries that do not count yet, because their consumer was lost with other messages in
+    /// flight: see `queue/delivery/suspects.rs`.
     pub unproven_attempts: u32,
-    /// Why its last lease ended; `None`: no lease has ended yet.
+    /// Why the message's last lease ended; `None` if no lease has ended yet.
     pub return_reason: Option<ReturnReason>,
-    /// Its past attempts, oldest first: at most the last
+    /// Past attempts, oldest first: at most the last
     /// [`PAST_DELIVERIES_MAX`](crate::limits::PAST_DELIVERIES_MAX), and fewer if the queue has reached its
     /// limit for all messages.
     pub past_deliveries: Vec<PastDelivery>,
-    /// What it waits for, or who has it.
+    /// The message's current state.
     pub state: MessageState,
-    /// Why it is parked, if it is. `Deferred` also under a lease that keeps it deferred.
+    /// Why the message is parked, if it is. Also `Deferred` during a lease that keeps it deferred.
     pub park_reason: ParkReason,
-    /// It is in flight, and the end of its lease removes it.
+    /// Whether the message is in flight with auto-ack, so that the end of its lease removes it.
     pub is_auto_ack: bool,
-    /// When it expires, machine time, ms; `None` while it is leased. A time of day while the message waits
-    /// for one.
+    /// When the message expires, machine time, ms; `None` while it is leased. This is a wall-clock time while
+    /// the message waits for one.
     pub expires_ms: Option<TimestampMs>,
     /// The payload, or where to read it.
     pub payload: Payload,
-    /// To be applied to the headers in the payload.
+    /// Changes that the reader must apply to the headers in the payload.
     pub header_changes: Option<Arc<HeaderChanges>>,
 }
 
 impl PeekedMessage {
-    /// Its size in an answer, bytes: the payload, changed headers and the past deliveries.
+    /// The message's size in a response, bytes: its payload, changed headers and past deliveries.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         let changed = self.header_changes.as_deref().map_or(0, HeaderChanges::bytes);
@@ -431,19 +435,19 @@ impl PeekedMessage {
     }
 }
 
-/// What a message waits for, or who has it.
+/// The state of a message, as a peek shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MessageState {
     /// Waits for a consumer, or behind the earlier messages of its group.
     Ready,
-    /// Waits for a time.
+    /// Delayed until a machine time.
     Delayed {
-        /// Machine time, ms.
+        /// When the message is due, machine time, ms.
         until_ms: TimestampMs,
     },
-    /// Waits for a time of day.
+    /// Delayed until a wall-clock time.
     DelayedByWallClock {
-        /// Time of day, ms.
+        /// When the message is due, wall-clock time, ms.
         until_ms: TimestampMs,
     },
     /// Parked: no consumer gets it.
@@ -454,7 +458,7 @@ pub enum MessageState {
     Leased {
         /// Token of the delivery.
         token: Token,
-        /// The consumer that has it.
+        /// The consumer that holds the lease.
         holder: Option<Holder>,
         /// Beginning of the lease, machine time, ms.
         delivered_ms: TimestampMs,
@@ -468,25 +472,26 @@ pub enum MessageState {
 pub struct Holder {
     /// Identity of the consumer.
     pub consumer: Id128,
-    /// Its name, for listings.
+    /// The consumer's name, for listings.
     pub name: String,
 }
 
 /// A page of a queue's ordering groups that have messages.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupPage {
-    /// Unless the oldest were asked for: in an internal order that changes of the queue do not disturb.
+    /// The groups. Unless the oldest were requested, they are in an internal order that stays stable while
+    /// the queue changes.
     pub groups: Vec<GroupInfo>,
-    /// The last position that was read: the next page begins behind it. `None`: there are no more.
+    /// The last position that was read; the next page starts after it. `None` on the last page.
     pub next: Option<u64>,
 }
 
 /// A page of the ordering keys that have messages or a state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupKeyPage {
-    /// May be empty although there are more: the work for a page is bounded.
+    /// The keys. May be empty although more follow, because the work for one page is bounded.
     pub keys: Vec<GroupKey>,
-    /// Where the next page begins; opaque. `None`: there are no more.
+    /// An opaque cursor for the next page; `None` on the last page.
     pub next: Option<Bytes>,
 }
 
@@ -495,7 +500,7 @@ pub struct GroupKeyPage {
 pub struct GroupKey {
     /// The ordering key.
     pub key: Bytes,
-    /// When a holder set its present state, time of day, ms; 0 = none did.
+    /// When a holder set the current state, wall-clock time, ms; 0 if no holder did.
     pub state_updated_ms: TimestampMs,
     /// Messages with that key, in any state.
     pub message_count: u64,
@@ -508,11 +513,11 @@ pub struct GroupInfo {
     pub key: Bytes,
     /// Messages with that key, leased ones included.
     pub message_count: u64,
-    /// Of those, under a lease.
+    /// How many of `message_count` are leased.
     pub leased_count: u64,
-    /// Sequence of its first message.
+    /// Sequence of the group's first message.
     pub first_sequence: Sequence,
-    /// Enqueue time of its first message, machine time, ms.
+    /// Enqueue time of the group's first message, machine time, ms.
     pub oldest_enqueued_ms: TimestampMs,
     /// The consumer that holds the group or its leases, if any.
     pub holder: Option<Holder>,
@@ -523,6 +528,7 @@ pub struct GroupInfo {
 pub enum MachineKind {
     /// Group 0: which queues exist, and where.
     Catalog,
-    /// A shard: queues and their messages. A checkpoint names its group, and rows of another one are refused.
+    /// A shard: queues and their messages. A checkpoint records its group, and loading another group's rows
+    /// fails.
     Shard(RaftGroupId),
 }

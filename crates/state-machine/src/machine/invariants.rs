@@ -1,4 +1,4 @@
-//! Checks that the totals and indexes of a machine agree with its queues.
+//! Checks for tests that a machine's incremental totals and indexes equal what is recomputed from its queues.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use super::{Machine, tombstone_hash};
 use crate::ids::{QueueUid, Sequence};
 
 impl Machine {
-    /// See [`crate::invariants::check`].
+    /// Checks the catalog, every queue, and all totals and indexes: see [`crate::invariants::check`].
     pub(crate) fn check(&self) -> Result<(), String> {
         self.catalog.check()?;
         let mut sum = self.tombstones.iter().fold(0_u64, |sum, uid| sum.wrapping_add(tombstone_hash(*uid)));
@@ -54,12 +54,12 @@ impl Machine {
         if sum == self.digest_sum { Ok(()) } else { Err("sum of queues is wrong".into()) }
     }
 
-    /// See [`crate::invariants::packed_count`].
+    /// The number of messages in packed chunks: see [`crate::invariants::packed_count`].
     pub(crate) fn packed_count(&self) -> u64 {
         self.queues.values().chain(self.topics.values()).map(|queue| queue.packed_count()).sum()
     }
 
-    /// Checks the indexes by time of day.
+    /// Checks the two indexes by wall-clock time.
     fn check_wall_clock(&self) -> Result<(), String> {
         let open =
             || self.queues.iter().chain(&self.topics).filter(|(uid, _)| !self.is_closed_or_moved(**uid));
@@ -69,7 +69,7 @@ impl Machine {
         if is_right { Ok(()) } else { Err("what waits for a time of day is wrong".into()) }
     }
 
-    /// Checks that topics know their subscriptions and what these still need.
+    /// Checks that each topic knows its subscriptions, and how many of them still need each message.
     fn check_topics(&self) -> Result<(), String> {
         let mut holds: BTreeMap<QueueUid, BTreeMap<Sequence, u32>> = BTreeMap::new();
         let mut members: BTreeMap<QueueUid, BTreeMap<QueueUid, bool>> = BTreeMap::new();
@@ -85,8 +85,8 @@ impl Machine {
             }
         }
         for (uid, topic) in &self.topics {
-            let (holds, members) =
-                (holds.remove(uid).unwrap_or_default(), members.remove(uid).unwrap_or_default());
+            let holds = holds.remove(uid).unwrap_or_default();
+            let members = members.remove(uid).unwrap_or_default();
             topic.check_topic(&holds, &members).map_err(|cause| format!("topic {uid}: {cause}"))?;
         }
         Ok(())

@@ -1,7 +1,8 @@
-//! The source of a live move records what changes the moving queues.
+//! The journal of a live move: the source shard logs every change to the moving queues, and the destination
+//! replays those changes on its copy.
 //!
-//! Only the replica that copies them keeps a journal, in memory. It is not part of the state. A change that
-//! is missing here costs no message: the digests differ, and the move is given up.
+//! Only the replica that copies the queues keeps a journal, in memory. It is not replicated. A change that is
+//! missing from it loses no message: the two digests then differ, and the move is aborted.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
@@ -19,58 +20,59 @@ use crate::ids::QueueUid;
 use crate::reply::{Rejection, Reply};
 use crate::rows::SendResultRow;
 
-/// A journal that nobody takes from ends at this size, bytes.
+/// A journal that grows beyond this size, because nobody drains it, is dropped. Bytes.
 const JOURNAL_BYTES_MAX: usize = 256 * 1024 * 1024;
-/// Size of a page, bytes. A larger entry is a page of its own.
+/// Maximum size of a page of the journal, bytes. A larger entry gets a page of its own.
 const PAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
-/// Entries of a page. A small entry may settle many messages, so bytes alone do not bound a replay.
+/// Maximum entries in a page. A small entry may settle many messages, so bytes alone do not bound a replay.
 const PAGE_ENTRIES_MAX: usize = 512;
 
 /// A queue, topic, subscription or binding in a live move.
 #[derive(Clone, Copy, Debug)]
 pub struct MovingQueue {
-    /// Its uid.
+    /// The uid of the queue.
     pub uid: QueueUid,
-    /// The uid in the keys of its rows on the source.
+    /// The uid in the keys of the queue's rows on the source shard.
     pub source_row_uid: QueueUid,
-    /// The same on the destination.
+    /// The uid in the keys of the queue's rows on the destination shard.
     pub row_uid: QueueUid,
 }
 
-/// The changes that were not taken yet.
+/// The changes to the moving queues that have not been sent to the destination yet.
 #[derive(Debug)]
 pub struct Journal {
     migration_id: u64,
-    /// Includes those that were dropped meanwhile.
+    /// The moving queues, including those that were dropped during the move.
     queues: BTreeMap<QueueUid, MovingQueue>,
+    /// The reserved row uids that are still unused. Each queue takes one for its rows on the destination.
     spare_row_uids: RangeInclusive<QueueUid>,
-    /// Of the entry that is being applied.
+    /// The changes made by the entry that is being applied.
     steps: Vec<JournalStep>,
-    /// Each with its log index.
+    /// Encoded journal entries, each with the log index of its Raft entry.
     entries: VecDeque<(u64, Bytes)>,
     bytes: usize,
 }
 
 impl Journal {
-    /// All queues that it has covered.
+    /// All queues that the journal has covered.
     pub fn queues(&self) -> impl Iterator<Item = MovingQueue> {
         self.queues.values().copied()
     }
 
-    /// Size of its entries.
+    /// The size of the buffered entries, bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// About how many pages it has; 0 only if it is empty.
+    /// The approximate number of buffered pages; 0 only if the journal is empty.
     #[must_use]
     pub fn page_count(&self) -> usize {
         let by_bytes = self.bytes.div_ceil(PAGE_BYTES_MAX).min(self.entries.len());
         by_bytes.max(self.entries.len().div_ceil(PAGE_ENTRIES_MAX))
     }
 
-    /// Drops the changes that a checkpoint of this log index has.
+    /// Drops the changes that a checkpoint at this log index already contains.
     pub fn skip_through(&mut self, index: u64) {
         let count = self.entries.partition_point(|(at, _)| *at <= index);
         self.take(count);
@@ -103,7 +105,7 @@ impl Journal {
     }
 }
 
-/// Records a change if the queue moves.
+/// Records a change if the queue is moving. `change` is called only then.
 #[inline]
 pub(super) fn record(
     journal: &mut Option<Box<Journal>>,
@@ -125,7 +127,8 @@ pub(super) fn record_result(journal: &mut Option<Box<Journal>>, uid: QueueUid, k
     }
 }
 
-/// The queue or topic that a command changes, if the journal takes that command whole.
+/// The queue or topic that a command changes. `None` for a transaction, which is journaled in parts because
+/// it may also involve queues that stay.
 pub(super) fn journaled_uid(kind: &CommandKind) -> Option<QueueUid> {
     match kind {
         CommandKind::Transaction(_) => None,
@@ -136,8 +139,8 @@ pub(super) fn journaled_uid(kind: &CommandKind) -> Option<QueueUid> {
 }
 
 impl Machine {
-    /// Begins to record the changes of the queues that are copied under that id, in place of any other
-    /// journal. Does nothing if their rows need more uids than those up to `row_uids_through`.
+    /// Starts recording the changes to the queues of this migration, replacing any other journal. Does
+    /// nothing if the uids up to `row_uids_through` are too few for their rows.
     pub fn begin_journal(&mut self, migration_id: u64, row_uids_through: QueueUid) {
         let mut journal = Journal {
             migration_id,
@@ -147,7 +150,8 @@ impl Machine {
             entries: VecDeque::new(),
             bytes: 0,
         };
-        // Rows keep their order, so a topic stays before its subscriptions.
+        // Assign the new row uids in the order of the old ones, so that a topic still loads before its
+        // subscriptions.
         let uids = self.migrating_queues(migration_id).into_iter();
         let by_row_uid: BTreeMap<_, _> =
             uids.filter_map(|uid| Some((self.queue(uid)?.row_uid(), uid))).collect();
@@ -156,7 +160,7 @@ impl Machine {
         }
     }
 
-    /// The journal of that migration; `None` if it has ended, or has outgrown a limit.
+    /// The journal of this migration; `None` if it has ended or has exceeded a limit.
     pub fn journal(&mut self, migration_id: u64) -> Option<&mut Journal> {
         self.journal.as_deref_mut().filter(|journal| journal.migration_id == migration_id)
     }
@@ -166,8 +170,8 @@ impl Machine {
         self.journal.take_if(|journal| journal.migration_id == migration_id);
     }
 
-    /// The state of the queues that are closed together with this one; `None` if it is not closed for that
-    /// migration.
+    /// Hashes of the queues that were closed together with `uid`, for the destination to verify its copy.
+    /// `None` if the queue is not closed for this migration.
     pub fn move_proof(&mut self, uid: QueueUid, migration_id: u64) -> Option<MoveProof> {
         let closed = self.closed_queues(uid, migration_id)?;
         Some(self.proof_of(closed.into_iter().map(|(uid, _)| uid).collect()))
@@ -188,7 +192,8 @@ impl Machine {
     pub(super) fn journal_command(&mut self, kind: &CommandKind, reply: &Reply) {
         let (Some(journal), Some(uid)) = (&self.journal, journaled_uid(kind)) else { return };
         match (kind, reply) {
-            // These change nothing, and may have reasons that only this shard knows.
+            // These rejections change nothing. They may depend on state that only this shard has, so a replay
+            // could decide differently.
             (_, Reply::Rejected(Rejection::Moved | Rejection::QueueGone))
             | (CommandKind::DropQueue(_), Reply::Rejected(_)) => {}
             _ if journal.covers(uid) => {
@@ -202,6 +207,7 @@ impl Machine {
         }
     }
 
+    /// Adds a new subscription of a moving topic to the move. Drops the journal if no row uid is left for it.
     fn journal_subscription(&mut self, put: &PutQueue) {
         let Some(topic) = self.queue(put.uid).and_then(|queue| queue.topic_uid()) else { return };
         let Some(journal) = self.journal.as_mut().filter(|journal| journal.covers(topic)) else { return };
@@ -213,7 +219,7 @@ impl Machine {
         }
     }
 
-    /// A transfer to a queue that stays also confirms the messages at their source.
+    /// Records the confirmation that a moving source gets when it transfers messages to a queue that stays.
     fn journal_departure(&mut self, transfer: &Transfer, through: u64) {
         let uid = transfer.source;
         let Some(source) = self.queues.get(&uid).filter(|_| !self.is_closed_or_moved(uid)) else { return };
@@ -224,7 +230,7 @@ impl Machine {
         }
     }
 
-    /// Records those parts of a transaction that concern moving queues.
+    /// Records the parts of a transaction that involve moving queues.
     pub(super) fn journal_execution(&mut self, all: &Transaction) {
         let Some(journal) = &mut self.journal else { return };
         let parts = Transaction {
@@ -233,6 +239,7 @@ impl Machine {
             cancels: all.cancels.iter().filter(|part| journal.covers(part.uid)).cloned().collect(),
             held_states: all.held_states.iter().filter(|part| journal.covers(part.uid)).cloned().collect(),
             staged: all.staged.iter().filter(|part| journal.covers(part.uid)).cloned().collect(),
+            // Placeholders: the journal has these sends already, from when they were planned.
             sends: vec![Send::default(); all.sends.iter().filter(|part| journal.covers(part.uid)).count()],
             ..Transaction::default()
         };

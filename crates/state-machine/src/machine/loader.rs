@@ -1,4 +1,7 @@
 //! Loads a machine from the rows of a checkpoint or of a backup.
+//!
+//! Rows arrive sorted by key. The key of a queue's row is a prefix byte, the queue's *row uid* (8 bytes), a
+//! table byte and an id. So all rows of a queue are adjacent, and its own row comes first.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -13,21 +16,21 @@ use crate::rows::{self, MachineRow, MigrationRow, Table};
 use crate::wall_clock::WallClock;
 
 impl Machine {
-    /// Builds the machine that the rows of a checkpoint describe. Rows must come in key order; the first is
-    /// the machine's own. Garbage rows are skipped and reported by the next [`Self::take_changes`].
+    /// Builds the machine that the rows of a checkpoint describe. Rows must come in key order, starting with
+    /// the machine's own row. Garbage rows are skipped, and reported by the next [`Self::take_changes`].
     ///
     /// # Errors
-    /// If any row is unknown, damaged or contradicts another. The caller compares [`Self::digest`] with its
-    /// manifest: a missing row of some kinds shows only there.
+    /// If a row is unknown, damaged or contradicts another. Some missing rows show only in the digest, so the
+    /// caller must compare [`Self::digest`] with the checkpoint's manifest.
     pub fn load(kind: MachineKind, rows: impl Iterator<Item = (Bytes, Bytes)>) -> Result<Self, LoadError> {
         Self::load_within(kind, rows, u64::MAX)
     }
 
-    /// As [`Self::load`], but keeps at most `resident_bytes_max` of payloads in memory; the others are
-    /// spilled.
+    /// Like [`Self::load`], but keeps at most `resident_bytes_max` of payloads in memory. The others stay in
+    /// the checkpoint.
     ///
     /// # Errors
-    /// As [`Self::load`].
+    /// The same as for [`Self::load`].
     pub fn load_within(
         kind: MachineKind,
         rows: impl Iterator<Item = (Bytes, Bytes)>,
@@ -39,29 +42,29 @@ impl Machine {
     }
 }
 
-/// [`Machine::load_within`] in steps.
+/// Loads a machine incrementally. The result is that of [`Machine::load_within`].
 pub struct MachineLoader(Loader);
 
 impl MachineLoader {
-    /// Begins an empty machine.
+    /// Starts with an empty machine.
     #[must_use]
     pub fn new(kind: MachineKind, resident_bytes_max: u64) -> Self {
         Self(Loader::new(Machine::new(kind), resident_bytes_max))
     }
 
-    /// Takes the next rows.
+    /// Loads the next rows, in key order.
     ///
     /// # Errors
-    /// As [`Machine::load`].
+    /// The same as for [`Machine::load`].
     pub fn load(&mut self, mut rows: impl Iterator<Item = (Bytes, Bytes)>) -> Result<(), LoadError> {
         rows.try_for_each(|(key, value)| self.0.load_row(&key, &value))
     }
 
-    /// Takes what [`Machine::page_index`] has made, in place of the pages from `key` on. Their payloads stay
-    /// in the checkpoint.
+    /// Loads an index that [`Machine::page_index`] built, instead of the pages that it covers from `key` on.
+    /// Their payloads stay in the checkpoint.
     ///
     /// # Errors
-    /// As [`Machine::load`]. The pages themselves may still be sound.
+    /// The same as for [`Machine::load`]. The pages themselves may still be intact.
     pub fn load_page_index(&mut self, key: &Bytes, index: &Bytes) -> Result<(), LoadError> {
         let loader = &mut self.0;
         let (row_uid, first) = rows::parse_page_key(key).ok_or("an index of other rows than pages")?;
@@ -70,15 +73,15 @@ impl MachineLoader {
         }
         match &mut loader.queue {
             Some((uid, queue)) if *uid == row_uid => queue.load_page_index(first, index),
-            // Without its queue it is garbage, as a page would be.
+            // The index's queue was dropped, so the index is garbage, as its pages would be.
             _ => loader.load_queue_row(&key[1..], index),
         }
     }
 
-    /// The machine, after the last row.
+    /// Returns the machine, after the last row.
     ///
     /// # Errors
-    /// As [`Machine::load`].
+    /// The same as for [`Machine::load`].
     pub fn finish(self) -> Result<Machine, LoadError> {
         self.0.finish()
     }
@@ -87,19 +90,21 @@ impl MachineLoader {
 /// A machine that is being loaded.
 pub(super) struct Loader {
     machine: Machine,
+    /// The queue whose rows are being loaded, with its row uid.
     queue: Option<(QueueUid, QueueLoader)>,
-    /// A queue that has rows but no queue row: it was dropped, and its rows are yet to be deleted.
+    /// The last queue that had rows but no queue row: it was dropped, and its rows are yet to be deleted.
     garbage_uid: Option<QueueUid>,
     previous_key: Option<Bytes>,
+    /// How many more payload bytes may be kept in memory.
     resident_budget: u64,
-    /// Of a restore: the queue of which this checkpoint does not have all rows; 0 = none.
+    /// During a restore, the queue whose rows are only partly in this checkpoint; 0 = none.
     pub(super) incomplete_uid: QueueUid,
-    /// The loader of that queue and the key of its last row, while later queues are loaded.
+    /// The loader of `incomplete_uid` and the key of its last row, set aside while later queues are loaded.
     interrupted: Option<(QueueLoader, Option<Bytes>)>,
 }
 
 impl Loader {
-    /// Loads into an empty machine.
+    /// Creates a loader that fills `machine`, which must be empty.
     pub(super) fn new(machine: Machine, resident_budget: u64) -> Self {
         Self {
             machine,
@@ -112,7 +117,7 @@ impl Loader {
         }
     }
 
-    /// Takes a row of a restore. Its queues come one after the other, in any order.
+    /// Loads a row of a restore. The queues come one after the other, but in any order.
     pub(super) fn load_restored_row(&mut self, key: &Bytes, value: &Bytes) -> Result<(), LoadError> {
         let uid = rows::row_uid_of(key).unwrap_or(0);
         let is_next = self.current_uid() == uid;
@@ -120,8 +125,8 @@ impl Loader {
             return Err("rows are out of order".into());
         }
         if !is_next {
-            // A checkpoint has the queues in the order of their uids, so the incomplete one may come before
-            // others.
+            // A checkpoint is sorted by uid, so other queues may follow the incomplete one. Set it aside
+            // until `resume`.
             if self.incomplete_uid != 0 && self.current_uid() == self.incomplete_uid {
                 self.interrupted = self.queue.take().map(|(_, queue)| (queue, self.previous_key.take()));
             }
@@ -132,22 +137,24 @@ impl Loader {
                 return Err("rows of a queue without its own".into());
             }
         }
-        // A copy: the key must not keep the whole command in memory.
+        // Copy the key, because a slice would keep the whole command in memory.
         self.previous_key = Some(Bytes::copy_from_slice(key));
         self.load_queue_row(&key[1..], value)
     }
 
-    /// Whether a row belongs to a queue, and is not left over from a dropped one.
+    /// Whether a row starts a queue or continues the current one. Any other row is left over from a dropped
+    /// queue.
     fn accepts(&self, key: &[u8]) -> bool {
         key.get(9) == Some(&(Table::Queue as u8)) || rows::row_uid_of(key) == Some(self.current_uid())
     }
 
-    /// The queue whose rows are coming; 0 = none.
+    /// The row uid of the queue that is being loaded; 0 = none.
     pub(super) fn current_uid(&self) -> QueueUid {
         self.queue.as_ref().map_or(0, |(uid, _)| *uid)
     }
 
-    /// Called after the rows of a checkpoint: goes on with the queue that was not complete.
+    /// After the last row of a checkpoint, makes the incomplete queue the current one again, so that the next
+    /// step of the restore can continue it.
     pub(super) fn resume(&mut self) -> Result<(), LoadError> {
         let incomplete_uid = std::mem::take(&mut self.incomplete_uid);
         if self.current_uid() != incomplete_uid {
@@ -159,20 +166,21 @@ impl Loader {
                     Err("a restored queue without its rows".into())
                 };
             };
-            (self.queue, self.previous_key) = (Some((incomplete_uid, queue)), previous_key);
+            self.queue = Some((incomplete_uid, queue));
+            self.previous_key = previous_key;
         }
         Ok(())
     }
 
-    /// Does a part of what the current queue needs after its last row, for about so many messages. Errors are
-    /// kept for the end, so replicas may do different amounts.
+    /// Builds the current queue's indexes for about `messages` messages, ahead of its completion. Errors are
+    /// reported only at the completion, so replicas may do different amounts of this work.
     pub(super) fn prepare_some(&mut self, messages: usize) {
         if let Some((_, queue)) = &mut self.queue {
             queue.prepare_some(messages);
         }
     }
 
-    /// Called after the last row of a restore.
+    /// Completes the load after the last row of a restore.
     pub(super) fn finish_restored(&mut self) -> Result<(), LoadError> {
         self.finish_queue()?;
         let topics: Vec<QueueUid> = self.machine.topics.keys().copied().collect();
@@ -180,7 +188,7 @@ impl Loader {
         Ok(())
     }
 
-    /// Whether all rows of that queue were loaded.
+    /// Whether all rows of this queue were loaded.
     pub(super) fn has_queue(&self, uid: QueueUid) -> bool {
         self.machine.queue(uid).is_some()
     }
@@ -190,7 +198,7 @@ impl Loader {
         self.machine.queue_uids()
     }
 
-    /// The machine so far.
+    /// The machine with the queues that are complete so far.
     pub(super) fn machine(&mut self) -> &mut Machine {
         &mut self.machine
     }
@@ -199,12 +207,12 @@ impl Loader {
         &self.machine
     }
 
-    /// The machine, when all its queues are complete.
+    /// Returns the machine. All its queues must be complete.
     pub(super) fn into_machine(self) -> Machine {
         self.machine
     }
 
-    /// The uids in the keys of its rows, and the memory to free.
+    /// Abandons the load. Returns the row uids of its queues, and their memory to free in slices.
     pub(super) fn into_deferred_frees(self) -> (Vec<QueueUid>, Vec<DeferredFree>) {
         let mut uids: Vec<QueueUid> = Vec::new();
         uids.extend(self.queue.map(|(uid, _)| uid));
@@ -310,6 +318,7 @@ impl Loader {
             let topic = queue.topic_uid().and_then(|topic| self.machine.topics.get(&topic)).map(Box::as_ref);
             return queue.load_row(table, suffix, value, &mut self.resident_budget, topic);
         }
+        // A queue starts with its own row. Other rows without one are left over from a dropped queue.
         if table == Table::Queue {
             let queue = QueueLoader::new(uid, suffix, value)?;
             if self.machine.tombstones.contains(&queue.uid()) {
@@ -353,8 +362,7 @@ impl Loader {
             return Err("no rows: not even the machine's own".into());
         }
         self.machine.restoring.as_mut().map_or(Ok(()), RestoreState::finish_load)?;
-        // Whether something is due in a topic depends on the cursors of all subscriptions, which are known
-        // now.
+        // A topic's timers depend on the cursors of all its subscriptions, which are known only now.
         let topics: Vec<QueueUid> = self.machine.topics.keys().copied().collect();
         topics.into_iter().for_each(|uid| self.machine.recount(uid));
         if self.machine.kind == MachineKind::Catalog {

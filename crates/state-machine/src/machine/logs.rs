@@ -1,4 +1,5 @@
-//! Topics as logs of records: appending batches, trimming, and reading.
+//! Topics as Kafka-style logs of records with offsets: the commands `Append` and `TrimTopic`, and the view
+//! for reading.
 
 use super::binding_transfer::Cascade;
 use super::{Isolation, LogView, Machine, invalid, mark_touched, queue_gone};
@@ -13,15 +14,15 @@ use crate::queue::ApplyContext;
 use crate::reply::{Appended, Rejection, Reply};
 
 impl Machine {
-    /// A topic as a log of records; `None` if no topic has that uid.
+    /// A read-only view of a topic as a log of records; `None` if no topic has this uid.
     #[must_use]
     pub fn log_view(&self, uid: QueueUid) -> Option<LogView<'_>> {
         Some(LogView { topic: self.topics.get(&uid)?, wall: self.wall, isolation: Isolation::Committed })
     }
 
     pub(super) fn append(&mut self, append: &Append, effects: &mut Effects) -> Reply {
-        if let Some(refusal) = self.refuse_log_command(append.uid) {
-            return refusal;
+        if let Some(rejection) = self.reject_log_command(append.uid) {
+            return rejection;
         }
         if !is_within_limits(&append.batches) {
             return invalid("more batches, messages, bytes or conditions than one append may have");
@@ -30,14 +31,16 @@ impl Machine {
         if needs_level && self.level < LOG_TRANSACTIONS_LEVEL {
             return Reply::Rejected(Rejection::Unsupported);
         }
-        // The whole command waits, so that its batches keep their order.
+        // Another producer has sent only the first part of a batch, and the rest must get the next offsets.
+        // Reject the whole command, so that a retry keeps its batches in order.
         let awaited = self.topics.get(&append.uid).and_then(|topic| topic.awaited_producer(self.now_ms));
         let first_producer = append.batches.first().and_then(|batch| batch.producer);
         if awaited.is_some() && awaited != first_producer.map(|producer| producer.id) {
             return Reply::Rejected(Rejection::QueueFull("another producer continues a batch".into()));
         }
+        // Subscriptions must skip aborted messages and markers, which a cursor cannot do.
         if append.batches.iter().any(|batch| batch.transaction != 0) {
-            self.give_up_cursors(append.uid);
+            self.replace_cursors_with_matches(append.uid);
         }
         let mut matches = 0;
         let append_batch = |batch| self.append_batch(append.uid, batch, &mut matches, effects);
@@ -46,7 +49,8 @@ impl Machine {
         Reply::Appended(results)
     }
 
-    /// `matches` counts the pairs of a message and a subscription in the whole command, to bound its work.
+    /// Appends one batch and passes it on to subscriptions and bindings. `matches` counts the (message,
+    /// subscription) pairs of the whole command, to bound its work.
     fn append_batch(
         &mut self,
         uid: QueueUid,
@@ -71,14 +75,14 @@ impl Machine {
     }
 
     pub(super) fn trim_topic(&mut self, trim: TrimTopic) -> Reply {
-        if let Some(refusal) = self.refuse_log_command(trim.uid) {
-            return refusal;
+        if let Some(rejection) = self.reject_log_command(trim.uid) {
+            return rejection;
         }
         let now = self.apply_time();
         let Some(topic) = self.topics.get_mut(&trim.uid) else { return queue_gone() };
         mark_touched(&mut self.touched, topic);
         let reports = trim.unread_end != 0 && now.level >= BOOKS_LEVEL;
-        // A mere report is also taken by a topic that cannot be trimmed.
+        // A command that only reports unread records also succeeds on a topic that cannot be trimmed.
         let bounds = if reports && trim.before == 0 {
             Ok(topic.log_bounds())
         } else {
@@ -90,8 +94,9 @@ impl Machine {
         bounds.map_or_else(Reply::Rejected, Reply::Trimmed)
     }
 
-    /// Below the level, this is what replicas answer that do not know the command.
-    fn refuse_log_command(&self, uid: QueueUid) -> Option<Reply> {
+    /// The rejection for a log command, if any. Below the feature level it is `Unsupported`, which is also
+    /// the reply of older replicas that do not know the command.
+    fn reject_log_command(&self, uid: QueueUid) -> Option<Reply> {
         if self.level < OFFSETS_LEVEL {
             return Some(Reply::Rejected(Rejection::Unsupported));
         }

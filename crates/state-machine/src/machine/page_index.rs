@@ -1,6 +1,8 @@
-//! Finds the pages that have no index yet, and makes their indexes (docs/adr/0072).
+//! Finds the pages (checkpoint rows of messages) that have no index yet, and builds indexes for them. At
+//! startup a node reads an index instead of its pages, and so skips their payloads (ADR 0072).
 //!
-//! The machine does not know which indexes exist, and sending and settling note nothing for them.
+//! The machine does not track which indexes exist, so sends and settles do no extra work for them. The caller
+//! runs a background search, and says which key ranges are covered.
 
 use bytes::Bytes;
 
@@ -9,10 +11,10 @@ use crate::ids::{QueueUid, Sequence};
 use crate::queue::{IndexSpan, Queue};
 use crate::rows;
 
-/// Start and end key of the index that covers a key, or else of the next one.
+/// Given a key, returns the start and end key of the index that covers it, or else of the next index.
 type IndexLookup<'a> = &'a dyn Fn(&[u8]) -> Option<(Bytes, Bytes)>;
 
-/// The pages that one index would cover. Two searches find equal ranges unless pages came or went.
+/// The pages that one index would cover. Two searches find equal ranges unless pages were added or removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PageRange {
     uid: QueueUid,
@@ -20,10 +22,10 @@ pub struct PageRange {
     span: IndexSpan,
 }
 
-/// One search through a machine, in steps.
+/// The cursor of an incremental search for unindexed pages in all queues and topics.
 #[derive(Debug, Default)]
 pub struct PageRangeSearch {
-    /// Topics come after all queues.
+    /// Whether the search has finished the queues and reached the topics.
     is_at_topics: bool,
     uid: QueueUid,
     from: Sequence,
@@ -31,7 +33,7 @@ pub struct PageRangeSearch {
 }
 
 impl PageRange {
-    /// The key of the first page, and the end of the keys.
+    /// The key of the first page, and the exclusive end of the key range.
     #[must_use]
     pub fn keys(&self) -> (Bytes, Bytes) {
         (rows::page_key(self.row_uid, self.span.first), rows::page_key(self.row_uid, self.span.end))
@@ -43,13 +45,14 @@ impl PageRange {
         self.span.page_count
     }
 
-    /// The number of messages in them, settled or not.
+    /// The number of messages in the pages, settled or not.
     #[must_use]
     pub fn message_count(&self) -> u64 {
         self.span.message_count
     }
 
-    /// Whether each of its sequences is in a page: producers have passed it, and consumers not yet come.
+    /// Whether every sequence of the range is in a page: producers have passed the range, and consumers have
+    /// not reached it yet.
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.span.is_full()
@@ -57,13 +60,14 @@ impl PageRange {
 }
 
 impl PageRangeSearch {
-    /// Whether it has seen all queues and topics.
+    /// Whether the search has seen all queues and topics.
     #[must_use]
     pub fn is_done(&self) -> bool {
         self.is_done
     }
 
-    /// The next ranges that are worth an index, from about `budget` queues, indexes and pages.
+    /// Continues the search, and returns the ranges that are worth an index. Examines about `budget` queues,
+    /// indexes and pages.
     pub fn step(
         &mut self,
         machine: &Machine,
@@ -89,6 +93,7 @@ impl PageRangeSearch {
                 }
                 budget -= 1;
             }
+            // After the queues, start over with the topics. After the topics, the search is done.
             *self = Self { is_at_topics: true, is_done: self.is_at_topics, ..Self::default() };
         }
         ranges
@@ -111,13 +116,14 @@ impl PageRangeSearch {
 }
 
 impl Machine {
-    /// What a load needs of the pages in a range; `None` if memory is ahead of the checkpoint there.
+    /// Builds the index of a range: all that a load needs from its pages. `None` if the state in memory is
+    /// ahead of the checkpoint there.
     ///
-    /// No checkpoint may be under way until the index is stored. The store must have exactly
+    /// No checkpoint may be in progress until the index is stored. The store must have exactly
     /// [`PageRange::page_count`] rows in the range, and must drop the index when one of them changes.
     #[must_use]
     pub fn page_index(&self, range: &PageRange) -> Option<Bytes> {
-        // The checkpoint may still have this queue as a staged one, which is loaded from its pages alone.
+        // The checkpoint may still have this queue as part of a restore, which loads pages and no indexes.
         if self.restoring.as_ref().is_some_and(|restoring| restoring.is_dirty) {
             return None;
         }

@@ -1,7 +1,7 @@
-//! The page rows that hold payloads: finding them, reading them, and writing them again when they are damaged
-//! or mostly settled.
+//! Finds and reads the pages (the checkpoint rows that hold payloads), and rewrites those that are damaged or
+//! mostly settled.
 //!
-//! Each replica does this by itself. Nothing here changes the replicated state or its digest.
+//! Each replica does this independently. Nothing here changes the replicated state or its digest.
 
 use std::collections::BTreeMap;
 
@@ -15,24 +15,24 @@ use crate::queue::Queue;
 use crate::reply::Payload;
 use crate::rows::{self, PageRow};
 
-/// The payloads of each page, by its queue and its first sequence.
+/// The payloads of each page to rewrite, by the page's queue and first sequence.
 pub(super) type RewrittenPages = BTreeMap<(QueueUid, Sequence), BTreeMap<Sequence, Bytes>>;
 
 /// A page row of the durable checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredPage {
-    /// The queue or topic whose payloads it holds.
+    /// The queue or topic whose payloads the page holds.
     pub uid: QueueUid,
-    /// The sequence that it begins with.
+    /// The first sequence of the page.
     pub first: Sequence,
     /// The key of the row.
     pub key: Bytes,
-    /// Its messages that are not settled, in order.
+    /// A check for each unsettled message of the page, in order.
     pub live: Vec<BodyCheck>,
 }
 
 impl Machine {
-    /// The queue itself, or the topic of a subscription.
+    /// The queue that stores the payloads for `uid`: the queue itself, or the topic of a subscription.
     fn payload_holder(&self, uid: QueueUid) -> Option<&Queue> {
         let queue = self.queue(uid)?;
         Some(self.topic_of(queue).unwrap_or(queue))
@@ -45,35 +45,35 @@ impl Machine {
         self.payload_holder(uid)?.page_key_of(sequence)
     }
 
-    /// The page that [`Self::page_key_of`] names.
+    /// The page that holds the payload of a live message. Its key is [`Self::page_key_of`].
     #[must_use]
     pub fn page_of(&self, uid: QueueUid, sequence: Sequence) -> Option<StoredPage> {
         self.payload_holder(uid)?.page_of(sequence)
     }
 
-    /// The page under a key; `None` for any other row, and for a page that is no longer needed. For a queue
-    /// that was moved or restored, this may look at all queues.
+    /// The page with this key; `None` for any other row, and for a page that is no longer needed. For a queue
+    /// that was moved or restored, this may scan all queues.
     #[must_use]
     pub fn page_at(&self, key: &[u8]) -> Option<StoredPage> {
         let (row_uid, first) = rows::parse_page_key(key)?;
         self.owner_of_rows(row_uid)?.page_at(first)
     }
 
-    /// The queue or topic that has its payloads in the page under a key. It costs as much as
-    /// [`Self::page_at`].
+    /// The queue or topic whose payloads are in the page with this key. Costs as much as [`Self::page_at`].
     #[must_use]
     pub fn owner_of_page(&self, key: &[u8]) -> Option<QueueUid> {
         let (row_uid, _) = rows::parse_page_key(key)?;
         self.owner_of_rows(row_uid).filter(|queue| queue.topic_uid().is_none()).map(Queue::uid)
     }
 
-    /// As [`Self::page_at`], if the owner is known.
+    /// Like [`Self::page_at`], but never scans, because the caller knows the page's owner.
     #[must_use]
     pub fn page_in(&self, owner: QueueUid, key: &[u8]) -> Option<StoredPage> {
         let (row_uid, first) = rows::parse_page_key(key)?;
         self.queue(owner).filter(|queue| queue.row_uid() == row_uid)?.page_at(first)
     }
 
+    /// The queue whose row keys have this uid. That is its own uid unless the queue has moved here.
     fn owner_of_rows(&self, row_uid: QueueUid) -> Option<&Queue> {
         let is_owner = |queue: &&Queue| queue.row_uid() == row_uid;
         let mut all = self.queues.values().chain(self.topics.values()).map(Box::as_ref);
@@ -86,7 +86,7 @@ impl Machine {
         self.payload_holder(uid)?.payload_of(sequence)
     }
 
-    /// The check for the payload of a live message.
+    /// A check that verifies bytes from disk against the hash of a live message's payload.
     #[must_use]
     pub fn body_check(&self, uid: QueueUid, sequence: Sequence) -> Option<BodyCheck> {
         self.payload_holder(uid)?.body_check(sequence)
@@ -98,8 +98,9 @@ impl Machine {
         self.queue(uid).map(Queue::full_name)
     }
 
-    /// The payloads in a row that [`Self::page_key_of`] named, including those of messages that were settled
-    /// since it was written, but not those that are lost. They share the row's allocation.
+    /// Decodes the payloads of a page row, such as the one at [`Self::page_key_of`]. Includes messages that
+    /// were settled after the row was written, but not lost payloads. The payloads share the row's
+    /// allocation.
     ///
     /// # Errors
     /// If the row is not a page.
@@ -107,7 +108,7 @@ impl Machine {
         Ok(Self::payloads_in_parts(row.clone())?.into_iter().collect())
     }
 
-    /// As [`Self::payloads_in_page`], for a row that need not be in one buffer.
+    /// Like [`Self::payloads_in_page`], for a row that need not be contiguous in memory.
     ///
     /// # Errors
     /// If the row is not a page.
@@ -119,25 +120,25 @@ impl Machine {
         Ok(payloads.collect())
     }
 
-    /// Whether a row is a page that names a payload as lost.
+    /// Whether a row is a page in which a payload is marked as lost.
     #[must_use]
     pub fn has_lost_payloads(key: &[u8], row: &Bytes) -> bool {
         let names_one = |page: PageRow| page.messages.iter().any(|message| message.lost.is_some());
         rows::parse_page_key(key).is_some() && PageRow::decode(row.clone()).is_ok_and(names_one)
     }
 
-    /// Has the next checkpoint write a page again under its key, with these payloads and without those of
-    /// settled messages. The payloads stay in memory until then, so the caller bounds their number and asks
-    /// for a checkpoint, which is not due by this alone.
+    /// Makes the next checkpoint rewrite a page under the same key, with these payloads and without those of
+    /// settled messages. The payloads stay in memory until then, and this call does not make a checkpoint
+    /// due. So the caller must bound their number and request a checkpoint.
     ///
-    /// Returns `false`, and changes nothing, if the page is gone, or the payload of a live message is missing
-    /// or not the right one.
+    /// Returns `false` and changes nothing if the page is gone, or if the payload of a live message is
+    /// missing or has the wrong hash.
     pub fn rewrite_page(&mut self, page: &StoredPage, payloads: BTreeMap<Sequence, Bytes>) -> bool {
         self.queue_rewrite(page, payloads, false)
     }
 
-    /// As [`Self::rewrite_page`], but payloads that are missing are written as lost. Their messages stay.
-    /// Below [`LOST_BODIES_LEVEL`] none may be missing.
+    /// Like [`Self::rewrite_page`], but missing payloads are marked as lost, and their messages stay. Below
+    /// [`LOST_BODIES_LEVEL`] no payload may be missing.
     pub fn rewrite_page_with_losses(
         &mut self,
         page: &StoredPage,
@@ -163,8 +164,8 @@ impl Machine {
         true
     }
 
-    /// Call it after the queues have given their changes: a message that is left out of a page must be
-    /// settled in the state row of the same checkpoint.
+    /// Adds the rewritten pages to a checkpoint. Call this after the queues have added their changes: a
+    /// message that is left out of a page must be marked as settled in the state row of the same checkpoint.
     pub(super) fn take_rewritten_pages(&mut self, changes: &mut Vec<RowChange>) {
         for ((uid, first), payloads) in std::mem::take(&mut self.rewritten_pages) {
             let Some(queue) = self.queue(uid) else { continue };

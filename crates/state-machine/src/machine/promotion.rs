@@ -1,4 +1,8 @@
-//! A shard's part of a [promotion](crate::promotion).
+//! A machine's share of a [promotion](crate::promotion), which turns the replicas of a standby region into an
+//! independent cluster.
+//!
+//! Each group stopped following the original region at a different moment. So each shard reports an
+//! inventory, and then applies the corrections that were planned from all inventories.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +14,9 @@ use crate::promotion::{HeldQueue, Inventory, Promotion, ShardCorrection};
 use crate::reply::Reply;
 
 impl Machine {
-    /// For other shards: the index before which they must have all entries, or else a message that has left
-    /// this shard is in neither. Only a cluster with standbys records that.
+    /// For each other shard, the log index below which a standby must have all of that shard's entries.
+    /// Otherwise a message that has left this shard would be in neither. Recorded only in a cluster with
+    /// standbys.
     #[must_use]
     pub fn dependencies(&self) -> &BTreeMap<RaftGroupId, u64> {
         &self.dependencies
@@ -23,7 +28,7 @@ impl Machine {
         Reply::Done
     }
 
-    /// What this shard holds. Linear in its queues.
+    /// Lists this shard's queues, tombstones and migrations. Takes time linear in the number of queues.
     #[must_use]
     pub fn inventory(&self) -> Inventory {
         let mut queues = self.held_queues(false);
@@ -47,19 +52,21 @@ impl Machine {
         all.map(|queue| queue.to_held(self.topic_of(queue), is_staged)).collect()
     }
 
-    /// Makes this group's changes. All its replicas must do so once, after the same entry. Linear in queues
-    /// and leases.
+    /// Applies this group's share of a promotion. Every replica must do so exactly once, after the same
+    /// entry. Takes time linear in the number of queues and leases.
     pub fn promote(&mut self, promotion: &Promotion) {
         let effects = &mut Effects::dropped();
-        // They name entries of the first region, and the new cluster gives those indexes again.
+        // These are log indexes of the original region, and the new cluster will reuse them for other
+        // entries.
         self.dependencies.clear();
         match self.kind {
             MachineKind::Catalog => self.catalog.promote(promotion),
             MachineKind::Shard(group) => {
                 let none = ShardCorrection::default();
                 let correction = promotion.shards.get(&group).unwrap_or(&none);
-                self.correct(correction, effects);
-                // They begin with the counters of a new queue, but clients know those of the lost one.
+                self.apply_correction(correction, effects);
+                // A recreated queue starts with fresh counters, but clients still know the tokens and offsets
+                // of the lost one. So it repeats the skips of all earlier promotions.
                 for put in &correction.created {
                     (0..promotion.earlier_count).for_each(|_| self.fence(put.uid, effects));
                 }
@@ -70,7 +77,8 @@ impl Machine {
         self.finish_entry(effects);
     }
 
-    /// Skips the offsets of a topic, or the tokens of anything else.
+    /// Skips ahead in a topic's offsets or a queue's tokens, so that none is reused that the original region
+    /// may have handed out.
     fn fence(&mut self, uid: QueueUid, effects: &mut Effects) {
         if let Some(topic) = self.topics.get_mut(&uid) {
             mark_touched(&mut self.touched, topic);
@@ -83,7 +91,7 @@ impl Machine {
         });
     }
 
-    fn correct(&mut self, correction: &ShardCorrection, effects: &mut Effects) {
+    fn apply_correction(&mut self, correction: &ShardCorrection, effects: &mut Effects) {
         if correction.opens_staged {
             self.open_restored(effects);
         } else {
@@ -95,7 +103,7 @@ impl Machine {
         for (uid, migration) in self.migrations.clone() {
             self.set_migration(uid, Some(migration.ended(self.queue(uid).is_some())));
             if let Some(queue) = queue_mut(&mut self.queues, &mut self.topics, uid) {
-                // The timers of a closed queue are registered anew.
+                // A closed queue had no timers. The recount registers them again.
                 mark_touched(&mut self.touched, queue);
             }
         }

@@ -1,7 +1,8 @@
-//! Publishing to a topic, and creating and changing its subscriptions.
+//! Publishes to a topic, and creates and updates its subscriptions.
 //!
-//! One entry appends the messages to the topic and notes them for every subscription that matches: all of it
-//! or nothing.
+//! A publish is atomic: one entry appends the messages to the topic and records them for every matching
+//! subscription. A subscription tracks its backlog in one of two ways. With a *cursor* it takes every message
+//! from a position on. Otherwise it has a *match bit* for each message that waits for it.
 
 use phalanx_canary::Canary;
 
@@ -30,8 +31,8 @@ impl Machine {
         reply
     }
 
-    /// Notes published messages for the subscriptions of a topic. Collects in `cascade` the bindings that
-    /// have something to transfer.
+    /// Records newly published messages in the topic's subscriptions, and delivers them to consumers that
+    /// have capacity. Adds the bindings that have something to transfer to `cascade`.
     pub(super) fn notify_subscriptions(
         &mut self,
         uid: QueueUid,
@@ -50,13 +51,14 @@ impl Machine {
         for uid in &routes.unfiltered {
             if let Some(subscription) = self.queues.get_mut(uid) {
                 subscription.count_published(count - routes.scheduled.len() as u64, bytes);
-                // A cursor takes every message, so it cannot pass a scheduled one.
+                // A scheduled message must be skipped until it is due, which a cursor cannot do.
                 if !routes.scheduled.is_empty() {
-                    subscription.give_up_cursor(topic);
+                    subscription.replace_cursor_with_matches(topic);
                 }
             }
         }
         for (sequence, uid) in &routes.matches {
+            // A deliberate bug that test builds can switch on, to prove that the checkers detect it.
             if Canary::FanOutSkips.is_planted() && sequence % 7 == 0 {
                 continue;
             }
@@ -72,6 +74,8 @@ impl Machine {
             mark_touched(&mut self.touched, subscription);
             if subscription.binding_target().is_some() {
                 cascade.bindings.push_back((uid, routes.sequences.start));
+                // With `keep_scheduled`, `assign` moves a binding's due messages to its outbox. Other
+                // bindings need only the cascade.
                 if !topic.settings().keep_scheduled {
                     continue;
                 }
@@ -82,21 +86,21 @@ impl Machine {
         cascade.topics.push((uid, usize::try_from(count).unwrap_or(usize::MAX)));
     }
 
-    /// Gives each subscription of a topic a bit for each waiting message, before messages come that some of
-    /// them must skip.
-    pub(super) fn give_up_cursors(&mut self, topic_uid: QueueUid) {
+    /// Switches all subscriptions of a topic from cursors to match bits. Call this before appending messages
+    /// that some subscriptions must skip.
+    pub(super) fn replace_cursors_with_matches(&mut self, topic_uid: QueueUid) {
         let Some(topic) = self.topics.get_mut(&topic_uid) else { return };
         mark_touched(&mut self.touched, topic);
         for uid in topic.topic().map(|topic| topic.subscriptions_with_cursors()).unwrap_or_default() {
             if let Some(subscription) = self.queues.get_mut(&uid) {
                 mark_touched(&mut self.touched, subscription);
-                subscription.give_up_cursor(topic);
+                subscription.replace_cursor_with_matches(topic);
             }
         }
     }
 
-    /// Gives subscriptions the next messages that no open transaction holds back any longer. A leader
-    /// transfers those of bindings, because not every replica has their payloads in memory.
+    /// Passes the next messages that no open transaction holds back any longer to the subscriptions. Bindings
+    /// leave them for the leader to transfer, because not every replica has the payloads in memory.
     pub(super) fn release_stable(&mut self, uid: QueueUid, effects: &mut Effects) {
         let now = self.apply_time();
         let Some(topic) = self.topics.get_mut(&uid).filter(|topic| topic.has_releasable()) else { return };
@@ -117,14 +121,15 @@ impl Machine {
         topic.trim(released.count());
     }
 
-    /// Creates a subscription or binding, or brings its settings to a newer version.
+    /// Creates a subscription or binding, or updates its settings to a newer version.
     pub(super) fn put_subscription(&mut self, put: &PutQueue, source: &Source) -> Reply {
         let reply = self.create_or_update_subscription(put, source);
         let Some(topic) = self.topics.get_mut(&source.topic) else { return reply };
+        // If a filter of this topic makes copies for one subscription, the others must be able to skip them.
         for uid in topic.topic().map(|topic| topic.cursors_before_copies()).unwrap_or_default() {
             if let Some(subscription) = self.queues.get_mut(&uid) {
                 mark_touched(&mut self.touched, subscription);
-                subscription.give_up_cursor(topic);
+                subscription.replace_cursor_with_matches(topic);
             }
         }
         reply
@@ -133,7 +138,7 @@ impl Machine {
     fn create_or_update_subscription(&mut self, put: &PutQueue, source: &Source) -> Reply {
         let Some(topic) = self.topics.get_mut(&source.topic) else { return queue_gone() };
         if put.kind() != kind_of(put) || put.uid <= source.topic {
-            return invalid("a subscription comes after its topic");
+            return invalid("a subscription needs a matching kind, and a higher uid than its topic");
         }
         if let Err(why) = parse_conditions(source) {
             return Reply::Rejected(Rejection::Invalid(why));
@@ -151,6 +156,7 @@ impl Machine {
             mark_touched(&mut self.touched, topic);
             return subscription.update_source(self.now_ms, self.level, topic, put, source);
         }
+        // Rows load in key order, and a subscription can only be loaded after its topic.
         if put.uid <= topic.row_uid() {
             return invalid("its rows would come before those of its topic, which has moved");
         }
@@ -158,7 +164,8 @@ impl Machine {
         subscription.record_use(self.now_ms);
         subscription.start_at_end(topic);
         let mut copy = None;
-        // A subscription that was deleted meanwhile has no backlog.
+        // Start with the backlog of another subscription. If that one was deleted meanwhile, there is none to
+        // copy.
         if let Some(TopicPosition { kind: Some(TopicPositionKind::Backlog(backlog)) }) = put.start
             && let Some(origin) = self.queues.get(&backlog.subscription)
         {
@@ -182,7 +189,7 @@ impl Machine {
         mark_touched(&mut self.touched, topic);
         mark_touched(&mut self.touched, &mut subscription);
         self.queues.insert(put.uid, Box::new(subscription));
-        self.note_hand_over(put);
+        self.record_successor(put);
         Reply::Done
     }
 }

@@ -1,4 +1,4 @@
-//! Queries of a machine. Nothing here changes it.
+//! Read-only queries of a machine, for the API, for monitoring and for the leader's background tasks.
 
 use std::ops::{Bound, Range};
 
@@ -18,7 +18,7 @@ use crate::rows::ScheduleRow;
 use crate::wall_clock::WallClock;
 
 impl Machine {
-    /// Machine time: the highest time of all entries, ms.
+    /// Machine time: the highest timestamp of all applied entries, ms.
     #[must_use]
     pub fn now_ms(&self) -> TimestampMs {
         self.now_ms
@@ -36,14 +36,15 @@ impl Machine {
         self.applied_index
     }
 
-    /// The remembered reply to a send or transaction that was applied before. `None`: it was not, or its
-    /// reply is forgotten. Of `send` only the uid and the producer's sequence or the request id count.
+    /// The remembered reply to a send or transaction that was already applied; `None` if it never was, or if
+    /// its reply was evicted. Only the uid of `send` and its producer sequence or request id are used.
     #[must_use]
     pub fn recorded_reply(&self, send: &Send) -> Option<Reply> {
         self.queue(send.uid)?.recorded_reply(send, self.now_ms)
     }
 
-    /// Machine time at which a [`crate::command::Tick`] has something to do, ms; may be in the past.
+    /// The machine time at which the next timer is due, ms. It may be in the past. The leader then proposes a
+    /// [`crate::command::Tick`].
     #[must_use]
     pub fn next_due_ms(&self) -> Option<TimestampMs> {
         let by_wall = self.wall_due.first().map(|(due_ms, _)| self.wall.machine_ms(*due_ms));
@@ -51,19 +52,19 @@ impl Machine {
         [self.due.first().map(|(due_ms, _)| *due_ms), by_wall, set_back].into_iter().flatten().min()
     }
 
-    /// The time of day, as of the last entry that carries one.
+    /// The offset from machine time to wall-clock time, as of the last entry that carried one.
     #[must_use]
     pub fn wall_clock(&self) -> WallClock {
         self.wall
     }
 
-    /// The highest feature level that an entry named; 0: none did.
+    /// The highest feature level that any entry carried; 0 if none did.
     #[must_use]
     pub fn level(&self) -> u32 {
         self.level
     }
 
-    /// Sum of the hashes of everything in the logical state; equal on all replicas at equal applied indexes.
+    /// The hash of the whole replicated state. It is equal on all replicas at the same applied index.
     #[must_use]
     pub fn digest(&self) -> u64 {
         let head = digest::words(20, &[self.now_ms, self.term])
@@ -82,8 +83,8 @@ impl Machine {
         self.resident_bytes
     }
 
-    /// About how much memory remembered ids take, with the group states and changed headers that queues have
-    /// beyond their allowances, bytes.
+    /// The approximate memory used by remembered ids, plus the group states and changed headers that exceed
+    /// their queues' allowances, bytes.
     #[must_use]
     pub fn id_memory_bytes(&self) -> u64 {
         self.id_memory_bytes
@@ -108,8 +109,8 @@ impl Machine {
         numbers.map_or(0, |numbers| numbers.ready_count.saturating_sub(numbers.delayed_count))
     }
 
-    /// Whether this receive, as the next entry and at `now_ms`, would surely get no message, no refusal, and
-    /// change nothing. A leader can then answer it like a read.
+    /// Whether this receive, if it were the next entry at `now_ms`, would certainly get no message, no
+    /// rejection, and change nothing. The leader can then serve it like a read, without a log entry.
     #[must_use]
     pub fn finds_nothing(&self, receive: &Receive, now_ms: TimestampMs) -> bool {
         self.queues.get(&receive.uid).is_some_and(|queue| queue.finds_nothing(receive, now_ms, self.level))
@@ -118,7 +119,8 @@ impl Machine {
             && self.restoring.is_none()
     }
 
-    /// Whether a message waits that the consumer of this receive may get; `None`: the queue is not here.
+    /// Whether a message waits that the consumer of this receive may get; `None` if the queue is not on this
+    /// shard.
     #[must_use]
     pub fn has_offer_for(&self, receive: &Receive) -> Option<bool> {
         Some(self.queues.get(&receive.uid)?.has_offer_for(receive))
@@ -130,7 +132,7 @@ impl Machine {
         self.queues.get(&receive.uid).is_some_and(|queue| queue.remembers(receive, now_ms))
     }
 
-    /// The leases of a consumer, and when they end, machine time.
+    /// The token and deadline (machine time) of each lease of a consumer.
     pub fn lease_deadlines(
         &self,
         uid: QueueUid,
@@ -145,32 +147,32 @@ impl Machine {
         self.queues.get(&uid)?.first_delivered_ms(sequence)
     }
 
-    /// Numbers of all queues, subscriptions and bindings with a higher uid than `after`, in rising order.
-    /// Take a few at a time: no entry is applied meanwhile.
+    /// The counters of all queues, subscriptions and bindings with a uid above `after`, in ascending order.
+    /// Take only a few at a time: no entry can be applied while the machine is borrowed.
     pub fn queue_numbers(&self, after: QueueUid) -> impl Iterator<Item = QueueNumbers<'_>> + '_ {
         let later = self.queues.range((Bound::Excluded(after), Bound::Unbounded));
-        // The parts of a partitioned queue have its numbers.
+        // A partitioned queue holds no messages itself. Its parts have the counters.
         later
             .filter(|(_, queue)| !queue.is_partitioned())
             .map(|(_, queue)| queue.numbers(self.topic_of(queue)))
     }
 
-    /// Whether the leader has a task here: see [`Self::next_replay`], [`Self::next_expired`] and
-    /// [`Self::next_unplanned`].
+    /// Whether the leader has background work on this shard: see [`Self::next_replay`],
+    /// [`Self::next_expired`] and [`Self::next_unplanned`].
     #[must_use]
     pub fn has_leader_tasks(&self) -> bool {
         !self.replaying.is_empty() || self.first_deletable().is_some() || !self.unplanned.is_empty()
     }
 
-    /// Rises whenever messages begin to wait on a route: see [`Self::pending_routes`]. Counts from the
-    /// machine's load.
+    /// A counter that increases whenever a route is added to [`Self::pending_routes`], so that the leader can
+    /// detect new work. It restarts when the machine is loaded.
     #[must_use]
     pub fn routes_opened_total(&self) -> u64 {
         self.routes_opened_total
     }
 
-    /// The next subscription that waits for a [`Replay`](crate::command::Replay), in the order of uids: the
-    /// one behind `after`, else the first. So a long replay does not hold up others.
+    /// The next subscription after the uid `after` that waits for a [`Replay`](crate::command::Replay),
+    /// wrapping around. This round-robin keeps a long replay from blocking the others.
     #[must_use]
     pub fn next_replay(&self, after: QueueUid) -> Option<ReplayTask> {
         let mut later = self.replaying.range((Bound::Excluded(after), Bound::Unbounded));
@@ -191,7 +193,8 @@ impl Machine {
         self.replaying.contains(&uid)
     }
 
-    /// The expired queue with the lowest uid, which the catalog has to delete: uid, namespace, name, kind.
+    /// The uid, namespace, name and kind of the first expired queue, which the leader must ask the catalog to
+    /// delete.
     #[must_use]
     pub fn next_expired(&self) -> Option<(QueueUid, String, String, QueueKind)> {
         let queue = self.first_deletable()?;
@@ -199,14 +202,15 @@ impl Machine {
         Some((queue.uid(), namespace.to_owned(), name.to_owned(), queue.kind()))
     }
 
-    /// An expired queue stays until its dead letters have reached their gateway.
+    /// The first expired queue that can be deleted. One with dead letters for a gateway stays until they have
+    /// arrived.
     fn first_deletable(&self) -> Option<&Queue> {
         let mut expired = self.expired.iter().filter_map(|uid| self.queue(*uid));
-        expired.find(|queue| !queue.has_letters_for_gateway())
+        expired.find(|queue| !queue.has_dead_letters_for_gateway())
     }
 
-    /// The next schedule whose next firing the leader has to work out
-    /// ([`PlanSchedule`](crate::command::PlanSchedule)), with its queue.
+    /// The next schedule for which the leader must compute the next firing and propose a
+    /// [`PlanSchedule`](crate::command::PlanSchedule), with its queue.
     #[must_use]
     pub fn next_unplanned(&self) -> Option<(QueueUid, ScheduleRow)> {
         let queue = self.queues.get(self.unplanned.first()?)?;
@@ -219,8 +223,8 @@ impl Machine {
         Some(self.queues.get(&uid)?.schedule_rows())
     }
 
-    /// Routes on which messages wait, of those that are `wanted`: at most `count_max`. They begin behind
-    /// `after`, and go on with the first.
+    /// Up to `count_max` routes on which messages wait and that pass `wanted`. The list starts following
+    /// `after` and wraps around.
     #[must_use]
     pub fn pending_routes(
         &self,
@@ -246,8 +250,8 @@ impl Machine {
         }
     }
 
-    /// A page of a topic's committed log, and the sequences that can be read; `None` if no topic has that
-    /// uid.
+    /// A page of a topic's committed messages, and the range of readable sequences; `None` if no topic has
+    /// this uid.
     #[must_use]
     pub fn log_page(&self, uid: QueueUid, query: &PeekQuery<'_>) -> Option<(MessagePage, Range<Sequence>)> {
         let topic = self.topics.get(&uid)?;
@@ -266,11 +270,11 @@ impl Machine {
         self.pending_routes.contains(&route)
     }
 
-    /// How many messages of a transfer its target would take now, including those that it has already.
-    /// `None`: the target is not here, or does not know the binding yet.
+    /// How many messages of a transfer the target would accept now, including those that it has already.
+    /// `None` if the target is not on this shard, or has no inbox for the binding yet.
     ///
     /// # Errors
-    /// `QueueFull` if it would take none.
+    /// `QueueFull` if it would accept none.
     #[must_use]
     pub fn transfer_room(&self, transfer: &Transfer) -> Option<Result<usize, Rejection>> {
         let target = self.queue(transfer.uid)?;
@@ -295,8 +299,9 @@ impl Machine {
         self.queue(uid).map(|queue| queue.peek(query, &PeekScope::default(), self.topic_of(queue)))
     }
 
-    /// As [`Self::peek`], within a scope. Parked, leased and delayed messages are found without walking the
-    /// others: see [`crate::limits::PEEK_INDEX_ENTRIES_MAX`]. Of a topic it shows only what is committed.
+    /// Like [`Self::peek`], restricted to a scope. Parked, leased and delayed messages are found without
+    /// scanning the others: see [`crate::limits::PEEK_INDEX_ENTRIES_MAX`]. In a topic, only committed
+    /// messages are shown.
     #[must_use]
     pub fn peek_in(
         &self,
@@ -313,8 +318,8 @@ impl Machine {
         Some(page)
     }
 
-    /// Reads messages of a queue that wait for a time, the next due first, behind the position `after` (time
-    /// of day and sequence); `query.from` is not used. `None` for an unknown uid. Takes at most
+    /// Reads a queue's delayed messages, the next one due first, starting after the position `after`
+    /// (wall-clock time and sequence). `query.from` is ignored. `None` for an unknown uid. Takes at most
     /// [`crate::limits::PEEK_STEPS_MAX`] steps.
     #[must_use]
     pub fn delayed_page(
@@ -326,41 +331,43 @@ impl Machine {
         self.queue(uid).map(|queue| queue.delayed_page(after, query, self.topic_of(queue), self.wall))
     }
 
-    /// Reads the parked messages of a queue. As [`Self::peek`].
+    /// Like [`Self::peek`], but reads only parked messages.
     #[must_use]
     pub fn parked_page(&self, uid: QueueUid, query: &PeekQuery<'_>) -> Option<MessagePage> {
         self.peek_in(uid, query, &PeekScope { state: Some(StateFilter::Parked), ..PeekScope::default() })
     }
 
-    /// A page of a queue's ordering groups that have messages: at least `count_max` of them if there are so
-    /// many. `None` for an unknown uid.
+    /// A page of a queue's ordering groups that have messages: at least `count_max`, unless fewer remain.
+    /// `None` for an unknown uid.
     #[must_use]
     pub fn group_page(&self, uid: QueueUid, after: Option<u64>, count_max: usize) -> Option<GroupPage> {
         self.queue(uid).map(|queue| queue.group_page(after, count_max))
     }
 
-    /// About `count_max` ordering keys that have a state, or else messages. `after` is from the page before,
-    /// or empty. `None` for an unknown uid. For a subscription, see [`Self::unpulled_count`].
+    /// A page of about `count_max` ordering keys: first those with a state, then those that only have
+    /// messages. `after` is the cursor from the previous page, or empty. `None` for an unknown uid. For a
+    /// subscription, see [`Self::unpulled_count`].
     #[must_use]
     pub fn group_keys(&self, uid: QueueUid, after: &[u8], count_max: usize) -> Option<GroupKeyPage> {
         self.queues.get(&uid).map(|queue| queue.group_keys(after, count_max))
     }
 
-    /// Messages of a subscription whose groups it knows only after
-    /// [`PullWaiting`](crate::command::PullWaiting).
+    /// The number of messages that a subscription has not pulled from its topic. It knows their ordering
+    /// groups only after a [`PullWaiting`](crate::command::PullWaiting).
     #[must_use]
     pub fn unpulled_count(&self, uid: QueueUid) -> u64 {
         self.queues.get(&uid).map_or(0, |queue| queue.waiting().0)
     }
 
-    /// What the leader needs to serve selectors; `None` unless the uid is a queue's or a subscription's.
+    /// The view in which the leader searches for messages that match consumers' selectors; `None` unless
+    /// `uid` is a queue or subscription.
     #[must_use]
     pub fn selector_view(&self, uid: QueueUid) -> Option<SelectorView<'_>> {
         let queue = self.queues.get(&uid).filter(|queue| queue.binding_target().is_none())?;
         Some(SelectorView::new(queue, self.topic_of(queue), self.now_ms))
     }
 
-    /// The state of a group, which is empty if it has none, and the consumer that has a hold on it.
+    /// The state of an ordering group (empty if it has none), and the consumer that has a hold on the group.
     #[must_use]
     pub fn group_state(&self, uid: QueueUid, key: &[u8]) -> Option<(Bytes, Option<Holder>)> {
         self.queues.get(&uid).map(|queue| queue.state_and_holder(key))
@@ -372,22 +379,22 @@ impl Machine {
         self.queues.get(&uid)?.held_group(consumer, now_ms).ok()
     }
 
-    /// Whether it is worth asking for a hold on the next free group.
+    /// Whether a request for a hold on the next free group could succeed.
     #[must_use]
     pub fn may_have_free_group(&self, uid: QueueUid) -> bool {
         self.queues.get(&uid).is_some_and(|queue| queue.may_have_free_group())
     }
 
-    /// The `count_max` oldest groups of a queue, oldest first, if its first
-    /// [`crate::limits::PEEK_STEPS_MAX`] messages show them. Otherwise, and for an unknown uid, `None`: go
-    /// through the groups with [`Self::oldest_groups_after`].
+    /// The `count_max` oldest groups of a queue, oldest first, if its first [`crate::limits::PEEK_STEPS_MAX`]
+    /// messages are enough to find them. Otherwise, and for an unknown uid, returns `None`: the caller must
+    /// then page through all groups with [`Self::oldest_groups_after`].
     #[must_use]
     pub fn oldest_groups_at_front(&self, uid: QueueUid, count_max: usize) -> Option<Vec<GroupInfo>> {
         self.queue(uid)?.oldest_groups_at_front(count_max)
     }
 
-    /// The `count_max` oldest of the [`crate::limits::GROUP_STEPS_MAX`] groups behind `after`, oldest first.
-    /// Otherwise as [`Self::group_page`].
+    /// Scans the [`crate::limits::GROUP_STEPS_MAX`] groups following `after`, and returns the `count_max`
+    /// oldest, oldest first. Paging works as in [`Self::group_page`].
     #[must_use]
     pub fn oldest_groups_after(
         &self,
@@ -398,7 +405,7 @@ impl Machine {
         self.queue(uid).map(|queue| queue.oldest_groups_after(after, count_max))
     }
 
-    /// All queues of this shard, rising; then all topics.
+    /// The uids of all queues of this shard in ascending order, followed by those of all topics.
     pub fn queue_uids(&self) -> impl Iterator<Item = QueueUid> + '_ {
         self.queues.keys().chain(self.topics.keys()).copied()
     }

@@ -1,10 +1,15 @@
-//! Queues that migrate: closed here, gone to another shard, or arrived here.
+//! A shard's side of a queue migration: the steps of the `HandOver` command.
 //!
-//! A closed queue is frozen: no commands, no timers. Callers get [`Rejection::Moved`] and look the queue up
-//! again. The same goes for a queue that has left, since nodes that have not heard of it go on asking here,
-//! and for one that has arrived and is not open yet. Queues that belong together migrate under one id. The
-//! state of a migration outlives it, so that a late command does nothing. Invariants: nothing changes a
-//! closed queue; at most one shard serves a queue.
+//! The source shard *closes* the queue, and its rows are copied. The destination then *opens* it, and the
+//! source *forgets* it. If the migration fails, the source *reopens* it. A live move *copies* the queue while
+//! it is still served, and closes it only at the end. Queues that belong together migrate under one id.
+//!
+//! A closed queue is frozen: it accepts no commands and has no timers. Callers get [`Rejection::Moved`] and
+//! look the queue up again. They get the same for a queue that has left, because nodes with a stale catalog
+//! keep asking here, and for one that has arrived but is not open yet. The state of a migration is kept after
+//! its end, so that a late command does nothing.
+//!
+//! Invariants: nothing changes a closed queue; at most one shard serves a queue.
 
 use super::restore::catalog_command_uid;
 use super::{Machine, RowChange, invalid, mark_touched};
@@ -18,10 +23,10 @@ use crate::machine::LoadError;
 use crate::reply::{Effect, Rejection, Reply};
 use crate::rows::{self, MigrationRow};
 
-/// What this shard knows of a queue that migrates or has migrated.
+/// What this shard knows about a queue that is migrating or has migrated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct MigrationState {
-    /// The newest migration of the queue that this shard has heard of.
+    /// The id of the queue's latest migration that this shard knows of.
     id: u64,
     phase: Phase,
 }
@@ -36,12 +41,12 @@ enum Phase {
 }
 
 impl MigrationState {
-    /// The state of a queue that arrived by that migration.
+    /// The state of a queue that arrived with the migration `id`.
     pub(super) fn arrived_by(id: u64) -> Self {
         Self { id, phase: Phase::ServedHere }
     }
 
-    /// The state after a promotion, which ends every migration.
+    /// The state after the promotion of a standby, which ends every migration.
     pub(super) fn ended(self, is_here: bool) -> Self {
         Self { phase: if is_here { Phase::ServedHere } else { Phase::MovedAway }, ..self }
     }
@@ -78,21 +83,21 @@ impl MigrationState {
     }
 }
 
-/// The reply upon which callers look the queue up again.
+/// The rejection that makes callers look the queue up again.
 pub(super) fn queue_moved() -> Reply {
     Reply::Rejected(Rejection::Moved)
 }
 
 impl Machine {
-    /// Whether this shard does not serve the queue since that migrates or has migrated.
+    /// Whether a migration, finished or not, keeps this shard from serving the queue.
     #[must_use]
     pub fn is_closed_or_moved(&self, uid: QueueUid) -> bool {
         self.migrations.get(&uid).is_some_and(|migration| !migration.is_served_here())
             || self.restoring.as_ref().is_some_and(|restoring| restoring.has_migrated(uid))
     }
 
-    /// All queues, topics, subscriptions and bindings of which this shard has all rows, each with whether it
-    /// serves them. It serves none that is closed or not open yet.
+    /// All queues, topics, subscriptions and bindings whose rows this shard has in full, each with whether
+    /// the shard serves it. It does not serve those that are closed or not open yet.
     #[must_use]
     pub fn complete_queues(&self) -> Vec<(QueueUid, bool)> {
         let own = self.queue_uids().map(|uid| (uid, !self.is_closed_or_moved(uid)));
@@ -100,7 +105,7 @@ impl Machine {
         own.chain(coming.map(|uid| (uid, false))).collect()
     }
 
-    /// Whether a command is about a queue that this shard does not serve.
+    /// Whether a command addresses a queue that this shard does not serve because of a migration.
     pub(super) fn concerns_moved_queue(&self, kind: &CommandKind) -> bool {
         let uid = match kind {
             CommandKind::Transferred(command) => Some(command.uid),
@@ -111,6 +116,7 @@ impl Machine {
         uid.is_some_and(|uid| self.is_closed_or_moved(uid))
     }
 
+    /// Applies one step of a migration. A retry of a completed step succeeds without effect.
     pub(super) fn hand_over(&mut self, command: &HandOver, effects: &mut Effects) -> Reply {
         let HandOver { uid, migration_id, step, .. } = *command;
         let known = self.migrations.get(&uid).copied();
@@ -138,8 +144,8 @@ impl Machine {
         }
     }
 
-    /// A queue, or a topic behind its subscriptions and bindings.
-    pub(super) fn with_members(&self, uid: QueueUid) -> Vec<QueueUid> {
+    /// The subscriptions and bindings of `uid` if it is a topic, followed by `uid` itself.
+    pub(super) fn with_subscriptions(&self, uid: QueueUid) -> Vec<QueueUid> {
         let topic = self.topics.get(&uid).and_then(|queue| queue.topic());
         topic.into_iter().flat_map(|topic| topic.subscriptions()).chain([uid]).collect()
     }
@@ -148,21 +154,22 @@ impl Machine {
     pub(super) fn migrating_queues(&self, migration_id: u64) -> Vec<QueueUid> {
         let known =
             self.migrations.iter().filter(|(_, migration)| migration.id == migration_id).map(|(uid, _)| *uid);
-        known.filter(|uid| self.is_root(*uid)).flat_map(|uid| self.with_members(uid)).collect()
+        known.filter(|uid| self.is_root(*uid)).flat_map(|uid| self.with_subscriptions(uid)).collect()
     }
 
-    /// Whether it is a queue or topic, which migrates by itself. Subscriptions and bindings go with their
-    /// topic.
+    /// Whether `uid` is a queue or topic, and so can migrate on its own. Subscriptions and bindings move with
+    /// their topic.
     fn is_root(&self, uid: QueueUid) -> bool {
         self.queue(uid).is_some_and(|queue| queue.topic_uid().is_none())
     }
 
-    /// The migration for which a queue or topic is being copied.
+    /// The id of the live move that is copying this queue or topic, if any.
     pub(super) fn copying_id(&self, uid: QueueUid) -> Option<u64> {
         self.migrations.get(&uid).filter(|known| known.phase == Phase::Copying).map(|known| known.id)
     }
 
-    /// All that moves by this command.
+    /// All queues that this command moves: the named one, the colocated ones, and their subscriptions and
+    /// bindings.
     fn named_queues(&self, command: &HandOver) -> Result<Vec<QueueUid>, Rejection> {
         let HandOver { uid, migration_id, ref colocated, .. } = *command;
         if self.queue(uid).is_none() {
@@ -171,10 +178,10 @@ impl Machine {
         if !self.is_root(uid) {
             return Err(Rejection::Invalid("a subscription or binding moves with its topic".into()));
         }
-        // Queues that were dropped meanwhile, or are part of a later migration, stay out.
+        // Leave out queues that were dropped meanwhile, or that belong to a later migration.
         let is_earlier = |uid| self.migrations.get(uid).is_none_or(|migration| migration.id < migration_id);
         let others = colocated.iter().filter(|uid| self.is_root(**uid) && is_earlier(uid));
-        Ok(others.chain([&uid]).flat_map(|uid| self.with_members(*uid)).collect())
+        Ok(others.chain([&uid]).flat_map(|uid| self.with_subscriptions(*uid)).collect())
     }
 
     fn begin_copy(&mut self, command: &HandOver) -> Reply {
@@ -198,15 +205,17 @@ impl Machine {
         Reply::Done
     }
 
-    /// Also notes the id for a queue that was never closed, so that a late command to close it does nothing.
+    /// Serves the queue again after a failed migration. Records the id even if the queue was never closed, so
+    /// that a late `Close` does nothing.
     fn reopen(&mut self, uid: QueueUid, migration_id: u64) -> Reply {
         if self.queue(uid).is_none() {
             return if self.is_closed_or_moved(uid) { invalid("the queue has left") } else { Reply::Done };
         }
-        // They may have been closed by an earlier attempt, under another id.
+        // An earlier attempt, with another id, may have closed the queues.
         let moving =
             self.migrations.get(&uid).filter(|known| matches!(known.phase, Phase::Closed | Phase::Copying));
-        let all = moving.map_or_else(|| self.with_members(uid), |known| self.migrating_queues(known.id));
+        let all =
+            moving.map_or_else(|| self.with_subscriptions(uid), |known| self.migrating_queues(known.id));
         self.serve_all(all, MigrationState { id: migration_id, phase: Phase::ServedHere })
     }
 
@@ -222,14 +231,17 @@ impl Machine {
         Reply::Done
     }
 
+    /// Removes the queues of a migration from this shard, because the destination serves them.
     fn forget(&mut self, migration_id: u64, effects: &mut Effects) -> Reply {
-        // Topics first: a subscription that leaves its topic releases each of its messages there.
+        // Remove topics first. Otherwise each subscription would release its messages in the topic one by
+        // one.
         for member in self.migrating_queues(migration_id).into_iter().rev() {
-            // The queue was not deleted, so the effects that say so are dropped.
+            // The queue has moved and was not deleted, so the `QueueGone` effects are discarded.
             self.remove_queue(member, &mut Effects::dropped());
             self.set_migration(member, Some(MigrationState { id: migration_id, phase: Phase::MovedAway }));
             effects.push(Effect::QueueMoved { uid: member });
         }
+        // Bound the memory: forget the oldest migrations of queues that have left.
         let surplus = self.migrations.len().saturating_sub(TOMBSTONES_MAX);
         if surplus > 0 {
             let gone = self.migrations.iter().filter(|(_, migration)| migration.phase == Phase::MovedAway);
@@ -240,16 +252,16 @@ impl Machine {
         Reply::Done
     }
 
-    /// Changes the migration state of a queue that is here.
+    /// Changes the migration state of a queue that is on this shard.
     fn change_migration(&mut self, uid: QueueUid, migration: MigrationState) {
         self.set_migration(uid, Some(migration));
         if let Some(queue) = super::queue_mut(&mut self.queues, &mut self.topics, uid) {
-            // Its due times count only while it is open: they are registered anew.
+            // Timers are indexed only while the queue is open. The recount adds or removes them.
             mark_touched(&mut self.touched, queue);
         }
     }
 
-    /// Changes what is known of a queue's migration.
+    /// Sets or removes a queue's migration state, and updates the digest and the checkpoint.
     pub(super) fn set_migration(&mut self, uid: QueueUid, migration: Option<MigrationState>) {
         let before = match migration {
             Some(migration) => self.migrations.insert(uid, migration),
@@ -264,9 +276,9 @@ impl Machine {
         self.pending_changes.rows.push(RowChange { key: rows::migration_key(uid), value });
     }
 
-    /// The queues that migrate with a closed queue, topics before their subscriptions, each with the uid in
-    /// the keys of its rows. Their rows may be read for the other shard. `None` if the queue is not closed
-    /// for that migration.
+    /// The queues that migrate together with a closed queue, topics before their subscriptions, each with the
+    /// uid in its row keys. Their rows can be read for the destination. `None` if the queue is not closed for
+    /// this migration.
     #[must_use]
     pub fn closed_queues(&self, uid: QueueUid, migration_id: u64) -> Option<Vec<(QueueUid, QueueUid)>> {
         let wanted = MigrationState { id: migration_id, phase: Phase::Closed };

@@ -1,4 +1,7 @@
-//! Creating, updating and dropping queues, topics and subscriptions.
+//! Creates, updates and drops the queues and topics of a shard, on behalf of the catalog.
+//!
+//! The catalog's leader retries these commands, and they can arrive late. An update with an old version is
+//! ignored, and a *tombstone* keeps a dropped queue from being created again.
 
 use bytes::Bytes;
 use phalanx_canary::Canary;
@@ -13,13 +16,14 @@ use crate::queue::{Counts, Queue};
 use crate::reply::{Effect, Reply};
 
 impl Machine {
-    /// Creates or updates a queue. Consumers that the old settings kept waiting get messages at once.
+    /// Creates or updates a queue. If the old settings kept consumers from getting messages, delivers them at
+    /// once.
     pub(super) fn put_and_assign(&mut self, put: &PutQueue, effects: &mut Effects) -> Reply {
         let unblocks =
             |machine: &Self| machine.queue(put.uid).is_some_and(|queue| queue.may_unblock(&put.settings));
         let would_unblock = unblocks(self);
         let reply = self.put_queue(put);
-        // An outdated command leaves the settings as they are.
+        // Check again, because an outdated command leaves the settings unchanged.
         if would_unblock && !unblocks(self) {
             self.with_consumer_queue(put.uid, effects, |queue, context| {
                 queue.assign(context);
@@ -40,7 +44,7 @@ impl Machine {
             return invalid("a uid of a backup that is being restored");
         }
         if self.queue(put.uid).is_some_and(|queue| queue.kind() != kind_of(put)) {
-            return invalid("a queue, topic or subscription stays what it is");
+            return invalid("the kind of a queue, topic or subscription cannot change");
         }
         if let Some(source) = &put.source {
             return self.put_subscription(put, source);
@@ -49,7 +53,8 @@ impl Machine {
         let same_kind = if put.kind() == QueueKind::Topic { &mut self.topics } else { &mut self.queues };
         if let Some(queue) = same_kind.get_mut(&put.uid) {
             mark_touched(&mut self.touched, queue);
-            // The shard may have missed the version that turned it on, or not have heard of the level yet.
+            // This shard may have missed the version that turned compaction on, or may not know the new
+            // feature level yet.
             let may_compact = self.level >= KEY_RETENTION_LEVEL || put.settings.may_begin_compaction();
             if may_compact && put.settings.compact && put.version > queue.version() {
                 queue.begin_compaction();
@@ -65,6 +70,7 @@ impl Machine {
     }
 
     pub(super) fn drop_queue(&mut self, uid: QueueUid, effects: &mut Effects) -> Reply {
+        // A deliberate bug that test builds can switch on, to prove that the checkers detect it.
         if Canary::UidConfusion.is_planted() {
             return Reply::Done;
         }
@@ -82,6 +88,8 @@ impl Machine {
         self.add_tombstone(uid);
     }
 
+    /// Removes a queue from the machine and all its indexes, without a tombstone. Its memory is freed in
+    /// slices.
     pub(super) fn remove_queue(&mut self, uid: QueueUid, effects: &mut Effects) {
         if let Some(queue) = self.take_queue(uid) {
             self.replace_counts(uid, queue.counts(), Counts::default());
@@ -95,6 +103,8 @@ impl Machine {
             let row_uid = queue.row_uid();
             let (deferred, has_rows) = queue.into_deferred_free();
             self.deferred_frees.push_back(deferred);
+            // Deleting the queue's own row is enough to drop it. The other rows are garbage, and can be
+            // deleted later.
             if has_rows {
                 let key = crate::rows::queue_row_key(row_uid, crate::rows::Table::Queue, &[]);
                 self.pending_changes.rows.push(RowChange { key, value: None });
@@ -115,7 +125,7 @@ impl Machine {
         Some(*queue)
     }
 
-    /// Remembers that a queue was dropped.
+    /// Records that a queue was dropped. Beyond the limit, the tombstone with the lowest uid is evicted.
     pub(super) fn add_tombstone(&mut self, uid: QueueUid) {
         if !self.tombstones.insert(uid) {
             return;
@@ -134,7 +144,8 @@ impl Machine {
     }
 }
 
-/// The kind that the command creates: a subscription or binding is one by its source.
+/// The kind of queue that the command creates. Its source decides whether that is a subscription or a
+/// binding.
 pub(super) fn kind_of(put: &PutQueue) -> QueueKind {
     match (put.kind(), &put.source) {
         (_, Some(source)) if source.target != 0 => QueueKind::Binding,
@@ -144,6 +155,7 @@ pub(super) fn kind_of(put: &PutQueue) -> QueueKind {
     }
 }
 
+/// The subscriptions and bindings of a topic.
 pub(super) fn members(topic: &Queue) -> Vec<QueueUid> {
     topic.topic().map(|topic| topic.subscriptions().collect()).unwrap_or_default()
 }

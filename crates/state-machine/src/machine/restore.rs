@@ -1,11 +1,14 @@
-//! Loads queues of a backup, or of another shard, into the machine.
+//! Loads the queues of a backup, or of a migration from another shard, into the machine.
 //!
-//! Their rows come in steps. They go into the checkpoint as they are, and into a staging machine, which
-//! serves nobody: a topic without all of its subscriptions would drop messages that these still need.
-//! Payloads stay in the checkpoint, so memory holds only what was not written yet. The queues of a backup are
-//! put to use with the catalog's first command about one of them, migrated queues when they are opened.
-//! Invariants: a step counts once; steps of an older restore than the newest do nothing; until they are in
-//! use, only the journal of a live move changes these queues.
+//! Their rows arrive in numbered steps. Each row goes into the checkpoint unchanged, and into a *staging*
+//! machine that serves no clients: a topic that lacked some of its subscriptions would drop messages that
+//! they still need. Payloads stay in the checkpoint, so memory holds only the rows that are not written yet.
+//!
+//! The queues of a backup are opened by the catalog's first command for one of them. Migrated queues are
+//! opened by the `Open` step of their migration.
+//!
+//! Invariants: each step is applied once; steps of a superseded restore do nothing; until staged queues are
+//! opened, only the journal of a live move changes them.
 
 mod catch_up;
 mod replay;
@@ -25,17 +28,19 @@ use crate::ids::QueueUid;
 use crate::reply::Reply;
 use crate::rows::{self, CopyState, RestoreRow, Table};
 
-/// The newest restore. It is remembered after its end, so that late commands do nothing.
+/// The state of the latest restore. It is kept after the restore ends, so that late commands do nothing.
 pub(super) struct RestoreState {
+    /// The restore's rows use the uids above this one, up to `uids_through`. This uid also identifies the
+    /// restore.
     uids_above: QueueUid,
     uids_through: QueueUid,
-    /// The last step that was taken.
+    /// The number of the last step that was applied.
     step: u64,
-    /// Hash over all rows that were taken.
+    /// Hash of all rows that were loaded. It represents them in the digest.
     rows_hash: u64,
     phase: Phase,
     copy_state: CopyState,
-    /// The checkpoint has an older row of this state.
+    /// Whether this state has changed since the last checkpoint.
     pub(super) is_dirty: bool,
 }
 
@@ -66,7 +71,7 @@ impl RestoreState {
         }
     }
 
-    /// The state that a checkpoint holds. The rows of its queues come later.
+    /// Loads the state from a checkpoint. The rows of its queues are loaded later.
     pub(super) fn from_row(value: &Bytes, staging: Machine) -> Result<Self, LoadError> {
         let row: RestoreRow = prost::Message::decode(value.clone())
             .map_err(|cause| LoadError(format!("restore row: {cause}")))?;
@@ -108,7 +113,7 @@ impl RestoreState {
         RestoreRow { uids_above, uids_through, step, rows_hash, phase, incomplete_uid, copy_state }
     }
 
-    /// The row of this state, if the checkpoint has an older one.
+    /// Takes the row of this state, if it has changed since the last checkpoint.
     pub(super) fn take_change(&mut self) -> Option<RowChange> {
         let is_dirty = std::mem::take(&mut self.is_dirty);
         is_dirty.then(|| RowChange {
@@ -117,7 +122,7 @@ impl RestoreState {
         })
     }
 
-    /// Its part of the machine's digest.
+    /// This state's contribution to the machine's digest.
     pub(super) fn digest(&self) -> u64 {
         let RestoreRow { uids_above, uids_through, step, rows_hash, phase, incomplete_uid, .. } =
             self.to_row();
@@ -126,7 +131,7 @@ impl RestoreState {
             ^ digest::words_if_used(22, &copy)
     }
 
-    /// The loader with the queues that are not in use yet.
+    /// The loader that holds the staged queues; `None` once they were opened or discarded.
     fn loader(&mut self) -> Option<&mut Loader> {
         match &mut self.phase {
             Phase::Loading(loader) | Phase::Complete(loader) => Some(loader),
@@ -134,7 +139,7 @@ impl RestoreState {
         }
     }
 
-    /// Whether the queues only wait to be put to use.
+    /// Whether the staged queues are ready to be opened.
     fn is_complete(&self) -> bool {
         matches!(self.phase, Phase::Complete(_)) && self.copy_state != CopyState::Following
     }
@@ -143,12 +148,14 @@ impl RestoreState {
         uid > self.uids_above && uid <= self.uids_through
     }
 
-    /// Whether the queues are complete and the uid is one of theirs, or of one that was left out.
+    /// Whether the queues are ready to be opened, and `uid` belongs to one of them or to one that was left
+    /// out.
     fn is_ready_with(&self, uid: QueueUid) -> bool {
         self.is_complete() && self.is_in_range(uid)
     }
 
-    /// Whether that queue comes from another shard: it keeps its uid.
+    /// Whether this queue is staged by a migration. Unlike a queue of a backup, it keeps its uid, which is
+    /// outside the reserved range.
     pub(super) fn has_migrated(&self, uid: QueueUid) -> bool {
         match &self.phase {
             Phase::Loading(loader) | Phase::Complete(loader) => {
@@ -158,7 +165,7 @@ impl RestoreState {
         }
     }
 
-    /// The queues, once all of them are complete.
+    /// The uids of the staged queues, once all of them are complete.
     pub(super) fn complete_queues(&self) -> impl Iterator<Item = QueueUid> {
         let loader = match &self.phase {
             Phase::Complete(loader) => self.is_complete().then_some(loader),
@@ -167,14 +174,13 @@ impl RestoreState {
         loader.into_iter().flat_map(|loader| loader.uids())
     }
 
-    /// The loader for a queue's rows while a checkpoint is loaded; `None`: the queue is not part of this
-    /// restore.
+    /// While a checkpoint is loaded, returns the staging loader if this row belongs to the restore.
     pub(super) fn loader_for_row(&mut self, key: &[u8]) -> Option<&mut Loader> {
         let is_one = rows::row_uid_of(key).is_some_and(|uid| self.is_in_range(uid));
         self.loader().filter(|_| is_one)
     }
 
-    /// Called after the last row of a checkpoint.
+    /// Completes the load after the last row of a checkpoint.
     pub(super) fn finish_load(&mut self) -> Result<(), LoadError> {
         match &mut self.phase {
             Phase::Loading(loader) => loader.resume(),
@@ -184,7 +190,7 @@ impl RestoreState {
     }
 }
 
-/// The queue that a command of the catalog's leader is about.
+/// The queue addressed by a command that manages it or transfers messages to it; `None` for other commands.
 pub(super) fn catalog_command_uid(kind: &CommandKind) -> Option<QueueUid> {
     match kind {
         CommandKind::PutQueue(put) => Some(put.uid),
@@ -196,6 +202,7 @@ pub(super) fn catalog_command_uid(kind: &CommandKind) -> Option<QueueUid> {
 }
 
 impl Machine {
+    /// Applies one step of a restore. If its rows cannot be loaded, the whole restore is discarded.
     pub(super) fn restore(&mut self, restore: &Restore) -> Reply {
         if let Some(reply) = self.check_step(restore) {
             return reply;
@@ -225,7 +232,7 @@ impl Machine {
         }
     }
 
-    /// The reply to a step that is not the next one; `None` for the next one.
+    /// The reply to a step that is invalid, retried or out of order; `None` if the step is to be applied.
     fn check_step(&self, restore: &Restore) -> Option<Reply> {
         if restore.uids_above == 0 || restore.uids_through < restore.uids_above || restore.step == 0 {
             return Some(invalid("a restore without a place"));
@@ -251,18 +258,20 @@ impl Machine {
             Phase::GivenUp => Some(invalid("this restore was given up")),
             _ if restore.step <= known.step => Some(Reply::Done),
             Phase::InUse => Some(invalid("this restore is over")),
-            // To give up, the caller need not know how many steps were taken.
+            // An abort is accepted with any later step number, so the caller need not know how many steps
+            // were applied.
             Phase::Loading(_) | Phase::Complete(_) if gives_up => None,
             Phase::Complete(_) => Some(invalid("this restore is complete")),
             Phase::Loading(_) => (restore.step != known.step + 1).then(|| invalid("a step is missing")),
         }
     }
 
-    /// Takes the rows of a step into the staging machine and into the next checkpoint.
+    /// Adds the rows of a step to the staging machine and to the next checkpoint.
     fn load_step(&mut self, restore: &Restore) -> Result<(), LoadError> {
         let is_books = |row: &&RestoredRow| row.key.first() == Some(&rows::DELETED_BOOKS);
         let Some(restoring) = &mut self.restoring else { return Ok(()) };
-        (restoring.step, restoring.is_dirty) = (restore.step, true);
+        restoring.step = restore.step;
+        restoring.is_dirty = true;
         let shift_ms = if restore.by_wall_clock { self.wall.offset_ms().saturating_neg() } else { 0 };
         for row in restore.rows.iter().filter(|row| !is_books(row)) {
             if !rows::row_uid_of(&row.key).is_some_and(|uid| restoring.is_in_range(uid)) {
@@ -285,7 +294,7 @@ impl Machine {
             .try_for_each(|row| self.restore_deleted_books(row, restore.uids_above))
     }
 
-    /// Checks that the rows describe complete queues, and removes those that are left out.
+    /// Checks that the rows describe complete queues, and removes the `dropped` ones.
     fn finish_restore(&mut self, dropped: &[QueueUid]) -> Result<(), LoadError> {
         let Some(restoring) = &mut self.restoring else { return Ok(()) };
         let Some(loader) = restoring.loader() else { return Ok(()) };
@@ -298,7 +307,8 @@ impl Machine {
         for uid in dropped {
             staging.remove_queue(*uid, &mut Effects::dropped());
         }
-        // Topics drop messages that only the removed queues waited for. The checkpoint has to say so, too.
+        // Topics have dropped the messages that only the removed queues needed. The checkpoint must record
+        // that too.
         let touched = std::mem::take(&mut staging.touched);
         touched.into_iter().for_each(|uid| staging.recount(uid));
         let changes = staging.take_changes();
@@ -313,7 +323,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Puts the queues of a complete restore to use if the command is about one of them.
+    /// Opens the queues of a complete restore if the command addresses one of them.
     pub(super) fn open_restored_for(&mut self, kind: &CommandKind, effects: &mut Effects) {
         let is_awaited = |uid| self.restoring.as_ref().is_some_and(|restoring| restoring.is_ready_with(uid));
         if catalog_command_uid(kind).is_some_and(is_awaited) {
@@ -331,8 +341,8 @@ impl Machine {
         Reply::Done
     }
 
-    /// Moves the staged queues into this machine. Consumers of a backup's queues count as lost; those of
-    /// migrated queues may resume.
+    /// Moves the staged queues into this machine. The consumers of a backup's queues count as lost. The
+    /// consumers of migrated queues get a new grace period to reconnect.
     pub(super) fn open_restored(&mut self, effects: &mut Effects) {
         let Some(restoring) = &mut self.restoring else { return };
         restoring.is_dirty = true;
@@ -343,7 +353,7 @@ impl Machine {
         let moved = restored.queues.values().chain(restored.topics.values());
         let moved: Vec<QueueUid> =
             moved.filter(|queue| queue.row_uid() != queue.uid()).map(|queue| queue.uid()).collect();
-        self.absorb(restored);
+        self.merge_queues(restored);
         moved.into_iter().for_each(|uid| self.set_migration(uid, Some(MigrationState::arrived_by(number))));
         for uid in uids {
             let Some(queue) = self.queues.get_mut(&uid) else { continue };
@@ -359,7 +369,7 @@ impl Machine {
         }
     }
 
-    /// The machine with the queues that could be opened now.
+    /// The staging machine, if its queues are ready to be opened.
     pub(super) fn complete_staged(&self) -> Option<&Self> {
         match &self.restoring.as_ref().filter(|restoring| restoring.is_complete())?.phase {
             Phase::Complete(loader) => Some(loader.loaded()),
@@ -372,7 +382,8 @@ impl Machine {
         self.restoring.as_ref().map_or(0, |restoring| restoring.uids_through)
     }
 
-    /// Whether a row is of a queue that a move or a restore brings, and that is not open yet.
+    /// Whether a row belongs to a staged queue: one that a move or restore has brought, and that is not open
+    /// yet.
     #[must_use]
     pub fn is_staged_row(&self, key: &[u8]) -> bool {
         let staged = self
@@ -382,14 +393,15 @@ impl Machine {
         staged.zip(rows::row_uid_of(key)).is_some_and(|(restoring, uid)| restoring.is_in_range(uid))
     }
 
-    /// Whether the uid is reserved for a backup whose rows are still coming.
+    /// Whether the uid is reserved for a restore that is still receiving rows.
     pub(super) fn is_being_restored(&self, uid: QueueUid) -> bool {
         let loading = self.restoring.as_ref().filter(|known| matches!(known.phase, Phase::Loading(_)));
         loading.is_some_and(|restoring| restoring.is_in_range(uid))
     }
 
-    /// Takes in all queues of another machine. None of their uids may be in use here.
-    fn absorb(&mut self, mut other: Self) {
+    /// Merges the queues, indexes and totals of another machine into this one. None of its uids may be in use
+    /// here.
+    fn merge_queues(&mut self, mut other: Self) {
         self.queues.append(&mut other.queues);
         self.topics.append(&mut other.topics);
         self.due.append(&mut other.due);
@@ -413,11 +425,13 @@ impl Machine {
         self.deferred_frees.append(&mut other.deferred_frees);
     }
 
-    /// Discards the rows of a restore that is not in use.
+    /// Discards the staged queues and their rows, unless they were opened.
     pub(super) fn discard_restored(&mut self) {
         let Some(restoring) = &mut self.restoring else { return };
-        let (after, through) = (restoring.uids_above, restoring.uids_through);
-        // A restore without queues is never opened, although it has succeeded.
+        let after = restoring.uids_above;
+        let through = restoring.uids_through;
+        // A restore without queues is never opened, even though it succeeded. The books that it restored must
+        // stay.
         let has_succeeded = restoring.is_complete() && restoring.complete_queues().next().is_none();
         let loader = match std::mem::replace(&mut restoring.phase, Phase::GivenUp) {
             Phase::Loading(loader) | Phase::Complete(loader) => loader,
@@ -427,8 +441,8 @@ impl Machine {
             }
         };
         restoring.is_dirty = true;
-        // Rows that no checkpoint has yet must not get into one: the garbage ranges cover only what was
-        // written before.
+        // Keep unwritten rows out of the next checkpoint, because the garbage ranges cover only rows that
+        // were written before.
         let is_restored = |uid| uid > after && uid <= through;
         self.pending_changes
             .rows
@@ -446,8 +460,8 @@ impl Machine {
         }
     }
 
-    /// Whether restored rows are missing in the durable checkpoint. Their payloads are nowhere else: a reader
-    /// that does not find one has a checkpoint written first.
+    /// Whether restored rows are missing from the durable checkpoint. Their payloads cannot be read from
+    /// anywhere else, so a reader that misses one must request a checkpoint first.
     #[must_use]
     pub fn awaits_checkpoint(&self) -> bool {
         self.restored_bytes > 0 || self.restored_unconfirmed

@@ -1,4 +1,5 @@
-//! Searches all queues and topics for pages that take much more space than their live messages.
+//! Searches all queues and topics for *sparse* pages: checkpoint rows in which settled messages waste much
+//! space. The caller rewrites them.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -8,11 +9,11 @@ use crate::ids::QueueUid;
 use crate::queue::{SPARSE_DIVISOR, SearchStep};
 use crate::rows::{PageMessage, PageRow};
 
-/// One search through a machine, in steps. It names the pages that have lost messages, and have been the same
-/// since the search before. No later search names them again unless they change.
+/// The cursor of an incremental search. It reports the pages in which messages were settled, and that have
+/// not changed since the previous search. Later searches do not report them again unless they change.
 #[derive(Debug, Default)]
 pub struct SparsePageSearch {
-    /// Topics come after all queues.
+    /// Whether the search has finished the queues and reached the topics.
     is_at_topics: bool,
     uid: QueueUid,
     chunk: u64,
@@ -21,8 +22,9 @@ pub struct SparsePageSearch {
 }
 
 impl SparsePageSearch {
-    /// The next pages that may be sparse, from at most `budget` queues and chunks of 64 messages; `None` at
-    /// the end. It names about one page for 8 of the budget, at most.
+    /// Continues the search, and returns the pages that may be sparse; `None` when the search is done.
+    /// Examines at most `budget` queues and chunks of 64 messages, and reports at most about one page for
+    /// every 8 of them.
     pub fn step(&mut self, machine: &mut Machine, budget: usize) -> Option<Vec<StoredPage>> {
         if self.is_done {
             return None;
@@ -37,13 +39,15 @@ impl SparsePageSearch {
                 _ => queue.search_sparse_pages(from, &mut self.step, &mut pages),
             };
             if let Some(chunk) = next {
-                (self.uid, self.chunk) = (*uid, chunk);
+                self.uid = *uid;
+                self.chunk = chunk;
                 return Some(pages);
             }
             self.step.budget = self.step.budget.saturating_sub(1);
         }
         self.is_done = std::mem::replace(&mut self.is_at_topics, true);
-        (self.uid, self.chunk) = (0, 0);
+        self.uid = 0;
+        self.chunk = 0;
         Some(pages)
     }
 
@@ -53,7 +57,7 @@ impl SparsePageSearch {
         self.step.budget == 0
     }
 
-    /// Whether it has passed over pages that had just changed. Another search should follow then.
+    /// Whether the search skipped pages that had just changed. If so, another search should follow.
     #[must_use]
     pub fn has_seen_change(&self) -> bool {
         self.step.has_seen_change
@@ -61,7 +65,7 @@ impl SparsePageSearch {
 }
 
 impl StoredPage {
-    /// Whether so much of its row is settled that it should be written again.
+    /// Whether settled messages take so much of the page's `row` that it should be rewritten.
     #[must_use]
     pub fn is_sparse(&self, row: &Bytes) -> bool {
         let Ok(page) = PageRow::decode(row.clone()) else { return false };

@@ -1,5 +1,7 @@
-//! What other shards ask about the target of their messages: whether it has room before they commit, and
-//! what it has taken before it is deleted.
+//! Queries about a queue as the target of messages from other shards.
+//!
+//! Before a transaction commits, its node checks that targets on other shards would accept the messages.
+//! Before a queue is deleted, its sources must learn which messages it has accepted from them.
 
 use super::Machine;
 use super::queues::members;
@@ -10,18 +12,18 @@ use crate::ids::QueueUid;
 use crate::queue::{Queue, body_bytes};
 use crate::reply::{Rejection, Reply};
 
-/// What a transaction sends to one target through an outbox.
+/// The capacity that a transaction needs in one target to which it sends through an outbox.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WantedRoom {
-    /// The target.
+    /// The uid of the target.
     pub uid: QueueUid,
     /// Number of messages.
     pub count: u64,
-    /// Size of their payloads.
+    /// Total payload bytes.
     pub bytes: u64,
-    /// Size of their bodies.
+    /// Total body bytes.
     pub body_bytes: u64,
-    /// Size of the last payload.
+    /// Size of the last payload. A queue that evicts needs space only for the last message.
     pub last_bytes: u64,
 }
 
@@ -35,7 +37,8 @@ impl WantedRoom {
 }
 
 impl Machine {
-    /// The room that a transaction needs and that its own entry does not check.
+    /// The capacity that a transaction needs in the targets of its outboxes, which its own entry does not
+    /// check.
     #[must_use]
     pub fn wanted_room(&self, transaction: &Transaction) -> Vec<WantedRoom> {
         let mut all = Vec::new();
@@ -52,7 +55,7 @@ impl Machine {
         all
     }
 
-    /// Whether a send of this size would find room now. It reserves none.
+    /// Checks that a send of this size would fit now. Reserves nothing.
     ///
     /// # Errors
     /// `QueueFull`, `QueueGone` or `Moved`.
@@ -60,7 +63,7 @@ impl Machine {
         self.served_queue(wanted.uid)?.check_wanted_room(wanted, self.level)
     }
 
-    /// Whether a duplicate among these messages would roll back a transaction now. It reserves no id.
+    /// Checks that no duplicate among these messages would roll back a transaction now. Reserves no id.
     ///
     /// # Errors
     /// `Invalid`, `QueueGone` or `Moved`.
@@ -68,8 +71,9 @@ impl Machine {
         self.served_queue(send.uid)?.check_duplicates(send, self.apply_time())
     }
 
-    /// How far a queue, or a topic and its subscriptions, have taken the messages of their sources, and a
-    /// digest of that, which is 0 for none. The bindings of this shard are left out: they always know.
+    /// The last message that a queue, or a topic and its subscriptions, accepted from each source. Also
+    /// returns a hash of that list, which is 0 if it is empty. Bindings of this shard are left out, because
+    /// their transfers are confirmed in the same entry.
     #[must_use]
     pub fn inboxes(&self, uid: QueueUid) -> (Vec<Transferred>, u64) {
         let mut taken = Vec::new();
@@ -85,8 +89,9 @@ impl Machine {
         (taken, sum)
     }
 
-    /// Drops a queue, unless it has taken messages that its sources may still count as their own.
-    pub(super) fn drop_unless_fed(&mut self, command: DropQueue, effects: &mut Effects) -> Reply {
+    /// Drops a queue, unless it has accepted more transfers since the caller read [`Self::inboxes`]. Their
+    /// sources may not know that yet, and would keep messages that have already arrived.
+    pub(super) fn drop_if_inboxes_match(&mut self, command: DropQueue, effects: &mut Effects) -> Reply {
         let (rows, actual) = self.inboxes(command.uid);
         if !rows.is_empty() && command.inboxes_digest.is_some_and(|expected| expected != actual) {
             return Reply::Rejected(Rejection::VersionMismatch { actual });

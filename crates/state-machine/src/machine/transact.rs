@@ -1,9 +1,9 @@
-//! Transactions: one entry settles deliveries, takes waiting messages and sends messages over several queues
-//! of this shard, all of it or nothing.
+//! Transactions: one entry atomically settles deliveries, takes waiting messages and sends messages, across
+//! several queues of this shard.
 //!
-//! First every part is checked, and nothing is changed. Then all parts are executed, and none can fail. What
-//! a part sets off in other queues (a publish that a binding carries on) comes last, so that each part finds
-//! the state that it was checked against.
+//! There are two phases. The first checks every part and changes nothing. The second executes all parts, and
+//! cannot fail. Follow-on work in other queues, such as a binding that passes on a publish, comes last, so
+//! that each part finds the state that it was checked against.
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -31,7 +31,8 @@ impl Machine {
         let Some(recording_queue) = queue_mut(&mut self.queues, &mut self.topics, command.uid) else {
             return queue_gone();
         };
-        // No node proposes this below the level. To skip the takes would leave their messages in two places.
+        // No node proposes this below the feature level. Ignoring the takes would leave their messages in two
+        // places.
         if (!command.takes.is_empty() && self.level < TAKE_LEVEL)
             || (!command.staged.is_empty() && self.level < LARGE_TRANSACTIONS_LEVEL)
         {
@@ -39,6 +40,7 @@ impl Machine {
         }
         mark_touched(&mut self.touched, recording_queue);
         let key = command.repetition_key();
+        // A retry gets the remembered reply of the first attempt.
         if let Some(reply) = recording_queue.reply_without_append(&key, now.ms) {
             return reply;
         }
@@ -59,8 +61,8 @@ impl Machine {
         reply
     }
 
-    /// Has the transaction's other queues remember its reply as well: a repetition finds it even if one queue
-    /// was deleted.
+    /// Stores the reply in the transaction's other queues too, so that a retry finds it even if one queue was
+    /// deleted.
     fn remember_in_other_queues(&mut self, command: &Transaction, key: &Send, reply: &Reply) {
         let others: BTreeSet<QueueUid> =
             source_uids(command).chain(command.sends.iter().map(|send| send.uid)).collect();
@@ -68,7 +70,8 @@ impl Machine {
         for uid in others.into_iter().filter(|uid| *uid != command.uid) {
             let Some(queue) = queue_mut(&mut self.queues, &mut self.topics, uid) else { continue };
             journal::record(&mut self.journal, uid, || JournalChange::MakeRoom(Send { uid, ..key.clone() }));
-            // The check may forget expired ids, and still find no room.
+            // The check may evict expired ids even if it then fails, so the queue must be recounted in either
+            // case.
             if now.level >= ID_MEMORY_LEVEL {
                 mark_touched(&mut self.touched, queue);
             }
@@ -82,7 +85,7 @@ impl Machine {
 
     /// Checks that every part can be executed, and plans the sends.
     fn check_parts(&mut self, command: &Transaction) -> Result<Vec<SendPlan>, Rejection> {
-        check_shape(command, self.level)?;
+        check_transaction_limits(command, self.level)?;
         for staged in &command.staged {
             self.served_queue(staged.uid)?.check_staged(staged)?;
         }
@@ -100,7 +103,7 @@ impl Machine {
         for settle in &command.settles {
             let queue = self.served_queue(settle.uid)?;
             queue.check_settle(settle, self.now_ms, self.level)?;
-            queue.check_header_changes(settle, self.state_room(queue), self.level)?;
+            queue.check_header_changes(settle, self.state_quota(queue), self.level)?;
             if settle.items.iter().any(|item| item.group_state.is_some()) {
                 queue.collect_group_states(settle, state_updates.entry(settle.uid).or_default())?;
             }
@@ -109,10 +112,10 @@ impl Machine {
             let key = self.served_queue(held.uid)?.check_held_state(held, self.apply_time())?;
             state_updates.entry(held.uid).or_default().insert(key, &held.state);
         }
-        // Checked together, since several consumers of one queue may take part.
+        // Check each queue's updates together, because several of its consumers may take part.
         for (uid, states) in &state_updates {
             let queue = self.served_queue(*uid)?;
-            queue.check_room_for_group_states(states, self.state_room(queue))?;
+            queue.check_room_for_group_states(states, self.state_quota(queue))?;
         }
         let mut plans = Vec::with_capacity(command.sends.len());
         let mut topics = 0;
@@ -121,7 +124,8 @@ impl Machine {
             let now = self.apply_time();
             let queue =
                 queue_mut(&mut self.queues, &mut self.topics, send.uid).ok_or(Rejection::QueueGone)?;
-            // Planning may forget expired ids, even if the transaction is refused then.
+            // Planning may evict expired ids even if the transaction is then rejected, so the queue must be
+            // recounted.
             if self.level >= PLANS_COUNTED_LEVEL {
                 mark_touched(&mut self.touched, queue);
             }
@@ -135,6 +139,7 @@ impl Machine {
         Ok(plans)
     }
 
+    /// Looks up a queue of any kind that accepts commands, or returns why it does not.
     pub(super) fn served_queue(&self, uid: QueueUid) -> Result<&crate::queue::Queue, Rejection> {
         if self.is_closed_or_moved(uid) {
             return Err(Rejection::Moved);
@@ -142,8 +147,9 @@ impl Machine {
         self.queue(uid).filter(|_| !self.expired.contains(&uid)).ok_or(Rejection::QueueGone)
     }
 
-    /// Takes first, since a settle may have the next message of a group delivered. Then settles, sends to
-    /// queues, and publishes. Returns the results of the sends, in their order.
+    /// Executes a checked transaction. Takes come before settles, because a settle may deliver the next
+    /// message of a group, which could then no longer be taken. Sends to queues follow, and publishes come
+    /// last. Returns the results of the sends in their original order.
     pub(super) fn execute(
         &mut self,
         command: &Transaction,
@@ -165,7 +171,8 @@ impl Machine {
                 if !queue.returns_singly(settle) {
                     queue.settle(context, &with_returns_last(settle))
                 } else if command.settles[position + 1..].iter().any(|later| later.uid == settle.uid) {
-                    // What several consumers return together comes again in the order of the queue.
+                    // Delay the assignment until the queue's last settle, so that messages which several
+                    // consumers return are redelivered in queue order.
                     queue.settle_without_assigning(context, settle)
                 } else {
                     queue.settle(context, settle)
@@ -192,7 +199,8 @@ impl Machine {
         for (at, send, plan) in publishes {
             sent[at] = self.execute_send(send, plan, &mut cascade, effects);
         }
-        // Only now: one topic may feed another, which then would not be as it was checked.
+        // Bindings run last: one topic may feed another, which would then differ from the state that was
+        // checked.
         self.run_cascade(cascade, effects);
         sent
     }
@@ -211,7 +219,7 @@ impl Machine {
         mark_touched(&mut self.touched, queue);
         let mut sent = queue.send_prepared(&mut ApplyContext::new(now, effects, None), send, plan);
         if now.level >= TRANSACTION_RESULTS_LEVEL && send.outbox_target != 0 {
-            // A sequence in the outbox means nothing to the sender.
+            // The sequence is a position in the outbox, not in the target, so it means nothing to the sender.
             sent.first = 0;
         }
         if queue.topic().is_some() {
@@ -222,8 +230,8 @@ impl Machine {
     }
 }
 
-/// A message that returns ends the later leases of its group, which the transaction may settle as well. So
-/// returns come last, the newest first.
+/// Reorders a settle so that nacks and releases come last, the newest first. Returning a message ends the
+/// later leases of its group, which the transaction may want to settle as well.
 fn with_returns_last(settle: &Settle) -> Cow<'_, Settle> {
     let is_return = |item: &SettleItem| matches!(item.action(), SettleAction::Nack | SettleAction::Release);
     if !settle.items.iter().any(is_return) {
@@ -244,7 +252,8 @@ fn with_returns_last(settle: &Settle) -> Cow<'_, Settle> {
             ..SettleItem::default()
         }));
     }
-    // With a token in each, there are no more items than there were ranges.
+    // Each remaining item has a token, so there are no more items than there were ranges, and the limit on
+    // items holds.
     items.retain(|item| !item.tokens.is_empty());
     returns.sort_unstable_by_key(|item| Reverse(item.tokens[0].first));
     items.append(&mut returns);
@@ -258,8 +267,8 @@ fn source_uids(command: &Transaction) -> impl Iterator<Item = QueueUid> {
     settled.chain(taken).chain(command.held_states.iter().map(|held| held.uid))
 }
 
-/// Refuses too many parts, too many bytes, and a queue that comes twice.
-fn check_shape(command: &Transaction, level: u32) -> Result<(), Rejection> {
+/// Rejects a transaction that has too many parts, messages or bytes, or that names a queue twice.
+fn check_transaction_limits(command: &Transaction, level: u32) -> Result<(), Rejection> {
     let invalid = |text: String| Err(Rejection::Invalid(text));
     let distinct_count = command.takes.len() + command.settles.len() + command.sends.len();
     let count = distinct_count + command.cancels.len() + command.held_states.len() + command.staged.len();

@@ -1,9 +1,12 @@
-//! Turns the replicas of a standby region into a consistent cluster, though each stopped at another moment.
+//! Promotion: turns the replicas of a standby region into a consistent cluster, although each Raft group
+//! stopped following at a different moment.
 //!
-//! [`plan`] compares the catalog with an inventory of each shard. Every replica then makes the same
-//! [`Promotion`] changes, outside the log. Invariants afterwards: each queue of the catalog is on exactly the
-//! shard that its row names; no move is under way; no inbox is ahead of its source; no uid, token or record
-//! version of the first region is given again.
+//! [`plan`] compares the catalog with an inventory of each shard. Every replica then applies the same
+//! [`Promotion`], outside the log.
+//!
+//! Invariants afterwards: each queue of the catalog is on exactly the shard that its row names; no move is in
+//! progress; no inbox is ahead of its source; no uid, token or record version of the original region is
+//! reused.
 
 mod planner;
 
@@ -15,10 +18,11 @@ use crate::catalog::records::RecordRow;
 use crate::command::{Bootstrap, PutQueue};
 use crate::ids::{QueueUid, RaftGroupId, Sequence};
 
-/// A promotion skips at least one whole epoch of each queue's tokens: more than the first region can have
-/// given unseen.
+/// The tokens in one epoch. A promotion skips at least one whole epoch in each queue, which is more than the
+/// original region can have used without the standby seeing them.
 pub const TOKENS_PER_EPOCH: u64 = 1 << 36;
-/// The same for the offsets of a topic. One empty batch of Kafka can span them.
+/// The offsets that a promotion skips in each topic, for the same reason as tokens. One empty Kafka batch can
+/// span them.
 pub const OFFSETS_SKIPPED: u64 = 1 << 30;
 
 /// What a shard holds.
@@ -82,7 +86,7 @@ pub struct Promotion {
     /// New uids are above this one.
     #[prost(uint64, tag = "2")]
     pub last_uid: QueueUid,
-    /// Rows of the catalog that do not match their shard, by rising uid.
+    /// Rows of the catalog that do not match their shard, by ascending uid.
     #[prost(message, repeated, tag = "3")]
     pub corrections: Vec<QueueCorrection>,
     /// Records to add, as far as there is room.
@@ -91,7 +95,7 @@ pub struct Promotion {
     /// The shards that do not match the catalog.
     #[prost(btree_map = "uint64, message", tag = "5")]
     pub shards: BTreeMap<RaftGroupId, ShardCorrection>,
-    /// Promotions before this one. A queue that is created anew skips their tokens and offsets, too.
+    /// Promotions before this one. A queue that is created again skips their tokens and offsets, too.
     #[prost(uint32, tag = "6")]
     pub earlier_count: u32,
 }
@@ -108,7 +112,7 @@ pub struct QueueCorrection {
     /// Version of its settings.
     #[prost(uint64, tag = "3")]
     pub version: u64,
-    /// It is to be deleted.
+    /// Whether the queue is to be deleted.
     #[prost(bool, tag = "4")]
     pub is_deleted: bool,
 }
@@ -119,7 +123,7 @@ pub struct ShardCorrection {
     /// Its staged queues are opened; otherwise they are discarded.
     #[prost(bool, tag = "1")]
     pub opens_staged: bool,
-    /// Queues to remove, by falling uid, so that subscriptions go before their topic.
+    /// Queues to remove, by descending uid, so that subscriptions go before their topic.
     #[prost(uint64, repeated, tag = "2")]
     pub removed: Vec<QueueUid>,
     /// Queues to create.

@@ -1,4 +1,4 @@
-//! Decides where each queue is after a promotion.
+//! Plans a promotion: decides which shard has each queue afterwards, and what is lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,10 +7,11 @@ use crate::catalog::{Catalog, QueueEntry, QueueState};
 use crate::command::PutQueue;
 use crate::ids::{QueueUid, RaftGroupId, Sequence};
 
-/// Uids that the first region may have given unseen. Not more, because ranges of tokens repeat.
+/// The uids that a promotion skips, because the original region may have assigned them without the standby
+/// seeing it. Not more, because ranges of tokens repeat.
 const UIDS_SKIPPED: u64 = 1 << 14;
 
-/// What a shard lacks beside its newest entries.
+/// What a shard loses in addition to its newest entries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ShardLosses {
     /// Queues that are newer than the catalog. They are dropped.
@@ -67,7 +68,7 @@ pub fn plan(
             planner.deleted.insert(whole.uid);
         }
     }
-    // By rising uid, so a topic is placed before its subscriptions.
+    // By ascending uid, so a topic is placed before its subscriptions.
     catalog.queues().for_each(|entry| planner.place(entry, put_of));
     catalog.queues().for_each(|entry| planner.correct_inboxes(entry));
     planner.remove_strays(catalog);
@@ -88,7 +89,7 @@ impl<'a> Planner<'a> {
         self.copies.get(&(uid, *self.homes.get(&uid)?)).copied()
     }
 
-    /// `None`: no shard can take it.
+    /// Chooses the shard for a queue; `None` if no shard can take it.
     fn choose_home(&self, entry: &QueueEntry) -> Option<RaftGroupId> {
         let uid = entry.uid;
         if let Some(source) = &entry.source {
@@ -141,7 +142,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// A source that is behind its target gives numbers again, to messages that are no duplicates.
+    /// Sets inboxes back. A source that is behind its target reuses transfer numbers for messages that are
+    /// not duplicates.
     fn correct_inboxes(&mut self, entry: &QueueEntry) {
         for (&source, &taken) in self.kept(entry.uid).into_iter().flat_map(|kept| &kept.inboxes) {
             let through = self.kept(source).map_or(0, |source| source.last_transfer);

@@ -1,7 +1,10 @@
-//! A queue's books. Every message that ends is counted by [`Queue::count_end`], which takes a reason.
+//! A queue's *books*: the ledger of accepted and ended messages. Every message that ends is counted by
+//! [`Queue::count_end`], with a reason.
 //!
-//! Sends and acks use the totals that every queue has, and all else is allocated when it first happens.
-//! Invariant: between entries, open books have accepted = here + ended. Each of the three has its own count.
+//! Sends and acks use the totals that every queue has. All other counters are allocated on first use.
+//!
+//! Invariant: between entries, open books have accepted = here + ended. The three are counted independently,
+//! so a mismatch reveals a bug.
 
 use super::Queue;
 use super::collections::lazy::{Lazy, shared_default};
@@ -18,7 +21,8 @@ use crate::wall_clock::ApplyTime;
 /// What a queue keeps for its books in addition to its totals.
 #[derive(Debug, Default)]
 pub(super) struct BooksState {
-    /// Until the books are open, counts last only for their entry, because older replicas have none.
+    /// Whether the books are kept. Until then, counts last only for their entry, because older replicas have
+    /// none.
     is_open: bool,
     pub(super) counts: Lazy<RareCounts>,
 }
@@ -133,7 +137,7 @@ impl Queue {
         }
     }
 
-    /// Nobody knows why earlier messages have ended, so the opening balance leaves them out.
+    /// Opens the books. Nobody knows why earlier messages have ended, so the opening balance leaves them out.
     #[cold]
     fn open_books(&mut self, wall_ms: TimestampMs) {
         self.books.is_open = true;
@@ -218,7 +222,7 @@ impl Queue {
         true
     }
 
-    /// See [`crate::invariants::check`].
+    /// Checks the invariants of this part: see [`crate::invariants::check`].
     pub(super) fn check_books(&self) -> Result<(), String> {
         let books = self.books(0);
         ensure(books.unaccounted() == 0, format_args!("the books do not balance: {books:?}"))

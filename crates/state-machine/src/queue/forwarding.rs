@@ -1,8 +1,8 @@
-//! Messages that leave without a delivery: all with `forward_to`, and those without an ordering key with
-//! `requires_group`.
+//! Forwarding: messages that leave for another queue without a delivery. With `forward_to` that is every
+//! message, and with `requires_group` every message without an ordering key.
 //!
-//! Only a window of forwarded messages is in the outbox. The others stay ready, so that they expire, count
-//! towards the limits, and follow a change of the target.
+//! Only a bounded window of them is in the outbox at a time. The others stay ready, so that they expire,
+//! count towards the limits, and follow a change of the target.
 
 use super::store::messages::PendingTransfer;
 use super::{ApplyContext, Queue};
@@ -101,7 +101,8 @@ impl Queue {
         };
     }
 
-    /// While the queue waits for the target of `forward_to`, its messages are meant for that.
+    /// Whether messages without an ordering key are dead-lettered now. They are not while the queue waits for
+    /// the target of `forward_to`, because its messages are meant for that target.
     pub(super) fn refuses_ungrouped(&self) -> bool {
         let settings = self.settings();
         settings.requires_group

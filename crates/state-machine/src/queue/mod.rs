@@ -1,23 +1,24 @@
-//! One queue of a shard.
+//! One queue, topic, subscription or binding of a shard.
 //!
-//! A [`Queue`] consists of parts. Each part owns its data, and other code changes that only through methods
-//! that keep the part's invariants. What needs several parts is a method of `Queue`, in the folder of its
-//! role: `commands` has a file for each command, `delivery` decides which message goes to which consumer,
-//! `timers` has what happens by time alone, and `topic` has topics and subscriptions. Choices where the
-//! contract leaves room:
+//! A [`Queue`] consists of parts. Each part owns its data, and other code changes that data only through
+//! methods that keep the part's invariants. Operations that span parts are methods of `Queue`, grouped in
+//! folders by role: `commands` has a file for each command, `delivery` decides which message goes to which
+//! consumer, `timers` has what happens as time passes, and `topic` has topics and subscriptions.
 //!
-//! - One consumer may hold several messages of a group, in order; two consumers never do. The holder may
-//!   settle its messages in any order. When one of them returns, the later leases of its group end with it.
-//!   `delivery::group_modes` and `delivery::ordered_acks` have what a consumer can ask for instead.
-//! - A settle by ranges works in rising token order. Of several tokens of one group in one nack, the first
-//!   returns the message and ends the other leases, which are answered `LeaseOver`.
-//! - A token range covers the caller's live leases and remembered results; `up_to` covers live leases only.
-//! - A receive does not end the resume time of a consumer that lost its stream. After a clean detach a
-//!   consumer may still receive.
-//! - Purged leases end with reason `Unspecified`.
+//! Where the API's contract allows several behaviours, this implementation chooses as follows:
+//!
+//! - One consumer may hold several messages of an ordering group, in order; two consumers never do. The
+//!   holder may settle its messages in any order. When one of them is returned, the later leases of its group
+//!   end too. A consumer can ask for other rules: see `delivery::group_modes` and `delivery::ordered_acks`.
+//! - A settle by ranges processes tokens in ascending order. If one nack has several tokens of a group, the
+//!   first returns its message and ends the other leases, which then get `LeaseOver`.
+//! - A token range covers the caller's live leases and remembered results. `up_to` covers only live leases.
+//! - A receive does not end the reconnect grace period of a consumer that lost its stream. After a clean
+//!   detach, a consumer may still receive.
+//! - Purged leases end with the reason `Unspecified`.
 //! - `strict` is fixed when the queue is created.
-//! - A shorter deduplication window also applies to ids that are remembered already, counted from the change.
-//!   A longer one does not.
+//! - A shorter deduplication window also applies to the ids that are already remembered, counted from the
+//!   change. A longer window applies only to new ids.
 
 use crate::command::{PutQueue, QueueKind, QueueSettings};
 use crate::effects::Effects;
@@ -46,7 +47,7 @@ pub mod store;
 pub mod timers;
 
 pub(crate) use commands::purge::DeferredFree;
-pub(crate) use commands::schedules::is_ahead;
+pub(crate) use commands::schedules::fired_before_clock_reset;
 pub(crate) use commands::send::SendPlan;
 pub(crate) use persist::load::QueueLoader;
 pub(crate) use room::MemoryQuota;
@@ -75,17 +76,18 @@ use topic::Topic;
 use topic::role::Role;
 use topic::subscription::Subscription;
 
-/// What a command may use and change besides the queue.
+/// What a command needs in addition to its queue: the entry's time and feature level, and where to put
+/// effects.
 pub(crate) struct ApplyContext<'a> {
     pub(crate) now_ms: TimestampMs,
-    /// Feature level that the entries name; 0 while the cluster is below level 3.
+    /// The highest feature level that any entry carried; 0 while the cluster is below level 3.
     pub(crate) level: u32,
-    /// The time of day.
+    /// Converts between machine time and wall-clock time.
     pub(crate) wall: WallClock,
-    /// See [`Batch::memory_bytes_max`](crate::command::Batch::memory_bytes_max).
+    /// The entry's memory limit: see [`Batch::memory_bytes_max`](crate::command::Batch::memory_bytes_max).
     pub(crate) memory_bytes_max: u64,
     pub(crate) effects: &'a mut Effects,
-    /// Only for a subscription.
+    /// The topic that stores the payloads. `None` unless the queue is a subscription or binding.
     pub(crate) topic: Option<&'a mut Queue>,
 }
 
@@ -105,7 +107,7 @@ impl<'a> ApplyContext<'a> {
     }
 }
 
-/// Counts since the queue was created.
+/// Counters since the queue was created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Totals {
     pub(crate) sent: u64,
@@ -114,35 +116,35 @@ pub(crate) struct Totals {
     pub(crate) delivered: u64,
     pub(crate) redelivered: u64,
     pub(crate) expired: u64,
-    /// Messages that became dead letters of another queue.
+    /// Messages that were sent to the dead-letter target.
     pub(crate) dead: u64,
     pub(crate) dropped: u64,
 }
 
-/// A queue, a topic or a subscription.
+/// A queue, topic, subscription or binding.
 #[derive(Debug)]
 pub(crate) struct Queue {
-    /// What it is: uid, name, settings.
+    /// The uid, name and settings.
     definition: Definition,
-    /// Whether it is a queue, a topic or a subscription, and what only that has.
+    /// The kind of queue, with the state that only this kind has.
     role: Role,
-    /// Where each message is.
+    /// The messages, their states and their leases.
     messages: Messages,
-    /// Who receives, and what each consumer has in flight.
+    /// The consumers, and what each has in flight.
     consumers: Consumers,
-    /// The answers to repeated sends and receives.
+    /// Deduplication ids, and the remembered replies for retried sends and receives.
     idempotency: Lazy<Idempotency>,
-    /// How far it has taken the messages of others.
+    /// The last message that was accepted from each binding or queue that transfers messages here.
     inboxes: Lazy<Inboxes>,
     schedules: Lazy<Schedules>,
     group_states: Lazy<GroupStates>,
     idle_expiry: IdleExpiry,
     revisions: Lazy<Revisions>,
-    /// With `priority_burst`: the messages that have left since the oldest one had its turn.
+    /// With `priority_burst`: how many messages have left by priority since the oldest one had its turn.
     priority_turn: u64,
     totals: Totals,
     books: BooksState,
-    /// What the machine's totals and the checkpoint have of it.
+    /// This queue's last contribution to the machine's totals, and its checkpoint status.
     bookkeeping: Bookkeeping,
 }
 
@@ -151,9 +153,10 @@ impl Queue {
         Self::with_row_uid(put, put.uid)
     }
 
-    /// A queue whose rows have a uid of their own.
+    /// Creates a queue whose row keys use `row_uid`. That differs from its uid after a migration.
     fn with_row_uid(put: &PutQueue, row_uid: QueueUid) -> Self {
         let role = Role::new(put);
+        // Each part of a partitioned queue has its own ranges, so a sequence or token identifies the part.
         let (first_sequence, first_token) = match Part::of(&put.name, &put.settings) {
             Some(part) => (part.first_sequence(), part.first_token(put.uid)),
             None => (1, put.first_token.clamp(1, limits::FIRST_TOKEN_MAX)),
@@ -176,7 +179,7 @@ impl Queue {
         }
     }
 
-    /// Applies newer settings.
+    /// Applies the settings of `put`, unless the queue already has that version or a newer one.
     pub(crate) fn update_settings(&mut self, now_ms: TimestampMs, level: u32, put: &PutQueue) -> Reply {
         let before = self.settings().clone();
         if self.definition.update(put) {
@@ -215,7 +218,7 @@ impl Queue {
         if let Role::Subscription(subscription) = &mut self.role { Some(subscription) } else { None }
     }
 
-    /// Takes out where the messages of the last publish go.
+    /// Takes the routing result of the last publish: which subscriptions get which messages.
     pub(crate) fn take_routes(&mut self) -> Routes {
         self.topic_mut().map(Topic::take_routes).unwrap_or_default()
     }
@@ -229,27 +232,27 @@ impl Queue {
         self.definition.uid()
     }
 
-    /// The uid in the keys of its rows.
+    /// The uid in the keys of the queue's checkpoint rows.
     pub(crate) fn row_uid(&self) -> QueueUid {
         self.definition.row_uid()
     }
 
-    /// Only for a queue that has no rows yet.
+    /// Changes the row uid. The queue must not have any rows yet.
     pub(crate) fn set_row_uid(&mut self, row_uid: QueueUid) {
         self.definition.set_row_uid(row_uid);
     }
 
-    /// Namespace and name, for people and for the catalog.
+    /// The namespace and the name.
     pub(crate) fn full_name(&self) -> (&str, &str) {
         self.definition.full_name()
     }
 
-    /// Its settings, with all defaults filled in.
+    /// The settings, with all defaults filled in.
     pub(crate) fn settings(&self) -> &QueueSettings {
         self.definition.settings()
     }
 
-    /// Version of its settings.
+    /// The version of the settings.
     pub(crate) fn version(&self) -> u64 {
         self.definition.version()
     }
@@ -262,7 +265,8 @@ impl Queue {
         self.messages.spill(through)
     }
 
-    /// The rows last taken are durable: their payloads may be spilled. `will_spill`: they are about to be.
+    /// Records that the rows last taken are durable, so that their payloads can be dropped from memory.
+    /// `will_spill` says that the caller is about to do so.
     pub(crate) fn checkpoint_done(&mut self, will_spill: bool) {
         self.messages.checkpoint_done(will_spill);
         self.shrink();
@@ -272,7 +276,7 @@ impl Queue {
         self.messages.packed_count()
     }
 
-    /// The first machine time at which time alone changes something here.
+    /// The machine time of the queue's next timer. 0 if work is left over that the next sweep must continue.
     pub(crate) fn due_ms(&self) -> Option<TimestampMs> {
         let lease = self.messages.leases().first_deadline().map(|(due, _)| due);
         let delay = self.messages.delayed().first().map(|(due, _)| due);
@@ -294,7 +298,7 @@ impl Queue {
         Some(first.map_or(hold_ms, |first| first.min(hold_ms)))
     }
 
-    /// The first time of day that changes something here.
+    /// The wall-clock time of the queue's next wall-clock timer.
     pub(crate) fn wall_due_ms(&self) -> Option<TimestampMs> {
         [self.messages.delayed().first_by_wall().map(|(due, _)| due), self.schedules.due_ms()]
             .into_iter()

@@ -1,12 +1,13 @@
-//! The outbox: messages that go to another queue or topic. They are dead letters, messages that somebody
-//! moves, and messages that a transaction sends to another shard.
+//! The outbox: messages on their way to another queue or topic. They are dead letters, moved or forwarded
+//! messages, and messages that a transaction sends to another shard.
 //!
-//! A message in the outbox is offered to nobody, and its group goes on without it. It stays in its queue
-//! until a leader has brought it to its target. An entry cannot move it at once: payloads that a checkpoint
-//! has spilled are not in memory while an entry is applied, and which these are differs from replica to
-//! replica. Each message gets a number that rises strictly. The target remembers the last number that it took
-//! from this queue (its inbox, see `topic::binding`), so it takes each message once, however often it is
-//! brought.
+//! A message in the outbox is not delivered, and does not block its ordering group. It stays in its queue
+//! until the leader has transferred it. An entry cannot move it at once, because its payload may be only on
+//! disk, and which payloads are in memory differs between replicas.
+//!
+//! Each message gets a strictly increasing number. The target remembers the last number that it accepted from
+//! this queue (in its inbox, see `topic::binding`), so it accepts each message once, however often the
+//! transfer is retried.
 //!
 //! Invariant: a message in the outbox has one number and one target, and is in no group chain.
 
@@ -34,11 +35,11 @@ impl Queue {
     }
 
     /// Whether dead letters are on their way to a gateway. For its clients, they have left already.
-    pub(crate) fn has_letters_for_gateway(&self) -> bool {
+    pub(crate) fn has_dead_letters_for_gateway(&self) -> bool {
         self.messages.outbox().len() > 0 && self.settings().dead_letter.starts_with(GATEWAY_PREFIX)
     }
 
-    /// Where messages wait to go from here.
+    /// The targets for which messages wait to be transferred.
     pub(crate) fn transfer_targets(&self) -> Vec<QueueUid> {
         match self.binding_target() {
             Some(target) if self.has_outgoing() => vec![target],
@@ -97,7 +98,8 @@ impl Queue {
         wanted
     }
 
-    /// Takes all parts at once, because an assignment in between could lease a message of a later one.
+    /// Moves the staged messages of a transaction to the outbox. It takes all parts at once, because an
+    /// assignment in between could lease a message of a later part.
     pub(crate) fn send_staged(&mut self, context: &mut ApplyContext<'_>, parts: &[MoveMessages]) -> Reply {
         for part in parts {
             let transfer =
@@ -125,7 +127,7 @@ impl Queue {
         // A gateway only passes dead letters on. It finds their priorities in the payloads.
         let is_transit = level >= ORDERED_TRANSIT_LEVEL
             && target == self.settings().dead_letter_uid
-            && self.has_letters_for_gateway();
+            && self.has_dead_letters_for_gateway();
         let to_message = |(number, entry): (u64, &OutboxEntry)| {
             let slot = &self.messages.get(entry.sequence)?;
             let reject_details = self.messages.outbox().reject_details(number);

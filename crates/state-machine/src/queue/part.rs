@@ -1,4 +1,4 @@
-//! What a part of a partitioned queue does beyond an ordinary queue.
+//! The rules that apply to a part of a partitioned queue in addition to those of an ordinary queue.
 
 use super::Queue;
 use crate::command::Receive;
@@ -7,7 +7,7 @@ use crate::limits;
 use crate::parts::{Part, SEQUENCES_PER_PART};
 use crate::reply::Rejection;
 
-/// Sequences at the end of a part's range that only messages from other queues get: those cannot be refused.
+/// Sequences at the end of a part's range that only messages from other queues get: those cannot be rejected.
 const SEQUENCES_RESERVED: u64 = SEQUENCES_PER_PART / 100;
 
 impl Queue {
@@ -19,12 +19,13 @@ impl Queue {
         self.settings().parts != 0 && self.part().is_none()
     }
 
-    /// Tokens below this one are those of other queues.
+    /// The lowest token that this queue can have issued. Lower ones belong to other queues.
     pub(super) fn first_token(&self) -> Token {
         self.part().map_or(limits::first_token(self.uid()), |part| part.first_token(self.uid()))
     }
 
-    /// No consumer would find a message outside a part's range of sequences.
+    /// Rejects sends to a partitioned queue itself, and to a part that has used up its range of sequences: no
+    /// consumer would find a message outside those ranges.
     #[inline]
     pub(super) fn check_part_takes_messages(&self) -> Result<(), Rejection> {
         if self.settings().parts == 0 {

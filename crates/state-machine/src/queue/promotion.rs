@@ -1,4 +1,4 @@
-//! A queue's part of a [promotion](crate::promotion).
+//! A queue's share of the [promotion](crate::promotion) of a standby region.
 
 use super::store::consumers::StreamOptions;
 use super::{ApplyContext, Queue};

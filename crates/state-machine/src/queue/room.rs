@@ -1,24 +1,25 @@
-//! How much a queue may keep in memory besides its messages: ids, group states and changed headers.
+//! Memory quotas for what a queue keeps in addition to its messages: remembered ids, group states and changed
+//! headers.
 //!
-//! Each kind is measured by itself, so that a day of deduplication ids stops no receive. A kind has an
-//! allowance that does not depend on the queue's size. Beyond it, `bytes_max` is the bound. Replicas cannot
-//! look at their own memory, so the leader names a second bound in each entry: see
+//! Each kind has a separate quota, so that a day's deduplication ids never block a receive. A kind has an
+//! *allowance* that does not depend on the queue's size. Beyond it, `bytes_max` is the bound. A replica
+//! cannot use its own free memory without diverging, so the leader puts a second bound into each entry: see
 //! [`Batch::memory_bytes_max`](crate::command::Batch::memory_bytes_max).
 //!
-//! The texts of refusals are stored with the results of producers, so changing one needs a feature level.
+//! Rejection texts are stored with the results of producers, so changing one needs a feature level.
 
 use crate::feature_level::ID_MEMORY_LEVEL;
 use crate::limits::KIND_MEMORY_BYTES_MAX;
 use crate::queue::Queue;
 
-/// Receives and transactions have so many times the room of sends, so that senders are refused first.
+/// Receives and transactions get this many times the quota of sends, so that senders are rejected first.
 const CONSUMER_FACTOR: u64 = 2;
 
 /// The bounds for one kind in one queue.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MemoryQuota {
     size_bytes_max: u64,
-    /// 0 if the entry names none: then the allowances are fixed limits.
+    /// The bound from the entry; 0 if it has none, which makes the allowances fixed limits.
     memory_bytes_max: u64,
     /// The allowance is granted even if the nodes are short of memory.
     is_allowance_certain: bool,

@@ -1,7 +1,9 @@
-//! With `targets_by_name`: frees the messages that were parked because their target was deleted.
+//! With `targets_by_name`, frees *stranded* messages: those that were parked because their target was
+//! deleted.
 //!
-//! They go to the present dead-letter target, or are delivered again if the queue names none. While nothing
-//! has the target's name, those that were out of attempts are delivered again if they can stay. Others wait.
+//! They go to the current dead-letter target, or are redelivered if the queue names none. While no queue has
+//! the target's name, the messages that had used up their attempts are redelivered if they can stay. The
+//! others wait.
 
 use super::Queue;
 use super::store::messages::PendingTransfer;
@@ -21,8 +23,8 @@ impl Queue {
         first.filter(|sequence| !self.settings().dead_letter_deleted || self.may_redeliver(*sequence))
     }
 
-    /// A message that would leave again without a delivery must wait for its target. Otherwise it would go
-    /// round between the outbox and the queue.
+    /// Whether a stranded message can be redelivered. One that would leave again without a delivery must wait
+    /// for its target, or it would cycle between the outbox and the queue.
     fn may_redeliver(&self, sequence: Sequence) -> bool {
         let lacks_group = self.refuses_ungrouped()
             && self.messages.get(sequence).is_some_and(|slot| self.messages.key_of(&slot).is_empty());

@@ -1,5 +1,5 @@
-//! Rows of a backup that a cluster at a lower feature level must not get: its older nodes would read them
-//! differently, and the replicas would diverge.
+//! Detects the rows of a backup that need a higher feature level than the cluster has. Its older nodes would
+//! read them differently, and the replicas would diverge.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! The row of a consumer.
+//! The checkpoint row of a consumer.
 
 use bytes::Bytes;
 
@@ -47,7 +47,7 @@ pub struct ConsumerRow {
     /// Its messages are not delivered again, unless it returns them.
     #[prost(bool, tag = "13")]
     pub auto_ack: bool,
-    /// Most messages that it may have in flight while it tries a suspect; 0 = it tries none.
+    /// Maximum number of messages that it may have in flight while it tries a suspect; 0 = it tries none.
     #[prost(uint32, tag = "20")]
     pub in_flight_max: u32,
     /// When that ends at the latest, machine time.
@@ -56,7 +56,7 @@ pub struct ConsumerRow {
     /// Its leases up to this token were in flight when one of them was lost.
     #[prost(uint64, tag = "22")]
     pub lost_through: Token,
-    /// Other consumers are refused.
+    /// Other consumers are rejected.
     #[prost(bool, tag = "23")]
     pub exclusive: bool,
     /// Its leases last until their deadlines when its stream breaks.
@@ -71,22 +71,22 @@ pub struct ConsumerRow {
     /// The credit of its last stream.
     #[prost(message, optional, boxed, tag = "27")]
     pub credit: Option<Box<CreditRow>>,
-    /// Its last stream had a selector.
+    /// Whether the consumer's last stream had a selector.
     #[prost(bool, tag = "28")]
     pub selective: bool,
-    /// Most messages in flight of one ordering group; 0 = no limit.
+    /// Maximum number of messages in flight of one ordering group; 0 = no limit.
     #[prost(uint32, tag = "29")]
     pub group_window: u32,
     /// The last token that is known to have arrived; 0 = none yet. Absent unless it expects receipts.
     #[prost(uint64, optional, tag = "30")]
     pub confirmed_through: Option<u64>,
-    /// The least time that it has to attach again, whatever the queue's `resume_ms` is.
+    /// The minimum reconnect grace period, whatever the queue's `resume_ms` is.
     #[prost(uint64, tag = "31")]
     pub resume_min_ms: u64,
-    /// Its last stream has retired.
+    /// Whether the consumer's last stream has retired.
     #[prost(bool, tag = "50")]
     pub retired: bool,
-    /// It is subtracted from `priority`.
+    /// Subtracted from `priority`, so that a consumer can rank below the default.
     #[prost(uint32, tag = "51")]
     pub negative_priority: u32,
     /// How ordering groups bind the consumer.

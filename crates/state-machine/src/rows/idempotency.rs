@@ -1,4 +1,4 @@
-//! Rows of what a queue remembers to answer repetitions: producers, results, request and deduplication ids.
+//! The checkpoint rows that make retries safe: producers, results, request ids and deduplication ids.
 
 use prost::Message as _;
 
@@ -34,7 +34,7 @@ pub struct SendResultsRow {
     /// Producer sequence of the first of `results`.
     #[prost(uint64, tag = "1")]
     pub first: u64,
-    /// In order, without gaps.
+    /// The results, in order and without gaps.
     #[prost(message, repeated, tag = "2")]
     pub results: Vec<SendResultRow>,
 }
@@ -55,17 +55,17 @@ pub struct SendResultRow {
     /// matches nothing, 5 = the lease `first` is over, 6 = a hold is lost.
     #[prost(uint32, tag = "4")]
     pub rejection: u32,
-    /// Text of the rejection. It is part of the digest: replicas of two versions must refuse a send with the
+    /// Text of the rejection. It is part of the digest: replicas of two versions must reject a send with the
     /// same text.
     #[prost(string, tag = "5")]
     pub text: String,
     /// To a topic: see [`Sent::matched`].
     #[prost(uint64, tag = "6")]
     pub matched: u64,
-    /// Of a batch of an `Append`: the offset of its first record.
+    /// For a batch of an `Append`: the offset of its first record.
     #[prost(uint64, optional, tag = "7")]
     pub first_offset: Option<Offset>,
-    /// Of a transaction: the results of its sends.
+    /// Transactions only: the results of its sends.
     #[prost(message, repeated, tag = "14")]
     pub sent: Vec<Self>,
     /// This is the result of a transaction.
@@ -97,7 +97,9 @@ impl SendResultRow {
                     original: *original,
                 };
                 let duplicates = sent.duplicates.iter().map(row).collect();
-                let (first, count, matched) = (sent.first, sent.count, sent.matched);
+                let first = sent.first;
+                let count = sent.count;
+                let matched = sent.matched;
                 Some(Self { first, count, duplicates, matched, ..Self::default() })
             }
             Reply::Rejected(Rejection::Invalid(text)) => rejected(1, text),
@@ -117,7 +119,7 @@ impl SendResultRow {
         }
     }
 
-    /// The reply to a repetition.
+    /// The reply to a retry.
     #[must_use]
     pub fn repeated_reply(&self) -> Reply {
         match self.rejection {
@@ -169,7 +171,7 @@ pub struct IdWindowRow {
     /// Ordinal of the first of `items`.
     #[prost(uint64, tag = "1")]
     pub first: u64,
-    /// In order, without gaps.
+    /// The ids, in order and without gaps.
     #[prost(message, repeated, tag = "2")]
     pub items: Vec<IdWindowItem>,
 }
@@ -212,7 +214,7 @@ pub struct IdWindowValue {
     /// Deduplication: 0 = for the window, 1 = while its message is queued, 2 = while it is recent.
     #[prost(uint64, tag = "5")]
     pub retention: u64,
-    /// Deduplication: the time of day at which a relayed message was first sent; 0 = at its arrival.
+    /// Deduplication: the wall-clock time at which a relayed message was first sent; 0 = at its arrival.
     #[prost(uint64, tag = "6")]
     pub sent_ms: TimestampMs,
     /// Deduplication: a hash that names the ids among which it must be recent. With an alias, the hash of

@@ -1,4 +1,4 @@
-//! Rows of a topic that is used as a log of records.
+//! The checkpoint rows of a topic that is used as a Kafka-style log of records.
 
 use crate::command::Marker;
 use crate::ids::{Offset, QueueUid, Sequence, TimestampMs};
@@ -24,13 +24,13 @@ pub struct RecordLogRow {
     /// The first message that is compacted; 0 = compaction was not turned on after the creation.
     #[prost(uint64, tag = "6")]
     pub compacted_from: Sequence,
-    /// The offset behind those that the last promotion has skipped; 0: there was none.
+    /// The offset after those that the last promotion has skipped; 0: there was none.
     #[prost(uint64, tag = "7")]
     pub gap_end: u64,
     /// Subscriptions and compaction have not been given the messages from here on; 0 = they have all.
     #[prost(uint64, tag = "8")]
     pub withheld_from: Sequence,
-    /// The sequence behind the last message of any transaction; 0 = there was none.
+    /// The sequence after the last message of any transaction; 0 = there was none.
     #[prost(uint64, tag = "9")]
     pub transactional_end: Sequence,
     /// The producer whose last batch is to be continued.
@@ -42,7 +42,7 @@ pub struct RecordLogRow {
     /// Compaction comes so much later for the messages before `postponed_end`, since some were withheld.
     #[prost(uint64, tag = "12")]
     pub postponed_ms: u64,
-    /// The sequence behind the last message that was withheld for long.
+    /// The sequence after the last message that was withheld for long.
     #[prost(uint64, tag = "13")]
     pub postponed_end: Sequence,
 }
@@ -50,10 +50,10 @@ pub struct RecordLogRow {
 /// The records of a message. Without this, a message is one record at the offset `sequence - 1`. Stored.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct RecordSpan {
-    /// Its offset minus `sequence - 1`.
+    /// The offset of the message's first record, minus `sequence - 1`.
     #[prost(uint64, tag = "1")]
     pub extra_before: u64,
-    /// Its records minus 1.
+    /// The number of records in the message, minus 1.
     #[prost(uint32, tag = "2")]
     pub extra: u32,
     /// Their highest time by the sender's clock. It is no machine time, so it is never shifted.
@@ -91,7 +91,7 @@ pub struct LogTransactionRow {
     /// Its messages that are still there, with the marker.
     #[prost(uint64, tag = "4")]
     pub message_count: u64,
-    /// Otherwise it is open.
+    /// Whether the transaction was aborted. Otherwise it is open.
     #[prost(bool, tag = "5")]
     pub is_aborted: bool,
 }

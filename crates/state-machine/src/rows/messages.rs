@@ -1,4 +1,4 @@
-//! Rows of messages and their leases.
+//! The checkpoint rows of messages and their leases.
 
 use bytes::Bytes;
 
@@ -10,7 +10,7 @@ use crate::reply::{LeaveReason, ParkReason, ReturnReason};
 /// Messages of one chunk of 64 sequences that were in the queue at a checkpoint. Stored.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct PageRow {
-    /// In sequence order.
+    /// The messages, in sequence order.
     #[prost(message, repeated, tag = "1")]
     pub messages: Vec<PageMessage>,
     /// Sequence of the first message, as in the key.
@@ -33,13 +33,13 @@ pub struct PageMessage {
     /// When it was sent, machine time.
     #[prost(uint64, tag = "4")]
     pub enqueued_ms: TimestampMs,
-    /// Of a compacted topic: the message deletes its ordering key, since it has no body.
+    /// Compacted topics only: the message deletes its ordering key, since it has no body.
     #[prost(bool, tag = "5")]
     pub is_tombstone: bool,
     /// Messages with a higher priority are delivered first.
     #[prost(uint32, tag = "6")]
     pub priority: u32,
-    /// Of a topic: the records that the message holds. Most messages have none.
+    /// Topics only: the records that the message holds. Most messages have none.
     #[prost(message, optional, boxed, tag = "7")]
     pub span: Option<Box<RecordSpan>>,
     /// It was settled when its page was written again, and only holds its place. The page's state row says
@@ -60,7 +60,7 @@ pub struct LostBody {
     /// Length of the payload, bytes.
     #[prost(uint32, tag = "2")]
     pub bytes: u32,
-    /// Of those, the body.
+    /// The part of `bytes` that was the body.
     #[prost(uint32, tag = "3")]
     pub body_bytes: u32,
 }
@@ -97,29 +97,29 @@ pub struct MessageStateRow {
     /// When it expires; 0 = never.
     #[prost(uint64, tag = "6")]
     pub expires_ms: TimestampMs,
-    /// It is parked: no consumer gets it.
+    /// Whether the message is parked, so that no consumer gets it.
     #[prost(bool, tag = "7")]
     pub parked: bool,
-    /// Of a fair queue: hash of the message's priority and `fair_by` header; 0 = none.
+    /// Fair queues only: hash of the message's priority and `fair_by` header; 0 = none.
     #[prost(fixed64, tag = "8")]
     pub tenant: u64,
-    /// Of a fair queue: messages of earlier rounds are delivered first; 0 = the message cannot be delivered
+    /// Fair queues only: messages of earlier rounds are delivered first; 0 = the message cannot be delivered
     /// now, and is in none.
     #[prost(uint64, tag = "9")]
     pub round: u64,
     /// Its last attempts, oldest first.
     #[prost(message, repeated, tag = "10")]
     pub past_deliveries: Vec<PastDelivery>,
-    /// It waits for a time of day: `due_ms` is one, and so is `expires_ms` meanwhile.
+    /// It waits for a wall-clock time: `due_ms` is one, and so is `expires_ms` meanwhile.
     #[prost(bool, tag = "11")]
     pub by_wall_clock: bool,
-    /// Of `attempts`, those that do not count yet: the consumer was lost with other messages in flight.
+    /// How many of `attempts` do not count yet, because the consumer was lost with other messages in flight.
     #[prost(uint32, tag = "20")]
     pub unproven_attempts: u32,
     /// How often its consumer was lost since a consumer last settled it, at most 3.
     #[prost(uint32, tag = "21")]
     pub suspicion: u32,
-    /// It was parked and then redriven.
+    /// Whether the message was parked and then redriven.
     #[prost(bool, tag = "22")]
     pub redriven: bool,
     /// Why it is parked, if it is.
@@ -131,7 +131,7 @@ pub struct MessageStateRow {
     /// What consumers have changed in its headers.
     #[prost(message, optional, boxed, tag = "24")]
     pub header_changes: Option<Box<HeaderChanges>>,
-    /// Never set in a subscription.
+    /// The mark of a scheduled message. Never set in a subscription.
     #[prost(enumeration = "ScheduleMark", tag = "25")]
     pub schedule_mark: i32,
     /// Set if it is delayed only to let other messages pass.
@@ -143,13 +143,13 @@ pub struct MessageStateRow {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum ScheduleMark {
-    /// It is due, or was never delayed.
+    /// The message is due, or was never delayed.
     Unmarked = 0,
     /// Subscriptions have it, and their topic keeps it until it is due.
     Pending = 1,
     /// Nobody gets it under this sequence. Only in a topic.
     Cancelled = 2,
-    /// It enters its queue or topic when it is due.
+    /// The message enters its queue or topic when it is due.
     Scheduled = 3,
     /// It was scheduled, and waits for [`EnqueueDue`](crate::command::EnqueueDue).
     Due = 4,
@@ -204,7 +204,7 @@ pub struct PastDelivery {
 /// Where a message goes that leaves its queue, and why. Stored.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct OutboxRow {
-    /// Its number in the outbox, strictly rising. The target remembers the last one that it took.
+    /// Its number in the outbox, strictly increasing. The target remembers the last one that it took.
     #[prost(uint64, tag = "1")]
     pub number: u64,
     /// The queue or topic that it goes to.
@@ -227,7 +227,7 @@ pub struct OutboxRow {
 /// The live leases of 64 consecutive tokens. Stored.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct LeaseRow {
-    /// In the order of their tokens.
+    /// The leases, in token order.
     #[prost(message, repeated, tag = "1")]
     pub leases: Vec<LeaseItem>,
 }

@@ -1,4 +1,4 @@
-//! What a queue's row says of earlier settings.
+//! The parts of a queue's row that record earlier settings, which still affect stored messages.
 
 use crate::ids::Sequence;
 

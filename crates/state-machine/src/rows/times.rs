@@ -1,8 +1,8 @@
-//! Converts the machine times in rows of queues that come from another shard or cluster, which has another
-//! machine time.
+//! Converts the machine times in the rows of queues that come from another shard or cluster, whose machine
+//! time differs.
 //!
-//! On the way, all their machine times are times of day. Values that are times of day anyway, such as the
-//! next firing of a schedule, are not changed.
+//! In transit, all these times are expressed as wall-clock times. Values that are wall-clock times anyway,
+//! such as the next firing of a schedule, are not changed.
 
 use bytes::Bytes;
 use prost::Message;

@@ -1,7 +1,7 @@
-//! What feature level 9 means for the records of Kafka's topics that were written below it (ADR 0087).
+//! Keeps the records of Kafka topics that were written below feature level 9 safe across upgrades (ADR 0087).
 //!
-//! Only clusters with nodes of the release f1fe735b get that level, and those nodes enforce all limits that
-//! a topic had only stored. The value of such a record is compact JSON in a form that never changes.
+//! Only clusters with nodes of release 0.2.0 get level 9, and those nodes enforce all the limits that a topic
+//! had merely stored until then. The value of such a record is compact JSON in a form that never changes.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -15,7 +15,7 @@ use crate::reply::Rejection;
 const KIND: &str = "~gateway.kafka.topic";
 const DAY_MS: u64 = 86_400_000;
 const NO_LIMIT: u64 = i64::MAX.unsigned_abs();
-/// Topics that a refusal names.
+/// Maximum number of topics that a rejection names.
 const NAMED_TOPICS_MAX: usize = 3;
 
 /// The record of a topic that has no `level`.
@@ -25,11 +25,11 @@ struct OldKafkaTopic<'a> {
 }
 
 impl Catalog {
-    /// Call it before `RaiseLevel` is proposed. It cannot be part of that command, which older replicas
-    /// apply, too.
+    /// Checks that the cluster can safely rise to `level`. Call this before proposing `RaiseLevel`: it cannot
+    /// be part of that command, which older replicas apply too.
     ///
     /// # Errors
-    /// If older nodes would delete or refuse records at this level.
+    /// If older nodes would delete or reject records at this level.
     pub fn check_upgrade(&self, level: u32) -> Result<(), Rejection> {
         if level != KEY_RETENTION_LEVEL || self.level() >= level {
             return Ok(());
@@ -53,7 +53,8 @@ impl Catalog {
             && HeaderRow::decode(value.clone()).is_ok_and(|header| header.level == KEY_RETENTION_LEVEL)
     }
 
-    /// Call it when the level rises from 9. Afterwards, nothing else shows that the cluster had that level.
+    /// Rewrites the records so that they keep their meaning. Call this when the level rises from 9, because
+    /// afterwards nothing else shows that the cluster had that level.
     pub(in crate::catalog) fn keep_timestamp_limits(&mut self) {
         let rows = self.records.rows.iter();
         let changed: Vec<(u64, RecordRow)> =
@@ -107,12 +108,13 @@ impl<'a> OldKafkaTopic<'a> {
         self.setting("cleanup.policy").unwrap_or("delete").contains(policy)
     }
 
-    /// A negative one means no limit.
+    /// The value of a numeric limit. A negative value means no limit.
     fn limit(self, name: &str, default: u64) -> u64 {
         self.setting(name).map_or(default, |value| value.parse().unwrap_or(NO_LIMIT))
     }
 
-    /// Quotes inside a JSON string are escaped, so no value can look like this member.
+    /// The value of a setting, found by a plain search. Quotes inside a JSON string are escaped, so no value
+    /// can look like this member.
     fn setting(self, name: &str) -> Option<&'a str> {
         let (_, rest) = self.json.split_once(format!(r#""{name}":""#).as_str())?;
         rest.split('"').next()

@@ -17,7 +17,7 @@ struct RecordUsage {
 }
 
 impl RecordUsage {
-    /// That of one record. A deleted one counts as nothing.
+    /// The usage of one record. A deleted record counts as nothing.
     fn of(row: &RecordRow) -> Self {
         if row.is_deleted {
             return Self::default();
@@ -35,7 +35,7 @@ impl RecordUsage {
         self.bytes -= other.bytes;
     }
 
-    /// Refuses more than `count_max` records or `bytes_max` bytes.
+    /// Rejects more than `count_max` records or `bytes_max` bytes.
     fn check(self, whose: &str, count_max: u64, bytes_max: u64) -> Result<(), Rejection> {
         let why = if self.count > count_max {
             format!("{whose} has {count_max} records, as many as it may: delete some first")
@@ -61,7 +61,7 @@ pub(super) struct NamespaceRecords {
 /// All records, and what follows from them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::catalog) struct RecordStore {
-    /// By version.
+    /// The rows, by version.
     pub(super) rows: BTreeMap<u64, RecordRow>,
     pub(super) namespaces: BTreeMap<String, NamespaceRecords>,
     /// Versions of the rows of deleted records.
@@ -128,7 +128,8 @@ impl RecordStore {
         added: impl Iterator<Item = &'a RecordRow>,
         replaced: Option<&RecordRow>,
     ) -> Result<(), Rejection> {
-        let (mut all, mut namespaces) = (self.usage, BTreeMap::<&str, RecordUsage>::new());
+        let mut all = self.usage;
+        let mut namespaces = BTreeMap::<&str, RecordUsage>::new();
         for row in added {
             let before =
                 || self.namespaces.get(&row.namespace).map_or(RecordUsage::default(), |own| own.usage);

@@ -1,8 +1,10 @@
-//! The destination of a live move keeps its staged queues current, until it has proved them equal to the
-//! source's.
+//! `CatchUp`: the destination of a live move keeps its *copy* (the staged queues) up to date by replaying the
+//! source's journal. The last step carries hashes of the source's state, which prove the copy equal to it.
 //!
-//! Their changes go into this shard's checkpoints and its digest, so restarts and snapshots need nothing
-//! else. Invariant: queues that were not proved are never opened.
+//! Changes to the copy go into this shard's checkpoints and digest, so restarts and snapshots need no special
+//! handling.
+//!
+//! Invariant: a copy that was not proved equal is never opened.
 
 use super::{Phase, RestoreState};
 use crate::command::CatchUp;
@@ -14,7 +16,7 @@ use crate::reply::{Rejection, Reply};
 use crate::rows::{self, CopyState};
 
 impl RestoreState {
-    /// The staging machine of a live move.
+    /// The staging machine, if it follows a live move.
     pub(super) fn copy(&self) -> Option<&Machine> {
         match &self.phase {
             Phase::Complete(loader) if self.copy_state != CopyState::Frozen => Some(loader.loaded()),
@@ -74,7 +76,8 @@ impl Machine {
             .entries
             .iter()
             .try_for_each(|entry| copy.replay_entry(entry, command.shift_ms, &row_uids));
-        // The rows of dropped queues must be deleted even if the copy is discarded.
+        // Do this before returning an error: the rows of dropped queues must be deleted even if the copy is
+        // discarded.
         self.pending_changes.rows.append(&mut copy.pending_changes.rows);
         self.pending_changes.garbage.append(&mut copy.pending_changes.garbage);
         replayed?;
@@ -83,6 +86,8 @@ impl Machine {
             self.queues.contains_key(&uid) || self.topics.contains_key(&uid) || self.tombstones.contains(&uid)
         };
         ensure(!copy.queue_uids().any(is_known), "a queue is or was here")?;
+        // The digest covers machine times, so it is comparable only if they were not shifted. The counters
+        // always are.
         let found = copy.proof_of(copy.queue_uids().collect());
         ensure(found.counters == expected.counters, "its counters differ from the source's")?;
         ensure(
@@ -93,7 +98,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Adds the rows that replays have changed.
+    /// Adds the rows of the copy that replays have changed to a checkpoint.
     pub(in crate::machine) fn take_copy_changes(&mut self, changes: &mut Changes) {
         let Some(copy) = self.restoring.as_mut().and_then(RestoreState::copy_mut) else { return };
         let own = copy.take_changes();
@@ -101,7 +106,7 @@ impl Machine {
         changes.garbage.extend(own.garbage);
     }
 
-    /// Nobody reads the payloads of a copy, so none stays in memory.
+    /// Spills all payloads of the copy after a checkpoint, because nobody reads them.
     pub(in crate::machine) fn copy_checkpoint_done(&mut self) {
         if let Some(copy) = self.restoring.as_mut().and_then(RestoreState::copy_mut) {
             copy.checkpoint_done(true);

@@ -1,7 +1,8 @@
-//! Applies the source's journal to the staging machine.
+//! Replays the journal of a live move (the source shard's log of changes) on the destination's staging
+//! machine.
 //!
-//! Only the queues of that machine are stored. So each entry brings its clocks, and nothing here leaves a
-//! tombstone: a restarted replica must replay as the others do.
+//! A checkpoint stores only the queues of the staging machine, and a restarted replica must replay exactly as
+//! the others do. So each journal entry carries its own clocks, and nothing here leaves a tombstone.
 
 use std::ops::RangeInclusive;
 
@@ -20,6 +21,7 @@ use crate::queue::{Queue, SendPlan};
 use crate::wall_clock::WallClock;
 
 impl Machine {
+    /// Replays one journal entry. `shift_ms` converts the source's machine time to this shard's.
     pub(super) fn replay_entry(
         &mut self,
         entry: &Bytes,
@@ -53,7 +55,7 @@ impl Machine {
                     planned.extend(plan.ok().map(|plan| (send, plan)));
                 }
                 JournalChange::Execute(parts) => {
-                    // Earlier plans are those of transactions that were refused.
+                    // Any earlier plans belong to transactions that were rejected.
                     let first = planned.len().checked_sub(parts.sends.len()).ok_or("a send was refused")?;
                     let (sends, plans) = planned.drain(..).skip(first).unzip();
                     self.execute(&Transaction { sends, ..parts }, plans, effects);
@@ -78,7 +80,7 @@ impl Machine {
     fn replay_command(&mut self, mut kind: CommandKind, shift_ms: i64) -> Result<(), LoadError> {
         let uid = journaled_uid(&kind).ok_or("a command that no journal has")?;
         if self.queue(uid).is_none() {
-            // It came late, for a queue that was dropped.
+            // A late command for a queue that was dropped.
             return Ok(());
         }
         if let CommandKind::Transfer(transfer) = &mut kind {
@@ -91,7 +93,9 @@ impl Machine {
         let effects = &mut Effects::dropped();
         match kind {
             CommandKind::DropQueue(_) => {
-                self.with_members(uid).into_iter().for_each(|member| self.remove_queue(member, effects));
+                self.with_subscriptions(uid)
+                    .into_iter()
+                    .for_each(|member| self.remove_queue(member, effects));
             }
             CommandKind::CloseInbox(inbox) => _ = self.touch(uid)?.close_inbox(inbox.binding),
             _ => _ = self.apply_shard(&kind, effects),
@@ -99,6 +103,8 @@ impl Machine {
         Ok(())
     }
 
+    /// Creates a subscription that was added during the move. Its row uid must be reserved for the move, and
+    /// higher than all others, so that it loads after its topic.
     fn replay_subscription(
         &mut self,
         new: &JournalSubscription,

@@ -1,7 +1,8 @@
-//! Rows of numbers, stored by column: each value as its distance from the lowest one of its column, in as few
-//! bits as the highest needs (frame of reference). A column of zeros takes no room.
+//! Columnar compression for rows of numbers (frame-of-reference encoding). Each value is stored as its
+//! distance from the lowest value of its column, in as few bits as the highest needs. A column of zeros takes
+//! no space.
 //!
-//! One row is read without decoding the others. Page indexes store this layout.
+//! One row can be read without decoding the others. Page indexes store this layout.
 
 use super::seq_map::CHUNK;
 
@@ -13,7 +14,7 @@ const HAS_BASE: u8 = 1 << 7;
 /// Columns that need more bits are stored as they are.
 const NARROW_BITS_MAX: u32 = 56;
 
-/// Reading is fastest if the columns that are mostly 0 come last.
+/// One row of numbers. Reading is fastest if the columns that are mostly 0 come last.
 pub(crate) type Row = [u64; COLUMNS];
 
 /// At most [`CHUNK`] rows. The owner knows how many. By default, all are zeros.
@@ -40,8 +41,10 @@ fn locate(index: usize, width: u32) -> (usize, u32) {
 impl Columns {
     pub(crate) fn new(rows: &[Row]) -> Self {
         debug_assert!(rows.len() <= CHUNK as usize);
-        let (mut header, mut bases) = ([0_u8; COLUMNS], [0; COLUMNS]);
-        let (mut narrow_words, mut wide_words) = (0, 0);
+        let mut header = [0_u8; COLUMNS];
+        let mut bases = [0; COLUMNS];
+        let mut narrow_words = 0;
+        let mut wide_words = 0;
         for column in 0..COLUMNS {
             let values = rows.iter().map(|row| row[column]);
             let (low, high) = values.fold((u64::MAX, 0), |(low, high), one| (low.min(one), high.max(one)));
@@ -50,7 +53,8 @@ impl Columns {
                 header[column] = u64::BITS as u8;
                 wide_words += rows.len();
             } else if high != 0 {
-                (header[column], bases[column]) = (width as u8 | if low == 0 { 0 } else { HAS_BASE }, low);
+                header[column] = width as u8 | if low == 0 { 0 } else { HAS_BASE };
+                bases[column] = low;
                 narrow_words += usize::from(low != 0) + words_for(rows.len(), width);
             }
         }
@@ -58,7 +62,8 @@ impl Columns {
             return Self { narrow: Box::default(), wide: Box::default() };
         }
         // Exact sizes: an allocator may keep the whole block when it is asked to shrink one.
-        let (mut narrow, mut wide) = (Vec::with_capacity(1 + narrow_words), Vec::with_capacity(wide_words));
+        let mut narrow = Vec::with_capacity(1 + narrow_words);
+        let mut wide = Vec::with_capacity(wide_words);
         narrow.push(u64::from_le_bytes(header));
         for column in 0..COLUMNS {
             let values = rows.iter().map(|row| row[column] - bases[column]);
@@ -136,7 +141,8 @@ impl Columns {
     pub(crate) fn row(&self, index: usize, count: usize) -> Row {
         let mut row = [0; COLUMNS];
         let mut header = self.narrow.first().copied().unwrap_or(0);
-        let (mut narrow_at, mut wide_at) = (1, 0);
+        let mut narrow_at = 1;
+        let mut wide_at = 0;
         for value in &mut row {
             if header == 0 {
                 break;

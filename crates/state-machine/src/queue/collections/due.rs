@@ -1,7 +1,7 @@
-//! Deadlines: a sorted set of (time, number).
+//! A set of deadlines, sorted by (time, number).
 //!
-//! Consecutive numbers mostly have the same time, such as the leases of one entry. So a run of 64 takes one
-//! place in the tree. Invariant: no run is empty.
+//! Consecutive numbers usually have the same time, such as the leases of one entry. So up to 64 of them (a
+//! run) share one entry of the tree, as a bit mask. Invariant: no run is empty.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::ids::TimestampMs;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(in crate::queue) struct DueSet {
-    /// By time and chunk: which numbers of the chunk.
+    /// A bit mask of numbers for each (time, chunk).
     runs: BTreeMap<(TimestampMs, u64), u64>,
 }
 
@@ -20,12 +20,12 @@ impl DueSet {
         self.insert_run(due_ms, Run::of(number));
     }
 
-    /// `numbers` must not be empty.
+    /// Adds a run of numbers with one time. `numbers` must not be empty.
     pub(in crate::queue) fn insert_run(&mut self, due_ms: TimestampMs, numbers: Run) {
         *self.runs.entry((due_ms, numbers.chunk)).or_default() |= numbers.mask;
     }
 
-    /// Removes it, if it is there.
+    /// Removes a number, if it is in the set with this time.
     pub(in crate::queue) fn remove(&mut self, due_ms: TimestampMs, number: u64) {
         self.remove_run(due_ms, Run::of(number));
     }
@@ -41,12 +41,12 @@ impl DueSet {
         }
     }
 
-    /// The earliest; of several the lowest number.
+    /// The earliest deadline, and on a tie the lowest number.
     pub(in crate::queue) fn first(&self) -> Option<(TimestampMs, u64)> {
         self.runs.first_key_value().map(first_of_run)
     }
 
-    /// The same among those that are due at this time or later.
+    /// Like [`Self::first`], among the deadlines at `from_ms` or later.
     pub(in crate::queue) fn first_from(&self, from_ms: TimestampMs) -> Option<(TimestampMs, u64)> {
         self.runs.range((from_ms, 0)..).next().map(first_of_run)
     }

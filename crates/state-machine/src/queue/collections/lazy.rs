@@ -1,4 +1,5 @@
-//! A part that most queues never use: it takes one word until it is changed.
+//! Lazy allocation for parts that most queues never use. Such a part takes one word until it is first
+//! changed.
 
 use std::ops::{Deref, DerefMut};
 
@@ -26,12 +27,13 @@ pub(in crate::queue) use shared_default;
 pub(in crate::queue) struct Lazy<T>(Option<Box<T>>);
 
 impl<T> Lazy<T> {
-    /// For a change that does nothing to the default value, and so need not allocate it.
+    /// The value if it is allocated, for a change that would do nothing to the default value.
     pub(in crate::queue) fn allocated(&mut self) -> Option<&mut T> {
         self.0.as_deref_mut()
     }
 
-    /// For a read on the path of each message: cheaper than reading the shared default.
+    /// The value if it is allocated, for reads on the hot path, where this is cheaper than reading the shared
+    /// default.
     #[inline]
     pub(in crate::queue) fn if_allocated(&self) -> Option<&T> {
         self.0.as_deref()

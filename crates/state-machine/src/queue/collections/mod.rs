@@ -1,4 +1,4 @@
-//! Containers for numbers that rise: maps, sets, deadlines.
+//! Compact containers keyed by increasing numbers, such as sequences and tokens: maps, sets and deadlines.
 
 pub mod columns;
 pub mod due;

@@ -1,7 +1,8 @@
-//! A run: rising numbers (sequences, tokens) of one chunk, which are handled together.
+//! A *run*: a set of numbers (sequences or tokens) from one chunk of 64, stored as a bit mask and processed
+//! together.
 //!
-//! A run may have gaps. Consumers take turns, so each of four holds every fourth token, and a range would
-//! rarely have more than one.
+//! A run may have gaps. Consumers take turns, so each of four consumers holds every fourth token, and a
+//! contiguous range would rarely have more than one.
 
 use std::ops::Range;
 
@@ -15,7 +16,7 @@ pub(in crate::queue) struct Run {
 }
 
 impl Run {
-    /// A run of one.
+    /// A run of a single number.
     pub(in crate::queue) fn of(number: u64) -> Self {
         Self { chunk: chunk_of(number), mask: bit_of(number) }
     }
@@ -39,7 +40,7 @@ impl Run {
         self.mask.count_ones()
     }
 
-    /// Its numbers, rising.
+    /// Its numbers, in ascending order.
     pub(in crate::queue) fn iter(self) -> impl Iterator<Item = u64> {
         bits(self.mask).map(move |position| first_in_chunk(self.chunk) + position)
     }

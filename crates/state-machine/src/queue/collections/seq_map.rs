@@ -1,15 +1,16 @@
-//! A map from rising numbers (sequences, tokens) to values, in chunks of 64.
+//! A map from increasing numbers (sequences or tokens) to values, in chunks of 64.
 //!
-//! Entries are appended with rising numbers and removed in any order. A chunk has slots only for the entries
-//! that it got, found by counting bits; it is compacted when half of them are gone and removed when all are,
-//! so a single remaining entry costs little. `M` is what the owner keeps for each chunk (dirty bits, rows).
-//! `S` stores the entries of a chunk: in a `Vec`, or so that they can be [`packed`].
+//! Entries are appended in ascending order and removed in any order. A chunk has slots only for the entries
+//! that it got, and finds them by counting bits. It is compacted when half of them are gone and removed when
+//! all are, so a single remaining entry costs little. `M` is the owner's metadata for each chunk, such as
+//! dirty bits. `S` stores the entries of a chunk: in a `Vec`, or in a form that can be [`packed`].
 //!
-//! Chunks are in a deque, by number. Without gaps the position of a chunk follows from its number; with gaps
-//! a binary search finds it. A removed chunk leaves its position empty, unless it was the first or the last;
-//! when more than half of the positions are empty, they are removed. Invariant: `live` ⊆ `present`,
-//! `slots.len()` = bits in `present`, no chunk has `live == 0`; chunk numbers rise, the first and the last
-//! position have a chunk, and at most half are empty.
+//! Chunks are in a deque, sorted by number. Without gaps, the position of a chunk follows from its number;
+//! with gaps, a binary search finds it. A removed chunk leaves its position empty, unless it was the first or
+//! the last. When more than half of the positions are empty, they are removed.
+//!
+//! Invariants: `live` ⊆ `present`; `slots.len()` = bits in `present`; no chunk has `live == 0`; chunk numbers
+//! ascend; the first and the last position have a chunk, and at most half are empty.
 
 mod packed;
 mod runs;
@@ -93,7 +94,7 @@ pub(crate) const fn bits_through(chunk: u64, number: u64) -> u64 {
     if chunk == chunk_of(number) { bit_of(number) | (bit_of(number) - 1) } else { u64::MAX }
 }
 
-/// Positions of the set bits, rising.
+/// Positions of the set bits, in ascending order.
 pub(crate) fn bits(mut mask: u64) -> impl Iterator<Item = u64> {
     std::iter::from_fn(move || {
         if mask == 0 {
@@ -105,7 +106,7 @@ pub(crate) fn bits(mut mask: u64) -> impl Iterator<Item = u64> {
     })
 }
 
-/// Positions of the set bits, falling.
+/// Positions of the set bits, in descending order.
 pub(crate) fn bits_down(mask: u64) -> impl Iterator<Item = u64> {
     bits(mask.reverse_bits()).map(|position| CHUNK - 1 - position)
 }
@@ -138,7 +139,8 @@ impl<T: Default, M: Default, S: Storage<T>> Chunk<T, M, S> {
     }
 
     fn compact(&mut self) {
-        let (mut left, live) = (self.present, self.live);
+        let mut left = self.present;
+        let live = self.live;
         let slots = self.slots.unpacked(self.present);
         slots.retain(|_| {
             let bit = left & left.wrapping_neg();
@@ -326,7 +328,7 @@ impl<T: Default, M: Default> SeqMap<T, M> {
         self.chunk(chunk_of(number))?.get(bit_of(number))
     }
 
-    /// All entries, rising.
+    /// All entries, in ascending order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, &T)> {
         self.chunks_from(0).flat_map(|(number, chunk)| {
             bits(chunk.live)

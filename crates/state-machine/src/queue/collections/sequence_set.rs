@@ -1,9 +1,10 @@
-//! A sorted set of sequences, a bit each.
+//! A sorted set of sequences, stored as a bitmap.
 //!
-//! Sequences of offered messages lie close together, and mostly come and go at the ends. So a leaf has 1,024
-//! of them, and the tree above the leaves stays small: an operation costs about the same with a million
-//! sequences as with a few. Invariant: no leaf is empty, and `nonzero_words` has a bit for each word that is
-//! not 0.
+//! The sequences of offered messages lie close together, and are mostly added and removed at the ends. So a
+//! leaf covers 1,024 of them, and the tree above the leaves stays small: an operation costs about the same
+//! with a million sequences as with a few.
+//!
+//! Invariant: no leaf is empty, and `nonzero_words` has a bit for each word that is not 0.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +24,7 @@ struct Leaf {
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(in crate::queue) struct SequenceSet {
-    /// By sequence / 1,024.
+    /// The leaves, keyed by sequence / 1,024.
     leaves: BTreeMap<u64, Box<Leaf>>,
 }
 
@@ -45,7 +46,7 @@ impl SequenceSet {
         leaf.words[word] |= bit;
     }
 
-    /// `false` if it was not there.
+    /// Removes a sequence. Returns `false` if it was not in the set.
     pub(in crate::queue) fn remove(&mut self, sequence: Sequence) -> bool {
         let (number, word, bit) = locate(sequence);
         let Some(leaf) = self.leaves.get_mut(&number) else { return false };
@@ -73,7 +74,7 @@ impl SequenceSet {
         self.leaves.get(&leaf).map_or(0, |leaf| leaf.words[word])
     }
 
-    /// In ascending order.
+    /// All sequences, in ascending order.
     pub(in crate::queue) fn iter(&self) -> impl Iterator<Item = Sequence> {
         let words =
             self.leaves.iter().flat_map(|(number, leaf)| (number * LEAF_WORDS as u64..).zip(leaf.words));

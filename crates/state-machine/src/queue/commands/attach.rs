@@ -1,4 +1,9 @@
-//! Consumers' streams: attach, detach, change the window, and the first entry of a leader's term.
+//! The life cycle of a consumer's stream: `Attach`, `Detach`, `SetWindow`, and the detach of all streams when
+//! the leader changes.
+//!
+//! A consumer keeps its id across reconnects, and each attach has a higher *incarnation*. Inside the queue it
+//! is known by a *number*. When its stream breaks, the consumer keeps its leases for a grace period
+//! (`resume_ms`). If it attaches again in time, the deliveries that it did not get are resent.
 
 use super::grace::grace_end;
 use crate::books::EndReason;
@@ -16,6 +21,7 @@ use crate::queue::{ApplyContext, Queue};
 use crate::reply::{Effect, Rejection, Reply, ReturnReason, SettleResult};
 
 impl Queue {
+    /// Starts or resumes a stream. The reply lists the leases that the client believes it has, but has lost.
     pub(crate) fn attach(&mut self, context: &mut ApplyContext<'_>, attach: &Attach) -> Reply {
         if attach.consumer == (Id128 { hi: 0, lo: 0 }) {
             return Reply::Rejected(Rejection::Invalid("an id of zero is no identity".into()));
@@ -24,6 +30,8 @@ impl Queue {
             return Reply::Rejected(Rejection::Invalid("too many ranges of held tokens".into()));
         }
         let mut options = stream_options(attach, context.level);
+        // The leases of a consumer with a hold on a group last as long as the hold, even if the stream
+        // breaks.
         match self.live_hold(attach.consumer, context.now_ms) {
             Ok(_) => options.keep_leases = true,
             Err(rejection) if attach.held => return Reply::Rejected(rejection),
@@ -38,6 +46,7 @@ impl Queue {
             Ok(number) => number,
             Err(rejection) => return Reply::Rejected(rejection),
         };
+        // Both of these read the state of the previous stream, which `consumers.attach` overwrites.
         let seen_through = self.last_possibly_seen(number, attach, context.level);
         let join_order = self.join_order_of(context, number);
         self.consumers.attach(number, attach, join_order);
@@ -58,12 +67,14 @@ impl Queue {
         self.consumers.begin_credit(number, attach.credit);
         let held = expand_ranges(&attach.in_flight);
         let lost = self.lost_tokens(context, number, &held);
-        self.deliver_again(context, number, attach, &held, seen_through);
+        // Resend before assigning new messages, so that the stream gets its tokens in order.
+        self.resend_deliveries(context, number, attach, &held, seen_through);
         self.assign(context);
         Reply::Attached { lost }
     }
 
-    /// The consumer's number; a new one is added. Ends what an earlier stream of it has left.
+    /// Returns the consumer's number, and adds the consumer if it is new. Closes its previous stream, and
+    /// ends its leases if its grace period is over.
     fn prepare_consumer(
         &mut self,
         context: &mut ApplyContext<'_>,
@@ -71,7 +82,7 @@ impl Queue {
     ) -> Result<u64, Rejection> {
         let Some(number) = self.consumers.number_of(attach.consumer) else {
             let is_full = if context.level >= RECEIVER_OPTIONS_LEVEL {
-                // Receivers must not use up the places of streams.
+                // Count streams separately, so that consumers without a stream cannot use up their limit.
                 self.consumers.attached_count() >= CONSUMERS_PER_QUEUE_MAX
                     || self.consumers.len() >= RECEIVERS_PER_QUEUE_MAX + CONSUMERS_PER_QUEUE_MAX
             } else {
@@ -94,13 +105,13 @@ impl Queue {
             });
         }
         if consumer.has_timed_out(context.now_ms) {
-            // The sweep has not reached it yet; its leases are over all the same.
+            // The grace period is over, although the sweep has not reached this consumer yet.
             self.end_leases_of(context, number, ReturnReason::ConsumerLost, usize::MAX);
         }
         Ok(number)
     }
 
-    /// Those of the named tokens that are not live leases of the consumer.
+    /// Those of the `held` tokens that are not live leases of the consumer.
     fn lost_tokens(&self, context: &ApplyContext<'_>, number: u64, held: &[Token]) -> Vec<Token> {
         let lost = |token: &&Token| {
             self.messages
@@ -111,8 +122,9 @@ impl Queue {
         held.iter().filter(lost).copied().collect()
     }
 
-    /// The highest token that an application may have seen. Only the process that had the consumer's previous
-    /// stream can rule any out: another one with the same id does not know what that stream has brought.
+    /// The highest token that the application may have seen. Only the process that had the consumer's
+    /// previous stream can rule any token out: another process with the same consumer id does not know what
+    /// that stream delivered.
     fn last_possibly_seen(&self, number: u64, attach: &Attach, level: u32) -> Token {
         let previous = self.consumers.get(number).map_or(0, |consumer| consumer.incarnation);
         match attach.progress.as_deref().filter(|_| level >= CONSUMER_PROGRESS_LEVEL) {
@@ -125,9 +137,10 @@ impl Queue {
         }
     }
 
-    /// Sends every live lease again that the client did not name: same token, same attempt. An
-    /// auto-acknowledged message must not arrive twice, so up to `seen_through` its lease ends instead.
-    fn deliver_again(
+    /// Resends every live lease that the client did not list in `held`, with the same token and attempt. An
+    /// auto-acknowledged message must not arrive twice, so its lease ends instead if its token is at most
+    /// `seen_through`.
+    fn resend_deliveries(
         &mut self,
         context: &mut ApplyContext<'_>,
         number: u64,
@@ -146,7 +159,7 @@ impl Queue {
         for (token, is_last) in missing {
             if is_last {
                 self.end_and_remove(token, SettleResult::LeaseOver, EndReason::Acked);
-            } else if let Some(delivery) = self.repeat_delivery(token, context.topic.as_deref()) {
+            } else if let Some(delivery) = self.delivery_to_resend(token, context.topic.as_deref()) {
                 self.consumers.spend_credit(number, self.messages.bytes_of(delivery.sequence));
                 context.effects.push(Effect::Deliver {
                     uid: self.uid(),
@@ -158,6 +171,8 @@ impl Queue {
         }
     }
 
+    /// Ends a stream. A clean detach returns the consumer's messages at once. Otherwise its grace period
+    /// starts.
     pub(crate) fn detach(&mut self, context: &mut ApplyContext<'_>, detach: &Detach) -> Reply {
         if detach.process_gone && context.level >= RESTARTS_LEVEL {
             self.return_leases_of_process(context, detach.consumer);
@@ -166,6 +181,8 @@ impl Queue {
         let Some(number) = self.consumers.number_of(detach.consumer) else { return Reply::Done };
         let current = self.consumers.get(number).filter(|one| one.incarnation == detach.incarnation);
         let is_attached = current.is_some_and(Consumer::attached);
+        // A detach during an extensible grace period renews it: see `grace`. Any other stale detach does
+        // nothing.
         if !detach.clean && current.and_then(grace_end).is_some_and(|end_ms| end_ms > context.now_ms) {
             self.keep_for_resume(number, context.now_ms, context.level);
         } else if !is_attached {
@@ -175,7 +192,7 @@ impl Queue {
         self.record_use(context.now_ms);
         if detach.clean {
             self.disown_groups(number);
-            // Its settle results are remembered as long as if its stream had broken.
+            // Keep the consumer for a while, so that retried settles still get their remembered results.
             self.consumers.set_phase(number, ConsumerPhase::Unary(until_ms));
             self.end_leases_of(context, number, ReturnReason::ConsumerClosed, usize::MAX);
             self.expire_if_abandoned(context.now_ms);
@@ -190,7 +207,8 @@ impl Queue {
         self.consumers.iter().any(|(_, consumer)| consumer.attached())
     }
 
-    /// A new leader's term begins: no consumer has a stream any more.
+    /// Detaches all streams and starts their grace periods, when the leader changes or the queue is closed
+    /// for a move.
     pub(crate) fn detach_all(&mut self, context: &mut ApplyContext<'_>) {
         let attached = self.consumers.iter().filter(|(_, consumer)| consumer.attached());
         let attached: Vec<u64> = attached.map(|(number, _)| number).collect();
@@ -199,21 +217,21 @@ impl Queue {
             self.keep_for_resume(number, context.now_ms, context.level);
             self.consumers.set_phase(number, self.detached_phase(number, context.now_ms));
             if let Some(consumer) = self.consumers.get(number) {
-                let (consumer, incarnation) = (consumer.id, consumer.incarnation);
+                let incarnation = consumer.incarnation;
+                let consumer = consumer.id;
                 context.effects.push(Effect::Detached { uid: self.uid(), consumer, incarnation });
             }
         }
         self.refresh_consumers();
     }
 
-    /// How long a consumer has to attach again.
+    /// The length of a consumer's reconnect grace period, ms.
     pub(in crate::queue) fn resume_ms_of(&self, number: u64) -> u64 {
         let least_ms = self.consumers.get(number).map_or(0, |consumer| consumer.options.resume_min_ms);
         self.settings().resume_ms.max(least_ms)
     }
 
-    /// After a migration, in which nobody could attach: detached consumers get their full resume time from
-    /// now on.
+    /// Restarts the grace periods of detached consumers after a migration, during which nobody could attach.
     pub(crate) fn restart_resume_times(&mut self, now_ms: TimestampMs) {
         let extended: Vec<(u64, TimestampMs)> = self
             .consumers
@@ -235,8 +253,8 @@ impl Queue {
         self.consumers.len() > 0
     }
 
-    /// After a restore: consumers of the other cluster do not come back. All their leases are over, and the
-    /// sweep ends them.
+    /// Ends all grace periods after a restore, because the other cluster's consumers will not reconnect. The
+    /// sweep then ends their leases.
     pub(crate) fn expire_consumers(&mut self, context: &ApplyContext<'_>) {
         let numbers: Vec<u64> = self.consumers.iter().map(|(number, _)| number).collect();
         for number in numbers {
@@ -245,7 +263,7 @@ impl Queue {
         self.refresh_consumers();
     }
 
-    /// The number of a consumer whose present stream is this one.
+    /// The number of the consumer, if this incarnation is its current stream.
     pub(in crate::queue) fn attached_stream(&self, id: Id128, incarnation: u64) -> Result<u64, Rejection> {
         let number = self.consumers.number_of(id).ok_or(Rejection::NotAttached)?;
         match self.consumers.get(number).filter(|consumer| consumer.attached()) {
@@ -288,6 +306,7 @@ impl Queue {
     }
 }
 
+/// The options of an attach. Those above the feature level are ignored, as older replicas ignore them.
 fn stream_options(attach: &Attach, level: u32) -> StreamOptions {
     if level < GATEWAY_OPTIONS_LEVEL {
         return StreamOptions::default();
@@ -308,7 +327,7 @@ fn stream_options(attach: &Attach, level: u32) -> StreamOptions {
     }
 }
 
-/// The tokens of the ranges, rising, each once, up to [`IN_FLIGHT_TOKENS_MAX`].
+/// The tokens of the ranges, sorted and without duplicates, up to [`IN_FLIGHT_TOKENS_MAX`].
 fn expand_ranges(ranges: &[TokenRange]) -> Vec<Token> {
     let mut tokens: Vec<Token> =
         ranges.iter().flat_map(|range| range.first..=range.last).take(IN_FLIGHT_TOKENS_MAX).collect();

@@ -1,4 +1,7 @@
-//! The limits on headers that a settle changes.
+//! Checks the header changes that a settle can attach to a message that it returns, defers or rejects.
+//!
+//! Payloads are immutable, so the changes are kept separately, in memory. They are limited for each message
+//! and for the whole queue.
 
 use crate::command::{Settle, SettleAction};
 use crate::limits::{HEADER_CHANGES_BYTES_ALLOWANCE, MessageLimits};
@@ -6,8 +9,8 @@ use crate::queue::{MemoryQuota, Queue};
 use crate::reply::Rejection;
 
 impl Queue {
-    /// Refuses a settle as a whole if the queue cannot keep its changes. The parts of a transaction are
-    /// checked one by one, so together they may exceed the queue's limit once.
+    /// Rejects the whole settle if its header changes are malformed or exceed a limit. The parts of a
+    /// transaction are checked one by one, so together they may exceed the queue's limit once.
     pub(crate) fn check_header_changes(
         &self,
         settle: &Settle,
@@ -29,6 +32,7 @@ impl Queue {
                     return Err(Rejection::Invalid(text.into()));
                 }
             };
+            // A lease that has ended gets `LeaseOver` later, and its changes are not stored.
             let Some(lease) = self.messages.leases().get(token) else { continue };
             let before = self.messages.header_changes(lease.sequence);
             let bytes = changes.after(before.as_deref()).bytes();
@@ -49,7 +53,8 @@ impl Queue {
         )))
     }
 
-    /// The bytes of changed headers that would be beyond the allowance with `added_bytes` more.
+    /// By how many bytes the queue's changed headers would exceed the fixed allowance after adding
+    /// `added_bytes`.
     pub(in crate::queue) fn excess_header_bytes(&self, added_bytes: u64) -> u64 {
         (self.messages.header_changes_bytes() + added_bytes).saturating_sub(HEADER_CHANGES_BYTES_ALLOWANCE)
     }

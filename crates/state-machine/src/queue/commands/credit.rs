@@ -1,4 +1,7 @@
-//! `SetCredit`: how much more a stream may be sent, and draining it.
+//! `SetCredit`: flow control in the style of AMQP 1.0 link credit.
+//!
+//! Credit limits the total that a stream may be sent, whether or not the consumer settles it. A *drain*
+//! delivers what is ready now, and then gives up the remaining credit.
 
 use crate::command::SetCredit;
 use crate::ids::Sequence;
@@ -13,11 +16,13 @@ impl Queue {
             Err(rejection) => return Reply::Rejected(rejection),
         };
         let Some(credit) = self.consumers.credit_mut(number) else {
+            // `credit_mut` has marked the consumer as changed, even though it has no credit.
             self.refresh_consumers();
             return Reply::Rejected(Rejection::Invalid("the stream was attached without credit".into()));
         };
         credit.limit = set.credit;
-        // A drain says that nothing is ready, so it cannot wait for selectors to choose.
+        // A completed drain tells the client that nothing is ready. So it cannot wait until the leader has
+        // offered new messages to the streams with selectors first.
         let cannot_wait = set.drain && self.consumers.get(number).is_some_and(|stream| stream.has_room(0));
         self.assign_seen(context, if cannot_wait { Sequence::MAX } else { 0 });
         if set.drain
@@ -26,7 +31,7 @@ impl Queue {
             credit.limit.messages = credit.used.messages;
             context.effects.push(Effect::Drained { uid, consumer, incarnation, used: credit.used });
             if self.is_selecting() {
-                // It may have been the last one for which the others waited.
+                // This may have been the last stream with a selector that kept the other streams waiting.
                 self.assign(context);
             }
             self.refresh_consumers();

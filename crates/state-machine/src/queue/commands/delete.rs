@@ -1,8 +1,8 @@
-//! `DeleteMessages` and `MoveMessages`: take messages out by sequence, wherever they wait. That is how a
-//! delayed one is cancelled, and how a transaction takes one.
+//! `DeleteMessages` and `MoveMessages`: remove waiting messages by sequence. This is also how a delayed
+//! message is cancelled, and how a transaction *takes* a message without a delivery.
 //!
-//! No lease is involved, so a message may leave from the middle of its group, also while a consumer holds the
-//! group: the holder keeps it, and the other messages keep their order.
+//! No lease is involved, so a message may leave from the middle of its ordering group, even while a consumer
+//! holds the group. The consumer keeps the group, and the other messages keep their order.
 
 use crate::books::EndReason;
 use crate::command::{DeleteMessages, MoveMessages, QueueKind};
@@ -23,9 +23,11 @@ impl Queue {
         if delete.sequences.len() > DELETE_MESSAGES_MAX {
             return invalid(format!("{} sequences, at most {DELETE_MESSAGES_MAX}", delete.sequences.len()));
         }
-        // Older replicas would not add to their total of acks.
+        // Ignore the caller's reason below the feature level: older replicas would not add to their total of
+        // acks.
         let named = if context.level >= BOOKS_LEVEL { delete.end_reason() } else { EndReason::Unspecified };
-        let (mut removed, mut leased) = (Vec::new(), Vec::new());
+        let mut removed = Vec::new();
+        let mut leased = Vec::new();
         for &sequence in &delete.sequences {
             match self.messages.get(sequence).map(|slot| slot.state) {
                 Some(SlotState::Leased) => leased.push(sequence),
@@ -36,6 +38,7 @@ impl Queue {
                 Some(_) | None => {}
             }
         }
+        // A removed message may have been blocking its group.
         self.assign(context);
         Reply::Deleted { removed, leased }
     }
@@ -48,13 +51,15 @@ impl Queue {
         if command.target == self.uid() || command.target == 0 {
             return invalid("messages are moved to another queue".into());
         }
-        let (mut moved, mut leased) = (Vec::new(), Vec::new());
+        let mut moved = Vec::new();
+        let mut leased = Vec::new();
         for &sequence in &command.sequences {
             match self.messages.get(sequence).map(|slot| slot.state) {
                 Some(SlotState::Leased) => leased.push(sequence),
                 Some(SlotState::Leaving) => {}
                 Some(state) if self.may_remove(state) || context.level >= SUBSCRIPTION_MOVES_LEVEL => {
-                    let (target, left_ms) = (command.target, context.now_ms);
+                    let target = command.target;
+                    let left_ms = context.now_ms;
                     self.move_to_outbox(
                         sequence,
                         PendingTransfer { target, reason: LeaveReason::Moved, left_ms },
@@ -69,7 +74,7 @@ impl Queue {
         Reply::Moved { moved, leased }
     }
 
-    /// Checks a part of a transaction: whether all that it names can be taken.
+    /// Checks that a transaction can take all the messages that this part of it names.
     pub(crate) fn check_take(&self, take: &DeleteMessages, level: u32) -> Result<(), Rejection> {
         if !matches!(self.kind(), QueueKind::Queue | QueueKind::Subscription) {
             return Err(Rejection::Invalid("messages are taken from a queue or a subscription".into()));
@@ -101,8 +106,9 @@ impl Queue {
         Reply::Done
     }
 
-    /// Whether a message in this state may be deleted or moved. One in the outbox may have reached its target
-    /// already. Users cannot tell which messages a subscription has pulled, so of these only parked ones may.
+    /// Whether a message in this state may be deleted or moved. A message in the outbox may have reached its
+    /// target already. In a subscription only parked messages qualify, because users cannot tell which of the
+    /// others it has pulled from its topic.
     fn may_remove(&self, state: SlotState) -> bool {
         match state {
             SlotState::Ready | SlotState::Delayed | SlotState::DelayedByWallClock => {
@@ -113,7 +119,8 @@ impl Queue {
         }
     }
 
-    /// Removes a message that is not leased. Its group goes on.
+    /// Removes a message that is not leased. The next message of its group, and of its tenant in a fair
+    /// queue, moves up.
     pub(in crate::queue) fn remove_unleased(
         &mut self,
         sequence: Sequence,
@@ -126,7 +133,8 @@ impl Queue {
         Some(slot)
     }
 
-    /// The same for a message that has no place in a fair queue: one of a subscription, or in the outbox.
+    /// Like [`Self::remove_unleased`], for a message that has no round in a fair queue: one in a subscription
+    /// or in the outbox.
     pub(in crate::queue) fn remove_without_round(
         &mut self,
         sequence: Sequence,
@@ -134,7 +142,7 @@ impl Queue {
     ) -> Option<Slot> {
         let slot = self.messages.remove(&mut self.consumers, sequence)?;
         self.release_in_topic(sequence);
-        // It was lost before anybody removed what was left of it.
+        // Its body was already lost, so the books count it as damaged, whoever removes it.
         let is_damaged = reason.is_discard() && slot.park_reason() == ParkReason::Damaged;
         self.count_end(if is_damaged { EndReason::Damaged } else { reason }, 1);
         Some(slot)

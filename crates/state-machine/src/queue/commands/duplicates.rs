@@ -1,4 +1,8 @@
-//! Whether a message with a deduplication id repeats an earlier one.
+//! Deduplication: decides whether a message with a deduplication id duplicates an earlier one (its
+//! *original*).
+//!
+//! By default an id counts for the queue's deduplication window. The headers `phalanx-dedup-*` change that
+//! rule, for gateways and for *relays*, which carry messages from one queue to another and may retry.
 
 use std::collections::BTreeMap;
 
@@ -13,26 +17,31 @@ use crate::reply::Rejection;
 use crate::rows::IdWindowItem;
 use crate::wall_clock::ApplyTime;
 
-/// The ids that a send adds, each with its message and the time of day at which that was first sent.
+/// The ids that the current send adds, each with its message's sequence and original wall-clock send time.
 pub(super) type BatchIds = BTreeMap<Id128, (Sequence, TimestampMs)>;
 
-/// A deduplication id, with what the headers `phalanx-dedup-*` say about it. `phalanx_client::headers`
-/// explains them. Their names are stored.
+/// A deduplication id with the options from the message's `phalanx-dedup-*` headers, which
+/// `phalanx_client::headers` documents. The header names are stored in messages, so they must not change.
 #[derive(Default)]
 pub(super) struct DedupKey {
     id: Id128,
-    /// Is looked up like `id`, but only in the same ordering group, and is not remembered.
+    /// A second id. It is looked up like `id`, but matches only within the same ordering group, and is not
+    /// remembered.
     alias: Option<Id128>,
-    /// Recognises a relay's retry, also if `id` is free again or belongs to a later message.
+    /// Identifies a relay's retry, even if `id` has expired or now belongs to a later message.
     source: Option<Id128>,
     retention: IdRetention,
+    /// Hash of the scope in which a recent id counts or, with an alias, of the ordering group; 0 = none.
     scope: u32,
+    /// The wall-clock time at which a relayed message was first sent.
     sent_ms: Option<TimestampMs>,
+    /// Whether a duplicate aborts its transaction, instead of being dropped.
     rolls_back: bool,
 }
 
 impl DedupKey {
-    /// Returns how many ids the queue must remember for it.
+    /// Adds this id to the batch. Returns how many entries the queue needs to remember it: one for the id,
+    /// one for its source, and one for the counter of a recent id.
     pub(super) fn add_to(&self, batch: &mut BatchIds, sequence: Sequence, now: ApplyTime) -> usize {
         batch.insert(self.id, (sequence, self.sent_ms.unwrap_or(now.wall_ms())));
         1 + usize::from(self.source.is_some()) + usize::from(self.retention == IdRetention::Recent)
@@ -56,7 +65,8 @@ impl Queue {
                 Some(b"sent-ms") => key.sent_ms = text().parse::<u64>().ok().filter(|ms| *ms != 0),
                 Some(b"roll-back") => key.rolls_back = true,
                 Some(b"alias") => key.alias = parse_hash(text()),
-                // It depends on the id, so a consumer may send the same headers under another one.
+                // The source is combined with the id, so that a consumer may send the same headers on under
+                // another id.
                 Some(b"source") => {
                     key.source = Some(Id128 { hi: id.hi ^ digest::bytes(value), lo: !id.lo | 1 })
                 }
@@ -69,12 +79,15 @@ impl Queue {
         key
     }
 
-    /// The message that this one repeats.
+    /// The sequence of the message that this one duplicates: an earlier one in the queue or in the same
+    /// batch.
     pub(super) fn original_of(&self, key: &DedupKey, batch: &BatchIds, now: ApplyTime) -> Option<Sequence> {
         if let Some((copy, _)) = key.source.and_then(|source| self.remembered(source, now)) {
             return Some(copy.sequence);
         }
         let is_while_queued = key.retention == IdRetention::WhileQueued;
+        // Relayed messages can arrive long after they were sent, so the window is measured between their send
+        // times.
         let is_near = |other_ms: TimestampMs| {
             other_ms.abs_diff(key.sent_ms.unwrap_or(now.wall_ms())) < self.settings().dedup_window_ms.max(1)
         };
@@ -86,7 +99,7 @@ impl Queue {
             } else {
                 !is_relayed || is_near(sent_ms)
             };
-            // Once ids count by group, the same id in another group is no duplicate.
+            // A match by alias counts only within one ordering group.
             let is_other_group = id != key.id && original.scope != 0 && original.scope != key.scope;
             (counts && !is_other_group).then_some(original.sequence)
         };
@@ -96,8 +109,9 @@ impl Queue {
         })
     }
 
-    /// Refuses a transaction if one of these duplicates asks for that. The text is stored.
-    pub(super) fn check_may_drop(
+    /// Rejects a transaction if one of these duplicates asks for a rollback. The error text is stored in
+    /// remembered replies, so it must not change.
+    pub(super) fn check_rollback_on_duplicate(
         &self,
         send: &Send,
         duplicates: &[(u32, Sequence)],
@@ -107,10 +121,12 @@ impl Queue {
             let message = &send.messages[*position as usize];
             let Some(id) = message.dedup_hash else { continue };
             let key = self.dedup_key(id, message, now.level);
-            // A relay that finds its own copy has succeeded.
+            // A relay that finds its own earlier copy has already succeeded, so that is no reason to roll
+            // back.
             let is_retry = key.source.is_some() && self.new_source(&key, now).is_none();
             if key.rolls_back && !is_retry {
-                // It begins as in Artemis, whose AMQP clients have only the text to go by.
+                // The text starts like that of Artemis, whose AMQP clients can recognise the error only by
+                // its text.
                 let text = "Duplicate message detected: nothing was committed (phalanx-dedup-roll-back)";
                 return Err(Rejection::Invalid(text.into()));
             }
@@ -118,13 +134,13 @@ impl Queue {
         Ok(())
     }
 
-    /// The source of a relayed message, unless the queue knows it already.
+    /// The source id of a relayed message, unless the queue already remembers it.
     pub(super) fn new_source(&self, key: &DedupKey, now: ApplyTime) -> Option<Id128> {
         key.source.filter(|source| self.remembered(*source, now).is_none())
     }
 
-    /// Remembers the source of a dropped duplicate. When its relay retries, the id may be free again, or
-    /// belong to a later message.
+    /// Remembers the source id of a dropped duplicate. By the time its relay retries, the deduplication id
+    /// may have expired, or belong to a later message.
     #[cold]
     pub(super) fn remember_duplicate(&mut self, message: &NewMessage, original: Sequence, now: ApplyTime) {
         let Some(id) = message.dedup_hash else { return };
@@ -134,7 +150,7 @@ impl Queue {
         self.idempotency.remember_original(source, original, window_ms, &self.messages, now.ms);
     }
 
-    /// Remembers the ids of the message that is appended next.
+    /// Remembers the deduplication id and source id of the message that is appended next.
     pub(super) fn remember_id(&mut self, id: Id128, message: &NewMessage, now: ApplyTime) {
         let DedupKey { source, retention, scope, sent_ms, .. } = self.dedup_key(id, message, now.level);
         let sequence = self.messages.next_sequence();
@@ -148,7 +164,8 @@ impl Queue {
                 now.ms,
             );
         }
-        // A message from a backlog must not take the id from one that was sent after it.
+        // An old message from a relay's backlog must not take over the id from a message that was sent after
+        // it.
         if sent_ms
             .is_some_and(|own_ms| self.remembered(id, now).is_some_and(|(_, other_ms)| other_ms > own_ms))
         {
@@ -159,7 +176,7 @@ impl Queue {
         self.idempotency.remember_original(id, original, window_ms, &self.messages, now.ms);
     }
 
-    /// The message with this id, and the time of day at which it was first sent.
+    /// The original message with this id, and the wall-clock time at which it was first sent.
     fn remembered(&self, id: Id128, now: ApplyTime) -> Option<(Original, TimestampMs)> {
         let (original, until_ms) = self.idempotency.original_of(id, &self.messages, now.ms)?;
         let arrived_ms = now.wall.wall_ms(until_ms.saturating_sub(self.settings().dedup_window_ms));
@@ -169,5 +186,6 @@ impl Queue {
 
 fn parse_hash(hex: &str) -> Option<Id128> {
     let hash = Id128::from_bytes(u128::from_str_radix(hex, 16).ok()?.to_be_bytes());
+    // That id is reserved for an internal entry of the window.
     (hash != IdWindowItem::CUTOFF_ID).then_some(hash)
 }

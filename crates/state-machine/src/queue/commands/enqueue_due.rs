@@ -1,11 +1,13 @@
-//! `EnqueueDue`: scheduled messages enter their queue or topic when they are due (ADR 0080).
+//! `EnqueueDue`: a scheduled message enters its queue or topic when it is due, as if it were sent at that
+//! moment (ADR 0080).
 //!
-//! Until then such a message takes room and can be cancelled, but it is in no group's chain, matches no
-//! subscription, and does not expire. The sweep only marks it as due, because its payload may not be in
-//! memory. The leader brings the payload, and one command appends the new message and removes the old one.
+//! Until then the message counts towards the limits and can be cancelled, but it blocks no ordering group,
+//! matches no subscription, and does not expire. The sweep only marks it as due, because its payload may not
+//! be in memory. The leader then reads the payload and proposes this command, which appends a new message and
+//! removes the old one.
 //!
-//! Invariant: only a message with the mark `Due` enters, and loses that mark. So each enters once, however
-//! often leaders propose it.
+//! Invariant: only a message with the mark `Due` enters, and it loses that mark. So each message enters once,
+//! however often leaders propose it.
 
 use std::collections::BTreeSet;
 
@@ -20,12 +22,14 @@ use crate::reply::{Payload, Rejection};
 use crate::rows::ScheduleMark;
 use crate::wall_clock::{ApplyTime, WallClock};
 
-/// The header by which a delayed message asks to be scheduled. Stored.
+/// The header with which a delayed message asks to be scheduled. It is stored in messages, so it must not
+/// change.
 const ENQUEUE_WHEN_DUE: &str = "phalanx-enqueue-when-due";
 
 impl Queue {
-    /// Whether a new message has the header, and a delay of its own that is not over. A compacted topic
-    /// cannot hide a message from its keys, so there it waits in place.
+    /// Whether a new message asks to be scheduled: it has the header, and a delay of its own that is not
+    /// over. A compacted topic cannot hide a message from its key index, so there it is an ordinary delayed
+    /// message.
     #[inline]
     pub(in crate::queue) fn asks_to_enter_when_due(&self, message: &NewMessage, now: ApplyTime) -> bool {
         let Some(options) = message.options.as_deref() else { return false };
@@ -36,7 +40,7 @@ impl Queue {
             && Attributes::of(&message.payload).is_ok_and(|all| all.header(ENQUEUE_WHEN_DUE).is_some())
     }
 
-    /// Whether the message that is appended next is scheduled. A topic has decided that in `routes`.
+    /// Whether the message that is appended next is scheduled. For a topic, that was decided in `routes`.
     pub(super) fn schedules_new(&self, message: &NewMessage, routes: &Routes, now: ApplyTime) -> bool {
         match self.topic() {
             Some(_) => routes.is_scheduled(self.messages.next_sequence()),
@@ -44,12 +48,13 @@ impl Queue {
         }
     }
 
-    /// The time of a message with a mark has come.
+    /// Handles the timer of a message with a schedule mark. A topic stops holding a `Pending` message. A
+    /// `Scheduled` message becomes `Due`, and waits for the leader.
     pub(in crate::queue) fn mark_due(&mut self, sequence: Sequence, wall: WallClock) {
         if self.messages.schedule_mark(sequence) == ScheduleMark::Pending {
             self.end_schedule(sequence, ScheduleMark::Unmarked);
         } else if let Some(until) = self.messages.get(sequence).and_then(|slot| slot.until()) {
-            // On one clock, due messages keep their order when the time of day is set.
+            // Convert to machine time, so that due messages keep their order if the wall clock is set.
             self.messages.set_schedule(sequence, until.machine_ms(wall).max(1), ScheduleMark::Due);
         }
     }
@@ -59,7 +64,7 @@ impl Queue {
         self.messages.delayed().due().next().is_some()
     }
 
-    /// The next messages to enter: at most `bytes_max` of payload, but always one.
+    /// The next due messages, for the leader to propose: at most `bytes_max` of payload, but always one.
     pub(crate) fn due_messages(&self, bytes_max: u64) -> Vec<(Sequence, Payload)> {
         let mut page = Vec::new();
         let mut bytes = 0;
@@ -74,18 +79,21 @@ impl Queue {
         page
     }
 
-    /// No limit is checked, because the messages have their room already. In a topic, no subscription may
-    /// have a cursor, and the caller takes the routes.
+    /// Appends the due messages under new sequences, and removes the old ones. The queue's limits are not
+    /// checked, because the messages already count towards them. In a topic, no subscription may have a
+    /// cursor, and the caller must take the routes.
     pub(crate) fn enqueue_due(&mut self, context: &mut ApplyContext<'_>, messages: &[DueMessage]) {
         let mut seen = BTreeSet::new();
         let mut due: Vec<(Sequence, NewMessage)> = messages
             .iter()
             .filter(|message| seen.insert(message.sequence))
-            .filter_map(|message| Some((message.sequence, self.as_sent_now(message)?)))
+            .filter_map(|message| Some((message.sequence, self.message_to_enqueue(message)?)))
             .collect();
-        // A deleted topic takes no messages, so its scheduled ones end with it.
+        // If the batch has too many matches or copies for one publish, try half of it. A deleted topic
+        // accepts no messages, so its scheduled ones are only removed.
         while !due.is_empty() && !self.is_deleted_topic() && self.append_due(&due, context.now()).is_err() {
-            // It must neither be lost nor hold up the others, and the filters may change.
+            // A single message exceeds the limits. It must neither be lost nor block the others, and the
+            // filters may change, so schedule it for a retry.
             if let [(sequence, _)] = due[..] {
                 let due_ms = context.now_ms.saturating_add(ENQUEUE_RETRY_MS);
                 self.messages.set_schedule(sequence, due_ms, ScheduleMark::Scheduled);
@@ -103,7 +111,8 @@ impl Queue {
         self.assign_and_evict(context, 0);
     }
 
-    /// This is no end for the books: the message goes on under its new sequence.
+    /// Removes the old form of a message that has entered. The books count no end, because the message
+    /// continues under its new sequence.
     fn remove_entered(&mut self, sequence: Sequence, level: u32) {
         let vacancy = self.messages.vacancy_of(sequence, level);
         if self.messages.remove(&mut self.consumers, sequence).is_some() {
@@ -111,8 +120,8 @@ impl Queue {
         }
     }
 
-    /// The time to live that filters see, ms. A message that asked to be scheduled has the limit of its topic
-    /// also if it was due when it arrived.
+    /// The time to live that filters see, ms. A message that asked to be scheduled is capped by its topic's
+    /// limit, even if it was already due when it arrived.
     pub(in crate::queue) fn routed_ttl_ms(&self, attributes: &Attributes, level: u32) -> u64 {
         let is_capped = self.settings().message_ttl_ms != 0
             && level >= ENQUEUE_DUE_LEVEL
@@ -124,13 +133,15 @@ impl Queue {
         [own_ms, self.settings().message_ttl_ms].into_iter().filter(|ms| *ms != 0).min().unwrap_or(0)
     }
 
-    /// `None` unless the message is due. Its deduplication id was checked when it was scheduled.
-    fn as_sent_now(&self, message: &DueMessage) -> Option<NewMessage> {
+    /// Builds the message to append in place of a due one; `None` if it is not due. It has no deduplication
+    /// id, because that was checked when the message was scheduled.
+    fn message_to_enqueue(&self, message: &DueMessage) -> Option<NewMessage> {
         let is_due = self.messages.schedule_mark(message.sequence) == ScheduleMark::Due;
         let slot = self.messages.get(message.sequence).filter(|_| is_due)?;
         let own_ms = Attributes::of(&message.payload).map_or(0, |all| all.ttl_ms());
         let ttl_ms = self.capped_ttl_ms(own_ms);
-        // The limit of a topic travels with the message when a subscription forwards it.
+        // Write the topic's limit into the payload, so that it still applies if a subscription forwards the
+        // message.
         let payload = if ttl_ms == own_ms {
             message.payload.clone()
         } else {
@@ -150,7 +161,7 @@ impl Queue {
         })
     }
 
-    /// Appends all of them, or none if they lead to more matches or copies than one publish may.
+    /// Appends all these messages, or none if they cause more matches or copies than one publish may.
     fn append_due(&mut self, due: &[(Sequence, NewMessage)], now: ApplyTime) -> Result<(), Rejection> {
         let for_all = due.iter().filter(|(sequence, _)| self.recipient_of(*sequence).is_none());
         let messages = for_all.map(|(_, message)| message.clone()).collect();

@@ -1,7 +1,9 @@
-//! Prolongs the reconnect grace of consumers that the cluster itself keeps from attaching again.
+//! Extends the reconnect grace period of consumers that cannot attach again through no fault of their own,
+//! for example while the shard has no leader.
 //!
-//! It concerns only consumers with `resume_min_ms`, whose clients cannot be told that a lease has ended.
-//! Invariant: a grace that an applied entry has seen end never begins again.
+//! This applies only to consumers with `resume_min_ms`, whose clients cannot be told that a lease has ended.
+//!
+//! Invariant: once an applied entry has seen a grace period end, it is never extended.
 
 use crate::command::Detach;
 use crate::ids::TimestampMs;
@@ -10,7 +12,7 @@ use crate::queue::Queue;
 use crate::queue::store::consumers::{Consumer, ConsumerPhase};
 
 impl Queue {
-    /// The end of each such grace, and the command that renews it.
+    /// The end of each extensible grace period, and the command that renews it.
     pub(crate) fn renewable_graces(&self) -> impl Iterator<Item = (TimestampMs, Detach)> {
         self.consumers.iter().filter_map(|(_, one)| {
             let renewal = Detach {
@@ -24,7 +26,7 @@ impl Queue {
         })
     }
 
-    /// Leaves each of these consumers the time to find a new leader.
+    /// Extends the grace periods that would end before their consumers can find a new leader.
     pub(crate) fn keep_graces(&mut self, now_ms: TimestampMs) {
         let until_ms = now_ms.saturating_add(NEW_TERM_GRACE_MS);
         let ending =
@@ -33,12 +35,13 @@ impl Queue {
         for number in numbers {
             self.consumers.set_phase(number, ConsumerPhase::Detached(until_ms));
         }
+        // The queue must not expire as idle while it waits for them.
         self.record_use(until_ms);
         self.refresh_consumers();
     }
 }
 
-/// `None` unless the consumer is in a grace that can be prolonged.
+/// The end of the consumer's grace period; `None` unless it is in one that can be extended.
 pub(super) fn grace_end(consumer: &Consumer) -> Option<TimestampMs> {
     match consumer.phase {
         ConsumerPhase::Detached(end_ms) if consumer.options.resume_min_ms > 0 => Some(end_ms),

@@ -1,8 +1,9 @@
-//! `Hold`: a consumer has one ordering group to itself, with or without messages, until a deadline.
+//! `Hold`: gives a consumer exclusive use of one ordering group until a deadline, whether or not the group
+//! has messages. This is the session lock of Service Bus (ADR 0060).
 //!
-//! The holder gets the messages of that group and no others, and its leases end with the hold. The id of the
-//! consumer names the hold. It is remembered like that of a receive, so a late copy of an acquire cannot
-//! begin a hold that was released. See ADR 0060.
+//! The holder gets only the messages of that group, and its leases end with the hold. The consumer's id
+//! identifies the hold. After the hold ends, that id is remembered like the request id of a receive, so that
+//! a late duplicate of the acquire cannot start the hold again.
 
 use bytes::Bytes;
 
@@ -15,15 +16,15 @@ use crate::reply::{Effect, HeldGroup, Rejection, Reply, ReturnReason};
 use crate::rows::HoldRow;
 
 impl Queue {
-    /// The answer to a command that changes nothing; `None`: it must go through [`Self::hold`]. Such a
-    /// command must not wake those that wait for a group, or they would wake each other for ever.
+    /// The reply to a command that changes nothing; `None` if it must go through [`Self::hold`]. Such a
+    /// command must not wake the callers that wait for a group, or they would wake each other forever.
     pub(crate) fn hold_reply_without_change(
         &self,
         hold: &Hold,
         now_ms: TimestampMs,
         level: u32,
     ) -> Option<Reply> {
-        let is_repeated = self.consumers.number_of(hold.consumer).is_some()
+        let is_retry = self.consumers.number_of(hold.consumer).is_some()
             || self.idempotency.earlier_receive(hold.consumer, now_ms).is_some();
         let invalid = |text: &str| Some(Reply::Rejected(Rejection::Invalid(text.into())));
         match hold.action() {
@@ -31,7 +32,7 @@ impl Queue {
             HoldAction::Unspecified => invalid("a hold without a known action"),
             HoldAction::Renew | HoldAction::Release => None,
             HoldAction::Read => Some(self.held_reply(hold.consumer, now_ms)),
-            HoldAction::Acquire if is_repeated => match self.held_reply(hold.consumer, now_ms) {
+            HoldAction::Acquire if is_retry => match self.held_reply(hold.consumer, now_ms) {
                 Reply::Held(Some(held)) if !hold.group.is_empty() && held.group != hold.group => {
                     invalid("the consumer holds another group: each hold needs a new consumer id")
                 }
@@ -64,7 +65,8 @@ impl Queue {
         if is_taken { Err(Rejection::GroupHeld) } else { Ok(()) }
     }
 
-    /// To be called after [`Self::hold_reply_without_change`] had no answer.
+    /// Acquires, renews or releases a hold. Call this only if [`Self::hold_reply_without_change`] returned
+    /// `None`.
     pub(crate) fn hold(&mut self, context: &mut ApplyContext<'_>, hold: &Hold) -> Reply {
         self.record_poll(context.now_ms, context.level);
         let reply = match hold.action() {
@@ -78,12 +80,13 @@ impl Queue {
     }
 
     fn acquire_hold(&mut self, context: &mut ApplyContext<'_>, hold: &Hold) -> Result<Reply, Rejection> {
-        // A copy: the key is a slice of the whole entry.
+        // Copy the key, because a slice would keep the whole log entry in memory.
         let named = (!hold.group.is_empty()).then(|| Bytes::copy_from_slice(&hold.group));
         let Some(group) = named.or_else(|| self.next_free_group(context)) else {
             return Ok(Reply::Held(None));
         };
-        let number = self.unary_consumer(context, hold.consumer).ok_or(Rejection::TooManyConsumers)?;
+        let number =
+            self.get_or_add_unary_consumer(context, hold.consumer).ok_or(Rejection::TooManyConsumers)?;
         self.consumers.set_name(number, &hold.name);
         let lease_ms = length_ms(hold, self.settings().lease_ms);
         let row = HoldRow { group, deadline_ms: context.now_ms.saturating_add(lease_ms), lease_ms };
@@ -91,6 +94,8 @@ impl Queue {
         Ok(self.held_reply(hold.consumer, context.now_ms))
     }
 
+    /// The key of the first group that no consumer holds. A subscription pulls messages from its topic until
+    /// it finds one.
     fn next_free_group(&mut self, context: &mut ApplyContext<'_>) -> Option<Bytes> {
         let mut budget = PULLS_PER_COMMAND_MAX;
         self.pull_prioritized(context, &mut budget);
@@ -100,7 +105,7 @@ impl Queue {
 
     fn renew_hold(&mut self, hold: &Hold, now_ms: TimestampMs) -> Result<Reply, Rejection> {
         let (number, before) = self.live_hold(hold.consumer, now_ms)?;
-        // Never earlier: a late copy must not take back what a later renewal has promised.
+        // The deadline never moves back: a late duplicate must not shorten what a later renewal has granted.
         let deadline_ms = now_ms.saturating_add(length_ms(hold, before.lease_ms)).max(before.deadline_ms);
         let row = HoldRow { deadline_ms, ..before.clone() };
         self.messages.set_hold(&mut self.consumers, number, Some(row));
@@ -110,6 +115,7 @@ impl Queue {
     }
 
     fn release_hold(&mut self, context: &mut ApplyContext<'_>, id: Id128) -> Result<Reply, Rejection> {
+        // A release may overtake its acquire. Remembering the id then cancels the acquire when it arrives.
         match self.live_hold(id, context.now_ms) {
             Ok((number, _)) => _ = self.end_hold(context, number, ReturnReason::ConsumerClosed),
             Err(_) => self.remember_ended_hold(context, id)?,
@@ -125,7 +131,8 @@ impl Queue {
         reason: ReturnReason,
     ) -> usize {
         let Some(consumer) = self.consumers.get(number).map(|holder| holder.id) else { return 0 };
-        // The holder may have these, and their acks may be on their way.
+        // Auto-acknowledged messages are not returned: the holder may have them, and their acks may be on the
+        // way.
         let auto_acked = self.leases_of(number).filter(|(_, lease)| lease.is_auto_ack());
         let auto_acked: Vec<Token> = auto_acked.map(|(token, _)| token).collect();
         auto_acked.iter().for_each(|token| self.end_auto_acked(context, *token, reason));
@@ -134,12 +141,15 @@ impl Queue {
         let until_ms = context.now_ms.saturating_add(self.settings().resume_ms);
         self.consumers.set_phase(number, ConsumerPhase::Unary(until_ms));
         self.record_use(context.now_ms);
-        // Without room for the id, the consumer still keeps a late acquire away until it is forgotten.
+        // If the id cannot be remembered, the consumer's entry still blocks a late acquire until it is
+        // evicted.
         _ = self.remember_ended_hold(context, consumer);
         context.effects.push(Effect::HoldEnded { uid: self.uid(), consumer });
         ended
     }
 
+    /// Remembers the holder's id as the request id of an empty receive, so that a late acquire counts as a
+    /// retry.
     fn remember_ended_hold(&mut self, context: &ApplyContext<'_>, id: Id128) -> Result<(), Rejection> {
         if self.idempotency.earlier_receive(id, context.now_ms).is_none() {
             let room = self.room(context.memory_bytes_max);
@@ -150,7 +160,7 @@ impl Queue {
         Ok(())
     }
 
-    /// The number of a holder, and its hold.
+    /// The consumer's number and its hold, or `HoldLost` if it has no hold or the deadline has passed.
     pub(in crate::queue) fn live_hold(
         &self,
         id: Id128,

@@ -1,11 +1,12 @@
-//! Late acks: a worker that was slower than its lease still removes its message, unless that has had a
-//! later attempt. Without that, a worker that is always too slow gets the same messages for ever.
+//! Late acks and nacks: settles that arrive after their lease has ended.
 //!
-//! The machine forgets a lease when it ends, so the caller names the message and its attempt. The result says
-//! whether the message is gone, whatever removed it: a repetition gets the same result, and nothing has to be
-//! remembered for that.
+//! A late ack still removes the message, unless the message has had a later attempt. Without this, a worker
+//! that is always slower than its lease would get the same messages forever. A late nack, under the same
+//! condition, sets how long the message waits before its next delivery.
 //!
-//! A late nack, under the same condition, sets how long the message waits before its next delivery.
+//! The machine forgets a lease when it ends, so the caller names the message and its attempt. The result of a
+//! late ack says whether the message is gone, whatever removed it. So a retry gets the same result, and
+//! nothing has to be remembered.
 
 use crate::books::EndReason;
 use crate::command::{LateAck, SettleAction, SettleItem};
@@ -17,7 +18,8 @@ use crate::queue::{ApplyContext, Queue};
 use crate::reply::{ReturnReason, SettleOutcome, SettleResult};
 
 impl Queue {
-    /// The result of an ack or a nack that may be late, given the one that it had as an ordinary settle.
+    /// Applies an ack or nack as a late one, if its `ordinary` outcome shows that the message was returned.
+    /// Returns the final result.
     pub(super) fn settle_late(
         &mut self,
         context: &ApplyContext<'_>,
@@ -35,9 +37,11 @@ impl Queue {
         if !was_returned || context.level < first_level {
             return result;
         }
-        // An earlier queue of this name had the same sequences, but other tokens.
+        // The sequence alone does not identify the message: an earlier queue of this name had the same
+        // sequences. Its tokens were different, so the token is checked below.
         let leases = self.messages.leases();
-        // So had the first region of a promoted standby.
+        // After the promotion of a standby, sequences of the original region are reused too. Its tokens are
+        // from an earlier epoch.
         if context.level >= STANDBY_LEVEL && token / TOKENS_PER_EPOCH < leases.next_token() / TOKENS_PER_EPOCH
         {
             return SettleResult::LeaseOver;
@@ -61,7 +65,8 @@ impl Queue {
         }
     }
 
-    /// The attempts of a message, without a delivery that has ended with its group before its deadline.
+    /// The attempts of a message, not counting a delivery that was cut short because an earlier message of
+    /// its group was returned.
     fn finished_attempts(&self, slot: &Slot, level: u32) -> u32 {
         let is_cut_short = self.counts_whole_batches(level)
             && slot.state == SlotState::Delayed
@@ -69,6 +74,7 @@ impl Queue {
         slot.attempts.saturating_sub(u32::from(is_cut_short))
     }
 
+    /// Whether a late nack applies: the message was returned, still waits, and has had no later attempt.
     fn may_reschedule(&self, LateAck { sequence, attempt }: LateAck, level: u32) -> bool {
         self.messages.get(sequence).is_some_and(|slot| {
             let was_delivered = slot.losses.reason().is_some();
@@ -78,7 +84,7 @@ impl Queue {
         })
     }
 
-    /// Removes the message if it waits after that attempt. Returns whether it is gone.
+    /// Removes the message if it still waits and has had no later attempt. Returns whether it is gone.
     fn remove_returned(&mut self, LateAck { sequence, attempt }: LateAck, level: u32) -> bool {
         let Some(slot) = self.messages.get(sequence) else {
             return (1..self.messages.next_sequence()).contains(&sequence);

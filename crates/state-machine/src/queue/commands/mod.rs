@@ -1,4 +1,4 @@
-//! What clients and operators ask of a queue, a file for each command.
+//! The commands that clients and operators send to a queue, with a file for each command or feature.
 
 pub mod attach;
 pub mod cancel;

@@ -1,5 +1,8 @@
-//! `Purge` and the end of a queue. Both take O(1) for the messages; later entries free the memory in slices.
-//! Only a purge that must leave some messages removes the others one by one, a page in each command.
+//! `Purge`, and the teardown of a dropped queue.
+//!
+//! Both take constant time for the messages: they swap out the data structures, and later entries free the
+//! memory in slices. Only a purge that must keep some messages removes the others one by one, a bounded
+//! number in each command.
 
 use crate::books::EndReason;
 use crate::command::Purge;
@@ -14,8 +17,8 @@ use crate::queue::store::messages::{Messages, SlotState};
 use crate::queue::{ApplyContext, Queue};
 use crate::reply::{Effect, Rejection, Reply, ReturnReason};
 
-/// Data that nobody can reach any more, to be freed in slices: freeing ten million messages at once would
-/// stall the shard.
+/// Unreachable data that is freed in slices, because freeing ten million messages at once would stall the
+/// shard.
 #[derive(Debug, Default)]
 pub(crate) struct DeferredFree {
     messages: Messages,
@@ -24,7 +27,7 @@ pub(crate) struct DeferredFree {
 }
 
 impl DeferredFree {
-    /// Frees up to `budget` slices, which is lowered; `false` when nothing is left.
+    /// Frees up to `budget` slices, and decrements `budget` for each. Returns `false` when nothing is left.
     pub(crate) fn free_some(&mut self, budget: &mut usize) -> bool {
         let mut left = true;
         while left && *budget > 0 {
@@ -39,6 +42,7 @@ impl DeferredFree {
 }
 
 impl Queue {
+    /// Applies a `Purge`. Also returns the memory that the machine must free later, if any.
     pub(crate) fn purge(
         &mut self,
         context: &mut ApplyContext<'_>,
@@ -57,7 +61,8 @@ impl Queue {
         if purge.keep_in_flight && some_stay {
             return (self.purge_page(context, purge.before), None);
         }
-        // What is withheld has not reached a subscription yet, so its purge leaves that.
+        // Messages that an open transaction withholds have not reached the subscription yet, so they survive
+        // its purge.
         let withheld = context.topic.as_deref().and_then(|topic| self.copy_withheld(topic));
         let (reply, deferred) = self.purge_all(context, EndReason::Purged, 0);
         if let Some(topic) = context.topic.as_deref_mut() {
@@ -69,7 +74,8 @@ impl Queue {
         (reply, Some(deferred))
     }
 
-    /// Removes the first messages that wait and are below the sequence `before`, unless that is 0.
+    /// Removes a bounded number of the oldest waiting messages. Unless `before` is 0, only sequences below it
+    /// are removed.
     fn purge_page(&mut self, context: &mut ApplyContext<'_>, before: Sequence) -> Reply {
         let page: Vec<Sequence> = self
             .messages
@@ -86,7 +92,8 @@ impl Queue {
         Reply::Purged { count: page.len() as u64 }
     }
 
-    /// All messages end for this reason, except that a seek is about to offer `rewound` of them again.
+    /// Removes all messages and ends all leases. The books count the messages under `reason`, except for
+    /// `rewound` of them, which a seek is about to offer again.
     pub(in crate::queue) fn purge_all(
         &mut self,
         context: &mut ApplyContext<'_>,
@@ -98,7 +105,9 @@ impl Queue {
         self.count_end(reason, count.saturating_sub(rewound));
         for (number, consumer) in self.consumers.iter() {
             for (token, _) in self.leases_of(number) {
-                let (uid, consumer, reason) = (self.uid(), consumer.id, ReturnReason::Unspecified);
+                let uid = self.uid();
+                let consumer = consumer.id;
+                let reason = ReturnReason::Unspecified;
                 context.effects.push(Effect::LeaseEnded { uid, consumer, token, reason });
             }
         }
@@ -112,7 +121,7 @@ impl Queue {
         (Reply::Purged { count }, DeferredFree { messages, ..DeferredFree::default() })
     }
 
-    /// Ends the queue. Returns its data, and whether the checkpoint has rows of it.
+    /// Consumes a dropped queue. Returns its memory to free, and whether the checkpoint has rows of it.
     pub(crate) fn into_deferred_free(self) -> (DeferredFree, bool) {
         let Self { messages, group_states, idempotency, bookkeeping, .. } = self;
         (DeferredFree { messages, group_states, idempotency }, bookkeeping.is_written())

@@ -1,9 +1,14 @@
-//! `Receive`: leases messages to a consumer without a stream.
+//! `Receive`: leases messages to a consumer that polls instead of using a stream.
 //!
-//! The request id makes it safe to repeat: a remembered request gets those of its leases that are still live,
-//! and nothing else. A receive that gets no lease changes nothing and wakes no other receive, or receives
-//! that find nothing would wake each other for ever. The last receive of a call is remembered all the same: a
-//! copy of it may come later, and must not lease messages that nobody would hear of.
+//! The request id makes a receive safe to retry: a retry gets those leases of the first attempt that are
+//! still live, and nothing else.
+//!
+//! A receive that gets no lease changes nothing and wakes no other receive. Otherwise empty receives would
+//! wake each other forever. The last receive of a long poll is remembered even if it is empty
+//! (`remember_empty`), because a late duplicate must not lease messages that no client would hear of.
+//!
+//! In this file, `number` is the consumer's number in the queue, and `None` stands for a consumer that the
+//! queue does not know yet.
 
 use super::receive_parked::ReceiveSource;
 use crate::command::Receive;
@@ -21,7 +26,8 @@ use crate::queue::{ApplyContext, Queue};
 use crate::reply::{Delivery, Rejection, Reply, ReturnReason};
 
 impl Queue {
-    /// The answer to a receive that changes nothing; `None`: it must go through [`Self::receive`].
+    /// The reply to a receive that changes nothing: a rejection, a retry or an empty result. `None` if it
+    /// must go through [`Self::receive`].
     pub(crate) fn reply_without_lease(
         &mut self,
         context: &ApplyContext<'_>,
@@ -35,7 +41,7 @@ impl Queue {
             return Some(Reply::Rejected(rejection));
         }
         if let Some(before) = self.idempotency.earlier_receive(receive.request, context.now_ms) {
-            return Some(self.repeat_receive(receive, before, context));
+            return Some(self.reply_to_retried_receive(receive, before, context));
         }
         if let Err(rejection) = self.check_receiver(receive.consumer, context.now_ms) {
             return Some(Reply::Rejected(rejection));
@@ -73,14 +79,16 @@ impl Queue {
         if receive.held {
             self.live_hold(receive.consumer, now_ms)?;
         }
-        // The round of that message would count as reached, and new tenants would wait behind it.
+        // In a fair queue, delivering a message out of turn would advance the current round to that message's
+        // round, and new tenants would have to wait behind it.
         if receive.include_ready && self.is_fair() {
-            return Err(Rejection::Invalid("a fair queue gives no ready message by its sequence".into()));
+            return Err(Rejection::Invalid("a fair queue cannot deliver a ready message by sequence".into()));
         }
         Ok(())
     }
 
-    /// See [`Machine::finds_nothing`](crate::machine::Machine::finds_nothing).
+    /// Whether this receive would certainly be empty and change nothing: see
+    /// [`Machine::finds_nothing`](crate::machine::Machine::finds_nothing).
     pub(crate) fn finds_nothing(&self, receive: &Receive, now_ms: TimestampMs, level: u32) -> bool {
         let wants_any = receive.sequences != Receive::NO_MESSAGES;
         if wants_any && ((self.messages.has_unreserved() && !receive.held) || self.has_waiting()) {
@@ -91,7 +99,7 @@ impl Queue {
         let changes_state = receive.remember_empty
             || self.must_record_use(now_ms, level)
             || (wants_any && self.has_orphaned_leases(receive.consumer, level));
-        let may_be_refused = [receive.consumer, receive.request].contains(&Id128::default())
+        let may_be_rejected = [receive.consumer, receive.request].contains(&Id128::default())
             || self.has_expired()
             || self.check_receive_options(receive, now_ms).is_err()
             || self.binding_target().is_some()
@@ -99,11 +107,11 @@ impl Queue {
             || consumer.is_some_and(is_at_window_max);
         let may_get_its_own =
             !receive.sequences.is_empty() || consumer.is_some_and(|consumer| !consumer.reserved.is_empty());
-        let is_repeated = self.idempotency.earlier_receive(receive.request, now_ms).is_some();
-        !(changes_state || may_be_refused || is_repeated || (wants_any && may_get_its_own))
+        let is_retry = self.idempotency.earlier_receive(receive.request, now_ms).is_some();
+        !(changes_state || may_be_rejected || is_retry || (wants_any && may_get_its_own))
     }
 
-    /// To be called after [`Self::reply_without_lease`] had no answer.
+    /// Leases messages for a receive. Call this only if [`Self::reply_without_lease`] returned `None`.
     pub(crate) fn receive(&mut self, context: &mut ApplyContext<'_>, receive: &Receive) -> Reply {
         self.record_use(context.now_ms);
         self.end_timed_out_consumer(context, receive.consumer);
@@ -115,6 +123,8 @@ impl Queue {
         }
         let number = self.consumers.number_of(receive.consumer);
         let first = self.next_to_deliver(context, receive, number, &mut source);
+        // Check this before leasing anything: leases whose request is not remembered could not be found by a
+        // retry.
         let room = self.room(context.memory_bytes_max);
         if (first.is_some() || receive.remember_empty)
             && let Err(rejection) = self.idempotency.make_room_for_receive(room, context.now_ms)
@@ -125,18 +135,19 @@ impl Queue {
             if receive.remember_empty {
                 self.idempotency.remember_receive(receive, 0, 0, context);
             }
-            // Pulled messages may be for others.
+            // A subscription may have pulled messages from its topic that other consumers can get.
             self.assign(context);
             return Reply::Received { deliveries: Vec::new(), repeated: false };
         };
-        let Some(number) = self.unary_consumer(context, receive.consumer) else {
+        let Some(number) = self.get_or_add_unary_consumer(context, receive.consumer) else {
             return Reply::Rejected(Rejection::TooManyConsumers);
         };
         let mode_before = self.consumers.group_mode(number);
         if !self.has_stream(number) {
             self.set_modes(number, mode, receive.returns_last, context.level);
         }
-        // Whether an urgent message goes first depends on the mode.
+        // The first message was chosen under the consumer's previous group mode. Choose again if the new mode
+        // differs in whether a higher priority may overtake within a group.
         let is_outdated = mode.lets_pass() != mode_before.lets_pass() && !source.is_by_sequence();
         let first = if is_outdated {
             self.next_to_deliver(context, receive, Some(number), &mut source)
@@ -145,17 +156,18 @@ impl Queue {
         };
         let deliveries = self.deliver_batch(context, receive, number, first, &mut source);
         self.leave_dead_letters_to_receives(receive, &deliveries, context.level);
+        // The tokens are consecutive, so the first one and the count identify them all.
         if let Some(delivery) = deliveries.first() {
             let count = deliveries.len() as u32;
             self.idempotency.remember_receive(receive, delivery.token, count, context);
         }
-        // What others have room for may have been behind the messages that were leased now.
+        // The messages that were just leased may have been blocking others that a stream has capacity for.
         self.assign(context);
         Reply::Received { deliveries, repeated: false }
     }
 
-    /// Ends the leases of a consumer that did not come back in time, if the sweep has not reached it yet: a
-    /// lease that it got now would be over at once.
+    /// Ends the leases of a consumer whose grace period is over, if the sweep has not reached it yet.
+    /// Otherwise its new leases would count as ended at once.
     fn end_timed_out_consumer(&mut self, context: &mut ApplyContext<'_>, id: Id128) {
         let Some(number) = self.consumers.number_of(id) else { return };
         if self.consumers.get(number).is_some_and(|consumer| consumer.has_timed_out(context.now_ms)) {
@@ -166,7 +178,8 @@ impl Queue {
         }
     }
 
-    fn repeat_receive(
+    /// The reply to a retried receive: the leases of the first attempt that are still live.
+    fn reply_to_retried_receive(
         &self,
         receive: &Receive,
         before: RememberedReceive,
@@ -185,11 +198,12 @@ impl Queue {
             })
         };
         let topic = context.topic.as_deref();
-        let deliveries = tokens.filter(live).filter_map(|token| self.repeat_delivery(token, topic)).collect();
+        let deliveries =
+            tokens.filter(live).filter_map(|token| self.delivery_to_resend(token, topic)).collect();
         Reply::Received { deliveries, repeated: true }
     }
 
-    /// Whether a consumer may get anything at all now.
+    /// Whether the consumer may get any message now.
     pub(in crate::queue) fn may_receive(&self, number: Option<u64>, now_ms: TimestampMs) -> bool {
         self.may_deliver_to(number, number.and_then(|number| self.consumers.get(number)), now_ms)
     }
@@ -199,13 +213,14 @@ impl Queue {
         !consumer.is_some_and(is_at_window_max) && self.may_lease(now_ms) && !is_out
     }
 
-    /// Whether a trial keeps it from getting messages other than those that it names.
+    /// Whether the consumer has reached its in-flight limit while it tries a suspected poison message. It
+    /// then gets only the messages that it names by sequence.
     fn is_held_back(&self, number: Option<u64>) -> bool {
         number.and_then(|number| self.consumers.get(number)).is_some_and(Consumer::is_held_back)
     }
 
-    /// The message that this consumer would get next, whether it has a window or not. `by_group`: for a
-    /// receive with `batch_by_group`.
+    /// The message that this consumer would get next, regardless of its window. With `by_group` (the setting
+    /// `batch_by_group`), it first gets all it can of the groups that it holds.
     fn next_for(&mut self, number: Option<u64>, by_group: bool, now_ms: TimestampMs) -> Option<Sequence> {
         let consumer = number.and_then(|number| self.consumers.get(number));
         if !self.may_deliver_to(number, consumer, now_ms) || consumer.is_some_and(Consumer::is_held_back) {
@@ -224,7 +239,7 @@ impl Queue {
         [own, unreserved, urgent].into_iter().flatten().min().map(Rank::sequence)
     }
 
-    /// The same as [`Self::next_for`], but a subscription pulls waiting messages until there is one.
+    /// Like [`Self::next_for`], but a subscription pulls messages from its topic until it finds one.
     pub(in crate::queue) fn next_or_pull(
         &mut self,
         context: &mut ApplyContext<'_>,
@@ -243,8 +258,9 @@ impl Queue {
         }
     }
 
-    /// The consumer, which is added if it is new; `None` if there are too many.
-    pub(super) fn unary_consumer(&mut self, context: &ApplyContext<'_>, id: Id128) -> Option<u64> {
+    /// Returns the number of a polling consumer, and restarts its idle timer. Adds the consumer if it is new;
+    /// `None` if the queue has too many.
+    pub(super) fn get_or_add_unary_consumer(&mut self, context: &ApplyContext<'_>, id: Id128) -> Option<u64> {
         let phase = ConsumerPhase::Unary(context.now_ms.saturating_add(self.settings().resume_ms));
         let Some(number) = self.consumers.number_of(id) else {
             let has_more = context.level >= RECEIVER_OPTIONS_LEVEL;
@@ -258,6 +274,8 @@ impl Queue {
         Some(number)
     }
 
+    /// Leases messages, starting with `first`, until a limit of the receive is reached. The first message is
+    /// delivered whatever its size.
     fn deliver_batch(
         &mut self,
         context: &mut ApplyContext<'_>,
@@ -280,7 +298,8 @@ impl Queue {
         let mut next = first;
         while let Some(sequence) = next {
             let Some(slot) = self.messages.get(sequence) else { break };
-            // The same for the whole run: only messages without a group or changed headers make longer ones.
+            // These extra bytes are the same for the whole run, because only messages without a group or
+            // changed headers form longer runs.
             let state_bytes = if is_held { 0 } else { self.group_state_bytes(slot.group) };
             let added_bytes =
                 state_bytes + self.messages.header_changes(sequence).map_or(0, |changes| changes.bytes());
@@ -291,7 +310,8 @@ impl Queue {
                 self.unpark_for(receive, sequence, context.level);
                 Run::of(sequence)
             } else if receive.dead_letter_at_receive {
-                // After a load, a message that has had all its attempts may be among the fresh ones.
+                // Each message must be checked for exhausted attempts, and after a load such a message may be
+                // part of a run.
                 Run::of(sequence)
             } else {
                 self.run_for(number, sequence).take((count_max - deliveries.len()) as u64)
@@ -310,8 +330,8 @@ impl Queue {
             };
             deliveries.reserve(run.len() as usize);
             let topic = context.topic.as_deref();
-            let hand_over = |_: &Consumer, delivery| deliveries.push(delivery);
-            self.deliver(context.now_ms, topic, run, grant, Some(hand_over));
+            let on_delivery = |_: &Consumer, delivery| deliveries.push(delivery);
+            self.deliver(context.now_ms, topic, run, grant, Some(on_delivery));
             if receive.keep_deferred
                 && self.is_parked_aside(&slot)
                 && let Some(delivery) = deliveries.last()

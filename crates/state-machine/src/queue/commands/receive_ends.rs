@@ -1,4 +1,5 @@
-//! The options with which a receive, and not a timer, decides when a message or a lease ends.
+//! Options with which a receive, instead of a timer, decides when a message or a lease ends:
+//! `expire_deferred`, `dead_letter_at_receive` and `renew_on_repeat`.
 //!
 //! Below [`ENDS_LEVEL`] they are ignored, as older replicas ignore them.
 
@@ -11,8 +12,8 @@ use crate::queue::{ApplyContext, Queue};
 use crate::reply::{Delivery, LeaveReason, ReturnReason};
 
 impl Queue {
-    /// The next message for a receive, after it has ended those before that one. Each of those costs one of
-    /// the source's budget.
+    /// The next message to deliver to a receive. Messages before it that have expired or used up their
+    /// attempts are dead-lettered or dropped, and each costs one unit of the source's budget.
     pub(super) fn next_to_deliver(
         &mut self,
         context: &mut ApplyContext<'_>,
@@ -41,7 +42,7 @@ impl Queue {
         if receive.expire_deferred && self.expiry(sequence).is_some_and(|end_ms| end_ms <= context.now_ms) {
             return Some(LeaveReason::Expired);
         }
-        // Whoever names a message wants it, however often it has failed.
+        // A receive that names a message by sequence gets it, however often it has failed.
         let is_dead = receive.dead_letter_at_receive
             && receive.sequences.is_empty()
             && self.may_dead_letter(sequence)
@@ -49,7 +50,8 @@ impl Queue {
         is_dead.then_some(LeaveReason::MaxDeliveries)
     }
 
-    /// Offers a message that a receive has named, if it is parked.
+    /// Unparks a message that a receive has named, if it is parked. It loses its expiry, unless the receive
+    /// has `expire_deferred`.
     pub(super) fn unpark_for(&mut self, receive: &Receive, sequence: Sequence, level: u32) {
         let keeps_expiry = receive.expire_deferred && level >= ENDS_LEVEL;
         if self.messages.unpark(&mut self.consumers, sequence) && !keeps_expiry {
@@ -57,7 +59,8 @@ impl Queue {
         }
     }
 
-    /// Flags the new leases of a receive with `dead_letter_at_receive`.
+    /// Flags the new leases of a receive with `dead_letter_at_receive`, so that their end does not
+    /// dead-letter the message. The next receive does that.
     pub(super) fn leave_dead_letters_to_receives(&mut self, receive: &Receive, new: &[Delivery], level: u32) {
         if receive.dead_letter_at_receive && receive.sequences.is_empty() && level >= ENDS_LEVEL {
             for delivery in new {
@@ -66,11 +69,11 @@ impl Queue {
         }
     }
 
-    /// Starts the leases of a repeated receive anew. One that its holder has extended further stays so.
+    /// Restarts the live leases of a retried receive. A lease that was extended further keeps its deadline.
     pub(crate) fn renew_repeated(&mut self, receive: &Receive, live: &mut [Delivery], now_ms: TimestampMs) {
         for delivery in live {
             let Some(lease) = self.messages.leases().get(delivery.token) else { continue };
-            // The leases of a hold end with it.
+            // Leases under a hold always have the deadline of the hold.
             if self.consumers.hold_of(lease.consumer).is_some() {
                 continue;
             }

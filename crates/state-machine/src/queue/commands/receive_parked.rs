@@ -1,9 +1,10 @@
-//! Receives parked messages by their sequence: those that a consumer put off (`Defer`), and those that have
-//! had all their attempts. With `include_ready`, also ready ones.
+//! Receives by sequence. They get parked messages: those that a consumer deferred, and those that used up
+//! their attempts. With `include_ready` they also get ready messages.
 //!
-//! Any consumer that asks for one gets it, unless another message of its group is leased: a group never has
-//! two holders. A message that is returned is offered to all consumers like any other, so that nothing waits
-//! for a consumer that does not come back. With `keep_deferred` it is parked again instead.
+//! Any consumer that names such a message gets it, unless another message of its ordering group is leased: a
+//! group never has two holders. If the message is then returned, it is offered to all consumers like any
+//! other, so that nothing waits for a consumer that never comes back. With `keep_deferred` it is parked again
+//! instead.
 
 use crate::command::{GroupMode, Receive};
 use crate::ids::Sequence;
@@ -12,11 +13,12 @@ use crate::queue::{ApplyContext, Queue};
 
 /// Where a receive looks for messages.
 pub(in crate::queue) struct ReceiveSource<'a> {
-    /// Among those that it names; `None`: among those that are offered.
+    /// The remaining sequences that the receive names; `None` if it takes the next messages in delivery
+    /// order.
     chosen: Option<std::slice::Iter<'a, Sequence>>,
     include_ready: bool,
     mode: GroupMode,
-    /// How many messages a subscription may still pull.
+    /// How many more messages a subscription may pull from its topic for this receive.
     pub(in crate::queue) budget: usize,
 }
 
@@ -32,7 +34,8 @@ impl<'a> ReceiveSource<'a> {
 }
 
 impl Queue {
-    /// The next message for a consumer.
+    /// The next message that a receive can get: the next of those that it names, or else the next in delivery
+    /// order.
     #[inline]
     pub(in crate::queue) fn next_from(
         &mut self,
@@ -54,7 +57,8 @@ impl Queue {
         })
     }
 
-    /// Whether a consumer may get a message now that it asks for; `None` stands for a new consumer.
+    /// Whether a consumer may get the message that it names by sequence. A `number` of `None` is a new
+    /// consumer.
     pub(in crate::queue) fn may_receive_named(
         &self,
         sequence: Sequence,
@@ -65,6 +69,7 @@ impl Queue {
         let Some(slot) = self.messages.get(sequence) else { return false };
         let chain_id = self.messages.chain_of(slot.group);
         let holder = chain_id.and_then(|chain_id| self.messages.held_by(&self.consumers, chain_id));
+        // A held group is only for its holder, and a consumer with a hold gets no other group.
         if holder != number.filter(|number| self.consumers.hold_of(*number).is_some()) {
             return false;
         }
@@ -74,7 +79,8 @@ impl Queue {
             }
             SlotState::Parked => chain_id.is_none_or(|chain_id| {
                 let chain = self.messages.groups().chain(chain_id);
-                // One that blocks its group may have an earlier one before it, which was returned after it.
+                // A parked message that blocks its group must wait if an earlier message was returned after
+                // it was parked.
                 let is_in_turn = slot.is_overtaken() || chain.first_unleased == sequence;
                 is_in_turn && (chain.leased == 0 || holder.is_some())
             }),
@@ -82,7 +88,7 @@ impl Queue {
         }
     }
 
-    /// Whether a message is parked without holding up its group.
+    /// Whether a message is parked without blocking its group.
     pub(super) fn is_parked_aside(&self, slot: &Slot) -> bool {
         slot.state == SlotState::Parked
             && (slot.is_overtaken() || self.messages.chain_of(slot.group).is_none())

@@ -1,9 +1,13 @@
-//! Returns what the clients of a killed node held, before they are given later messages.
+//! Returns the leases of a crashed node's clients at once, so that reconnecting clients do not get later
+//! messages first.
 //!
-//! A consumer that cannot outlive its node's process says so in its id. From the highest bit down, that has
-//! [`MARKER`], the node (16 bits), the time of the process (44) and a serial number (36).
-//! A process is dead if a later one of its node calls, or if the leader says so.
-//! Invariant: a consumer ends leases only of earlier processes, so a dead one's late command does no harm.
+//! A consumer that cannot outlive its node's process, such as one of a gateway, says so in its id. From the
+//! highest bit down, the id has [`MARKER`] (32 bits), the node (16), the timestamp of the process (44) and a
+//! serial number (36). A process counts as dead when a later process of the same node calls, or when the
+//! leader says so.
+//!
+//! Invariant: a consumer ends only the leases of earlier processes, so a dead process's late command does no
+//! harm.
 
 use std::ops::Range;
 
@@ -14,44 +18,45 @@ use crate::limits::WINDOW_MESSAGES_MAX;
 use crate::queue::{ApplyContext, Queue};
 use crate::reply::ReturnReason;
 
-/// The gateways' `process_consumer_id` writes it. No UTF-8 text begins like this.
+/// The prefix that the gateways' `process_consumer_id` gives these ids. No UTF-8 string starts with these
+/// bytes.
 const MARKER: u64 = 0xf9c0_6e5d;
 const NODE_SHIFT: u32 = 16;
 const TIME_BITS: u32 = 44;
 const SERIAL_BITS: u32 = 36;
-/// Processes that are listed for one new consumer.
+/// Maximum number of processes that are listed for one new consumer.
 const PROCESSES_MAX: usize = 128;
 
-/// How a consumer whose id names a process can keep messages from others.
+/// The way in which a consumer of a node's process can keep messages from other consumers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Claim {
-    /// It is attached.
+    /// The consumer has an attached stream.
     Stream,
-    /// Its stream has broken, and it keeps leases or groups for its reconnect grace.
+    /// The consumer's stream broke, and it keeps leases or groups during its reconnect grace period.
     Grace,
-    /// It has leases and uses no stream.
+    /// The consumer polls without a stream, and has leases.
     Receive,
 }
 
-/// One process of a node, as the ids of its consumers name it: they differ only in their serial numbers.
+/// One process of a node: the part that the ids of all its consumers have in common.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NodeProcess(u128);
 
 impl NodeProcess {
-    /// `None` for an id that names no process.
+    /// The process that a consumer id names; `None` for an ordinary id.
     #[inline]
     #[must_use]
     pub fn of(id: Id128) -> Option<Self> {
         (id.hi >> 32 == MARKER).then(|| Self(u128::from_be_bytes(id.to_bytes()) >> SERIAL_BITS))
     }
 
-    /// Whether it may belong to this node. Only the lowest 16 bits are compared.
+    /// Whether the process may belong to this node. Only the lowest 16 bits of the node id are compared.
     #[must_use]
     pub fn matches_node(self, node: NodeId) -> bool {
         (self.0 >> TIME_BITS) as u16 == node as u16
     }
 
-    /// Whether this is the time of the process.
+    /// Whether the process has this timestamp. Only the lowest 44 bits are compared.
     #[must_use]
     pub fn has_stamp(self, stamp_ms: u64) -> bool {
         (self.0 ^ u128::from(stamp_ms)).trailing_zeros() >= TIME_BITS
@@ -63,6 +68,7 @@ impl NodeProcess {
         Detach { uid, consumer: self.ids().start, process_gone: true, ..Detach::default() }
     }
 
+    /// The range of all consumer ids of this process.
     fn ids(self) -> Range<Id128> {
         let first_of = |process: u128| Id128::from_bytes((process << SERIAL_BITS).to_be_bytes());
         first_of(self.0)..first_of(self.0 + 1)
@@ -70,7 +76,8 @@ impl NodeProcess {
 }
 
 impl Queue {
-    /// See [`Machine::other_processes`](crate::machine::Machine::other_processes).
+    /// The other processes that may keep messages from this consumer: see
+    /// [`Machine::other_processes`](crate::machine::Machine::other_processes).
     pub(crate) fn other_processes(&self, id: Id128, level: u32) -> Vec<NodeProcess> {
         let mut processes = Vec::new();
         let own = NodeProcess::of(id);
@@ -83,6 +90,7 @@ impl Queue {
             let mut rest = Id128 { hi: MARKER << 32, lo: 0 }..Id128 { hi: (MARKER + 1) << 32, lo: 0 };
             while let Some(process) = self.consumers.claimants(claim, rest.clone()).find_map(NodeProcess::of)
             {
+                // Skip the remaining consumers of this process.
                 rest.start = process.ids().end;
                 if processes.len() == PROCESSES_MAX {
                     return processes;
@@ -107,17 +115,18 @@ impl Queue {
         self.consumers.competitors().any(|other| other != id && counts(NodeProcess::of(other)))
     }
 
-    /// Ends the leases of a process that the leader takes for dead. A firewall can feign a death, so leases
-    /// that keep other consumers out wait for their grace. They keep the order of what they guard anyway.
+    /// Ends the leases of a process that the leader believes to be dead. A firewall can make a live process
+    /// look dead, so leases that give exclusive access last until their grace period ends. They keep their
+    /// messages in order anyway.
     pub(super) fn return_leases_of_process(&mut self, context: &mut ApplyContext<'_>, id: Id128) {
         let Some(process) = NodeProcess::of(id) else { return };
         let holders = self.consumers.holders_without_stream(process.ids());
-        let numbers: Vec<u64> = holders.filter(|number| !self.keeps_others_out(*number)).collect();
+        let numbers: Vec<u64> = holders.filter(|number| !self.has_exclusive_access(*number)).collect();
         self.return_leases(context, &numbers);
     }
 
-    /// Whether a consumer with leases has the queue or a group to itself.
-    fn keeps_others_out(&self, number: u64) -> bool {
+    /// Whether this consumer's leases give it exclusive access to the queue or to an ordering group.
+    fn has_exclusive_access(&self, number: u64) -> bool {
         let settings = self.settings();
         let is_for_one = settings.exclusive
             || settings.single_active
@@ -128,13 +137,14 @@ impl Queue {
                 && self.leases_of(number).any(|(_, lease)| has_group(lease.sequence)))
     }
 
-    /// Whether an earlier process of this consumer's node has left leases or groups.
+    /// Whether an earlier process of this consumer's node has left leases or groups behind.
     #[inline]
     pub(super) fn has_orphaned_leases(&self, id: Id128, level: u32) -> bool {
         earlier_ids(id, level).is_some_and(|ids| self.consumers.holders_without_stream(ids).next().is_some())
     }
 
-    /// Ends those leases.
+    /// Ends the leases, and frees the groups, that earlier processes of this consumer's node have left
+    /// behind.
     pub(super) fn return_orphaned_leases(&mut self, context: &mut ApplyContext<'_>, id: Id128) {
         let Some(ids) = earlier_ids(id, context.level) else { return };
         let numbers: Vec<u64> = self.consumers.holders_without_stream(ids).collect();
@@ -144,8 +154,8 @@ impl Queue {
         self.return_leases(context, &numbers);
     }
 
-    /// Ends no more leases than the end of one stream may. Their consumers keep their grace, so exclusive use
-    /// and auto-deletion end no sooner.
+    /// Ends the leases of these consumers, but at most one full window, to bound the work. The consumers keep
+    /// their grace periods, so exclusive use and auto-deletion end no sooner.
     fn return_leases(&mut self, context: &mut ApplyContext<'_>, numbers: &[u64]) {
         if numbers.is_empty() {
             return;
@@ -160,7 +170,7 @@ impl Queue {
     }
 }
 
-/// The ids of all earlier processes of the same node; `None` for an id that names no process.
+/// The range of the consumer ids of all earlier processes of the same node; `None` for an ordinary id.
 #[inline]
 fn earlier_ids(id: Id128, level: u32) -> Option<Range<Id128>> {
     (id.hi >> 32 == MARKER && level >= RESTARTS_LEVEL).then(|| {

@@ -1,7 +1,8 @@
-//! A stream that has retired gets no more messages, and only settles those that it has.
+//! Retiring a consumer: its stream gets no more messages, and stays open only to settle those in flight.
 //!
-//! It keeps its leases as any stream does, also over a change of leaders. In all else it has gone: it is
-//! neither exclusive nor the single active consumer, and keeps no `auto_delete` queue alive.
+//! A retired stream keeps its leases like any other, also across a leader change. In all other respects the
+//! consumer counts as gone: it is neither exclusive nor the single active consumer, and does not keep an
+//! `auto_delete` queue alive.
 
 use crate::ids::{Id128, TimestampMs};
 use crate::queue::Queue;
@@ -9,7 +10,8 @@ use crate::queue::store::consumers::StreamOptions;
 use crate::reply::Rejection;
 
 impl Queue {
-    /// The caller then assigns messages, because another consumer may have become the active one.
+    /// Retires a consumer. The caller must then assign messages, because another consumer may have become the
+    /// active one.
     pub(super) fn retire(&mut self, number: u64, now_ms: TimestampMs) {
         let Some(consumer) = self.consumers.get(number) else { return };
         let options = StreamOptions { retired: true, exclusive: false, ..consumer.options };
@@ -18,8 +20,9 @@ impl Queue {
         self.expire_if_abandoned(now_ms);
     }
 
-    /// Whether a stream may attach. A retired one is in nobody's way, but it finds its queue by name, and
-    /// must not count as the last consumer of a later queue of that name.
+    /// Checks that a stream may attach. A retired stream cannot conflict with an exclusive consumer, but the
+    /// queue must already know it. It finds its queue by name, and must not count as the last consumer of a
+    /// newer queue with that name.
     pub(super) fn admit_stream(
         &self,
         id: Id128,

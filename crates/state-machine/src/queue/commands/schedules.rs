@@ -1,17 +1,19 @@
-//! Recurring schedules: a queue sends itself a message again and again.
+//! Recurring schedules: a queue sends itself a message at the times of a cron expression.
 //!
-//! All times of a schedule are times of day. The machine has no calendar, since time-zone tables differ
-//! between versions: the leader says in an entry when a schedule fires next (`PlanSchedule`). When that time
-//! has come, the sweep of an entry sends the message: once, since every replica applies the same entries.
-//! Then the schedule has no next time until a leader has set it. Firings that were missed because no entry
-//! came are made up for one after the other. If the queue has no room for a message, the firing is skipped.
+//! All times of a schedule are wall-clock times. The machine does not evaluate the expression, because
+//! time-zone tables differ between versions and replicas would diverge. Instead the leader proposes the next
+//! firing time (`PlanSchedule`). When that time has come, the sweep sends the message, exactly once because
+//! every replica applies the same entries. The schedule is then *unplanned* until the leader proposes again.
 //!
-//! When the clock is set forwards, a schedule fires once for all times that were left out: a machine whose
-//! clock began in 1970 does not send for fifty years. When it is set back, times that come again fire again,
-//! unless it was by less than [`SCHEDULE_REPEAT_MIN_MS`].
+//! Firings that were missed while no entry was applied are caught up one by one. If the queue is full, the
+//! firing is skipped.
 //!
-//! Invariant: `due` has the next time of each schedule that has one and is not paused, `fired` the last one
-//! of each that is not paused.
+//! When the clock is set forwards, a schedule fires once for all skipped times. Otherwise a machine whose
+//! clock started in 1970 would catch up on fifty years. When the clock is set back by more than
+//! [`SCHEDULE_REPEAT_MIN_MS`], the times that recur fire again.
+//!
+//! Invariant: paused schedules are in no index. Of the others, `due` has the next time of each planned one,
+//! and `fired` has the last time of each.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,7 +37,7 @@ pub(in crate::queue) struct Schedules {
     fired: BTreeSet<(TimestampMs, String)>,
     /// Sum of the hashes of all schedules.
     hash_sum: u64,
-    /// Names of those that changed since the last checkpoint.
+    /// Names of the schedules that changed since the last checkpoint.
     dirty: BTreeSet<String>,
 }
 
@@ -50,6 +52,7 @@ fn fired_key(row: &ScheduleRow) -> Option<(TimestampMs, String)> {
 }
 
 fn due_key(row: &ScheduleRow) -> Option<(TimestampMs, String)> {
+    // 0 means not planned yet, and `u64::MAX` means that the schedule never fires again.
     let fires = (1..u64::MAX).contains(&row.next_ms) && !row.paused;
     fires.then(|| (row.next_ms, row.name.clone()))
 }
@@ -59,7 +62,7 @@ impl Schedules {
         self.hash_sum
     }
 
-    /// Puts a schedule in place of the one of its name.
+    /// Inserts a schedule, replacing any with the same name.
     fn put(&mut self, row: ScheduleRow) {
         self.remove(&row.name);
         self.hash_sum = self.hash_sum.wrapping_add(hash(&row));
@@ -81,7 +84,7 @@ impl Schedules {
         self.dirty.insert(name.to_owned());
     }
 
-    /// When the next one is due.
+    /// The wall-clock time of the next firing of any schedule.
     pub(in crate::queue) fn due_ms(&self) -> Option<TimestampMs> {
         self.due.first().map(|(due_ms, _)| *due_ms)
     }
@@ -91,7 +94,7 @@ impl Schedules {
         self.fired.last().map(|(after_ms, _)| *after_ms)
     }
 
-    /// All of them, by name.
+    /// All schedules, sorted by name.
     pub(in crate::queue) fn rows(&self) -> impl Iterator<Item = &ScheduleRow> {
         self.by_name.values()
     }
@@ -115,7 +118,7 @@ impl Schedules {
         }
     }
 
-    /// Takes a schedule of the checkpoint; `id` is the end of its key.
+    /// Loads a schedule from the checkpoint. `id` is the suffix of its row key.
     pub(in crate::queue) fn load_row(&mut self, id: &[u8], row: ScheduleRow) -> Result<(), LoadError> {
         ensure(id == row.name.as_bytes() && id.len() <= NAME_BYTES_MAX, "a schedule under another name")?;
         ensure(self.len() < SCHEDULES_MAX, "too many schedules")?;
@@ -132,12 +135,12 @@ impl Schedules {
         Ok(())
     }
 
-    /// The first schedule whose next time a leader must set.
+    /// The first schedule whose next firing the leader must compute.
     pub(in crate::queue) fn unplanned(&self) -> Option<&ScheduleRow> {
         self.by_name.values().find(|row| row.next_ms == 0 && !row.paused)
     }
 
-    /// See [`crate::invariants::check`].
+    /// Checks the indexes and the hash sum: see [`crate::invariants::check`].
     pub(in crate::queue) fn check(&self) -> Result<(), String> {
         let sum = self.by_name.values().fold(0, |sum: u64, row| sum.wrapping_add(hash(row)));
         let due: BTreeSet<_> = self.by_name.values().filter_map(due_key).collect();
@@ -151,8 +154,9 @@ impl Schedules {
     }
 }
 
-/// Whether a schedule fired at a time that will come again.
-pub(crate) fn is_ahead(fired_ms: TimestampMs, now_ms: TimestampMs) -> bool {
+/// Whether the clock was set back so far since the firing at `fired_ms` that the schedule must be planned
+/// again.
+pub(crate) fn fired_before_clock_reset(fired_ms: TimestampMs, now_ms: TimestampMs) -> bool {
     fired_ms > now_ms.saturating_add(SCHEDULE_REPEAT_MIN_MS)
 }
 
@@ -161,7 +165,8 @@ fn unknown(name: &str) -> Reply {
 }
 
 impl Queue {
-    /// Creates a schedule, or replaces the one of its name. It fires for the first time after now.
+    /// Creates a schedule, or replaces the one with the same name. Its first firing is after the current
+    /// time.
     pub(crate) fn put_schedule(&mut self, now: ApplyTime, put: &PutSchedule) -> Reply {
         let invalid = |text: String| Reply::Rejected(Rejection::Invalid(text));
         if self.subscription().is_some() {
@@ -192,7 +197,7 @@ impl Queue {
             row.cron == put.cron && row.time_zone == put.time_zone && row.message == message && !row.paused
         });
         if same.is_some() {
-            return Reply::Done; // asked again: its next firing stays
+            return Reply::Done; // A retry must not move the next firing.
         }
         let (fired_total, skipped_total) = known.map_or((0, 0), |row| (row.fired_total, row.skipped_total));
         self.schedules.put(ScheduleRow {
@@ -208,7 +213,8 @@ impl Queue {
         Reply::Done
     }
 
-    /// Sets when a schedule fires next. A plan that was made before its last firing is ignored.
+    /// Sets when a schedule fires next. A plan that was computed before the last firing is stale, and is
+    /// ignored.
     pub(crate) fn plan_schedule(&mut self, plan: &PlanSchedule) -> Reply {
         let known = self.schedules.by_name.get(&plan.name);
         let asked = known.filter(|row| row.next_ms == 0 && row.after_ms == plan.after_ms);
@@ -218,7 +224,7 @@ impl Queue {
         Reply::Done
     }
 
-    /// Pauses a schedule, or resumes it: then it fires for the first time after now.
+    /// Pauses or resumes a schedule. Firings that were missed during the pause are not caught up.
     pub(crate) fn pause_schedule(&mut self, now: ApplyTime, pause: &PauseSchedule) -> Reply {
         let Some(row) = self.schedules.by_name.get(&pause.name).cloned() else { return unknown(&pause.name) };
         if row.paused != pause.paused {
@@ -236,36 +242,39 @@ impl Queue {
         Reply::Done
     }
 
-    /// Sends the messages of all schedules that are due, each once: none is due again before a leader has set
-    /// its next time.
+    /// Sends the message of each schedule that is due. Each fires at most once, because it is then unplanned.
     pub(in crate::queue) fn fire_schedules(&mut self, now: ApplyTime) {
         self.replan_after_clock_step(now);
-        // Times that the clock was set past count as one firing.
+        // All times that a forward step of the clock skipped count as one firing.
         let passed_ms = now.wall.wall_ms(now.wall.last_step_ms()).saturating_sub(1);
         let passed_ms = if now.wall.last_step_ms() > 1 { passed_ms } else { 0 };
         let is_due = |(due_ms, _): &&(TimestampMs, String)| now.wall.machine_ms(*due_ms) <= now.ms;
         while let Some((due_ms, name)) = self.schedules.due.first().filter(is_due).cloned() {
             let Some(mut row) = self.schedules.by_name.get(&name).cloned() else { return };
             if due_ms < row.fired_until_ms.min(passed_ms) {
-                // The clock was wrong, and is right again: what had fired before that does not fire again.
+                // The clock was set back by mistake and then corrected. What fired before the mistake must
+                // not fire again.
                 let after_ms = row.fired_until_ms.min(passed_ms);
                 self.schedules.put(ScheduleRow { after_ms, next_ms: 0, ..row });
                 continue;
             }
             match self.send_scheduled(row.message.clone(), now) {
-                Ok(()) => (row.fired_total, row.last_ms) = (row.fired_total + 1, due_ms),
+                Ok(()) => {
+                    row.fired_total += 1;
+                    row.last_ms = due_ms;
+                }
                 Err(_) => row.skipped_total += 1,
             }
             self.schedules.put(ScheduleRow { after_ms: due_ms.max(passed_ms), next_ms: 0, ..row });
         }
     }
 
-    /// The clock was set back: schedules that fired at times which will come again are planned again from now
-    /// on.
+    /// After the clock was set back, makes the leader plan the affected schedules again from the current
+    /// time.
     fn replan_after_clock_step(&mut self, now: ApplyTime) {
         let now_ms = now.wall_ms();
         while let Some((_, name)) =
-            self.schedules.fired.last().filter(|last| is_ahead(last.0, now_ms)).cloned()
+            self.schedules.fired.last().filter(|last| fired_before_clock_reset(last.0, now_ms)).cloned()
         {
             let Some(row) = self.schedules.by_name.get(&name).cloned() else { return };
             let fired_until_ms = row.fired_until_ms.max(row.after_ms);
@@ -273,17 +282,17 @@ impl Queue {
         }
     }
 
-    /// See [`Schedules::fired_ms`].
+    /// The latest wall-clock time up to which a schedule has fired.
     pub(crate) fn fired_ms(&self) -> Option<TimestampMs> {
         self.schedules.fired_ms()
     }
 
-    /// Its schedules, by name.
+    /// The queue's schedules, sorted by name.
     pub(crate) fn schedule_rows(&self) -> Vec<ScheduleRow> {
         self.schedules.rows().cloned().collect()
     }
 
-    /// The first schedule whose next time a leader must set.
+    /// The first schedule whose next firing the leader must compute.
     pub(crate) fn unplanned_schedule(&self) -> Option<&ScheduleRow> {
         self.schedules.unplanned()
     }

@@ -1,7 +1,12 @@
-//! `Send`: appends a batch, all of it or none.
+//! `Send`: appends a batch of messages to a queue or topic, atomically.
 //!
-//! Rejections of a producer's sends are stored with their texts, which are part of the digest. So changing a
-//! text needs a new feature level.
+//! A send has two phases. `plan` finds the duplicates, checks all limits and, in a topic, matches the
+//! messages against subscriptions. `append` then carries out the plan and cannot fail. A transaction plans
+//! all its sends before it appends any.
+//!
+//! The reply is remembered under the producer's sequence or the request id, so that a retry gets the same
+//! reply and appends nothing. A producer's rejections are stored with their texts, which are part of the
+//! digest. So changing such a text needs a new feature level.
 
 use super::duplicates::BatchIds;
 use crate::command::{NewMessage, Send};
@@ -17,22 +22,25 @@ use crate::reply::{LeaveReason, Rejection, Reply, Sent};
 use crate::rows::ScheduleMark;
 use crate::wall_clock::ApplyTime;
 
-/// What a send will do, found out before anything is changed.
+/// What a send will append. It is computed before anything is changed.
 #[derive(Debug, Default)]
 pub(crate) struct SendPlan {
-    /// For each message that is not appended: its position and the original's sequence.
+    /// Each duplicate that is dropped: its position in the batch, and the sequence of the original.
     duplicates: Vec<(u32, Sequence)>,
+    /// The number of messages to append.
     count: u64,
+    /// Payload bytes of the messages to append.
     bytes: u64,
-    /// Of the last message that is appended.
+    /// Payload bytes of the last message to append.
     last_bytes: u64,
+    /// The number of entries that the send adds to the deduplication window.
     dedup_ids: usize,
-    /// Of a topic.
+    /// The subscriptions that each message matched. Empty unless this is a topic.
     pub(in crate::queue) routes: Routes,
 }
 
 impl SendPlan {
-    /// Of the messages that are appended.
+    /// The body bytes of the messages to append, that is, without the duplicates.
     fn body_bytes(&self, send: &Send) -> u64 {
         let of = |message: &NewMessage| u64::from(body_bytes(&message.payload));
         let duplicates = self.duplicates.iter().map(|(position, _)| of(&send.messages[*position as usize]));
@@ -41,7 +49,9 @@ impl SendPlan {
 }
 
 impl Queue {
+    /// Applies a `Send`, and delivers the new messages to the consumers that have capacity.
     pub(crate) fn send(&mut self, context: &mut ApplyContext<'_>, send: &Send) -> Reply {
+        // A retry gets its remembered reply, and a producer sequence that is out of order gets a rejection.
         if let Some(reply) = self.idempotency.reply_without_append(send, context.now_ms) {
             return reply;
         }
@@ -58,7 +68,7 @@ impl Queue {
         reply
     }
 
-    /// Whether there is room to remember the request of a transaction.
+    /// Checks that the queue can remember one more request id, that of a transaction.
     ///
     /// # Errors
     /// `DedupFull`.
@@ -71,7 +81,7 @@ impl Queue {
         )
     }
 
-    /// Plans a send that is part of a transaction. Changes nothing, except that expired ids may be forgotten.
+    /// Plans a send that is part of a transaction. Changes nothing, except that expired ids may be evicted.
     pub(crate) fn prepare_send(&mut self, send: &Send, now: ApplyTime) -> Result<SendPlan, Rejection> {
         if self.subscription().is_some() {
             return Err(Rejection::Invalid("a subscription takes no messages: publish to its topic".into()));
@@ -80,13 +90,13 @@ impl Queue {
             return Err(Rejection::Invalid("a send of a transaction has no identity of its own".into()));
         }
         let plan = self.plan(send, now)?;
-        self.check_may_drop(send, &plan.duplicates, now)?;
+        self.check_rollback_on_duplicate(send, &plan.duplicates, now)?;
         Ok(plan)
     }
 
-    /// What `prepare_send` would say about the ids of these messages.
+    /// Checks, as `prepare_send` would, that no duplicate among these messages rolls back a transaction.
     pub(crate) fn check_duplicates(&self, send: &Send, now: ApplyTime) -> Result<(), Rejection> {
-        self.check_may_drop(send, &self.plan_without_duplicates(send, now).duplicates, now)
+        self.check_rollback_on_duplicate(send, &self.plan_without_duplicates(send, now).duplicates, now)
     }
 
     /// Carries out the plan of `prepare_send`.
@@ -102,13 +112,15 @@ impl Queue {
         sent
     }
 
-    /// A send that was refused, or had only duplicates, pushes no ready message out.
+    /// Delivers after a send, and evicts ready messages that exceed the limits. A send that appended nothing
+    /// evicts nothing.
     #[inline]
     fn assign_after_send(&mut self, context: &mut ApplyContext<'_>, new_count: u32) {
         if new_count > 0 { self.assign_and_evict(context, new_count.into()) } else { self.assign(context) }
     }
 
-    /// Whether the message of a schedule could be sent, given enough room.
+    /// Checks that the message of a recurring schedule is valid for this queue. Capacity is checked at each
+    /// firing.
     pub(in crate::queue) fn check_scheduled(
         &self,
         message: &NewMessage,
@@ -124,7 +136,7 @@ impl Queue {
         )
     }
 
-    /// Appends the message of a schedule, if there is room.
+    /// Appends the message of a recurring schedule, unless the queue is full.
     pub(in crate::queue) fn send_scheduled(
         &mut self,
         message: NewMessage,
@@ -137,22 +149,23 @@ impl Queue {
         Ok(())
     }
 
-    /// The answer to a repeated transaction, or to one whose sequence cannot be accepted.
+    /// The reply to a retried transaction, or to one whose producer sequence is out of order; `None` for a
+    /// new one.
     pub(crate) fn reply_without_append(&self, key: &Send, now_ms: TimestampMs) -> Option<Reply> {
         self.idempotency.reply_without_append(key, now_ms)
     }
 
-    /// Remembers the answer to a transaction for a repetition.
+    /// Remembers the reply to a transaction, in case it is retried.
     pub(crate) fn remember_sent(&mut self, key: &Send, reply: &Reply, now_ms: TimestampMs) {
         self.idempotency.remember_sent(key, reply, now_ms);
     }
 
-    /// What a send was answered when it was carried out; `None`: it never was, or that is forgotten.
+    /// The remembered reply to a send; `None` if it was never applied, or if its reply was evicted.
     pub(crate) fn recorded_reply(&self, send: &Send, now_ms: TimestampMs) -> Option<Reply> {
         self.idempotency.recorded_reply(send, now_ms)
     }
 
-    /// Checks a send. Changes nothing, except that expired ids may be forgotten.
+    /// Checks a send and computes its plan. Changes nothing, except that expired ids may be evicted.
     pub(in crate::queue) fn plan(&mut self, send: &Send, now: ApplyTime) -> Result<SendPlan, Rejection> {
         if send.outbox_target != 0 && (self.topic().is_some() || send.outbox_target == self.uid()) {
             return Err(Rejection::Invalid("an outbox is a queue, and its messages go elsewhere".into()));
@@ -164,6 +177,7 @@ impl Queue {
         self.check_room_for_ids(send, &plan, self.room(now.memory_bytes_max), now.ms)?;
         if self.topic().is_some() {
             plan.routes = self.route(send, &plan.duplicates, now)?;
+            // Filters can make copies of messages, and those need space too.
             if !plan.routes.copies.messages.is_empty() {
                 self.check_room(send, &plan, now.level)?;
             }
@@ -171,6 +185,7 @@ impl Queue {
         Ok(plan)
     }
 
+    /// Finds the duplicates of a send, and counts the other messages. Checks no limits.
     #[inline]
     fn plan_without_duplicates(&self, send: &Send, now: ApplyTime) -> SendPlan {
         let mut plan = SendPlan::default();
@@ -194,12 +209,15 @@ impl Queue {
         plan
     }
 
-    /// Like [`Self::plan`] for a publish without deduplication ids, whatever limits the topic has.
-    pub(in crate::queue) fn plan_beyond_limits(
+    /// Like [`Self::plan`] for a publish without deduplication ids, but ignores the limits in the topic's
+    /// settings.
+    pub(in crate::queue) fn plan_ignoring_limits(
         &mut self,
         send: &Send,
         now: ApplyTime,
     ) -> Result<SendPlan, Rejection> {
+        // This queue is only the outbox of a transaction. The leader transfers the messages to the other
+        // shard.
         if send.outbox_target != 0 {
             return Err(Rejection::Invalid("a topic is no outbox".into()));
         }
@@ -209,6 +227,7 @@ impl Queue {
         Ok(SendPlan { routes: self.route(send, &[], now)?, ..plan })
     }
 
+    /// Checks the sizes and fields of a batch, independently of what the queue holds.
     fn check_batch(&self, send: &Send, body_bytes_max: u64, now: ApplyTime) -> Result<(), Rejection> {
         let invalid = |text: String| Err(Rejection::Invalid(text));
         if send.messages.is_empty() {
@@ -235,7 +254,7 @@ impl Queue {
             if *dedup == Some(Id128 { hi: 0, lo: 0 }) {
                 return invalid("an id of zero is no identity".into());
             }
-            if message.options.as_deref().is_some_and(|terms| terms.priority > limits.priority) {
+            if message.options.as_deref().is_some_and(|options| options.priority > limits.priority) {
                 return invalid(format!("a priority above {}", limits.priority));
             }
             self.check_delay(message, now)?;
@@ -257,6 +276,8 @@ impl Queue {
         self.check_room_for_plan(plan, || plan.body_bytes(send), level)
     }
 
+    /// Checks that the planned messages fit within the queue's limits. `bodies` computes their body bytes,
+    /// and is called only if a limit needs them.
     #[inline]
     fn check_room_for_plan(
         &self,
@@ -270,11 +291,12 @@ impl Queue {
         self.check_retention_room(level)?;
         self.check_eviction_backlog()?;
         self.check_ready_room(plan.count, bodies)?;
-        // The first messages of a batch may make room for its last one.
+        // A queue that evicts can drop the first messages of the batch too, so only the last one must fit.
         let wanted = if self.evicts_when_full() { (1, plan.last_bytes) } else { (plan.count, plan.bytes) };
         let copies = &plan.routes.copies;
         let wanted = (wanted.0 + copies.messages.len() as u64, wanted.1 + copies.bytes);
-        let ((length, bytes), length_max) = (self.unevictable(), self.settings().length_max);
+        let (length, bytes) = self.unevictable();
+        let length_max = self.settings().length_max;
         if length.saturating_add(wanted.0) > length_max {
             return Err(Rejection::QueueFull(format!("{length} of {length_max} messages")));
         }
@@ -290,8 +312,8 @@ impl Queue {
         Ok(())
     }
 
-    /// Checks that there is room for the ids that the queue must remember. Expired ones are forgotten first,
-    /// and none early.
+    /// Checks that the queue can remember the ids of this send. Evicts expired ids if necessary, but never a
+    /// live one.
     #[inline]
     fn check_room_for_ids(
         &mut self,
@@ -306,7 +328,8 @@ impl Queue {
         self.make_room_for_ids(send, plan.dedup_ids, room, now_ms)
     }
 
-    /// Apart from the check, which is then small enough to be inlined into each send.
+    /// The slow path of [`Self::check_room_for_ids`]. It is separate so that the fast path can be inlined
+    /// into each send.
     #[cold]
     #[inline(never)]
     fn make_room_for_ids(
@@ -316,15 +339,16 @@ impl Queue {
         room: MemoryQuota,
         now_ms: TimestampMs,
     ) -> Result<(), Rejection> {
-        // The machine does not count this queue if it refuses the transaction of which this is a part.
+        // Evicting ids changes rows, and the machine may not recount this queue if it rejects the transaction
+        // that this send belongs to.
         self.bookkeeping.mark_dirty();
         self.idempotency.make_room(send, dedup_ids, room, &self.messages, now_ms)
     }
 
-    /// Appends messages that were checked before.
+    /// Appends messages whose sizes the caller has already checked against the limits.
     ///
     /// # Errors
-    /// If a topic cannot find out which subscriptions they match, or there is no room for their ids.
+    /// If a topic cannot route them, or if their ids cannot be remembered.
     pub(in crate::queue) fn append_all(&mut self, send: &Send, now: ApplyTime) -> Result<(), Rejection> {
         let plan = self.plan_without_duplicates(send, now);
         if plan.dedup_ids > 0 {
@@ -335,23 +359,29 @@ impl Queue {
         Ok(())
     }
 
-    /// Appends messages and the copies that `routes` has planned. They do not count as sent.
+    /// Appends messages, and the copies that `routes` has planned, without counting them as sent.
     pub(in crate::queue) fn append_routed(&mut self, send: &Send, routes: Routes, now: ApplyTime) {
         self.append(send, SendPlan { routes, ..SendPlan::default() }, now);
     }
 
+    /// Carries out a plan. Adjacent messages that have only a payload are appended as one *run*, to share
+    /// lookups.
     fn append(&mut self, send: &Send, plan: SendPlan, now: ApplyTime) -> Sent {
         self.record_send(now.ms);
         let first = self.messages.next_sequence();
         let is_fair = self.topic().is_none() && self.is_fair();
+        // The sequence after the last message with a priority. Subscriptions must pull that far to find the
+        // highest one.
         let mut ranked_end = 0;
         let mut duplicates = plan.duplicates.iter().copied().peekable();
-        // Tenants and tombstones are found in payloads, so with them each message is a run of its own.
+        // Tenants and tombstones are read from each payload, so with either of them every message is a run of
+        // its own.
         let has_runs = !is_fair && plan.routes.tombstones.is_empty();
         let mut next_position = 0;
         let runs = send.messages.chunk_by(|a, b| has_runs && is_plain(a) && is_plain(b));
         for run in runs.chain(plan.routes.copies.messages.chunks(1)) {
-            let (message, position) = (&run[0], next_position);
+            let message = &run[0];
+            let position = next_position;
             next_position += run.len() as u32;
             if let Some((_, original)) = duplicates.next_if(|(at, _)| *at == position) {
                 self.remember_duplicate(message, original, now);
@@ -367,7 +397,8 @@ impl Queue {
                 options.map_or(0, |options| options.priority.min(MessageLimits::at(now.level).priority));
             let is_scheduled = until.is_some() && self.schedules_new(message, &plan.routes, now);
             let is_asking = until.is_some() && Self::asks_to_be_overtaken(message, now.level);
-            // A time to live of 0 means none, so 1 ms stands for one that ends during the delay.
+            // The time to live starts when the delay ends. A TTL of 0 means none, so 1 ms stands for a TTL
+            // that runs out during the delay: subtracting it makes the message expire when it is due.
             let spent_ms = u64::from(is_asking && options.is_some_and(|options| options.ttl_ms == 1));
             let new = IncomingMessage {
                 group: &message.group,
@@ -391,7 +422,9 @@ impl Queue {
             }
         }
         if send.outbox_target != 0 {
-            let (target, reason, left_ms) = (send.outbox_target, LeaveReason::Sent, now.ms);
+            let target = send.outbox_target;
+            let reason = LeaveReason::Sent;
+            let left_ms = now.ms;
             for sequence in first..self.messages.next_sequence() {
                 self.move_to_outbox(sequence, PendingTransfer { target, reason, left_ms }, now.level);
             }
@@ -409,7 +442,7 @@ impl Queue {
     }
 }
 
-/// It has nothing but a payload, so the queue treats it like any other such message of its send.
+/// Whether a message has only a payload, and so can be appended in one run with its neighbours.
 fn is_plain(message: &NewMessage) -> bool {
     message.group.is_empty() && message.dedup_hash.is_none() && message.options.is_none()
 }

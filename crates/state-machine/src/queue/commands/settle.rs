@@ -1,6 +1,8 @@
-//! `Settle`: acknowledges, returns, rejects or extends leases of one consumer.
+//! `Settle`: acknowledges, returns, rejects, defers or extends the leases of one consumer.
 //!
-//! Settling twice is answered the same way twice; an old token never touches a later delivery.
+//! Each lease is named by its token, singly or in a range. Settling is idempotent: the consumer's recent
+//! results are remembered, so a retry gets the same result. Tokens are never reused, so an old token never
+//! affects a later delivery.
 
 use std::collections::BTreeSet;
 use std::iter::Peekable;
@@ -23,15 +25,16 @@ use crate::reply::{Rejection, Reply, ReturnReason, SettleOutcome, SettleResult};
 /// An item of a settle, and the consumer that sent it.
 #[derive(Clone, Copy)]
 struct Settlement<'a> {
-    /// `None`: it is not known.
+    /// The consumer's number; `None` if the queue does not know the consumer.
     consumer: Option<u64>,
     action: SettleAction,
     item: &'a SettleItem,
-    /// Only single tokens can be settled late.
+    /// The message and attempt to use if the lease has already ended. Only for single tokens.
     late: Option<LateAck>,
 }
 
 impl Queue {
+    /// Applies a `Settle`, and then fills the capacity that it has freed with new deliveries.
     pub(crate) fn settle(&mut self, context: &mut ApplyContext<'_>, settle: &Settle) -> Reply {
         let reply = self.settle_without_assigning(context, settle);
         if matches!(reply, Reply::Settled { .. }) {
@@ -40,14 +43,15 @@ impl Queue {
         reply
     }
 
-    /// Whether the returns of this settle leave the later leases of their groups alone.
+    /// Whether this consumer's nacks return only their own message, and leave the later leases of its group
+    /// in place.
     pub(crate) fn returns_singly(&self, settle: &Settle) -> bool {
         let consumer =
             self.consumers.number_of(settle.consumer).and_then(|number| self.consumers.get(number));
         consumer.is_some_and(|consumer| consumer.group_mode == GroupMode::KeepLeases)
     }
 
-    /// A [`Self::settle`] must follow in the same command.
+    /// Settles without delivering new messages. A [`Self::settle`] must follow in the same command.
     pub(crate) fn settle_without_assigning(
         &mut self,
         context: &mut ApplyContext<'_>,
@@ -58,8 +62,8 @@ impl Queue {
         }
         let number = self.consumers.number_of(settle.consumer);
         if let Some(number) = number {
-            self.note_activity(context, number);
-            self.note_receipts(number, &settle.items);
+            self.record_activity(context, number);
+            self.record_receipts(number, &settle.items);
             self.record_use(context.now_ms);
         }
         let mut outcomes = Vec::new();
@@ -67,6 +71,7 @@ impl Queue {
         for item in &settle.items {
             let Ok(action) = SettleAction::try_from(item.action) else { continue };
             let how = Settlement { consumer: number, action, item, late: None };
+            // Adjacent single tokens are settled together, so that their acks can form runs.
             for ranges in item.tokens.chunk_by(|a, b| is_single(a) && is_single(b)) {
                 if outcomes.len() >= SETTLE_OUTCOMES_MAX {
                     break;
@@ -98,7 +103,7 @@ impl Queue {
         Reply::Settled { outcomes }
     }
 
-    /// Checks a part of a transaction: whether it can settle all deliveries that it names.
+    /// Checks that a transaction can settle all the deliveries that this part of it names.
     pub(crate) fn check_settle(
         &self,
         settle: &Settle,
@@ -136,6 +141,7 @@ impl Queue {
         Ok(())
     }
 
+    /// Applies one action to these tokens, and appends an outcome for each, up to the limit on outcomes.
     fn settle_all(
         &mut self,
         context: &mut ApplyContext<'_>,
@@ -162,6 +168,7 @@ impl Queue {
         }
     }
 
+    /// The consumer's live leases up to the token `up_to`. Empty if the work budget `steps` is used up.
     fn live_up_to(
         &self,
         context: &ApplyContext<'_>,
@@ -180,10 +187,12 @@ impl Queue {
             .collect()
     }
 
-    /// The tokens of a range that are, or were, the consumer's: leases and remembered results, rising.
+    /// The tokens in a range for which the consumer has a lease or a remembered result, in ascending order.
+    /// Empty if the work budget `steps` is used up.
     fn own_tokens(&self, number: u64, range: TokenRange, steps: &mut usize) -> Vec<Token> {
         let Some(consumer) = self.consumers.get(number) else { return Vec::new() };
-        let (width, in_flight) = (range.last.saturating_sub(range.first), u64::from(consumer.in_flight));
+        let width = range.last.saturating_sub(range.first);
+        let in_flight = u64::from(consumer.in_flight);
         if !spend_steps(steps, width.min(in_flight)) {
             return Vec::new();
         }
@@ -191,7 +200,7 @@ impl Queue {
         let mut tokens: Vec<Token> = remembered.into_iter().map(|(token, _)| token).collect();
         let before = tokens.len();
         tokens.reserve(width.saturating_add(1).min(in_flight) as usize);
-        // The cheaper way: look up each token of the range, or walk the consumer's leases.
+        // Choose the cheaper way: look up each token of the range, or walk the consumer's leases.
         if width < in_flight {
             let own = |token: &Token| {
                 self.messages.leases().get(*token).is_some_and(|lease| lease.consumer == number)
@@ -210,7 +219,8 @@ impl Queue {
         tokens
     }
 
-    /// The live lease of a consumer, or else the result for its token.
+    /// The consumer's live lease with this token. Otherwise the result to report: the remembered one, or
+    /// `LeaseOver`.
     fn live_lease(
         &self,
         number: Option<u64>,
@@ -219,14 +229,15 @@ impl Queue {
     ) -> Result<&Lease, SettleResult> {
         let number = number.ok_or(SettleResult::LeaseOver)?;
         let Some(lease) = self.messages.leases().get(token).filter(|lease| lease.consumer == number) else {
-            let answer = self.consumers.get(number).and_then(|consumer| consumer.settle_results.get(token));
-            return Err(answer.unwrap_or(SettleResult::LeaseOver));
+            let remembered =
+                self.consumers.get(number).and_then(|consumer| consumer.settle_results.get(token));
+            return Err(remembered.unwrap_or(SettleResult::LeaseOver));
         };
         if self.is_live(lease, now_ms) { Ok(lease) } else { Err(SettleResult::LeaseOver) }
     }
 
-    /// Settles the live lease of `token`, which `run` has. An ack also takes those of the `following` tokens
-    /// that continue the run. Returns the result for all of them.
+    /// Settles the live lease of `token`, which is the only lease in `run` at first. An ack extends the run
+    /// with as many of the `following` tokens as can end together. Returns the result for the whole run.
     fn settle_run(
         &mut self,
         context: &mut ApplyContext<'_>,
@@ -238,7 +249,8 @@ impl Queue {
         if let Some(result) = self.hold_back_settle(context, item, token, &run.first) {
             return result;
         }
-        let (sequence, given_ms) = (run.first.sequence, run.first.granted_ms());
+        let sequence = run.first.sequence;
+        let given_ms = run.first.granted_ms();
         if run.first.is_suspect() {
             self.consumers.record_survivor(action);
         }
@@ -250,7 +262,7 @@ impl Queue {
         }
         match action {
             SettleAction::Ack => {
-                // A state is set, and the order is checked, for the group of each message.
+                // Group states and ack order are handled message by message, so such acks form no runs.
                 if item.group_state.is_none() && item.ack_order() == AckOrder::Any {
                     self.messages.leases().grow_run(run, following);
                 }
@@ -294,7 +306,7 @@ impl Queue {
                 self.end_and_park_damaged(token, context.now_ms);
                 SettleResult::Nacked
             }
-            // Only a renewal of the hold moves the deadline.
+            // Leases under a hold have the hold's deadline, which only a renewal of the hold can move.
             SettleAction::Extend if self.consumers.hold_of(run.first.consumer).is_some() => {
                 SettleResult::Extended(run.first.deadline_ms)
             }
@@ -316,8 +328,8 @@ impl Queue {
         }
     }
 
-    /// A consumer without a stream is remembered for a while after it last settled something.
-    fn note_activity(&mut self, context: &ApplyContext<'_>, number: u64) {
+    /// Restarts the idle timer of a consumer without a stream, so that its results stay remembered.
+    fn record_activity(&mut self, context: &ApplyContext<'_>, number: u64) {
         let until_ms = context.now_ms.saturating_add(self.settings().resume_ms);
         if let Some(consumer) = self.consumers.get(number)
             && let ConsumerPhase::Unary(before) = consumer.phase
@@ -332,13 +344,14 @@ fn is_single(range: &TokenRange) -> bool {
     range.first == range.last
 }
 
-/// Takes the cost of looking at so many tokens from `steps`; `false`: too few are left.
+/// Deducts the cost of examining `tokens` tokens from the budget `steps`. Returns `false` if too little is
+/// left.
 fn spend_steps(steps: &mut usize, tokens: u64) -> bool {
     let cost = usize::try_from(tokens).unwrap_or(usize::MAX).saturating_add(1);
     steps.checked_sub(cost).map(|left| *steps = left).is_some()
 }
 
-/// A settle is refused as a whole before it changes anything.
+/// Validates all items first, so that an invalid settle is rejected as a whole before it changes anything.
 fn check_items(settle: &Settle, may_park_damaged: bool) -> Result<(), Rejection> {
     let invalid = |text: &str| Err(Rejection::Invalid(text.into()));
     if settle.items.len() > SETTLE_ITEMS_MAX {

@@ -1,12 +1,13 @@
-//! Assignment: which message goes to which consumer.
+//! Assignment: decides which message goes to which attached consumer, and creates the leases.
 //!
-//! Messages are offered in the order of their ranks: by sequence, unless some have a priority or a round. The
-//! next message of a group that a consumer holds is reserved for that consumer: it waits for it, without
-//! holding up the others. Any other message goes to a consumer with room: of those with the highest priority,
-//! to the least loaded one.
+//! Messages are offered in the order of their *ranks*: by priority, then by fair-queue round, then by
+//! sequence. The next message of an ordering group that a consumer holds is *reserved* for that consumer, and
+//! waits for it without blocking other messages. Any other message goes to a consumer with room in its
+//! window: the least loaded of those with the highest priority.
 //!
-//! Messages are leased in runs. A run gives the same deliveries as its messages would one at a time, so it
-//! may end anywhere: it only saves looking for the next message and sorting the consumers after each lease.
+//! Messages are leased in *runs* of up to 64. A run gives the same deliveries as leasing its messages one at
+//! a time, so it may end anywhere. It only saves the search for the next message, and the sorting of the
+//! consumers, after each lease.
 
 use crate::ids::{Id128, Sequence, TimestampMs, Token};
 use crate::limits::{LEASE_MAX_MS, LEASES_PER_QUEUE_MAX};
@@ -17,11 +18,12 @@ use crate::queue::timers::ttl::expiry_under;
 use crate::queue::{ApplyContext, Queue};
 use crate::reply::{Delivery, Effect};
 
-/// Most effects for which room is made ahead: a usual batch. Effects are large, and growing copies them.
+/// The maximum number of effects to preallocate, about a usual batch. Effects are large, and growing the list
+/// copies them.
 const EFFECTS_RESERVED_MAX: u64 = 256;
 
 impl Queue {
-    /// Delivers messages to attached consumers as long as there is a message and room for it.
+    /// Delivers messages to attached consumers until no message is left or no consumer has room.
     pub(crate) fn assign(&mut self, context: &mut ApplyContext<'_>) {
         self.assign_seen(context, 0);
         if self.has_waiting() {
@@ -29,8 +31,9 @@ impl Queue {
         }
     }
 
-    /// As [`Self::assign`]. While a stream with a selector has room, it has the first choice, so messages
-    /// from `unseen_from` on wait for the leader.
+    /// The body of [`Self::assign`]. A stream with a selector that has room gets the first choice, and only
+    /// the leader can evaluate selectors. So while there is such a stream, the messages from `unseen_from` on
+    /// wait until the leader has checked them.
     pub(in crate::queue) fn assign_seen(&mut self, context: &mut ApplyContext<'_>, unseen_from: Sequence) {
         if context.topic.as_deref().is_some_and(|topic| topic.settings().keep_scheduled)
             && let Some(target) = self.binding_target()
@@ -46,7 +49,8 @@ impl Queue {
         }
         let mut budget = self.reset_pull_budget();
         if self.consumers.has_holds() {
-            // The next message of a held group may be anywhere in the topic.
+            // The next message of a held group may be anywhere in the topic, so pull as much as the budget
+            // allows.
             self.pull_through(context, Sequence::MAX, &mut budget);
         }
         self.refresh_consumers();
@@ -59,30 +63,33 @@ impl Queue {
             self.pull_prioritized(context, &mut budget);
         }
         while self.consumers.any_open() && self.may_lease(context.now_ms) {
-            let sticky = self.consumers.first_sticky();
+            // There are two candidates: the first reserved message whose holder has room, and the first
+            // unreserved one.
+            let reserved = self.consumers.first_reserved_head();
             let first = self.next_unreserved();
-            if first.is_none() && sticky.is_none() && self.pull(context, &mut budget) {
+            if first.is_none() && reserved.is_none() && self.pull(context, &mut budget) {
                 self.refresh_consumers();
                 continue;
             }
-            let unreserved = first.filter(|first| sticky.is_none_or(|(own, _)| *first < own));
+            let unreserved = first.filter(|first| reserved.is_none_or(|(own, _)| *first < own));
             let picked = unreserved.and_then(|rank| {
                 let slot = self.messages.get(rank.sequence())?;
                 Some((rank, self.consumers.pick(slot.payload_bytes)?))
             });
-            let urgent = self.pick_urgent([first, sticky.map(|(own, _)| own)]);
-            let Some((rank, number)) = urgent.or(picked).or(sticky) else { break };
-            let mut run = self.messages.run_from(rank.sequence(), sticky.map(|(own, _)| own));
+            let urgent = self.pick_urgent([first, reserved.map(|(own, _)| own)]);
+            // If no consumer has room for the unreserved message, the reserved one goes first.
+            let Some((rank, number)) = urgent.or(picked).or(reserved) else { break };
+            let mut run = self.messages.run_from(rank.sequence(), reserved.map(|(own, _)| own));
             if is_selecting {
                 let Some(seen) = self.seen_part(run, rank, unseen_from) else { break };
                 run = seen;
             }
-            self.deal(context, run, number);
+            self.distribute_run(context, run, number);
         }
     }
 
-    /// Hands a run out to the consumers in turn; `first` is the one for its first message.
-    fn deal(&mut self, context: &mut ApplyContext<'_>, offered: Run, first: u64) {
+    /// Distributes a run round-robin among the consumers. `first` is the consumer for its first message.
+    fn distribute_run(&mut self, context: &mut ApplyContext<'_>, offered: Run, first: u64) {
         let run = if offered.is_single() {
             offered
         } else {
@@ -92,7 +99,7 @@ impl Queue {
             return self
                 .deliver_to_streams(context, run, |consumers, _| Some((first, consumers.get(first)?)));
         }
-        // The consumers have room for all of it, so more runs are likely to follow.
+        // The consumers have room for the whole run, so more runs are likely to follow.
         if run == offered
             && let Some(effects) = context.effects.list()
         {
@@ -102,8 +109,8 @@ impl Queue {
         self.deliver_to_streams(context, run, |consumers, bytes| rotation.pick(consumers, bytes));
     }
 
-    /// Leases messages of a run to attached consumers, and sends them the deliveries. `pick` has the consumer
-    /// for a message of that size, with its number, or ends the run.
+    /// Leases the messages of a run to attached consumers, and emits the deliveries. Given a payload size,
+    /// `pick` returns the consumer and its number, or `None` to end the run.
     pub(in crate::queue) fn deliver_to_streams(
         &mut self,
         context: &mut ApplyContext<'_>,
@@ -111,7 +118,8 @@ impl Queue {
         mut pick: impl FnMut(&Consumers, u32) -> Option<(u64, &Consumer)>,
     ) {
         let now_ms = context.now_ms;
-        let (uid, effects) = (self.uid(), context.effects.list());
+        let uid = self.uid();
+        let effects = context.effects.list();
         let grant = |consumers: &Consumers, payload_bytes| {
             let (number, consumer) = pick(consumers, payload_bytes)?;
             Some(NewLease {
@@ -121,22 +129,24 @@ impl Queue {
                 spends_credit: consumer.credit.is_some(),
             })
         };
-        let hand_over = effects.map(|effects| {
+        let on_delivery = effects.map(|effects| {
             move |holder: &Consumer, delivery| {
-                let (consumer, incarnation) = (holder.id, holder.incarnation);
+                let consumer = holder.id;
+                let incarnation = holder.incarnation;
                 effects.push(Effect::Deliver { uid, consumer, incarnation, delivery });
             }
         });
-        self.deliver(context.now_ms, context.topic.as_deref(), run, grant, hand_over);
+        self.deliver(context.now_ms, context.topic.as_deref(), run, grant, on_delivery);
         self.refresh_consumers();
     }
 
+    /// Updates the indexes of consumers with room, after leases or windows have changed.
     pub(in crate::queue) fn refresh_consumers(&mut self) {
         let messages = &self.messages;
         self.consumers.refresh(|sequence| messages.bytes_of(sequence));
     }
 
-    /// Whether a receive could get something, whichever consumer sends it.
+    /// Whether a receive from any consumer could get a message.
     pub(crate) fn has_offer(&self) -> bool {
         let is_taken = self.settings().single_active
             && !self.settings().shared_receives
@@ -145,23 +155,26 @@ impl Queue {
         (self.messages.has_unreserved() || self.has_waiting()) && !is_taken && has_room
     }
 
-    /// Consumers without a stream for which a reserved message became ready in this entry.
+    /// Takes the consumers without a stream for which a reserved message became ready in this entry.
     pub(crate) fn take_consumers_to_wake(&mut self) -> Vec<Id128> {
-        // The streams of a part get credit only after a probe was answered.
+        // In a part of a partitioned queue, streams are woken too: they get credit only after a probe has
+        // returned.
         self.consumers.take_consumers_to_wake(self.settings().parts != 0)
     }
 
-    /// Leases messages of a run as long as `grant` has a lease for one of that size; a `lease_ms` of 0 means
-    /// the queue's setting. `hand_over` gets each holder and its delivery; without it, none are made.
+    /// Leases the messages of a run as long as `grant` returns a lease for the next payload size. A
+    /// `lease_ms` of 0 means the queue's setting. `on_delivery` is called with each holder and its delivery.
+    /// If it is `None`, no deliveries are built.
     pub(in crate::queue) fn deliver(
         &mut self,
         now_ms: TimestampMs,
         topic: Option<&Self>,
         run: Run,
         mut grant: impl FnMut(&Consumers, u32) -> Option<NewLease>,
-        hand_over: Option<impl FnMut(&Consumer, Delivery)>,
+        on_delivery: Option<impl FnMut(&Consumer, Delivery)>,
     ) {
-        let (default_ms, topic) = (self.settings().lease_ms, topic.filter(|_| self.subscription().is_some()));
+        let default_ms = self.settings().lease_ms;
+        let topic = topic.filter(|_| self.subscription().is_some());
         let grant = |consumers: &Consumers, payload_bytes| {
             let new = grant(consumers, payload_bytes)?;
             let lease_ms = if new.lease_ms == 0 { default_ms } else { new.lease_ms.min(LEASE_MAX_MS) };
@@ -169,7 +182,9 @@ impl Queue {
         };
         let group_states = self.group_states.if_allocated();
         let ttl_ms = self.settings().ttl_ms;
-        let complete = hand_over.map(|mut hand_over| {
+        // Fill in what the message store does not know: the current TTL, the group's state, and a payload
+        // that is in the topic.
+        let complete = on_delivery.map(|mut on_delivery| {
             move |holder: &Consumer, mut delivery: Delivery| {
                 delivery.expires_ms = expiry_under(ttl_ms, delivery.expires_ms).unwrap_or(0);
                 if let Some(group_states) = group_states
@@ -182,25 +197,31 @@ impl Queue {
                 {
                     delivery.payload = topic.messages.payload(delivery.sequence, &slot);
                 }
-                hand_over(holder, delivery);
+                on_delivery(holder, delivery);
             }
         });
         let granted = self.messages.lease_run(&mut self.consumers, run, now_ms, grant, complete);
         self.totals.delivered += granted.count;
         self.totals.redelivered += granted.redelivered;
         self.advance_priority_turn(granted.count - granted.redelivered);
-        // A message with a group is leased alone.
+        // A message with a group is always leased alone, so only a single lease can make its consumer a
+        // group's owner.
         if granted.count == 1 && self.messages.groups().count() > 0 {
             self.own_group_of(self.messages.leases().next_token() - 1);
         }
         self.end_yields();
     }
 
-    /// The delivery of a live lease, to be sent once more.
-    pub(in crate::queue) fn repeat_delivery(&self, token: Token, topic: Option<&Self>) -> Option<Delivery> {
+    /// Builds the delivery of an existing lease, to resend it.
+    pub(in crate::queue) fn delivery_to_resend(
+        &self,
+        token: Token,
+        topic: Option<&Self>,
+    ) -> Option<Delivery> {
         let lease = self.messages.leases().get(token).filter(|lease| !lease.has_waiting_ack())?;
         let slot = &self.messages.get(lease.sequence)?;
-        let (group, payload) = (self.messages.key_of(slot), self.payload(lease.sequence, slot, topic));
+        let group = self.messages.key_of(slot);
+        let payload = self.payload(lease.sequence, slot, topic);
         let group_state =
             self.group_states.get(&group).filter(|_| self.consumers.hold_of(lease.consumer).is_none());
         let changes = self.messages.header_changes(lease.sequence);
@@ -208,20 +229,20 @@ impl Queue {
         Some(Delivery { expires_ms, group_state, ..lease.delivery(token, slot, group, payload, changes) })
     }
 
-    /// The run that a consumer could get by itself, from its next message on.
+    /// The run that one consumer could get alone, starting with its next message `first`.
     pub(in crate::queue) fn run_for(&self, number: u64, first: Sequence) -> Run {
         let bytes_of = |sequence| self.messages.bytes_of(sequence);
         let reserved = self.consumers.get(number).and_then(|consumer| consumer.next_reserved(bytes_of));
         self.messages.run_from(first, reserved)
     }
 
-    /// Whether a lease still counts for its holder.
+    /// Whether a lease is still valid: neither its deadline nor its holder's grace period has passed.
     pub(in crate::queue) fn is_live(&self, lease: &Lease, now_ms: TimestampMs) -> bool {
         lease.deadline_ms > now_ms
             && self.consumers.get(lease.consumer).is_some_and(|consumer| !consumer.has_timed_out(now_ms))
     }
 
-    /// The leases of a consumer by rising token. Some may be over.
+    /// The leases of a consumer, in token order. Includes overdue ones that the sweep has not ended yet.
     pub(in crate::queue) fn leases_of(&self, number: u64) -> impl Iterator<Item = (Token, &Lease)> {
         let first = self.consumers.get(number).map_or(0, |consumer| consumer.first_lease);
         self.messages.leases().chain(first)

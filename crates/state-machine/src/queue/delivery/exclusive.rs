@@ -1,4 +1,4 @@
-//! Exclusive use: a second consumer is refused, because the queue or one of the two consumers is `exclusive`.
+//! Exclusive consumers: a second consumer is rejected if the queue or either consumer is `exclusive`.
 
 use crate::ids::{Id128, TimestampMs};
 use crate::queue::Queue;
@@ -6,7 +6,8 @@ use crate::queue::store::consumers::{Consumer, ConsumerPhase};
 use crate::reply::Rejection;
 
 impl Queue {
-    /// Refuses a receive while another consumer has the queue alone.
+    /// Rejects a receive while another consumer has exclusive use of the queue, unless it has
+    /// `shared_receives`.
     pub(in crate::queue) fn check_receiver(
         &self,
         consumer: Id128,
@@ -15,7 +16,8 @@ impl Queue {
         if self.settings().shared_receives { Ok(()) } else { self.check_exclusive(consumer, false, now_ms) }
     }
 
-    /// Refuses a consumer that may not share the queue with those that are there.
+    /// Rejects a consumer that cannot share the queue with the current ones. `is_exclusive` says that it asks
+    /// for exclusive use. A consumer in its reconnect grace period still counts as present.
     pub(in crate::queue) fn check_exclusive(
         &self,
         consumer: Id128,

@@ -1,8 +1,12 @@
-//! Group modes: how far ordering groups bind a consumer (ADR 0082).
+//! Group modes: how strictly ordering groups constrain a consumer (ADR 0082).
 //!
-//! A protocol that cannot take a delivery back needs leases that outlast the return of an earlier message.
-//! JMS also lets priorities and selectors reach into a group. On Artemis a group stays with its consumer, and
-//! on IBM MQ it is only a label. A queue whose settings ask for order grants no more than the lasting leases.
+//! - `Ordered`, the default: returning a message ends the later leases of its group.
+//! - `KeepLeases`: the later leases stay. A protocol that cannot take back a delivery needs this.
+//! - `Sticky`: also, priorities and selectors can reorder a group, as in JMS, and the consumer *owns* the
+//!   group between messages, as on Artemis.
+//! - `Labels`: leases do not hold the group, which is only a label, as on IBM MQ.
+//!
+//! A queue whose settings require order grants at most `KeepLeases`.
 
 use crate::command::{GroupMode, QueueSettings, Receive};
 use crate::feature_level::GROUP_MODES_LEVEL;
@@ -13,7 +17,8 @@ use crate::queue::store::messages::Rank;
 use crate::reply::ReturnReason;
 
 impl Queue {
-    /// Gives a consumer what its attach or its receive asks for.
+    /// Sets the group mode and `returns_last` that a consumer's attach or receive asks for, as far as they
+    /// are allowed.
     pub(in crate::queue) fn set_modes(
         &mut self,
         number: u64,
@@ -31,7 +36,8 @@ impl Queue {
         self.consumers.set_modes(number, mode, returns_last);
     }
 
-    /// The mode that a consumer has in a receive; `None` stands for a new one. A stream keeps its own.
+    /// The mode that applies to a receive. A consumer with a stream keeps the stream's mode. A `number` of
+    /// `None` is a new consumer.
     pub(in crate::queue) fn receiver_mode(&self, number: Option<u64>, wanted: GroupMode) -> GroupMode {
         match number.filter(|number| self.has_stream(*number)) {
             Some(number) => self.consumers.group_mode(number),
@@ -53,14 +59,14 @@ impl Queue {
 
     fn granted_mode(&self, number: Option<u64>, wanted: GroupMode) -> GroupMode {
         match number.and_then(|number| self.consumers.get(number)) {
-            // Its leases may be in an order that no other mode allows.
+            // The mode cannot change now: the consumer's leases may be in an order that no other mode allows.
             Some(consumer) if consumer.in_flight > 0 || consumer.hold.is_some() => consumer.group_mode,
             _ if asks_for_order(self.settings()) => wanted.min(GroupMode::KeepLeases),
             _ => wanted,
         }
     }
 
-    /// Whether a consumer may get a ready message of a chain that it asks for by its sequence.
+    /// Whether a consumer may get a ready message of an ordering group that it names by sequence.
     pub(in crate::queue) fn may_take_from(
         &self,
         chain_id: u32,
@@ -81,15 +87,17 @@ impl Queue {
         }
     }
 
-    /// Whether the later messages of its group pass one that comes back from this consumer with a delay.
+    /// Whether later messages of the group may overtake a message that this consumer returns with a delay.
     pub(super) fn delay_lets_group_pass(&self, number: u64, reason: ReturnReason) -> bool {
         let mode = self.consumers.group_mode(number);
-        // A release with a delay says that this consumer cannot use the message, and wants those behind it.
+        // A release with a delay means that this consumer cannot use the message, and wants the ones behind
+        // it.
         let is_wanted = mode.lets_pass() || (mode.keeps_leases() && !reason.is_attempt());
         is_wanted && !asks_for_order(self.settings())
     }
 
-    /// An urgent message that comes before all `others`, if the stream whose turn it is may get it.
+    /// The first *urgent* message (one that overtakes its group by priority) and its consumer. `None` unless
+    /// it ranks before all `others`, and the stream that is next in turn has a mode that allows this.
     #[inline]
     pub(super) fn pick_urgent(&self, others: [Option<Rank>; 2]) -> Option<(Rank, u64)> {
         let rank =
@@ -98,7 +106,8 @@ impl Queue {
         self.consumers.group_mode(number).lets_pass().then_some((rank, number))
     }
 
-    /// Keeps the group of a new lease with its stream. A selector would strand what it does not match.
+    /// Makes the consumer of a new lease the owner of its group, if its mode is `Sticky`. A stream with a
+    /// selector owns no groups, because messages that it does not match would be stuck.
     pub(super) fn own_group_of(&mut self, token: Token) {
         let Some(&lease) = self.messages.leases().get(token) else { return };
         let may_own = self.consumers.get(lease.consumer).is_some_and(|consumer| {
@@ -116,7 +125,8 @@ impl Queue {
         self.messages.disown_groups(&mut self.consumers, number, 0);
     }
 
-    /// Frees the sticky groups of a stream that retires: its transaction may go on with the next consumer.
+    /// Frees the sticky groups of a stream that retires, because its transaction may continue on the next
+    /// consumer.
     pub(in crate::queue) fn leave_groups(&mut self, number: u64) {
         if self.consumers.group_mode(number) == GroupMode::Sticky {
             self.disown_groups(number);
@@ -124,7 +134,7 @@ impl Queue {
         }
     }
 
-    /// Ends all ownership after the settings have come to rule it out.
+    /// Ends all ownership of groups if the queue's settings no longer allow it.
     #[inline]
     pub(super) fn disown_if_ruled_out(&mut self) {
         while let Some(owner) = self.consumers.any_owner().filter(|_| !allows_owners(self.settings())) {
@@ -133,7 +143,8 @@ impl Queue {
     }
 }
 
-/// Otherwise the messages of a group would wait for an owner that is not served.
+/// Whether consumers may own groups. With a single active consumer or with forwarding, a group's messages
+/// would wait for an owner that gets no deliveries.
 pub(super) fn allows_owners(settings: &QueueSettings) -> bool {
     !settings.single_active && settings.forward_to_uid == 0 && settings.forward_to.is_empty()
 }

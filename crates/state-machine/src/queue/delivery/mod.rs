@@ -1,4 +1,4 @@
-//! Which message goes to which consumer, and what becomes of it when its lease ends.
+//! Decides which message goes to which consumer, and what happens to a message when its lease ends.
 
 pub mod assign;
 pub mod exclusive;

@@ -1,7 +1,10 @@
-//! Acks that keep the order of their group, so that a key never ends with an old message.
+//! Ordered acks: an ack takes effect only after the earlier messages of its ordering group are gone. So if an
+//! earlier message is redelivered, the later ones follow it, and the last message processed for a key is
+//! never an old one.
 //!
-//! An ack that waits leaves its message leased. If an earlier message returns, that lease ends with it as any
-//! other does, and the message comes again. If the earlier messages leave, the ack takes effect.
+//! While its ack waits, a message stays leased. If an earlier message is returned, that lease ends like any
+//! later lease of the group, and the message is redelivered. Once the earlier messages have left, the ack
+//! takes effect.
 
 use crate::books::EndReason;
 use crate::command::{AckOrder, SettleAction, SettleItem};
@@ -13,7 +16,8 @@ use crate::queue::{ApplyContext, Queue};
 use crate::reply::SettleResult;
 
 impl Queue {
-    /// The result for a live lease that the order of acks keeps from being settled now.
+    /// Intercepts the settle of a live lease that must wait for earlier messages, and returns its result.
+    /// `None` if the settle can proceed.
     #[inline]
     pub(in crate::queue) fn hold_back_settle(
         &mut self,
@@ -33,18 +37,19 @@ impl Queue {
             return None;
         }
         let holder = self.consumers.get(lease.consumer)?;
-        // An ack can wait only where the return of an earlier message would end its lease.
+        // An ack can wait only if the return of an earlier message would end its lease. Otherwise it is not
+        // carried out, and the lease continues unchanged.
         if item.ack_order() == AckOrder::Refuse || holder.hold.is_some() || holder.group_mode.keeps_leases() {
             return Some(SettleResult::Extended(lease.deadline_ms));
         }
-        // Its consumer extends it no more.
+        // The consumer believes that it is done and stops extending the lease, so grant the longest one.
         self.messages.let_ack_wait(token, context.now_ms.saturating_add(LEASE_MAX_MS));
         Some(SettleResult::Acked)
     }
 
-    /// The lease whose ack waits for nothing but the message of this one.
+    /// The lease whose waiting ack is blocked only by the message of `token`.
     #[inline]
-    pub(super) fn ack_behind(&self, token: Token) -> Option<Token> {
+    pub(super) fn next_waiting_ack(&self, token: Token) -> Option<Token> {
         let leases = self.messages.leases();
         if !leases.has_waiting_acks() {
             return None;
@@ -55,13 +60,14 @@ impl Queue {
         leases.get(next.state_value)?.has_waiting_ack().then_some(next.state_value)
     }
 
-    /// Carries out the ack that [`Self::ack_behind`] has found, and those behind it: at most a window.
+    /// Carries out the waiting ack that [`Self::next_waiting_ack`] found, and each one that this unblocks.
+    /// They all belong to one consumer, so its window bounds the work.
     #[inline]
     pub(super) fn finish_acks(&mut self, mut next: Option<Token>) {
         while let Some(token) = next
             && let Some(&lease) = self.messages.leases().get(token)
         {
-            next = self.ack_behind(token);
+            next = self.next_waiting_ack(token);
             self.remove_run(&LeaseRun::of(token, &lease), SettleResult::Acked, EndReason::Acked);
         }
     }

@@ -1,7 +1,8 @@
-//! `priority_burst`: higher priorities do not starve lower ones.
+//! `priority_burst`: keeps higher priorities from starving lower ones.
 //!
-//! After that many messages have left by priority, the oldest one has its turn. Messages that have come back
-//! had theirs already: they go first, and do not count. 2 gives the order of RabbitMQ's quorum queues.
+//! After `priority_burst` messages have left by priority, the oldest message gets a turn, whatever its
+//! priority. Returned messages have already had their turn: they go first, and are not counted. A value of 2
+//! gives the order of RabbitMQ's quorum queues.
 
 use crate::ids::Sequence;
 use crate::queue::Queue;
@@ -12,30 +13,32 @@ impl Queue {
     #[inline]
     pub(in crate::queue) fn next_unreserved(&mut self) -> Option<Rank> {
         let highest = self.messages.first_unreserved()?;
-        Some(self.in_turn(highest))
+        Some(self.apply_priority_burst(highest))
     }
 
-    /// The same, as if the messages after `last` had not arrived yet.
+    /// Like [`Self::next_unreserved`], but as if the messages after `last` had not arrived yet.
     pub(in crate::queue) fn next_unreserved_through(&mut self, last: Sequence) -> Option<Rank> {
         let priority_max = self.messages.first_unreserved()?.priority();
         let highest = (0..=priority_max)
             .rev()
             .filter_map(|priority| self.messages.first_unreserved_of(priority))
             .find(|head| head.sequence() <= last)?;
-        Some(self.in_turn(highest))
+        Some(self.apply_priority_burst(highest))
     }
 
-    /// The message whose turn it is, given the one with the highest rank.
+    /// The message to deliver next: `highest`, the one that ranks first, unless it is another message's turn.
     #[inline]
-    pub(in crate::queue) fn in_turn(&self, highest: Rank) -> Rank {
+    pub(in crate::queue) fn apply_priority_burst(&self, highest: Rank) -> Rank {
         if self.settings().priority_burst == 0 || highest.priority() == 0 {
             return highest;
         }
-        self.passing(highest).unwrap_or(highest)
+        self.burst_override(highest).unwrap_or(highest)
     }
 
+    /// The message that goes before `highest`: the oldest returned one among the first of each priority or,
+    /// when the burst is used up, the oldest of them all.
     #[cold]
-    fn passing(&self, highest: Rank) -> Option<Rank> {
+    fn burst_override(&self, highest: Rank) -> Option<Rank> {
         let heads =
             (0..=highest.priority()).filter_map(|priority| self.messages.first_unreserved_of(priority));
         let is_new = |rank: &Rank| self.messages.get(rank.sequence()).is_none_or(|slot| slot.attempts == 0);
@@ -43,7 +46,8 @@ impl Queue {
         (!is_new(&oldest) || self.priority_turn >= self.settings().priority_burst).then_some(oldest)
     }
 
-    /// Counts messages that were delivered for the first time, or evicted in place of that.
+    /// Advances the burst counter by `count` messages that were delivered for the first time, or evicted
+    /// instead.
     #[inline]
     pub(in crate::queue) fn advance_priority_turn(&mut self, count: u64) {
         let burst = self.settings().priority_burst;

@@ -1,9 +1,11 @@
-//! Receipts: which deliveries of a broken stream have reached the receiver behind a gateway.
+//! Receipts: tell which deliveries of a broken stream have reached the client behind a gateway.
 //!
-//! Leases that outlast their stream would hold up their groups until their deadlines, also if their messages
-//! were lost with the gateway. Some receivers extend each lease as its message arrives. A stream keeps its
-//! order, so one token says how far they have got, and the later leases can end early. A receiver that has
-//! never extended a lease may send no receipts at all, and keeps every lease.
+//! Leases that outlast their stream would block their groups until their deadlines, even if the messages were
+//! lost with the gateway. Some clients extend each lease as soon as its message arrives, which serves as a
+//! receipt. A stream is ordered, so one token (`confirmed_through`) says how far the client has got, and all
+//! later leases can end early.
+//!
+//! A client that has never extended a lease may not send receipts at all, so it keeps every lease.
 
 use crate::command::{SettleAction, SettleItem};
 use crate::ids::{TimestampMs, Token};
@@ -13,14 +15,16 @@ use crate::queue::{ApplyContext, Queue};
 use crate::reply::ReturnReason;
 
 impl Queue {
-    /// A new stream goes on from the receipts of the last one.
+    /// Turns receipts on or off for a new stream. It continues from the receipts of the consumer's previous
+    /// stream.
     pub(in crate::queue) fn expect_receipts(&mut self, number: u64, is_expected: bool) {
         let before = self.consumers.get(number).and_then(|consumer| consumer.confirmed_through);
         self.consumers.set_confirmed(number, is_expected.then(|| before.unwrap_or(0)));
     }
 
-    /// Releases and ranges prove nothing: gateways and nodes use them for what they have not passed on.
-    pub(in crate::queue) fn note_receipts(&mut self, number: u64, items: &[SettleItem]) {
+    /// Advances `confirmed_through` by the tokens of a settle. Releases and ranges are no proof of arrival,
+    /// because gateways and nodes use them for messages that they have not passed on.
+    pub(in crate::queue) fn record_receipts(&mut self, number: u64, items: &[SettleItem]) {
         let Some(consumer) = self.consumers.get(number) else { return };
         let Some(mut confirmed) = consumer.confirmed_through else { return };
         for item in items {
@@ -38,7 +42,8 @@ impl Queue {
         self.consumers.set_confirmed(number, Some(confirmed));
     }
 
-    /// The phase of a consumer whose stream breaks now.
+    /// The phase of a consumer whose stream breaks now. If it sends receipts, the queue waits only for those
+    /// still in transit. Otherwise it waits for the whole grace period.
     pub(in crate::queue) fn detached_phase(&self, number: u64, now_ms: TimestampMs) -> ConsumerPhase {
         let wait_ms = match self.consumers.get(number).and_then(|consumer| consumer.confirmed_through) {
             Some(1..) => RECEIPT_WAIT_MS,
@@ -47,8 +52,8 @@ impl Queue {
         ConsumerPhase::Detached(now_ms.saturating_add(wait_ms))
     }
 
-    /// Releases up to `budget` leases behind `confirmed`, and returns the work done. After the last of them,
-    /// the consumer goes on without a stream.
+    /// Releases up to `budget` leases with tokens above `confirmed`, newest first, and returns the work done.
+    /// When none is left, the consumer keeps its other leases as one without a stream.
     pub(in crate::queue) fn release_unconfirmed(
         &mut self,
         context: &mut ApplyContext<'_>,

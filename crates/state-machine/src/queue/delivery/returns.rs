@@ -1,4 +1,8 @@
-//! Leases that end: whether their messages go, wait, or come again.
+//! Ends leases, and decides what happens to their messages: they are removed, redelivered (at once or after a
+//! delay), parked, or dead-lettered.
+//!
+//! Each path also records the result for retried settles. When a message leaves its ordering group, the acks
+//! that waited for it take effect: see `ordered_acks`.
 
 use crate::books::EndReason;
 use crate::feature_level::{FAILED_PARKS_LEVEL, GROUP_MODES_LEVEL, LAST_HOLDER_LEVEL, SUSPECTS_LEVEL};
@@ -10,27 +14,27 @@ use crate::queue::{ApplyContext, Queue};
 use crate::reply::{Effect, LeaveReason, ParkReason, ReturnReason, SettleResult};
 
 impl Queue {
-    /// Ends a lease and removes its message for good.
+    /// Ends a lease and removes its message permanently.
     pub(in crate::queue) fn end_and_remove(&mut self, token: Token, result: SettleResult, reason: EndReason) {
         if let Some(lease) = self.messages.leases().get(token) {
             self.end_and_remove_run(&LeaseRun::of(token, lease), result, reason);
         }
     }
 
-    /// Ends leases and removes their messages for good.
+    /// Ends leases and removes their messages permanently.
     pub(in crate::queue) fn end_and_remove_run(
         &mut self,
         run: &LeaseRun,
         result: SettleResult,
         reason: EndReason,
     ) {
-        // While acks wait, a run has a single lease.
-        let waiting = run.tokens.iter().next().and_then(|token| self.ack_behind(token));
+        // Looking at the first token is enough: while any ack waits, every run has a single lease.
+        let waiting = run.tokens.iter().next().and_then(|token| self.next_waiting_ack(token));
         self.remove_run(run, result, reason);
         self.finish_acks(waiting);
     }
 
-    /// As [`Self::end_and_remove_run`], without the acks that have waited for these messages.
+    /// Like [`Self::end_and_remove_run`], but does not carry out the acks that waited for these messages.
     pub(super) fn remove_run(&mut self, run: &LeaseRun, result: SettleResult, reason: EndReason) {
         self.messages.remove_leased(&mut self.consumers, run);
         run.sequences.iter().for_each(|sequence| self.release_in_topic(sequence));
@@ -38,8 +42,8 @@ impl Queue {
         self.count_end(reason, run.tokens.len().into());
     }
 
-    /// Ends the lease of an auto-acknowledged message, which its holder did not return: nobody gets it any
-    /// more.
+    /// Ends the lease of an auto-acknowledged message that its holder did not return. Delivery is at most
+    /// once, so the message is removed.
     pub(in crate::queue) fn end_auto_acked(
         &mut self,
         context: &mut ApplyContext<'_>,
@@ -52,7 +56,8 @@ impl Queue {
         self.end_and_remove(token, SettleResult::LeaseOver, EndReason::Acked);
     }
 
-    /// Ends a lease whose message its consumer rejected.
+    /// Ends a lease whose message the consumer rejected. The message is dead-lettered, or dropped if there is
+    /// no target.
     pub(in crate::queue) fn end_and_reject(&mut self, token: Token, now_ms: TimestampMs, level: u32) {
         self.totals.rejected += 1;
         match self.dead_letter_target(LeaveReason::Rejected) {
@@ -67,18 +72,18 @@ impl Queue {
         }
     }
 
-    /// Ends a lease and parks its message until a consumer asks for it. The group goes on.
+    /// Ends a lease and parks its message until a consumer asks for it by sequence. Its group is not blocked.
     pub(in crate::queue) fn end_and_defer(&mut self, token: Token, now_ms: TimestampMs, level: u32) {
         self.end_and_park(token, LeaseEnd { reason: ReturnReason::Nacked, now_ms }, deferral_at(level));
     }
 
-    /// Ends a lease and parks its message until an operator decides about it. The group goes on.
+    /// Ends a lease and parks its message for an operator. Its group is not blocked.
     pub(in crate::queue) fn end_and_park_failed(&mut self, token: Token, now_ms: TimestampMs) {
         self.end_and_park(token, LeaseEnd { reason: ReturnReason::Nacked, now_ms }, ParkReason::Failed);
     }
 
-    /// Ends a lease whose message never reached its consumer, because nobody has its body. That is no
-    /// attempt. The group goes on.
+    /// Ends a lease and parks its message, because no replica has its body. The message never reached the
+    /// consumer, so this is not an attempt. Its group is not blocked.
     pub(in crate::queue) fn end_and_park_damaged(&mut self, token: Token, now_ms: TimestampMs) {
         self.end_and_park(
             token,
@@ -94,7 +99,7 @@ impl Queue {
     }
 
     fn park_leased(&mut self, token: Token, end: LeaseEnd, why: ParkReason) -> Option<Lease> {
-        let waiting = self.ack_behind(token);
+        let waiting = self.next_waiting_ack(token);
         let lease = self.messages.park_leased(&mut self.consumers, token, end, why);
         self.finish_acks(waiting);
         lease
@@ -107,7 +112,7 @@ impl Queue {
         transfer: PendingTransfer,
         level: u32,
     ) -> Option<Lease> {
-        let waiting = self.ack_behind(token);
+        let waiting = self.next_waiting_ack(token);
         let lease = self.messages.move_leased_to_outbox(&mut self.consumers, token, end, transfer, level)?;
         self.finish_acks(waiting);
         self.totals.dead += u64::from(transfer.reason.is_dead_letter());
@@ -117,11 +122,12 @@ impl Queue {
         Some(lease)
     }
 
-    /// Ends a lease and puts its message back to its position in the queue. All later leases of its group end
-    /// with it. Returns how many leases ended.
+    /// Ends a lease and returns its message to its position in the queue, unless it has used up its attempts.
+    /// The later leases of its group end too, unless the consumer's group mode or hold keeps them. Returns
+    /// how many leases ended.
     ///
-    /// `nacked_until` is set if the holder itself returns the message: until when that waits. Otherwise the
-    /// holder is told.
+    /// If the holder itself returns the message, `nacked_until` is the time until which it is delayed.
+    /// Otherwise `nacked_until` is `None`, and the holder is notified.
     pub(in crate::queue) fn end_and_return(
         &mut self,
         context: &mut ApplyContext<'_>,
@@ -130,15 +136,19 @@ impl Queue {
         nacked_until: Option<TimestampMs>,
     ) -> usize {
         let Some(lease) = self.messages.leases().get(token) else { return 0 };
-        let (number, sequence, by_holder) = (lease.consumer, lease.sequence, nacked_until.is_some());
+        let number = lease.consumer;
+        let sequence = lease.sequence;
+        let by_holder = nacked_until.is_some();
         let keeps_deferred = lease.keeps_deferred();
         let awaits_receive = lease.leaves_dead_letter_to_receive() && self.may_dead_letter(sequence);
-        // A consumer that closes has acknowledged what it worked on: the other messages only reached its
-        // client.
+        // An auto-acknowledged message is not redelivered, unless its consumer closes cleanly. Such a
+        // consumer has acknowledged what it processed, so the other messages only reached its client's
+        // buffer.
         if lease.is_auto_ack() && !by_holder && reason != ReturnReason::ConsumerClosed {
             self.end_auto_acked(context, token, reason);
             return 1;
         }
+        // The message may have crashed its consumer, or may only have waited in its window: see `suspects`.
         let is_loss = matches!(reason, ReturnReason::ConsumerLost | ReturnReason::Expired);
         if is_loss && context.level >= SUSPECTS_LEVEL && !self.settings().count_all_deliveries {
             self.messages.record_loss(&mut self.consumers, token, reason);
@@ -162,8 +172,10 @@ impl Queue {
         let due_ms = if backs_off { Some(self.nacked_until(token, 0, context.now_ms)) } else { nacked_until };
         let due_ms = due_ms.filter(|due_ms| *due_ms > context.now_ms && !is_exhausted);
         if due_ms.is_some() && self.delay_lets_group_pass(number, reason) {
-            self.messages.step_aside(&mut self.consumers, sequence);
+            self.messages.let_group_overtake(&mut self.consumers, sequence);
         }
+        // With `returns_last`, a failed message is delayed until the waiting ones have had their turn: see
+        // `yields`.
         let yields = due_ms.is_none() && reason.is_attempt() && !is_exhausted && self.returns_last(number);
         let due_ms = due_ms.or(yields.then_some(context.now_ms.saturating_add(YIELD_MAX_MS)));
         let later = self.messages.return_leased(&mut self.consumers, token, end, due_ms, by_holder);
@@ -174,14 +186,17 @@ impl Queue {
         for later in &later {
             self.finish_later_lease(context, later, end);
         }
+        // Only with `exhausted_block`: the message is parked in its group, which then waits for it.
         if is_exhausted {
             self.messages.park_in_chain(&mut self.consumers, sequence);
         }
+        // In a `latest_only` subscription, a newer message with the same key replaces the returned one.
         self.conflate_group_of(context.topic.as_deref(), sequence);
         ended
     }
 
-    /// Completes the end of a lease behind a message that has returned as `end` says.
+    /// Records and reports the end of a lease that ended because an earlier message of its group was
+    /// returned. `end` describes that return.
     fn finish_later_lease(&mut self, context: &mut ApplyContext<'_>, later: &LaterLease, end: LeaseEnd) {
         let LaterLease { token, lease, is_removed } = *later;
         self.consumers.record_result(lease.consumer, token, SettleResult::LeaseOver);
@@ -199,13 +214,14 @@ impl Queue {
         }
     }
 
-    /// Whether the deliveries behind a failed one count as attempts with `dead_letter_at_receive`, as in SQS.
+    /// Whether, with `dead_letter_at_receive`, the deliveries behind a failed one count as attempts too, as
+    /// in SQS.
     pub(in crate::queue) fn counts_whole_batches(&self, level: u32) -> bool {
         level >= GROUP_MODES_LEVEL && self.settings().batch_by_group && self.settings().count_all_deliveries
     }
 
-    /// Whether the messages behind a returned one wait until their leases would have ended. A consumer
-    /// without a stream does not hear that it has lost them, and may still work on them.
+    /// Whether the messages behind a returned one stay delayed until their leases would have ended. A
+    /// consumer without a stream is not told that it has lost them, and may still be processing them.
     fn keeps_deadlines(&self, holder: u64, reason: ReturnReason) -> bool {
         self.settings().batch_by_group
             && matches!(reason, ReturnReason::Nacked | ReturnReason::Expired)
@@ -215,12 +231,13 @@ impl Queue {
                 .is_some_and(|holder| matches!(holder.phase, ConsumerPhase::Unary(_)))
     }
 
-    /// Ends the lease of a message that has had all its attempts: it goes to the dead-letter target, or is
-    /// parked.
+    /// Ends the lease of a message that has used up its attempts. The message is dead-lettered, or parked if
+    /// there is no target.
     fn dead_letter_or_park(&mut self, token: Token, end: LeaseEnd, level: u32) {
         match self.dead_letter_target(LeaveReason::MaxDeliveries) {
             Some(target) => {
-                let (reason, left_ms) = (LeaveReason::MaxDeliveries, end.now_ms);
+                let reason = LeaveReason::MaxDeliveries;
+                let left_ms = end.now_ms;
                 self.move_leased_to_outbox(token, end, PendingTransfer { target, reason, left_ms }, level);
             }
             None => {
@@ -247,6 +264,7 @@ impl Queue {
     }
 }
 
+/// The park reason that is stored for a deferred message at this feature level.
 fn deferral_at(level: u32) -> ParkReason {
     if level >= FAILED_PARKS_LEVEL { ParkReason::Awaited } else { ParkReason::Deferred }
 }

@@ -1,10 +1,11 @@
-//! `single_active`: one consumer gets all messages.
+//! `single_active`: one consumer gets all messages, and the others stand by.
 //!
-//! It is the attached one with the highest priority; of several, the one that attached first. Another
-//! consumer takes over when no message is leased any more: the old one has settled its messages, has
-//! detached, or did not come back in time (`resume_ms`). Consumers without a stream are served while none is
-//! attached. With `shared_receives` they always are, and what they hold does not count.
-//! Neither does what a retired stream holds.
+//! The active consumer is the attached one with the highest priority. On a tie, the one that attached first
+//! wins. Another consumer takes over only when no message is leased: the previous one has settled its
+//! messages, has detached, or did not reconnect within `resume_ms`.
+//!
+//! Consumers without a stream are served only while none is attached. With `shared_receives` they are always
+//! served, and their leases do not delay a takeover. Neither do the leases of a retired stream.
 
 use super::group_modes::allows_owners;
 use crate::command::QueueSettings;
@@ -14,7 +15,8 @@ use crate::queue::store::consumers::{Consumer, ConsumerPhase};
 use crate::queue::{ApplyContext, Queue};
 
 impl Queue {
-    /// Whether new settings can give a consumer a message that the present ones keep from it.
+    /// Whether the `new` settings may let a consumer get a message that the current settings withhold from
+    /// it.
     pub(crate) fn may_unblock(&self, new: &QueueSettings) -> bool {
         let old = self.settings();
         (old.single_active && !new.single_active)
@@ -23,10 +25,11 @@ impl Queue {
             || (self.consumers.any_owner().is_some() && allows_owners(old) && !allows_owners(new))
     }
 
-    /// The place of a consumer that attaches, among those of its priority.
+    /// The position of an attaching consumer among those of its priority. Lower positions become active
+    /// first.
     ///
-    /// A change of leader ends all streams. If everybody then went to the back, the quickest to attach again
-    /// would become the active one.
+    /// A consumer that reconnects quickly keeps its position. A leader change ends all streams, and if every
+    /// consumer then went to the back, whichever reconnected first would become the active one.
     pub(in crate::queue) fn join_order_of(&mut self, context: &ApplyContext<'_>, number: u64) -> u64 {
         if !self.settings().single_active {
             return 0;
@@ -34,6 +37,8 @@ impl Queue {
         let fresh = self.detached_phase(number, context.now_ms);
         let is_back_soon = |consumer: &&Consumer| match (consumer.phase, fresh) {
             (ConsumerPhase::Detached(until_ms), ConsumerPhase::Detached(fresh_ms)) => {
+                // Both grace periods have the same length, so their ends differ by the time since the stream
+                // broke.
                 let absent_ms = fresh_ms.saturating_sub(until_ms);
                 context.now_ms < until_ms && absent_ms < PLACE_KEPT_MS
             }
@@ -45,7 +50,7 @@ impl Queue {
         }
     }
 
-    /// Whether a consumer may get messages now; `None` stands for a new one.
+    /// Whether a consumer may get messages now. A `number` of `None` is a new consumer.
     pub(in crate::queue) fn is_active_consumer(&self, number: Option<u64>) -> bool {
         let consumer = number.and_then(|number| self.consumers.get(number));
         let is_shared = self.settings().shared_receives;
@@ -59,7 +64,7 @@ impl Queue {
         is_alone && self.consumers.best_attached().is_none_or(|best| Some(best) == number)
     }
 
-    /// The same as `assign`, for the one active consumer.
+    /// The form of `assign` for a `single_active` queue: fills the window of the active consumer.
     pub(in crate::queue) fn assign_to_active(&mut self, context: &mut ApplyContext<'_>) {
         self.refresh_consumers();
         let mut budget = self.reset_pull_budget();

@@ -1,25 +1,26 @@
-//! Suspects: messages that may have brought their consumer down.
+//! Isolates poison messages: those that crash their consumer. A message that may have done so is a *suspect*.
 //!
-//! Of several messages that a consumer had in flight when it was lost, nobody knows which it had begun: most
-//! of them only waited in its window. So none of these deliveries counts as an attempt yet; each message
-//! remembers it as `unproven`, and is a suspect. A message that is lost alone was begun: that delivery
-//! counts, and with it the unproven ones.
+//! When a consumer is lost with several messages in flight, nobody knows which one it was processing: most of
+//! them only waited in its window. So none of these deliveries counts as an attempt yet. Each message records
+//! the delivery as `unproven`, and becomes a suspect. A message that is lost alone was certainly being
+//! processed, so that delivery counts, and so do its unproven ones.
 //!
-//! A consumer that is handed a suspect has it on trial, and gets nothing behind it, so that the next loss
-//! has one culprit. How many messages it may have in flight during a trial grows as the congestion window of
-//! TCP does (RFC 5681, slow start): by one for each suspect that is settled or survives its trial. A loss
-//! sets it back to one. A message whose consumer was lost again is tried alone, and for longer: some take
-//! minutes to exhaust the memory.
+//! A consumer that gets a suspect starts a *trial*: its in-flight limit is lowered, so that the next loss
+//! points to one message. The limit grows like TCP's congestion window (RFC 5681, slow start): by one for
+//! each suspect that is settled or survives its trial. A loss resets it to one. A message whose consumer was
+//! lost again is tried alone, and for longer, because some messages take minutes to exhaust the memory.
 //!
-//! Bounds: at most [`UNPROVEN_ATTEMPTS_MAX`] deliveries of a message do not count, and no trial is longer
-//! than the last of [`TRIAL_MS`], so nothing is delivered for ever, and nothing waits for ever behind a
-//! suspect that takes long.
+//! Bounds: at most [`UNPROVEN_ATTEMPTS_MAX`] deliveries of a message go uncounted, and no trial is longer
+//! than the last of [`TRIAL_MS`]. So no message is redelivered forever, and none waits forever behind a slow
+//! suspect.
 
 use crate::limits::{TRIAL_MS, UNPROVEN_ATTEMPTS_MAX};
 use crate::reply::ReturnReason;
 
-/// Why the last lease of a message ended, and what its losses say of it. One byte, since there are many
-/// messages.
+/// Why a message's last lease ended, and its history of lost consumers, in one byte because every message has
+/// one.
+///
+/// Bits 0 to 2 are the reason, 3 and 4 the unproven attempts, 5 and 6 the suspicion, and 7 the redriven flag.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::queue) struct LossRecord(u8);
 
@@ -29,7 +30,7 @@ impl LossRecord {
     const SUSPICION_SHIFT: u32 = 5;
     const REDRIVEN: u8 = 1 << 7;
 
-    /// `None` if a number is beyond its limit.
+    /// Packs a record; `None` if `unproven` or `suspicion` exceeds its limit.
     pub(in crate::queue) fn new(
         reason: ReturnReason,
         unproven: u32,
@@ -42,7 +43,7 @@ impl LossRecord {
         fits.then_some(Self(record))
     }
 
-    /// For the digest: without losses it is the reason alone, as in older versions.
+    /// The packed byte, which enters the digest. Without losses it equals the reason, as in older versions.
     pub(in crate::queue) fn byte(self) -> u8 {
         self.0
     }
@@ -52,56 +53,60 @@ impl LossRecord {
         Self(byte)
     }
 
-    /// Why the last lease ended; `None`: there was none, or it was purged.
+    /// Why the last lease ended; `None` if there was none, or if it was purged.
     pub(in crate::queue) fn reason(self) -> Option<ReturnReason> {
         let reason = ReturnReason::try_from(i32::from(self.0 & Self::REASON)).ok();
         reason.filter(|reason| *reason != ReturnReason::Unspecified)
     }
 
-    /// Deliveries that may have been attempts, and do not count yet.
+    /// The number of deliveries that may have been attempts, but do not count yet.
     pub(in crate::queue) fn unproven(self) -> u32 {
         u32::from(self.0 >> Self::UNPROVEN_SHIFT) & UNPROVEN_ATTEMPTS_MAX
     }
 
-    /// How often a consumer was lost with it since one last settled it, up to the longest trial. 0: it is no
-    /// suspect.
+    /// How often a consumer was lost with this message since it was last nacked, capped at the index of the
+    /// longest trial. 0 if the message is not a suspect.
     pub(in crate::queue) fn suspicion(self) -> u32 {
         u32::from(self.0 & !Self::REDRIVEN) >> Self::SUSPICION_SHIFT
     }
 
-    /// It was parked and redriven. Should it become a dead letter again, its steps are counted from the
-    /// start.
+    /// Whether the message was parked and redriven. If it is dead-lettered again, its hop count restarts.
     pub(in crate::queue) fn is_redriven(self) -> bool {
         self.0 & Self::REDRIVEN != 0
     }
 
-    /// A lease ended. A consumer that returned the message has survived it.
+    /// The record after a lease has ended. A nack clears the suspicion, because the consumer survived the
+    /// message.
     pub(in crate::queue) fn ended(self, reason: ReturnReason) -> Self {
         let kept = if reason == ReturnReason::Nacked { self.with_suspicion(0) } else { self };
         Self(kept.0 & !Self::REASON | reason as u8)
     }
 
-    /// Its consumer was lost, or let the lease run out; `is_alone`: it had nothing else in flight.
+    /// The record after the consumer was lost or let the lease expire. `is_alone` says that it had nothing
+    /// else in flight.
     pub(in crate::queue) fn lost(self, reason: ReturnReason, is_alone: bool) -> Self {
         if is_alone { self.lost_alone() } else { self.lost_with_others(reason) }
     }
 
-    /// Its consumer was lost, or let the lease run out, with others in flight.
+    /// The record after a loss with other messages in flight: the attempt is unproven, and the message is a
+    /// suspect.
     fn lost_with_others(self, reason: ReturnReason) -> Self {
         let suspicion = match reason {
             ReturnReason::ConsumerLost => (self.suspicion() + 1).min(TRIAL_MS.len() as u32 - 1),
-            // An expired lease says less: its holder may be alive, and others must not wait for long.
+            // An expired lease is weaker evidence. Its holder may be alive, so other messages must not wait
+            // for a long trial.
             _ => self.suspicion().max(1),
         };
         self.with_unproven((self.unproven() + 1).min(UNPROVEN_ATTEMPTS_MAX)).with_suspicion(suspicion)
     }
 
-    /// The same, while its consumer had nothing else in flight: it had begun this one.
+    /// The record after a loss with nothing else in flight. This message was being processed, so all its
+    /// attempts count.
     fn lost_alone(self) -> Self {
         self.with_unproven(0)
     }
 
-    /// The message was redriven: it is delivered as if it had never been before.
+    /// The record after a redrive, which clears the history of losses.
     pub(in crate::queue) fn redriven(self) -> Self {
         Self(self.0 & Self::REASON | Self::REDRIVEN)
     }
@@ -116,6 +121,7 @@ impl LossRecord {
         Self(others | (suspicion << Self::SUSPICION_SHIFT) as u8)
     }
 
+    /// How long the next trial of this message lasts, ms.
     pub(in crate::queue) fn trial_ms(self) -> u64 {
         let is_lost = self.reason() == Some(ReturnReason::ConsumerLost);
         let suspicion = if is_lost { self.suspicion() } else { self.suspicion().min(1) };

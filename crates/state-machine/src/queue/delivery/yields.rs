@@ -1,7 +1,7 @@
-//! `returns_last`: a failed message lets the messages pass that waited when it returned.
+//! `returns_last`: a failed message *yields* to the messages that were waiting when it was returned.
 //!
-//! It is delayed for [`YIELD_MAX_MS`], and that delay ends as soon as none of them is offered any more. So a
-//! message that always fails starves no other, and one that is alone comes again at once.
+//! It is delayed for [`YIELD_MAX_MS`], but the delay ends as soon as none of those messages is offered any
+//! more. So a message that always fails starves no other, and one that is alone is redelivered at once.
 
 use crate::ids::{Sequence, Token};
 use crate::limits::PULLS_PER_COMMAND_MAX;
@@ -15,13 +15,14 @@ impl Queue {
         self.consumers.get(number).is_some_and(|consumer| consumer.returns_last)
     }
 
-    /// Puts a message that was just delayed behind all that the queue or its topic has now.
+    /// Makes a message that was just delayed yield to all messages that are now in the queue or its topic.
     pub(super) fn begin_yield(&mut self, topic: Option<&Self>, token: Token, sequence: Sequence) {
         let end_sequence = topic.unwrap_or(self).messages.next_sequence();
         self.messages.begin_yield(sequence, YieldRow { end_sequence, token });
     }
 
-    /// Offers the messages whose turn has come. That is one at a time, unless their groups hold them back.
+    /// Ends the delay of the yielding messages whose turn has come. Normally that is one at a time, because
+    /// each then counts as waiting for the next. It can be more if their groups block them.
     #[inline]
     pub(in crate::queue) fn end_yields(&mut self) {
         for _ in 0..PULLS_PER_COMMAND_MAX {

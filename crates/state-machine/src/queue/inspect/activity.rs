@@ -1,4 +1,4 @@
-//! What tells how a queue is doing.
+//! Collects the counters and limits from which monitoring judges a queue's health.
 
 use crate::machine::QueueActivity;
 use crate::queue::Queue;

@@ -1,8 +1,7 @@
-//! The messages that a peek examines, found by the index that leaves out most others.
+//! Chooses the messages that a peek examines, using the most selective index.
 //!
-//! Invariant: candidates come in the order of the peek, none before its first sequence, and every message
-//! that the peek wants is among them, as far as one page can reach. So pages that continue each other find
-//! each message once.
+//! Invariant: candidates come in the order of the peek, none is before its first sequence, and they include
+//! every matching message that one page can reach. So consecutive pages find each message exactly once.
 
 use crate::digest;
 use crate::ids::Sequence;
@@ -75,15 +74,16 @@ impl Queue {
         }
     }
 
-    /// `None`: no index helps.
+    /// The candidates from the index for a state; `None` if no index helps.
     fn in_state(
         &self,
         state: StateFilter,
         query: &PeekQuery<'_>,
         cursor: PeekCursor,
     ) -> Option<Candidates<'_>> {
-        let (parked, leases, delayed) =
-            (self.messages.parked(), self.messages.leases(), self.messages.delayed());
+        let parked = self.messages.parked();
+        let leases = self.messages.leases();
+        let delayed = self.messages.delayed();
         // One more than a page can reach: the next page begins there.
         let reach =
             if query.group.is_some() { PEEK_STEPS_MAX } else { query.count_max.min(PEEK_STEPS_MAX) } + 1;
@@ -100,7 +100,8 @@ impl Queue {
         })
     }
 
-    /// `None`: there is no chain, or the cursor is at none of its messages and too far from its end.
+    /// The candidates from a group's chain. `None` if there is no chain, or if the cursor is at none of its
+    /// messages and too far from its end.
     fn in_group(&self, key: &[u8], cursor: PeekCursor) -> Option<Candidates<'_>> {
         if self.settings().ignore_groups {
             return None;

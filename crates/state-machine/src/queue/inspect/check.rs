@@ -1,4 +1,4 @@
-//! Every structural invariant of a queue, checked from scratch. For tests.
+//! Checks every structural invariant of a queue from scratch, for tests.
 
 use crate::ids::TimestampMs;
 use crate::invariants::ensure;
@@ -22,7 +22,8 @@ impl Queue {
         if !self.may_lease(now_ms) || self.is_selecting() {
             return Ok(());
         }
-        let unreserved = self.messages.peek_first_unreserved().map(|highest| self.in_turn(highest));
+        let unreserved =
+            self.messages.peek_first_unreserved().map(|highest| self.apply_priority_burst(highest));
         if self.settings().single_active {
             let active =
                 self.consumers.best_attached().filter(|number| self.is_active_consumer(Some(*number)));
@@ -46,7 +47,7 @@ impl Queue {
             )?;
         }
         ensure(
-            self.consumers.first_sticky().is_none(),
+            self.consumers.first_reserved_head().is_none(),
             "a group's next message waits while its holder has room",
         )
     }

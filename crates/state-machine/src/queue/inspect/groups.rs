@@ -1,7 +1,7 @@
 //! Lists ordering groups: all of them page by page, or the oldest.
 //!
-//! No index orders groups by age, since every acknowledgement would have to update it. The machine waits
-//! during a read, so each one does a bounded part of the search.
+//! No index orders groups by age, because every ack would have to update it. No entry can be applied during a
+//! read, so each read does only a bounded part of the search.
 
 use std::collections::BTreeSet;
 
@@ -59,7 +59,8 @@ impl Queue {
             return self.group_page(after, count_max);
         }
         let groups = self.messages.groups();
-        let (mut hashes, mut last) = (groups.hashes_after(after), None);
+        let mut hashes = groups.hashes_after(after);
+        let mut last = None;
         let mut by_age = Vec::new();
         for (hash, first) in hashes.by_ref().take(GROUP_STEPS_MAX) {
             let first_of = |index| self.messages.of_chain(index, 0).next().map(|(sequence, _)| sequence);

@@ -1,4 +1,4 @@
-//! Figures about a queue and its consumers.
+//! Collects the statistics of a queue and its consumers.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! Reads a queue without changing it: peeks, figures, and the check of all invariants.
+//! Reads a queue without changing it: peeks, statistics, and the check of all invariants.
 
 mod activity;
 mod candidates;

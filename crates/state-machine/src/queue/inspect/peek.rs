@@ -1,7 +1,7 @@
-//! Peeks at messages: nothing is leased, counted or moved.
+//! Peeks at messages without leasing, counting or moving them.
 //!
-//! The machine waits meanwhile, so the work is bounded by [`limits::PEEK_STEPS_MAX`], whatever is found: a
-//! page may be empty and still say where the next one begins.
+//! No entry can be applied meanwhile, so the work is bounded by [`limits::PEEK_STEPS_MAX`], whatever is
+//! found. A page may therefore be empty and still say where the next one starts.
 
 use crate::ids::{Sequence, TimestampMs};
 use crate::limits;
@@ -14,7 +14,7 @@ use crate::reply::ParkReason;
 use crate::wall_clock::WallClock;
 
 impl Queue {
-    /// A page of messages, by rising or falling sequence.
+    /// A page of messages, by ascending or descending sequence.
     pub(crate) fn peek(
         &self,
         query: &PeekQuery<'_>,
@@ -36,7 +36,7 @@ impl Queue {
         page.page
     }
 
-    /// A page of the delayed messages behind `after`, the next due first. Times are times of day.
+    /// A page of the delayed messages following `after`, the next due first. Times are wall-clock times.
     pub(crate) fn delayed_page(
         &self,
         after: (TimestampMs, Sequence),
@@ -105,7 +105,7 @@ fn is_in_state(slot: &Slot, state: StateFilter) -> bool {
 
 struct Pager<'a> {
     queue: &'a Queue,
-    /// Only for a subscription.
+    /// The topic that stores the payloads, if the queue is a subscription.
     topic: Option<&'a Queue>,
     query: &'a PeekQuery<'a>,
     bytes: u64,

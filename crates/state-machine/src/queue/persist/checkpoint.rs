@@ -1,4 +1,5 @@
-//! The rows of a queue that changed since the last checkpoint. Each part writes its own.
+//! Collects the rows of a queue that changed since the last checkpoint. Each part of the queue writes its
+//! own.
 
 use bytes::Bytes;
 

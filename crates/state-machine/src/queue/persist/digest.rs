@@ -1,7 +1,7 @@
-//! The hash of a queue's logical state.
+//! The hash of a queue's replicated state, which replicas compare to detect divergence.
 //!
-//! Each part keeps the sum of the hashes of its items. Settings and counters are hashed here. What later
-//! versions added counts only if it is used, so that older checkpoints keep their digest.
+//! Each part keeps the sum of the hashes of its items. Settings and counters are hashed here. State that
+//! later versions added counts only if it is used, so that older checkpoints keep their digest.
 
 use phalanx_canary::Canary;
 
@@ -15,7 +15,7 @@ impl Queue {
         self.digest_with(words_if_used(58, &[self.row_uid() ^ self.uid()]) ^ self.books.hash())
     }
 
-    /// Hashes that leave out where its rows are.
+    /// Hashes for verifying a move. They leave out the row uid, which differs between the shards.
     pub(crate) fn move_proof(&mut self) -> MoveProof {
         let numbers = self.numbers(None);
         let counters = [
@@ -32,7 +32,8 @@ impl Queue {
         MoveProof { digest: self.digest_with(0), counters: digest::words(58, &counters) }
     }
 
-    /// `local_hash` covers what may differ between the source and the destination of a move.
+    /// Computes the digest. `local_hash` covers what may differ between the source and the destination of a
+    /// move.
     fn digest_with(&mut self, local_hash: u64) -> u64 {
         let consumers = self.consumers.update_digest();
         let sums = [
@@ -88,7 +89,8 @@ impl Queue {
 
     /// Settings and counters that the first version did not have.
     fn later_hash(&self) -> u64 {
-        let (settings, totals) = (self.definition.requested_settings(), &self.totals);
+        let settings = self.definition.requested_settings();
+        let totals = &self.totals;
         let retention_and_expiry = [
             settings.retain_ms,
             settings.retain_bytes,

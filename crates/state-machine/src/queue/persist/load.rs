@@ -1,7 +1,8 @@
 //! Loads a queue from the rows of its checkpoint.
 //!
-//! No row is trusted: each is checked against the rows before it, and no size in it decides an allocation.
-//! Chains and indexes are not stored, but built again. Rows of messages below `start_sequence` are garbage.
+//! No row is trusted: each is checked against the rows before it, and no size in a row decides an allocation.
+//! Chains and indexes are not stored, so they are rebuilt. Rows of messages below `start_sequence` are
+//! garbage.
 
 use bytes::Bytes;
 
@@ -114,7 +115,8 @@ impl QueueLoader {
         match table {
             Table::Queue => Err("a second queue row".into()),
             Table::Consumers => {
-                let (number, next_token) = (parse_number(suffix)?, self.messages.next_token());
+                let number = parse_number(suffix)?;
+                let next_token = self.messages.next_token();
                 self.queue.consumers.load_row(number, &decode(value, "consumer row")?, next_token)
             }
             Table::Pages if self.queue.subscription().is_some() => {
@@ -134,7 +136,8 @@ impl QueueLoader {
             | Table::SendRequests
             | Table::ReceiveRequests => self.idempotency.load_row(table, suffix, value),
             Table::Matches => {
-                let (chunk, cursor) = (parse_number(suffix)?, self.messages.next_sequence());
+                let chunk = parse_number(suffix)?;
+                let cursor = self.messages.next_sequence();
                 self.queue.role.load_matches(chunk, decode(value, "match row")?, cursor)
             }
             Table::Copies => self.queue.load_copy(parse_number(suffix)?, decode(value, "row of a copy")?),

@@ -1,4 +1,5 @@
-//! The pages of a queue or topic, for whoever reads them back or writes them again.
+//! Looks up the pages (checkpoint rows of messages) of a queue or topic, to read payloads back or to rewrite
+//! them.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Writes rows of a queue, and reads their keys and values.
+//! Encodes a queue's checkpoint rows, and parses their keys and values.
 
 use bytes::Bytes;
 use prost::Message;

@@ -1,8 +1,8 @@
-//! Gives back the memory that a queue does not need while it is idle.
+//! Frees the memory that a queue does not need while it is idle.
 //!
-//! A map that was emptied keeps its last node, and a vector its capacity: together several times what a new
-//! queue takes. They are freed after a checkpoint, not in `apply`, where a busy queue would need them again
-//! at once. Nothing here changes the logical state.
+//! An emptied map keeps its last node, and a vector keeps its capacity. Together that is several times the
+//! size of a new queue. They are freed after a checkpoint and not in `apply`, where a busy queue would need
+//! them again at once. Nothing here changes the replicated state.
 
 use crate::queue::Queue;
 use crate::queue::store::idempotency::Idempotency;

@@ -1,4 +1,5 @@
-//! `AssignSelected`. What the leader names is a hint: all rules of a lease are checked again here.
+//! `AssignSelected`: leases the messages that the leader has matched against consumers' selectors. The
+//! leader's choice is only a hint, so all rules for a lease are checked again here.
 
 use crate::command::{AssignSelected, SelectedMessages};
 use crate::ids::Sequence;
@@ -58,7 +59,8 @@ impl Queue {
         if first.sequence() < unseen_from {
             return Some(run.below(unseen_from));
         }
-        // Or else a steady flow with a higher priority would hold back the seen ones for ever.
+        // Otherwise a steady flow of higher priorities would hold back the messages that the leader has seen
+        // forever.
         let mut behind = (0..first.priority()).filter_map(|lower| self.messages.first_unreserved_of(lower));
         behind.any(|rank| rank.sequence() < unseen_from).then_some(run)
     }

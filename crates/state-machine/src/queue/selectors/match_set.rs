@@ -1,4 +1,4 @@
-//! The messages that are known to match a selector: a bit each, in the order of delivery.
+//! The set of messages that are known to match a selector, as a bitmap in delivery order.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -7,10 +7,10 @@ use crate::ids::Sequence;
 use crate::queue::collections::seq_map::{bit_of, bits, chunk_of, first_in_chunk};
 use crate::queue::store::messages::Rank;
 
-/// Messages in any state. Some may be gone.
+/// Matching messages in any state. Some may be gone already.
 #[derive(Debug, Default)]
 pub struct MatchSet {
-    /// By priority and chunk.
+    /// A bit mask of messages for each (priority, chunk).
     pub(super) masks: BTreeMap<(Reverse<u32>, u64), u64>,
 }
 
@@ -30,7 +30,7 @@ impl MatchSet {
         mask.is_some_and(|mask| mask & bit_of(rank.sequence()) != 0)
     }
 
-    /// The `count_max` lowest sequences from `from` on for which `is_live` holds, rising.
+    /// The `count_max` lowest sequences from `from` on for which `is_live` holds, in ascending order.
     pub(super) fn lowest(
         &self,
         from: Sequence,

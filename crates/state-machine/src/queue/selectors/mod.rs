@@ -1,7 +1,7 @@
 //! Selectors: a consumer gets only the messages that match its filter (ADR 0064).
 //!
-//! Headers are on disk, which `apply` never reads. So the leader finds the matching messages, and names them
-//! in a command. Only `assign` changes the queue; the rest is what the leader searches with.
+//! Headers may be only on disk, which `apply` never reads. So the leader finds the matching messages, and
+//! names them in a command. Only `assign` changes the queue. The other modules support the leader's search.
 
 mod assign;
 mod match_set;

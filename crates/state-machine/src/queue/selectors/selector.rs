@@ -37,8 +37,10 @@ pub struct ScannedMessage {
 }
 
 impl Selector {
+    /// Parses a selector.
+    ///
     /// # Errors
-    /// If the text is no filter, or makes copies.
+    /// If the string is not a valid filter, or makes copies.
     pub fn parse(text: &str) -> Result<Self, String> {
         let filter = Filter::parse(text).map_err(|error| error.to_string())?;
         if filter.makes_copies() {
@@ -55,13 +57,13 @@ impl Selector {
         Ok(Self { text: text.to_owned(), filter, ids })
     }
 
-    /// As it was written.
+    /// The selector as it was written.
     #[must_use]
     pub fn text(&self) -> &str {
         &self.text
     }
 
-    /// Every matching message has one of these. `None`: all messages must be read.
+    /// Ids of which every matching message has one; `None` if all messages must be read.
     #[must_use]
     pub fn ids(&self) -> Option<&[IdKey]> {
         self.ids.as_deref()
@@ -75,7 +77,7 @@ impl Selector {
 }
 
 impl ScannedMessage {
-    /// `None` if the payload is no message.
+    /// Decodes a payload; `None` if it is not a valid message.
     #[must_use]
     pub fn decode(seen: &PeekedMessage, priority: u32, payload: &Bytes, wall: WallClock) -> Option<Self> {
         let mut attributes = Attributes::of(payload).ok()?;

@@ -1,4 +1,4 @@
-//! What the leader reads of a queue to choose messages for selectors.
+//! The read-only view of a queue in which the leader chooses messages for consumers with selectors.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +13,8 @@ use crate::queue::collections::seq_map::{bit_of, bits, chunk_of, first_in_chunk}
 use crate::queue::store::consumers::Consumer;
 use crate::queue::store::messages::{Rank, Slot, SlotState};
 
-/// Most matches that one pick examines inside their groups. Behind them it finds the next of each group.
+/// Maximum number of matches that one pick examines inside their groups. Behind them it finds the next of
+/// each group.
 const GROUPED_MATCHES_MAX: usize = 16_384;
 
 /// A queue or subscription between two entries.
@@ -30,7 +31,7 @@ pub struct StreamRoom {
     pub priority: Reverse<u32>,
     in_flight: u32,
     last_token: Token,
-    /// At least 1.
+    /// How many more messages the stream can take; at least 1.
     pub messages: usize,
     bytes: u64,
 }
@@ -43,7 +44,7 @@ pub struct HeaderWatch {
 }
 
 impl HeaderWatch {
-    /// Adds those since the last call to `changed`.
+    /// Adds the messages whose headers changed since the last call to `changed`.
     pub fn poll(&mut self, view: &SelectorView<'_>, changed: &mut BTreeSet<Sequence>) {
         let (hash, all) = view.queue.messages.all_header_changes();
         if std::mem::replace(&mut self.hash, hash) == hash {
@@ -64,37 +65,37 @@ impl<'a> SelectorView<'a> {
         Self { queue, topic, now_ms }
     }
 
-    /// While this stays the same, no message is added below [`Self::end`].
+    /// A counter of purges and seeks. While it stays the same, no message is added below [`Self::end`].
     #[must_use]
     pub fn epoch(&self) -> u32 {
         self.queue.subscription().map_or(0, |subscription| subscription.epoch)
     }
 
-    /// Behind the last message that can be leased.
+    /// The sequence after the last message that can be leased.
     #[must_use]
     pub fn end(&self) -> Sequence {
         self.queue.messages.next_sequence()
     }
 
-    /// The same, with the messages that a subscription has yet to pull.
+    /// Like [`Self::end`], but includes the messages that a subscription has yet to pull.
     #[must_use]
     pub fn waiting_end(&self) -> Sequence {
         self.topic.filter(|_| self.queue.has_waiting()).map_or(self.end(), Queue::released_end)
     }
 
-    /// Messages below [`Self::end`].
+    /// The number of messages below [`Self::end`].
     #[must_use]
     pub fn live_count(&self) -> usize {
         self.queue.messages.len() as usize
     }
 
-    /// Rises with each lease.
+    /// A counter that increases with each lease.
     #[must_use]
     pub fn delivered_total(&self) -> u64 {
         self.queue.totals.delivered
     }
 
-    /// A fair queue gives no message out of turn.
+    /// Whether the queue is fair, and so delivers no message out of turn.
     #[must_use]
     pub fn is_fair(&self) -> bool {
         self.queue.is_fair()
@@ -106,13 +107,14 @@ impl<'a> SelectorView<'a> {
         self.queue.messages.live_mask(chunk_of(sequence)) & bit_of(sequence) != 0
     }
 
-    /// `None` unless the message is live.
+    /// The priority of a message; `None` unless it is live.
     #[must_use]
     pub fn priority_of(&self, sequence: Sequence) -> Option<u32> {
         self.queue.messages.get(sequence).map(|slot| slot.priority())
     }
 
-    /// A match with this priority goes first, whatever later messages turn out to match.
+    /// An upper bound on the offered priorities. A match with it goes first, whichever later messages turn
+    /// out to match.
     #[must_use]
     pub fn highest_priority(&self) -> u32 {
         // Of what a subscription has yet to pull, its topic knows only whether there is any priority.
@@ -126,15 +128,17 @@ impl<'a> SelectorView<'a> {
     #[must_use]
     pub fn others_wait(&self) -> bool {
         let Queue { consumers, messages, .. } = self.queue;
-        let has_taker =
-            |first| consumers.pick(messages.bytes_of(self.queue.in_turn(first).sequence())).is_some();
+        let has_taker = |first| {
+            consumers.pick(messages.bytes_of(self.queue.apply_priority_burst(first).sequence())).is_some()
+        };
         consumers.any_open()
             && !self.queue.settings().single_active
             && self.queue.may_lease(self.now_ms)
-            && (consumers.first_sticky().is_some() || messages.peek_first_unreserved().is_some_and(has_taker))
+            && (consumers.first_reserved_head().is_some()
+                || messages.peek_first_unreserved().is_some_and(has_taker))
     }
 
-    /// `None`: the stream can take nothing.
+    /// What a stream can take; `None` if nothing.
     #[must_use]
     pub fn room(&self, consumer: Id128, incarnation: u64) -> Option<StreamRoom> {
         let number = self.queue.attached_stream(consumer, incarnation).ok()?;

@@ -1,7 +1,7 @@
-//! What the machine's totals and the checkpoint have of a queue.
+//! Tracks a queue's last contribution to the machine's totals, and whether the checkpoint is up to date.
 //!
-//! The machine marks a queue before it changes it, and counts it again at the end of the entry. So the code
-//! of a queue need not say that it has changed something.
+//! The machine marks a queue before it changes it, and recounts it at the end of the entry. So a queue's own
+//! code need not report its changes.
 
 use crate::ids::{Sequence, TimestampMs};
 use crate::queue::Queue;
@@ -28,9 +28,9 @@ pub(crate) struct Counts {
 
 #[derive(Debug)]
 pub(in crate::queue) struct Bookkeeping {
-    /// The machine counts it at the end of this entry.
+    /// Whether the machine recounts the queue at the end of this entry.
     is_touched: bool,
-    /// As last counted by the machine.
+    /// The queue's contribution at the last recount.
     counts: Counts,
     /// Changed since the last checkpoint.
     is_dirty: bool,
@@ -41,7 +41,7 @@ pub(in crate::queue) struct Bookkeeping {
 }
 
 impl Bookkeeping {
-    /// Of a new queue.
+    /// The bookkeeping of a new queue.
     pub(in crate::queue) fn new() -> Self {
         Self {
             is_touched: false,
@@ -52,7 +52,7 @@ impl Bookkeeping {
         }
     }
 
-    /// Of a queue as the checkpoint has it.
+    /// The bookkeeping of a queue that was loaded from a checkpoint.
     pub(in crate::queue) fn loaded(start_sequence: Sequence) -> Self {
         let written_start_sequence = start_sequence;
         Self { is_dirty: false, is_written: true, written_start_sequence, ..Self::new() }
@@ -62,7 +62,7 @@ impl Bookkeeping {
         self.is_written
     }
 
-    /// For a change that the machine may not have marked.
+    /// Marks the queue for the next checkpoint, after a change for which the machine may not have marked it.
     pub(in crate::queue) fn mark_dirty(&mut self) {
         self.is_dirty = true;
     }
@@ -70,7 +70,9 @@ impl Bookkeeping {
     /// The checkpoint gets all changes now. Returns whether it has messages that were purged since.
     pub(in crate::queue) fn record_checkpoint(&mut self, start_sequence: Sequence) -> bool {
         let has_garbage = self.is_written && self.written_start_sequence < start_sequence;
-        (self.is_dirty, self.is_written, self.written_start_sequence) = (false, true, start_sequence);
+        self.is_dirty = false;
+        self.is_written = true;
+        self.written_start_sequence = start_sequence;
         has_garbage
     }
 }
@@ -96,7 +98,8 @@ impl Queue {
         self.bookkeeping.counts
     }
 
-    /// Counts it again. Returns the counts before and now. `is_open`: time changes something in it.
+    /// Recounts the queue, and returns its previous and its new counts. Unless `is_open`, it is frozen and
+    /// has no timers.
     pub(crate) fn recount(&mut self, is_open: bool) -> (Counts, Counts) {
         let (dirty_rows, dirty_bytes) = self.dirty_estimate();
         let counts = Counts {

@@ -1,10 +1,10 @@
-//! What a queue is: its uid, its name and its settings.
+//! The definition of a queue: its uid, name and settings.
 
 use crate::command::{PutQueue, QueueSettings};
 use crate::ids::QueueUid;
 
-/// Changes only as a whole, with a newer version. Invariant: `settings` are the requested ones with all
-/// defaults filled in.
+/// A queue's identity and settings. They change only together, with a newer version. Invariant: `settings`
+/// are the requested ones with all defaults filled in.
 #[derive(Debug)]
 pub(in crate::queue) struct Definition {
     uid: QueueUid,
@@ -15,7 +15,8 @@ pub(in crate::queue) struct Definition {
     full_name: Box<str>,
     namespace_bytes: usize,
     version: u64,
-    /// `None`: the same as `settings`. That is usual, since the catalog fills in the defaults.
+    /// The settings as requested; `None` if they equal `settings`, which is usual because the catalog fills
+    /// in the defaults.
     requested_settings: Option<Box<QueueSettings>>,
     settings: QueueSettings,
 }

@@ -1,7 +1,8 @@
-//! Group states: a few bytes that a consumer keeps with an ordering group, in the transaction that
-//! acknowledges one of its messages, or while it has a hold on the group.
+//! Group states: a few bytes that a consumer stores with an ordering group, like the session state of Service
+//! Bus. It sets them in the transaction that acknowledges one of the group's messages, or while it has a hold
+//! on the group.
 //!
-//! Every delivery of the group carries them, unless its consumer has a hold.
+//! Every delivery of the group carries the state, unless its consumer has a hold.
 //!
 //! Messages without an ordering key share one state. A state stays until a consumer empties it or the queue
 //! is deleted, even when the group has no messages.
@@ -31,7 +32,7 @@ use crate::wall_clock::ApplyTime;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(in crate::queue) struct GroupStates {
     by_key: BTreeMap<Bytes, GroupStateRow>,
-    /// Of all keys and states.
+    /// The total size of all keys and states.
     bytes: u64,
     /// Sum of the hashes of all.
     hash_sum: u64,
@@ -75,7 +76,7 @@ impl GroupStates {
         }
     }
 
-    /// The keys behind `after`, each with the time of its state.
+    /// The keys following `after`, each with the time of its state.
     pub(in crate::queue) fn keys_after(&self, after: &[u8]) -> impl Iterator<Item = (&Bytes, TimestampMs)> {
         let later = self.by_key.range::<[u8], _>((Bound::Excluded(after), Bound::Unbounded));
         later.map(|(key, row)| (key, row.updated_ms))
@@ -112,7 +113,7 @@ impl GroupStates {
         }
     }
 
-    /// Takes a state of the checkpoint; `key` is the end of the row's key.
+    /// Loads a state from the checkpoint; `key` is the end of the row's key.
     pub(in crate::queue) fn load_row(&mut self, key: &[u8], row: &GroupStateRow) -> Result<(), LoadError> {
         let is_bounded =
             key.len() <= GROUP_KEY_BYTES_MAX && (1..=HELD_STATE_BYTES_MAX).contains(&row.state.len());
@@ -129,11 +130,13 @@ impl GroupStates {
         let (mut count, mut bytes) = before;
         for (key, state) in updates {
             if !state.is_empty() {
-                (count, bytes) = (count + 1, bytes + size(key, state));
+                count += 1;
+                bytes += size(key, state);
             }
         }
         for (key, old) in updates.keys().filter_map(|key| self.by_key.get_key_value(key)) {
-            (count, bytes) = (count - 1, bytes - size(key, &old.state));
+            count -= 1;
+            bytes -= size(key, &old.state);
         }
         if count <= before.0.max(GROUP_STATES_ALLOWANCE)
             && bytes <= before.1.max(GROUP_STATES_BYTES_ALLOWANCE)
@@ -152,12 +155,12 @@ impl GroupStates {
         self.by_key.is_empty()
     }
 
-    /// Frees one; `false` if there was none.
+    /// Frees one entry during teardown. Returns `false` if none was left.
     pub(in crate::queue) fn pop(&mut self) -> bool {
         self.by_key.pop_first().is_some()
     }
 
-    /// See [`crate::invariants::check`].
+    /// Checks the invariants of this part: see [`crate::invariants::check`].
     pub(in crate::queue) fn check(&self) -> Result<(), String> {
         let mut expected = Self::default();
         self.by_key.iter().for_each(|(key, row)| expected.put(key.clone(), &row.state, row.updated_ms));

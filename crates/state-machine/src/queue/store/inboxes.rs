@@ -1,7 +1,7 @@
-//! Inboxes: how far this queue or topic has taken the messages of each binding that feeds it, and of each
-//! queue whose messages come here.
+//! Inboxes: the number of the last message that this queue or topic accepted from each source, that is, from
+//! each binding that feeds it and each queue that transfers messages here.
 //!
-//! Messages with a number up to there were taken, and are not taken again.
+//! Messages up to that number are skipped, which makes a retried transfer harmless.
 
 use std::collections::BTreeMap;
 
@@ -56,7 +56,7 @@ impl Inboxes {
         self.by_source.get(&source).is_some_and(|row| number <= row.refused)
     }
 
-    /// Remembers a refusal until a later message is taken.
+    /// Remembers a rejection until a later message is taken.
     pub(in crate::queue) fn refuse(&mut self, source: QueueUid, number: Sequence) {
         if let Some(row) = self.by_source.get(&source).copied() {
             self.insert(InboxRow { refused: row.refused.max(number), ..row });
@@ -79,7 +79,7 @@ impl Inboxes {
         self.hash_sum
     }
 
-    /// See [`crate::invariants::check`].
+    /// Checks the invariants of this part: see [`crate::invariants::check`].
     pub(in crate::queue) fn check(&self) -> Result<(), String> {
         let hashes = self.by_source.values().map(hash);
         let sum = hashes.fold(0, u64::wrapping_add);

@@ -1,7 +1,7 @@
 //! The parts of a queue that own its data.
 //!
-//! Their fields are private, so a reader knows from the type who can change what. Each part writes its own
-//! rows, loads them, and checks its own invariants.
+//! Their fields are private, so the types show who can change what. Each part writes and loads its own rows,
+//! and checks its own invariants.
 
 pub mod bookkeeping;
 pub mod consumers;

@@ -1,13 +1,13 @@
-//! Delayed messages: nobody gets one before its time, which its sender or the queue has set.
+//! Delayed messages, which are not delivered before a time that their sender or the queue has set.
 //!
 //! A delayed message keeps its position: when it is due, it comes before all that were sent later. The later
-//! ones of its group wait for it, unless the queue has `group_delay_skip`: then they may overtake it. A
-//! topic's messages wait in each subscription on their own. `commands::enqueue_due` has the exception.
+//! messages of its group wait for it, unless the queue has `group_delay_skip`. A topic's messages wait in
+//! each subscription separately. Scheduled messages are the exception: see `commands::enqueue_due`.
 //!
-//! A delay counts in machine time. A message for a time of day comes by the wall clock, also when that is set
-//! meanwhile. Such messages are in a set of their own, by time of day, so a step of the clock costs nothing
-//! but what it makes due. Their time to live has not begun until then: what is stored for it is the time of
-//! day at which it would be over.
+//! A delay is measured in machine time. A message for a given date follows the wall clock, even if that is
+//! set meanwhile. Such messages have their own index by wall-clock time, so a step of the clock costs only
+//! the work for the messages that it makes due. Their time to live starts when they are due. Until then, the
+//! stored expiry is the wall-clock time at which it would end.
 
 use crate::command::{DeliveryOptions, NewMessage};
 use crate::feature_level::ENQUEUE_DUE_LEVEL;
@@ -62,7 +62,7 @@ impl Queue {
         }
     }
 
-    /// Refuses a delay of a single message in a `strict` queue, where it would hold up all others.
+    /// Rejects a delay of a single message in a `strict` queue, where it would hold up all others.
     pub(in crate::queue) fn check_delay(
         &self,
         message: &NewMessage,
@@ -95,7 +95,7 @@ impl Queue {
             && Attributes::of(&message.payload).is_ok_and(|all| all.header(ALLOW_OVERTAKING).is_some())
     }
 
-    /// The time of day for which a message waits has come: from now on its time to live counts.
+    /// The wall-clock time for which a message waits has come: from now on its time to live counts.
     pub(in crate::queue) fn end_wall_clock_delay(
         &mut self,
         wall: WallClock,

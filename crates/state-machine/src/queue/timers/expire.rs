@@ -1,7 +1,7 @@
-//! The sweep: what happens by time alone. Leases and delays end, messages expire, consumers that did not come
-//! back are removed, ids are forgotten.
+//! The *sweep*: the timer work at the start of an entry. It ends leases and delays, expires messages, removes
+//! consumers that did not reconnect, and evicts expired ids.
 //!
-//! The work is bounded per entry: what is left is due at once in the next one.
+//! The work of one entry is bounded. What is left is due at once in the next entry.
 
 use crate::ids::{Sequence, TimestampMs, Token};
 use crate::limits::{DROPS_PER_COMMAND_MAX, FORGET_STEP_MS};
@@ -83,8 +83,8 @@ impl Queue {
         self.assign_and_evict(context, 0);
     }
 
-    /// The first by time. At the same time leases come before delays, consumers and expired messages, in this
-    /// order. Of two delays that end together the earlier message goes first, whichever clock each waits by.
+    /// The earliest due timer. On a tie the order is leases, delays, consumers, expired messages. Of two
+    /// delays that end together the earlier message goes first, whichever clock each uses.
     fn first_due(&self, now: ApplyTime) -> Option<DueTimer> {
         let lease =
             self.messages.leases().first_deadline().map(|(due, token)| (due, 0, 0, DueTimer::Lease(token)));
@@ -109,7 +109,7 @@ impl Queue {
         (first.0 <= now.ms).then_some(first.3)
     }
 
-    /// A consumer's time is over. Returns how many leases ended.
+    /// Handles the timeout of a consumer without a stream. Returns how many leases ended.
     fn end_consumer(&mut self, context: &mut ApplyContext<'_>, number: u64, budget: usize) -> usize {
         self.disown_groups(number);
         let Some(consumer) = self.consumers.get(number) else { return 1 };

@@ -1,11 +1,10 @@
-//! Queues that are deleted when nobody uses them: `expires` after some time, `auto_delete` with the last
-//! consumer.
+//! Deletes unused queues: after an idle time with `expires`, or with the last consumer with `auto_delete`.
 //!
-//! A queue is in use while a consumer has a stream or a lease, and while its outbox has messages. It expires
-//! some time after that, counted from the last attach, receive or settle. An expired queue accepts and
-//! delivers nothing any more, for good: the leader asks the catalog to delete it, however long that takes.
+//! A queue is in use while a consumer has a stream or a lease, and while its outbox has messages. The idle
+//! time counts from the last attach, receive or settle. An expired queue permanently stops accepting and
+//! delivering messages. The leader then asks the catalog to delete it, however long that takes.
 //!
-//! With `expires_counts_sends`, a send is a use too, and so are delayed messages and the subscriptions of a
+//! With `expires_counts_sends`, sends count as use too, and so do delayed messages and the subscriptions of a
 //! topic. With `targets_by_name`, a queue that forwards is always in use.
 
 use crate::feature_level::{ENDS_LEVEL, ENQUEUE_DUE_LEVEL};
@@ -13,9 +12,9 @@ use crate::ids::TimestampMs;
 use crate::queue::Queue;
 use crate::wall_clock::ApplyTime;
 
-/// Polls that find nothing are recorded so often within a queue's `expires_ms`.
+/// How many times within a queue's `expires_ms` empty polls are recorded.
 const USE_STEPS: u64 = 10;
-/// They are recorded at least once in this time, ms. A queue expires at most one step late.
+/// The longest interval between recorded polls, ms. A queue expires at most one interval late.
 const USE_STEP_MAX_MS: u64 = 60_000;
 
 /// When the queue was used, and whether it has expired.
@@ -54,7 +53,7 @@ impl Queue {
     }
 
     /// Whether to record a use that changes nothing else. Not every one is recorded, or receives that find
-    /// nothing would wake each other for ever.
+    /// nothing would wake each other forever.
     pub(crate) fn must_record_use(&self, now_ms: TimestampMs, level: u32) -> bool {
         let expires_ms = self.settings().expires_ms;
         let step_ms = || match level {
@@ -74,7 +73,7 @@ impl Queue {
         self.record_use(if level >= ENDS_LEVEL { now_ms.saturating_add(step_ms) } else { now_ms });
     }
 
-    /// The cluster has ended the stream of a consumer. The queue stays for as long as that may attach again.
+    /// Keeps the queue alive for as long as a consumer whose stream the cluster has ended may reconnect.
     pub(in crate::queue) fn keep_for_resume(&mut self, number: u64, now_ms: TimestampMs, level: u32) {
         if level >= ENDS_LEVEL {
             let missing_ms = self.resume_ms_of(number).saturating_sub(self.settings().expires_ms);
@@ -114,7 +113,7 @@ impl Queue {
         }
     }
 
-    /// A consumer's stream has ended for good: if it was the last, an `auto_delete` queue expires.
+    /// Expires an `auto_delete` queue if the consumer whose stream has just ended permanently was its last.
     pub(in crate::queue) fn expire_if_abandoned(&mut self, now_ms: TimestampMs) {
         if self.settings().auto_delete && !self.consumers.iter().any(|(_, one)| one.is_present(now_ms)) {
             self.idle_expiry.has_expired = true;

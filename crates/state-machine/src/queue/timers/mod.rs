@@ -1,4 +1,5 @@
-//! What time and full queues do to messages.
+//! Timers and limits that act on stored messages: delays, expiry, retries with back-off, and eviction from a
+//! full queue.
 
 pub mod delay;
 pub mod expire;

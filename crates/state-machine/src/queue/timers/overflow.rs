@@ -1,9 +1,10 @@
-//! The `overflow` setting: what happens to a full queue.
+//! The `overflow` setting: what happens when a queue is full.
 //!
-//! With `DropOldest` the oldest messages that are not leased are dropped to make room, also delayed and
-//! parked ones. With `DeadLetterOldest` they become dead letters, except for parked messages, whose target
-//! may be gone. Messages in the outbox are never evicted. A command evicts a bounded number; the rest is due
-//! at once. A send is refused only if its last message has no room beside those that cannot be evicted.
+//! With `DropOldest`, the oldest messages that are not leased are dropped to make room, including delayed and
+//! parked ones. With `DeadLetterOldest` they are dead-lettered, except for parked messages, whose target may
+//! be gone. Messages in the outbox are never evicted. A command evicts a bounded number, and the rest is due
+//! at once. A send is rejected only if its last message does not fit next to the messages that cannot be
+//! evicted.
 
 use crate::books::EndReason;
 use crate::command::Overflow;
@@ -23,7 +24,7 @@ impl Queue {
         self.settings().overflow() != Overflow::Reject && self.topic().is_none()
     }
 
-    /// Whether `length_max` and `bytes_max` evict. Otherwise they refuse.
+    /// Whether `length_max` and `bytes_max` evict. Otherwise they reject.
     pub(in crate::queue) fn evicts_when_full(&self) -> bool {
         self.evicts_oldest() && !self.settings().evicts_only_ready
     }
@@ -72,7 +73,7 @@ impl Queue {
         )
     }
 
-    /// Refuses messages of bindings while too many dead letters wait in the outbox. Dead letters of other
+    /// Rejects messages of bindings while too many dead letters wait in the outbox. Dead letters of other
     /// queues are taken for longer, since two queues may be each other's target.
     ///
     /// # Errors
@@ -87,7 +88,7 @@ impl Queue {
         Ok(())
     }
 
-    /// Refuses new messages while far too many old ones are still to be evicted.
+    /// Rejects new messages while far too many old ones are still to be evicted.
     pub(in crate::queue) fn check_eviction_backlog(&self) -> Result<(), Rejection> {
         if !self.evicts_when_full() {
             return Ok(());

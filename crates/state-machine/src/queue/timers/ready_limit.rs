@@ -13,7 +13,7 @@ use crate::wall_clock::ApplyTime;
 
 /// Messages in other states that one search for the oldest ready message passes.
 const SEARCH_MESSAGES_MAX: usize = 4_096;
-/// Dead letters in the outbox at which sends are refused.
+/// Dead letters in the outbox at which sends are rejected.
 const LEAVING_MESSAGES_MAX: u64 = 16_384;
 
 impl Queue {

@@ -1,11 +1,12 @@
-//! Retries: how long a returned message waits, and what happens to one that has had all its attempts.
+//! Retries: the back-off of a returned message, and what happens to one that has used up its attempts.
 //!
-//! After `max_deliveries` attempts that count, a message becomes a dead letter. Without a dead-letter target
-//! it is *parked*: it stays in the queue and nobody gets it, until somebody looks at it and redrives it
-//! (`Redrive`). Either way it leaves the chain of its group, which goes on. With `exhausted_block` it is
-//! parked in the chain instead, and all messages behind it wait. A redriven message counts as overtaken,
-//! since its group has moved on: see `store::messages::overtaken`. No timer expires a parked message, nor a
-//! redriven one.
+//! After `max_deliveries` counted attempts, a message is dead-lettered. Without a dead-letter target it is
+//! *parked*: it stays in the queue, and is not delivered until somebody redrives it (`Redrive`). Either way
+//! it no longer blocks its ordering group. With `exhausted_block` it is parked inside the group instead, and
+//! all later messages of the group wait.
+//!
+//! A redriven message counts as overtaken, because its group has moved on: see `store::messages::overtaken`.
+//! No timer expires a parked or redriven message.
 
 use crate::command::{Backoff, Growth, Redrive};
 use crate::digest;
@@ -55,7 +56,7 @@ impl Queue {
         now_ms.saturating_add(delay_ms)
     }
 
-    /// Whether a message that is returned for that reason has had all its attempts.
+    /// Whether a message that is returned for that reason has used up its attempts.
     pub(in crate::queue) fn is_exhausted(&self, sequence: Sequence, reason: ReturnReason) -> bool {
         if self.settings().dead_letter_deleted
             && self.settings().allows_dead_letter(LeaveReason::MaxDeliveries)
@@ -82,12 +83,12 @@ impl Queue {
             && self.is_standalone()
     }
 
-    /// Whether a message becomes a dead letter when it has had all its attempts, instead of being parked.
+    /// Whether a message becomes a dead letter when it has used up its attempts, instead of being parked.
     pub(in crate::queue) fn may_dead_letter(&self, sequence: Sequence) -> bool {
         self.dead_letter_target(LeaveReason::MaxDeliveries).is_some() && !self.blocks_group(sequence)
     }
 
-    /// Whether a message that has had all its attempts holds up its group.
+    /// Whether a message that has used up its attempts holds up its group.
     pub(in crate::queue) fn blocks_group(&self, sequence: Sequence) -> bool {
         let is_in_chain = |slot: Slot| self.messages.chain_of(slot.group).is_some() && !slot.is_overtaken();
         self.settings().exhausted_block && self.messages.get(sequence).is_some_and(is_in_chain)
@@ -108,7 +109,8 @@ impl Queue {
         } else {
             redrive.sequences.clone()
         };
-        let (marks_redriven, is_fair) = (context.level >= SUSPECTS_LEVEL, self.is_fair());
+        let marks_redriven = context.level >= SUSPECTS_LEVEL;
+        let is_fair = self.is_fair();
         let mut count = 0;
         for sequence in chosen {
             let is_parked = self.messages.redrive(&mut self.consumers, sequence, marks_redriven, is_fair);

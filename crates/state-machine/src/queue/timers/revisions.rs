@@ -1,7 +1,7 @@
-//! Revisions: changes of settings that reach the messages which a queue has already.
+//! *Revisions*: changes of settings that are applied to the messages that a queue already has.
 //!
-//! One entry must not visit millions of messages, so a revision has a cursor, and the sweep continues it. No
-//! timer of the queue fires meanwhile, because it could be one that the revision is about to move.
+//! One entry must not visit millions of messages, so a revision has a cursor, and each sweep continues it. No
+//! timer of the queue fires meanwhile, because the revision may be about to move that timer.
 
 use prost::Message as _;
 

@@ -1,8 +1,9 @@
-//! Time to live: an expired message is delivered to nobody.
+//! Time to live (TTL): an expired message is never delivered.
 //!
-//! The sweep removes expired messages, as many as one entry may. While there are more, nothing is delivered
-//! at all, since the next message may be one of them. A leased message does not expire: its time counts again
-//! when it is returned. A topic's messages expire in each subscription: see `topic::backlog_ttl`.
+//! The sweep removes as many expired messages as one entry may. While more remain, nothing is delivered at
+//! all, because the next message may be one of them. A leased message does not expire, but its expiry applies
+//! again when it is returned. A topic's messages expire in each subscription separately: see
+//! `topic::backlog_ttl`.
 
 use crate::command::{DeliveryOptions, QueueSettings};
 use crate::ids::{Sequence, TimestampMs};

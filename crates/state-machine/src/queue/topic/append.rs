@@ -43,7 +43,7 @@ fn count_records(batch: &AppendBatch) -> Result<u32, Rejection> {
 }
 
 impl Queue {
-    /// Appends a batch to a topic. A refusal changes nothing, except that expired ids may be forgotten.
+    /// Appends a batch to a topic. A rejection changes nothing, except that expired ids may be forgotten.
     pub(crate) fn append_batch(
         &mut self,
         context: &mut ApplyContext<'_>,
@@ -56,7 +56,7 @@ impl Queue {
         let is_marker = batch.marker() != Marker::None;
         let mut plan = if is_marker || batch.ignores_limits && context.level >= IGNORED_LIMITS_LEVEL {
             self.check_append(batch, record_count, BODY_BYTES_MAX)?;
-            self.plan_beyond_limits(&batch.send, context.now())?
+            self.plan_ignoring_limits(&batch.send, context.now())?
         } else {
             self.check_append(batch, record_count, self.settings().body_bytes_max)?;
             self.plan(&batch.send, context.now())?
@@ -144,8 +144,8 @@ impl Queue {
         }
     }
 
-    /// The first answer, if the batch is a repetition. That of a marker is not remembered, and has no
-    /// position.
+    /// The result of the first attempt, if the batch is a retry. The result of a marker is not remembered,
+    /// and has no position.
     fn earlier_append(
         &self,
         batch: &AppendBatch,

@@ -1,7 +1,7 @@
-//! What filters and fair queues see of a message.
+//! Decodes the parts of a message that filters and fair queues need.
 //!
-//! A payload is an encoded `phalanx.v1.Message`. Only topics with filters and queues with `fair_by` look into
-//! it. The fields below have the numbers that they have there.
+//! A payload is an encoded `phalanx.v1.Message`, and is otherwise mostly opaque to the machine. The fields
+//! below have the same numbers as in that message.
 
 use std::collections::BTreeMap;
 
@@ -53,12 +53,13 @@ impl Attributes {
         self.body.is_empty()
     }
 
-    /// Its own time to live, ms; 0 = none.
+    /// The message's own time to live, ms; 0 = none.
     pub(in crate::queue) fn ttl_ms(&self) -> u64 {
         self.ttl_ms
     }
 
-    /// Appends the field, since the last value counts in Protocol Buffers. `ttl_ms` must not be 0.
+    /// A copy of the payload with this time to live. It appends the field, because in Protocol Buffers the
+    /// last value wins. `ttl_ms` must not be 0.
     pub(in crate::queue) fn payload_with_ttl(payload: &[u8], ttl_ms: u64) -> Bytes {
         let field = Self { ttl_ms, ..Self::default() }.encode_to_vec();
         Bytes::from([payload, field.as_slice()].concat())
@@ -72,7 +73,7 @@ impl Attributes {
         changes.apply_to(&mut self.headers);
     }
 
-    /// `sent_at_ms` is a time of day.
+    /// The system fields that filters can use. `sent_at_ms` is a wall-clock time.
     pub(in crate::queue) fn fields(&self, sequence: Sequence, sent_at_ms: TimestampMs) -> Fields {
         Fields {
             group: self.group.clone(),
@@ -93,12 +94,13 @@ impl Attributes {
         phalanx_filter::Attributes::new(&self.routing_key, &self.headers).with_fields(fields.clone())
     }
 
-    /// As [`Self::for_filter`], where all replicas must come to the same result.
+    /// Like [`Self::for_filter`], where all replicas must come to the same result.
     pub(super) fn for_routing(&self, fields: &Fields, level: u32) -> phalanx_filter::Attributes<'_> {
         self.for_filter(fields).with_legacy_limits(level < LONG_NUMBERS_LEVEL)
     }
 
-    /// `original` is the payload with these attributes. What filters do not see of it is kept as it is.
+    /// The payload of a changed copy. `original` is the payload with these attributes, and the parts that
+    /// filters do not see are kept unchanged.
     pub(super) fn payload_of_copy(&self, original: &Bytes, copy: MessageCopy) -> Bytes {
         let MessageCopy { headers, fields, action_count, .. } = copy;
         if action_count == 0 {

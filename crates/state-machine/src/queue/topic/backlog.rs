@@ -1,8 +1,9 @@
-//! Gives a subscription exactly the messages that another one, or it itself, has not settled.
+//! Copies a backlog: gives a subscription exactly the messages that another one, or it itself, has not
+//! settled.
 //!
-//! They may lie where the log has gaps already, so the subscription holds all of them at once. If it has
-//! conditions, a *narrowing* replay then removes those that do not match. The cost is linear in the backlog,
-//! like that of a first filter.
+//! The log may already have gaps among these messages, so the subscription holds all of them at once. If it
+//! has a pattern or filter, a *narrowing* replay then removes those that do not match. The cost is linear in
+//! the backlog, like that of adding a first filter.
 
 use std::collections::BTreeMap;
 
@@ -76,7 +77,7 @@ impl Queue {
         Ok(BacklogCopy { masks_by_chunk, is_matched, restarts_ttl: backlog.restart_ttl })
     }
 
-    /// Gives up all its messages for these.
+    /// Replaces all messages of a subscription with those of a copied backlog.
     pub(crate) fn seek_to_backlog(
         &mut self,
         context: &mut ApplyContext<'_>,
@@ -114,7 +115,7 @@ impl Queue {
                 self.start_at(topic, first);
                 return first;
             }
-            self.give_up_cursor(topic);
+            self.replace_cursor_with_matches(topic);
         }
         self.messages.move_cursor(first);
         self.count_accepted(copy.sequences().take_while(|at| *at < topic.released_end()).count() as i64);
@@ -133,7 +134,7 @@ impl Queue {
 
 impl Subscription {
     /// Drops the waiting messages in the range of a replay that it does not name. Returns the next one that
-    /// waits behind that range.
+    /// waits after that range.
     pub(super) fn narrow(&mut self, topic: &mut Queue, replay: &Replay) -> Option<Sequence> {
         let named: BTreeMap<u64, u64> = replay.matches.iter().map(|one| (one.chunk, one.bits)).collect();
         let is_named = |at| named.get(&chunk_of(at)).is_some_and(|mask| mask & bit_of(at) != 0);

@@ -1,7 +1,8 @@
-//! When the messages expire that a subscription has not pulled yet.
+//! The expiry of the messages that a subscription has not pulled from its topic yet.
 //!
-//! They have no state of their own. So the subscription remembers under which time to live each range of them
-//! was published, and while it is idle it pulls one message ahead, whose expiry then is its timer.
+//! These messages have no state in the subscription. So it remembers the time to live under which each range
+//! of them was published. While it is idle it pulls one message ahead, and that message's expiry serves as
+//! its timer.
 
 use crate::command::QueueSettings;
 use crate::digest::{self, words_if_used};
@@ -16,7 +17,7 @@ use crate::rows::{EarlierTtlRow, QueueRow};
 /// Where the backlog of a subscription departs from its current time to live.
 #[derive(Debug, Default)]
 pub(super) struct BacklogTtl {
-    /// Oldest first.
+    /// The earlier times to live with their ranges, oldest first.
     earlier: Vec<EarlierTtlRow>,
     /// The time to live counts at the earliest from this machine time, which a seek has set.
     start_ms: TimestampMs,
@@ -46,7 +47,7 @@ impl BacklogTtl {
         self.earlier.clear();
     }
 
-    /// `cursor` is the first message that may still be pulled.
+    /// Remembers an earlier time to live. `cursor` is the first message that may still be pulled.
     fn remember(&mut self, new: EarlierTtlRow, cursor: Sequence) {
         self.earlier.retain(|row| row.end > cursor);
         if self.earlier.last().is_none_or(|last| last.end < new.end) {

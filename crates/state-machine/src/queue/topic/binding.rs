@@ -1,10 +1,12 @@
-//! Bindings: subscriptions whose messages go on to a queue or a topic, their target. Also what the target
-//! does for it: inboxes.
+//! Bindings: subscriptions whose messages are transferred to a *target* queue or topic. This file also has
+//! the target's side, the inbox.
 //!
-//! The waiting messages of a binding are its outbox. The target remembers the last message that it took from
-//! each binding, its inbox. So it takes each message once, in the order of the topic, however often a
-//! transfer is repeated. Invariant: a target takes only messages behind the position of the inbox; a binding
-//! gives up only messages that the target has.
+//! The waiting messages of a binding serve as its outbox. For each binding, the target's *inbox* remembers
+//! the last message that it accepted. So the target accepts each message once, in the order of the topic,
+//! however often a transfer is retried.
+//!
+//! Invariant: a target accepts only messages after the position of the inbox, and a binding releases only
+//! messages that the target has.
 
 use phalanx_canary::Canary;
 
@@ -61,10 +63,11 @@ impl Queue {
             bytes += u64::from(slot.payload_bytes);
             let fits = position == 0 || bytes <= bytes_max;
             let group = topic.messages.key_of(&slot);
-            let (deliver_at_ms, by_wall_clock) =
-                (slot.due_ms().unwrap_or(0), slot.state == SlotState::DelayedByWallClock);
+            let deliver_at_ms = slot.due_ms().unwrap_or(0);
+            let by_wall_clock = slot.state == SlotState::DelayedByWallClock;
             let expires_ms = topic.messages.expires_ms(sequence).unwrap_or(0);
-            let (payload, priority) = (topic.messages.payload(sequence, &slot), slot.priority());
+            let payload = topic.messages.payload(sequence, &slot);
+            let priority = slot.priority();
             fits.then(|| OutboxMessage {
                 number,
                 sequence,
@@ -82,7 +85,9 @@ impl Queue {
     /// A page of the next messages for the target.
     pub(crate) fn binding_page(&self, topic: &Self, count_max: usize, bytes_max: u64) -> Option<OutboxPage> {
         let messages = self.outgoing(topic, count_max, bytes_max).collect();
-        let (source, target, from) = (self.uid(), self.binding_target()?, self.full_name().1.to_owned());
+        let source = self.uid();
+        let target = self.binding_target()?;
+        let from = self.full_name().1.to_owned();
         Some(OutboxPage { source, target, payload_uid: topic.uid(), source_name: from, messages })
     }
 
@@ -97,7 +102,8 @@ impl Queue {
             .map(|message| (message.sequence, u64::from(topic.bytes_of(message.sequence))))
             .collect();
         let Some((last, _)) = passed.last().copied() else { return };
-        let (uid, count) = (self.uid(), passed.len() as u64);
+        let uid = self.uid();
+        let count = passed.len() as u64;
         let cursor = self.messages.move_cursor(last + 1);
         let Some(subscription) = self.subscription_mut() else { return };
         subscription.waiting -= count;
@@ -152,7 +158,7 @@ impl Queue {
         Err(Rejection::QueueFull(format!("messages of {SOURCES_MAX} others come here, as many as may")))
     }
 
-    /// Refuses the messages of a binding from now on.
+    /// Rejects the messages of a binding from now on.
     pub(crate) fn close_inbox(&mut self, binding: QueueUid) -> Reply {
         self.inboxes.remove(binding);
         Reply::Done
@@ -200,9 +206,9 @@ impl Queue {
         Ok(through)
     }
 
-    /// As [`Self::take_transfer`], but `QueueFull` means that it has none of the messages, and that no late
+    /// Like [`Self::take_transfer`], but `QueueFull` means that it has none of the messages, and that no late
     /// attempt will bring one. Such an attempt has the first of them too, so only that is remembered.
-    pub(crate) fn take_or_refuse(
+    pub(crate) fn take_or_reject(
         &mut self,
         context: &mut ApplyContext<'_>,
         source: QueueUid,
@@ -229,7 +235,7 @@ impl Queue {
         self.inboxes.to_rows()
     }
 
-    /// As [`Self::take_transfer`], for messages that are moved to this subscription. Its topic stores them,
+    /// Like [`Self::take_transfer`], for messages that are moved to this subscription. Its topic stores them,
     /// but the inbox is its own: a source numbers its messages for each target.
     pub(crate) fn take_moved(
         &mut self,
@@ -285,7 +291,7 @@ impl Queue {
     }
 
     /// How many of the messages fit. An empty queue takes one of any size, so that no message of a topic is
-    /// stuck for good.
+    /// stuck permanently.
     fn count_fitting(
         &self,
         messages: &[TransferMessage],
@@ -304,10 +310,13 @@ impl Queue {
         // Messages in the outbox take no room from those that come the same way, or two full queues could
         // wait for each other.
         let (length, bytes) = self.unevictable();
-        let (length, bytes) = (length - self.messages.outbox().len(), bytes - self.messages.outbox().bytes());
+        let length = length - self.messages.outbox().len();
+        let bytes = bytes - self.messages.outbox().bytes();
         let bytes = bytes + self.state_bytes_in_size(level);
-        let (length_max, bytes_max) = (self.settings().length_max, self.settings().bytes_max);
-        let (mut length_then, mut bytes_then) = (length, bytes);
+        let length_max = self.settings().length_max;
+        let bytes_max = self.settings().bytes_max;
+        let mut length_then = length;
+        let mut bytes_then = bytes;
         let mut bodies_then = 0;
         let fits = |message: &&TransferMessage| {
             let is_first = length_then == 0;
@@ -354,7 +363,7 @@ fn delivery_options(message: &TransferMessage, now: ApplyTime) -> Option<Box<Del
     (options != DeliveryOptions::default()).then(|| Box::new(options))
 }
 
-/// Refuses a transfer that no leader makes.
+/// Rejects a transfer that no leader makes.
 pub(crate) fn check_transfer(messages: &[TransferMessage], level: u32) -> Result<(), Rejection> {
     let rising = messages.windows(2).all(|pair| pair[0].sequence < pair[1].sequence);
     let payload_max =

@@ -1,5 +1,5 @@
-//! The books of a topic. They count records, and neither the markers of transactions nor the copies that
-//! subscriptions have made.
+//! The *books* (ledger of accepted and ended messages) of a topic. They count records, but neither
+//! transaction markers nor the copies that subscriptions have made.
 
 use std::ops::Range;
 
@@ -10,9 +10,10 @@ use crate::queue::Queue;
 use crate::queue::store::messages::NO_GROUP;
 use crate::wall_clock::ApplyTime;
 
-/// The most runs of offsets that a topic remembers. Beyond that, the oldest gap keeps only its size.
+/// The maximum number of runs of offsets that a topic remembers. Beyond that, the oldest gap keeps only its
+/// size.
 const AGED_OUT_RUNS_MAX: usize = 64;
-/// The most messages that the deletion of a topic looks at. Of older ones it counts the offsets.
+/// The maximum number of messages that the deletion of a topic looks at. Of older ones it counts the offsets.
 const LAGGING_MESSAGES_MAX: usize = 16_384;
 
 impl Queue {
@@ -141,7 +142,8 @@ impl Queue {
         EndRow::of(&mut books.ends, EndReason::Retention).count = unread;
     }
 
-    /// A trim can end within a batch, which stays stored as a whole.
+    /// How many records of the first batch were trimmed. A trim can end within a batch, which stays stored as
+    /// a whole.
     fn trimmed_of_first(&self) -> u64 {
         let first = self.messages.iter().next().map(|(sequence, _)| sequence);
         let Some(first) = first.filter(|first| *first == self.log_row().retain_from && !self.is_void(*first))

@@ -1,12 +1,16 @@
-//! Compaction: a topic keeps the newest message of each key, whatever subscriptions have settled and whatever
-//! retention says.
+//! Log compaction: a topic keeps the newest message of each key, regardless of retention and of what
+//! subscriptions have settled.
 //!
 //! The topic itself holds the newest message of a key until a newer one replaces it. A message with an empty
-//! body is a tombstone: it deletes its key. It is held only while an older message of the key is there, so
-//! that no reader gets the older one without it. Invariant: `latest` has the last live message of every key,
-//! except for keys that have expired, and tombstones that are alone and not kept: see `key_retention.rs`.
-//! It has none from before the topic was compacted: see `late_compaction.rs`. Messages that are withheld or
-//! aborted are *hidden*: they replace nothing, and do not keep a tombstone from being alone.
+//! body is a *tombstone*, which deletes its key. It is held only while an older message of the key exists, so
+//! that no reader gets the older one without it.
+//!
+//! Invariant: `latest` has the last live message of every key. The exceptions are keys that have expired and
+//! lone tombstones that are not kept (see `key_retention.rs`), and messages from before compaction was turned
+//! on (see `late_compaction.rs`).
+//!
+//! Messages of open or aborted transactions, and others that are withheld, are *hidden*: they replace
+//! nothing, and do not keep a tombstone from being alone.
 
 use std::collections::BTreeMap;
 
@@ -86,7 +90,7 @@ impl Queue {
         sequence >= self.kept_from() || self.is_latest(sequence) || self.is_in_uncompacted_head(sequence)
     }
 
-    /// A message was appended: it replaces the newest one of its key.
+    /// Makes a newly appended message the newest one of its key.
     pub(in crate::queue) fn update_latest(&mut self, sequence: Sequence) {
         let Some((group, deletes)) =
             self.messages.get(sequence).map(|slot| (slot.group, slot.is_tombstone()))
@@ -106,7 +110,7 @@ impl Queue {
         }
     }
 
-    /// A message is no longer withheld. Its key may have expired meanwhile.
+    /// Compacts with a message that is no longer withheld. Its key may have expired meanwhile.
     pub(super) fn compact_released(&mut self, sequence: Sequence) {
         if self.is_void(sequence) {
             return;
@@ -164,7 +168,7 @@ impl Queue {
         hidden
     }
 
-    /// A message of a key is gone. If only a tombstone is left, that is not needed any longer.
+    /// After a message of a key was removed, releases the key's tombstone if that is all that is left.
     pub(in crate::queue) fn release_lone_tombstone(&mut self, group: u32) {
         let Some(latest) = self.latest_of(group) else { return };
         let deletes = self.messages.get(latest).is_some_and(|slot| slot.is_tombstone());

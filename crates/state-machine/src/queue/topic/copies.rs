@@ -1,12 +1,12 @@
-//! Changed copies of published messages, for subscriptions whose filter has `copy` clauses (ADR 0063).
+//! Modified copies of published messages, for subscriptions whose filter has `copy` clauses (ADR 0063).
 //!
-//! A copy is a message of the topic's log, behind the batch of its original. It matches one subscription, and
-//! nobody else can read it. That subscription also gets unchanged messages as copies, which keeps their
-//! order. Invariants: `originals` has exactly the live copies; no cursor is at or before one, since a cursor
+//! A copy is a message in the topic's log, after the batch of its original. It matches one subscription, and
+//! no other can read it. That subscription also gets its unchanged messages as copies, which keeps them in
+//! order. A message that is moved to one subscription is a copy without an original. So is a scheduled
+//! message, which matches no subscription at all.
+//!
+//! Invariants: `originals` has exactly the live copies; no cursor is at or before a copy, because a cursor
 //! takes every message.
-//!
-//! A message that is moved to one subscription is a copy without an original. So is a scheduled message,
-//! which matches no subscription at all.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,9 +39,9 @@ pub(crate) const NO_PAST_COPIES: &str =
 pub(super) struct Copies {
     /// The subscriptions that make them.
     pub(super) subscriptions: BTreeSet<QueueUid>,
-    /// By copy. An original may be gone before its copies.
+    /// The origin of each copy, by the copy's sequence. An original may be gone before its copies.
     originals: BTreeMap<Sequence, CopyRow>,
-    /// The same as pairs of original and copy.
+    /// The reverse index, as pairs of original and copy.
     by_original: BTreeSet<(Sequence, Sequence)>,
     /// How many of them are scheduled messages that have yet to enter the topic.
     pub(super) scheduled_count: u64,
@@ -56,7 +56,7 @@ pub(in crate::queue) struct PlannedCopies {
     pub(in crate::queue) messages: Vec<NewMessage>,
     /// Their payload bytes.
     pub(in crate::queue) bytes: u64,
-    /// One for each message.
+    /// The origin of each message.
     origins: Vec<CopyOrigin>,
     steps: usize,
 }
@@ -82,8 +82,9 @@ impl PlannedCopies {
     }
 }
 
-/// An action asks for scheduling with `phalanx-enqueue-when-due`. Any reserved header counts, because the
-/// stored filters of gateways set one of their own beside the time.
+/// Whether an action has added a reserved header, by which it asks for scheduling. Any reserved header
+/// counts, not only `phalanx-enqueue-when-due`, because the stored filters of gateways set one of their own
+/// with the time.
 fn has_new_reserved_header(copy: &MessageCopy, original: &Attributes) -> bool {
     copy.headers.iter().any(|(name, value)| {
         let is_type =
@@ -154,7 +155,8 @@ impl Copies {
 }
 
 impl Topic {
-    /// The catalog keeps copies and compaction apart, but a shard may get its changes in another order.
+    /// Whether a subscription gets copies. The catalog never combines copies with compaction, but a shard may
+    /// get its changes in another order.
     pub(super) fn copies_for(&self, subscription: QueueUid) -> bool {
         self.copies.subscriptions.contains(&subscription) && self.compact.is_none()
     }
@@ -215,7 +217,8 @@ impl Topic {
     }
 }
 
-/// The options of a transferred message say what is left of its times, so only an action replaces them.
+/// Builds the message for a copy. The options of a transferred message say what is left of its times, so only
+/// an action replaces them.
 fn changed_message(
     original: &NewMessage,
     attributes: &Attributes,
@@ -284,7 +287,7 @@ impl Queue {
         self.topic().is_some_and(|topic| topic.copies.originals.contains_key(&sequence))
     }
 
-    /// The live copies of a message of this topic, rising.
+    /// The live copies of a message of this topic, in ascending order.
     pub(crate) fn copies_of(&self, original: Sequence) -> Vec<Sequence> {
         let Some(topic) = self.topic() else { return Vec::new() };
         let pairs = topic.copies.by_original.range((original, 0)..=(original, Sequence::MAX));
@@ -301,7 +304,7 @@ impl Queue {
         Ok(())
     }
 
-    /// After a load, and for [`crate::invariants::check`].
+    /// Checks the copies, after a load and for [`crate::invariants::check`].
     pub(in crate::queue) fn check_copies(&self) -> Result<(), String> {
         let Some(topic) = self.topic() else { return Ok(()) };
         let is_live = |copy: &Sequence| self.messages.get(*copy).is_some();

@@ -1,7 +1,8 @@
-//! `use dead_letters`: a message on which the filter of a subscription fails becomes its dead letter.
+//! `use dead_letters`: if evaluating a subscription's filter fails for a message, the subscription
+//! dead-letters it.
 //!
-//! The message waits as a match with a mark, and goes to the outbox when it is pulled. Messages are pulled in
-//! order, so a subscription pulls its backlog up to the last mark, also without consumers.
+//! The message waits as a marked match, and goes to the outbox when it is pulled. Messages are pulled in
+//! order, so a subscription pulls its backlog up to the last mark even if it has no consumers.
 
 use super::matches::Matches;
 use crate::books::EndReason;
@@ -12,7 +13,7 @@ use crate::reply::LeaveReason;
 use crate::wall_clock::ApplyTime;
 
 impl Queue {
-    /// As [`Self::add_published_match`], for a message on which the filter has failed.
+    /// Like [`Self::add_published_match`], for a message on which the filter has failed.
     pub(crate) fn add_failed_match(&mut self, topic: &mut Self, sequence: Sequence) {
         // A binding would pass it on, and with `latest_only` it would replace a message that has matched.
         let takes_it = self.binding_target().is_none() && !self.settings().latest_only;

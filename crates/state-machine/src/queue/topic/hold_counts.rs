@@ -1,20 +1,20 @@
-//! For each message of a topic, how many subscriptions need it.
+//! Reference counts: for each message of a topic, how many subscriptions still need it.
 //!
-//! Neighbours mostly have the same count, so a packed chunk takes next to no room. Invariant: a chunk that is
-//! not packed is in `unpacked_chunks`.
+//! Neighbours usually have the same count, so a packed chunk takes almost no space. Invariant: every chunk
+//! that is not packed is in `unpacked_chunks`.
 
 use crate::ids::Sequence;
 use crate::queue::collections::columns::Columns;
 use crate::queue::collections::seq_map::{PackedMap, chunk_of};
 
-/// With so many unpacked chunks, they are packed without waiting for a checkpoint. This bounds the work of
+/// With this many unpacked chunks, they are packed without waiting for a checkpoint. This bounds the work of
 /// packing, and the memory of a load.
 const UNPACKED_CHUNKS_MAX: usize = 256;
 
 #[derive(Debug, Default)]
 pub(super) struct HoldCounts {
     counts: PackedMap<u32, ChunkMeta>,
-    /// Some may be gone already.
+    /// The chunks that are not packed. Some may be gone already.
     unpacked_chunks: Vec<u64>,
     /// Payload bytes that were published since the topic was created or loaded.
     published_bytes: u64,
@@ -30,7 +30,7 @@ struct ChunkMeta {
 }
 
 impl HoldCounts {
-    /// A chunk was loaded, with these messages and so many bytes of payload.
+    /// Adds a loaded chunk, with its `live` messages and their payload bytes.
     pub(super) fn push_chunk(&mut self, chunk: u64, live: u64, bytes: u64) {
         let meta =
             ChunkMeta { bytes_before: self.published_bytes, has_begun: true, in_unpacked_chunks: false };
@@ -38,11 +38,12 @@ impl HoldCounts {
         self.published_bytes += bytes;
     }
 
-    /// A message was appended.
+    /// Adds a newly appended message.
     pub(super) fn push(&mut self, sequence: Sequence, bytes: u32) {
         let meta = self.counts.push(sequence, 0);
         if !meta.has_begun {
-            (meta.bytes_before, meta.has_begun) = (self.published_bytes, true);
+            meta.bytes_before = self.published_bytes;
+            meta.has_begun = true;
         }
         self.published_bytes += u64::from(bytes);
         if !std::mem::replace(&mut meta.in_unpacked_chunks, true) {
@@ -97,7 +98,7 @@ impl HoldCounts {
         next.map_or(0, |(_, chunk)| self.published_bytes - chunk.meta.bytes_before)
     }
 
-    /// All messages with their counts, rising.
+    /// All messages with their counts, in ascending order.
     pub(super) fn iter(&self) -> impl Iterator<Item = (Sequence, u32)> {
         self.counts.iter()
     }

@@ -1,8 +1,8 @@
 //! How long a compacted topic keeps keys and tombstones: `key_ttl_ms`, `compacted_bytes` and `tombstone_ms`.
 //!
-//! Two cursors pass each message once. Before `keys_from`, compaction holds nothing, and the log begins
-//! behind it, so a reader learns that it has missed something. From `tombstones_from` up to the retained
-//! tail, compaction also holds tombstones that are alone.
+//! Two cursors pass each message once. Compaction holds nothing before `keys_from`, and the log starts there,
+//! so a slow reader learns that it has missed something. From `tombstones_from` up to the retained tail,
+//! compaction also holds tombstones that are the only message of their key.
 
 use std::ops::Range;
 
@@ -22,7 +22,8 @@ impl Queue {
         self.settings().key_ttl_ms > 0 || self.settings().compacted_bytes > 0
     }
 
-    /// Once it has, messages leave the retained tail one by one, even if there is no retention.
+    /// Whether the topic has ever kept tombstones. Once it has, messages leave the retained tail one by one,
+    /// even without retention.
     pub(super) fn has_kept_tombstones(&self) -> bool {
         self.log_row().tombstones_from != 0
     }

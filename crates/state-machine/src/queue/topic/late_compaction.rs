@@ -1,9 +1,9 @@
-//! A topic that is compacted only from some message on.
+//! A topic whose compaction was turned on after it already had messages.
 //!
-//! What it had until then is its *uncompacted head*. One such message may hold many keys that only its
-//! readers know, so none is replaced: they go only as keys do, by age, size or a trim. Tombstones stay as
-//! long as the head does, or a reader would get a deleted key from it. Like the retained tail, the head is a
-//! range without holds, and does not count in the limits of the topic.
+//! Those messages are its *uncompacted head*. One of them may hold many keys that only its readers know, so
+//! none is replaced. They are removed only as keys are: by age, by size or by a trim. Tombstones stay as long
+//! as the head does, or a reader would get a deleted key from the head. Like the retained tail, the head is a
+//! range without reference counts, and does not count towards the topic's limits.
 
 use std::ops::Range;
 
@@ -19,7 +19,7 @@ use crate::queue::Queue;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct HeadSize {
     pub(super) count: u64,
-    /// Of payloads.
+    /// The payload bytes of its messages.
     pub(super) bytes: u64,
 }
 
@@ -70,7 +70,7 @@ impl Queue {
         self.definition.turn_on_compaction();
     }
 
-    /// The head has just come to begin behind this message.
+    /// Releases a message that the start of the head has just passed.
     pub(super) fn release_from_head(&mut self, sequence: Sequence) {
         let bytes = self.bytes_of(sequence);
         let Some(topic) = self.topic_mut() else { return };
@@ -92,7 +92,7 @@ impl Queue {
         size
     }
 
-    /// See [`crate::invariants::check`].
+    /// Checks the invariants of this part: see [`crate::invariants::check`].
     pub(super) fn check_head(&self, topic: &Topic) -> Result<(), String> {
         let head = topic.uncompacted_head();
         let size = self.measure_head();

@@ -1,8 +1,10 @@
-//! `latest_only` subscriptions: when a newer message of a key comes, the older one is dropped unless it is
-//! leased.
+//! `latest_only` subscriptions (conflation): when a newer message of a key arrives, the older one is dropped
+//! unless it is leased.
 //!
-//! Such a subscription always has a bit for each waiting message, so that single ones can be taken out. A
-//! message without a key replaces no other; in a `strict` subscription all messages have the same key.
+//! Such a subscription always has a match bit for each waiting message, so that single ones can be removed. A
+//! message without a key replaces no other. In a `strict` subscription, all messages count as having the same
+//! key.
+//!
 //! Invariant: at most one message of a key waits in the topic, and a message that is not leased is the last
 //! one in its chain.
 
@@ -119,7 +121,7 @@ impl Queue {
         Ok(())
     }
 
-    /// See [`crate::invariants::check`].
+    /// Checks the invariants of this part: see [`crate::invariants::check`].
     pub(in crate::queue) fn check_waiting_by_key(&self, topic: &Self) -> Result<(), String> {
         let Some(subscription) = self.subscription() else { return Ok(()) };
         let mut newest = std::collections::BTreeMap::new();

@@ -1,4 +1,4 @@
-//! Reads a topic by offsets, times and keys. Nothing here changes it.
+//! The read-only view of a topic as a log, searched by offset, time or key.
 
 use std::collections::{BTreeSet, BinaryHeap};
 
@@ -12,8 +12,8 @@ use crate::reply::{LogBounds, Payload};
 use crate::rows::LogTransactionRow;
 use crate::wall_clock::WallClock;
 
-/// Most holes between the messages of one fetch. A payload that is read back keeps its whole page in memory,
-/// and after compaction each may be on a page of its own.
+/// Maximum number of holes between the messages of one fetch. A payload that is read back keeps its whole
+/// page in memory, and after compaction each may be on a page of its own.
 const FETCH_HOLES_MAX: usize = 1024;
 
 /// A topic as a log of records.
@@ -57,7 +57,7 @@ pub struct LogProducer {
     pub epoch: u32,
     /// The number that its next record must have; `None` if it has appended none in this epoch.
     pub next_number: Option<u32>,
-    /// When it last appended, time of day, ms.
+    /// When it last appended, wall-clock time, ms.
     pub active_ms: TimestampMs,
     /// Its open transaction.
     pub open: Option<LogTransactionRow>,
@@ -70,11 +70,11 @@ pub struct OffsetMessage {
     pub offset: Offset,
     /// How many records it holds.
     pub records: u32,
-    /// Its position among the messages.
+    /// The message's sequence.
     pub sequence: Sequence,
     /// The highest time of its records, if the sender gave one, ms.
     pub time_ms: Option<TimestampMs>,
-    /// When it was published, time of day, ms.
+    /// When it was published, wall-clock time, ms.
     pub published_ms: TimestampMs,
     /// The payload, or where to read it.
     pub payload: Payload,
@@ -105,7 +105,7 @@ impl LogView<'_> {
         first_open.map_or(end_offset, |(_, open)| open.first_offset.max(first_offset))
     }
 
-    /// The offset from which on the log has only markers and aborted messages, if it ends with such. Takes at
+    /// The offset from which the log has only markers and aborted messages, if it ends with such. Takes at
     /// most [`PEEK_STEPS_MAX`] steps.
     #[must_use]
     pub fn hidden_from(self) -> Option<Offset> {
@@ -157,9 +157,9 @@ impl LogView<'_> {
     ///
     /// A reader that has passed a share of the retained messages may wait until its message has used that
     /// share of half the retention time. If it can read all retained messages within the retention time, it
-    /// then still reaches each later one before that expires, even if all were written at once. The slack also
-    /// ends when the message will have used half of the limit on size or count. A compacted topic has none,
-    /// because a late reader may miss tombstones.
+    /// then still reaches each later one before that expires, even if all were written at once. The slack
+    /// also ends when the message will have used half of the limit on size or count. A compacted topic has
+    /// none, because a late reader may miss tombstones.
     #[must_use]
     pub fn retention_slack_ms(self, sequence: Sequence, now_ms: TimestampMs) -> u64 {
         if self.is_compact() { 0 } else { self.topic.retention_slack_ms(sequence, now_ms) }
@@ -175,9 +175,12 @@ impl LogView<'_> {
     /// `bytes_max` of payload, but one is always allowed. Takes at most [`PEEK_STEPS_MAX`] steps.
     #[must_use]
     pub fn fetch(self, offset: Offset, bytes_max: u64) -> (Vec<OffsetMessage>, Offset) {
-        let (messages, bounds) = (&self.topic.messages, self.bounds());
+        let messages = &self.topic.messages;
+        let bounds = self.bounds();
         let from = messages.sequence_at(offset.max(bounds.first_offset));
-        let (mut page, mut bytes, mut holes) = (Vec::<OffsetMessage>::new(), 0, 0);
+        let mut page = Vec::<OffsetMessage>::new();
+        let mut bytes = 0;
+        let mut holes = 0;
         let end = self.end_sequence();
         for (step, (sequence, slot)) in messages.iter_from(from).enumerate() {
             if sequence >= end {

@@ -1,4 +1,4 @@
-//! The messages of a topic that match a subscription and wait for it: a bit each.
+//! The *match bits* of a subscription: one bit for each message of the topic that matched it and still waits.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -87,7 +87,7 @@ impl Matches {
         std::mem::take(&mut self.by_chunk)
     }
 
-    /// How many there are. Counts them.
+    /// The number of matches. It is not cached, so this counts them.
     pub(super) fn count(&self) -> u64 {
         self.by_chunk.values().map(|bits| u64::from(bits.count_ones())).sum()
     }
@@ -120,14 +120,14 @@ impl Matches {
         Some(first_in_chunk(*chunk) + u64::from(bits.trailing_zeros()))
     }
 
-    /// All of them, rising, from `from` on.
+    /// All matches from `from` on, in ascending order.
     pub(super) fn iter_from(&self, from: Sequence) -> impl Iterator<Item = Sequence> + '_ {
         let all = self.by_chunk.range(chunk_of(from)..);
         all.flat_map(|(chunk, mask)| bits(*mask).map(move |at| first_in_chunk(*chunk) + at))
             .filter(move |at| *at >= from)
     }
 
-    /// All of them up to `from`, falling.
+    /// All matches up to `from`, in descending order.
     pub(super) fn iter_down_from(&self, from: Sequence) -> impl Iterator<Item = Sequence> + '_ {
         let all = self.by_chunk.range(..=chunk_of(from)).rev();
         all.flat_map(|(chunk, mask)| bits_down(*mask).map(move |at| first_in_chunk(*chunk) + at))

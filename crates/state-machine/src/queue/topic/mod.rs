@@ -1,14 +1,17 @@
-//! A topic: a log of messages that its subscriptions take from.
+//! A topic: a log of messages from which its subscriptions pull.
 //!
-//! A message is stored once, here. A subscription without a filter is a cursor: everything from there on
-//! waits for it. One with a filter has a bit for each message that it matched. Either pulls a message when a
-//! consumer could get it. From then on the subscription treats it as its own; only the payload stays here. A
-//! message is removed when no subscription needs it any more.
+//! A message is stored once, in the topic. A subscription without a filter is a *cursor*: every message from
+//! there on waits for it. A subscription with a filter has a bit for each message that it matched. Either
+//! kind *pulls* a message when a consumer could get it, and from then on treats it as its own. Only the
+//! payload stays in the topic. A message is removed when neither a subscription nor retention needs it.
 //!
-//! Invariants: `hold_counts` counts, for each live message, the subscriptions that have pulled it or matched
-//! it by filter; no cursor is below `kept_from`, nor is a pin unless the topic is compacted or the replay
-//! narrows; a live message below `trimmed_to` is held; `trimmed_to` is at most `kept_from`, which is at most
-//! `retained.from`.
+//! Invariants:
+//!
+//! - For each live message, `hold_counts` counts the subscriptions that have pulled it or matched it by
+//!   filter.
+//! - No cursor is below `kept_from`. Nor is a pin, unless the topic is compacted or the replay narrows.
+//! - A live message below `trimmed_to` is held.
+//! - `trimmed_to` is at most `kept_from`, which is at most `retained.from`.
 
 mod append;
 pub mod attributes;
@@ -56,7 +59,7 @@ use record_log::RecordLog;
 use retain::RetainedTail;
 use role::Role;
 
-/// What a topic has beside a queue.
+/// The state that only a topic has.
 #[derive(Debug)]
 pub(crate) struct Topic {
     /// Subscriptions that take every message, by the first message that they have not pulled.
@@ -70,13 +73,14 @@ pub(crate) struct Topic {
     /// Subscriptions that do not know yet which past messages they match, by the first of these: everything
     /// from there on must stay.
     pins: BTreeSet<(Sequence, QueueUid)>,
-    /// Messages below were checked: each is kept only as long as a subscription needs it.
+    /// Messages below this sequence were checked by a trim: each is kept only as long as a subscription needs
+    /// it.
     trimmed_to: Sequence,
-    /// All messages from here on are there. Only rises.
+    /// The sequence from which the log has no gaps. It never decreases.
     kept_from: Sequence,
     retained: RetainedTail,
     compact: Option<LatestByKey>,
-    /// `None` until the topic takes an `Append` or is trimmed.
+    /// The state for offsets; `None` until the topic gets an `Append` or is trimmed.
     log: Option<Box<RecordLog>>,
     /// The sequence after the last message that had a priority; 0 = none.
     priority_end: Sequence,
@@ -91,15 +95,15 @@ pub(crate) struct Routes {
     pub(crate) sequences: std::ops::Range<Sequence>,
     /// Subscriptions that take every message.
     pub(crate) unfiltered: Vec<QueueUid>,
-    /// Matches by filter, in rising order of sequences.
+    /// Matches by filter, in ascending order of sequences.
     pub(crate) matches: Vec<(Sequence, QueueUid)>,
-    /// Those of `matches` in which the filter has failed instead. Rising.
+    /// Those of `matches` in which the filter has failed instead. Sorted.
     pub(crate) failed: Vec<(Sequence, QueueUid)>,
-    /// Messages and copies that nobody gets yet, because they enter when they are due. Rising.
+    /// Messages and copies that nobody gets yet, because they enter when they are due. Sorted.
     pub(crate) scheduled: Vec<Sequence>,
-    /// Messages that delete their key, rising.
+    /// Messages that delete their key, in ascending order.
     pub(super) tombstones: Vec<Sequence>,
-    /// Once they are appended, they are among `sequences` and `matches` instead.
+    /// The copies to append. Once they are appended, they are in `sequences` and `matches` instead.
     pub(super) copies: PlannedCopies,
 }
 
@@ -117,7 +121,7 @@ impl Routes {
         self.scheduled.binary_search(&sequence).is_ok()
     }
 
-    /// The subscriptions that get something, each once, rising.
+    /// The subscriptions that get something, each once, in ascending order.
     pub(crate) fn subscriptions(&self) -> BTreeSet<QueueUid> {
         self.unfiltered.iter().copied().chain(self.matches.iter().map(|(_, uid)| *uid)).collect()
     }
@@ -158,12 +162,12 @@ impl Topic {
         }
     }
 
-    /// Takes out where the messages of the last publish go.
+    /// Takes the routing result of the last publish.
     pub(super) fn take_routes(&mut self) -> Routes {
         std::mem::take(&mut self.routes)
     }
 
-    /// The subscriptions, rising.
+    /// The subscriptions, in ascending order.
     pub(crate) fn subscriptions(&self) -> impl Iterator<Item = QueueUid> + '_ {
         self.subscriptions.keys().copied()
     }
@@ -224,7 +228,7 @@ impl Topic {
         self.pins.remove(&(at, uid));
     }
 
-    /// One more subscription holds a message.
+    /// Adds a subscription's reference to a message.
     pub(super) fn hold(&mut self, sequence: Sequence) {
         self.hold_counts.change(sequence, |count| count + 1);
     }
@@ -242,7 +246,7 @@ impl Topic {
         Some(self.log.as_ref()?.row.withheld_from).filter(|sequence| *sequence != 0)
     }
 
-    /// Messages below may be removed, unless a subscription holds them.
+    /// The sequence below which messages may be removed, unless a subscription holds them.
     fn trim_end(&self) -> Sequence {
         // Below `kept_from` the log has gaps already: a pin there keeps nothing.
         let pin = self.pins.first().map(|(at, _)| (*at).max(self.kept_from));
@@ -284,8 +288,8 @@ impl Queue {
             return Err(Rejection::QueueGone);
         }
         routes.unfiltered = topic.cursors.iter().map(|(_, uid)| *uid).collect();
-        let (mut duplicates, mut sequence) =
-            (duplicates.iter().map(|(at, _)| *at).peekable(), self.messages.next_sequence());
+        let mut duplicates = duplicates.iter().map(|(at, _)| *at).peekable();
+        let mut sequence = self.messages.next_sequence();
         let mut matching = Vec::new();
         let mut failed = Vec::new();
         for (position, message) in (0_u32..).zip(&send.messages) {
@@ -326,7 +330,8 @@ impl Queue {
                     format!("a publish that matches more than {FANOUT_MAX} times: send smaller batches");
                 return Err(Rejection::Invalid(text));
             }
-            // It was matched all the same, so that its sender hears if today's subscriptions refuse it.
+            // A scheduled message is matched now too, so that its sender gets an error if the current
+            // subscriptions would reject it.
             if self.asks_to_enter_when_due(message, now) {
                 matching.clear();
                 failed.clear();
@@ -389,7 +394,7 @@ impl Queue {
         self.topic().is_some_and(|topic| topic.priority_end > sequence)
     }
 
-    /// The topic has all messages from here on.
+    /// The sequence from which the topic's log has no gaps.
     pub(crate) fn kept_from(&self) -> Sequence {
         self.topic().map_or(self.messages.next_sequence(), |topic| topic.kept_from)
     }
@@ -402,7 +407,7 @@ impl Queue {
             + own.map(|(_, slot)| u64::from(slot.payload_bytes)).sum::<u64>()
     }
 
-    /// A subscription is done with a message.
+    /// Drops a subscription's reference to a message.
     pub(crate) fn release(&mut self, sequence: Sequence) {
         let Some(topic) = self.topic_mut() else { return };
         let left = topic.hold_counts.change(sequence, |count| count.saturating_sub(1));
@@ -411,7 +416,8 @@ impl Queue {
         }
     }
 
-    /// A subscription is done with many messages. Later entries find out which can be removed.
+    /// Drops a subscription's references to several messages of a chunk. Later entries find out which can be
+    /// removed.
     pub(super) fn release_many(&mut self, chunk: u64, mask: u64) {
         let Some(topic) = self.topic_mut() else { return };
         topic.trimmed_to = topic.trimmed_to.min(first_in_chunk(chunk).max(1));

@@ -1,7 +1,7 @@
-//! A topic as a log of records: its offsets, and `TrimTopic`.
+//! A topic as a Kafka-style log of records: its offsets, and `TrimTopic`.
 //!
 //! The offset of a message is the number of records that were published before it. A topic gets a
-//! [`RecordLog`] with the first append or trim that changes it; until then, offset = sequence - 1.
+//! [`RecordLog`] with the first append or trim that changes it. Until then, offset = sequence - 1.
 
 use std::ops::Range;
 
@@ -18,7 +18,7 @@ use crate::queue::persist::rows::RowWriter;
 use crate::reply::{LogBounds, Rejection};
 use crate::rows::{RecordLogRow, RecordProducerRow, RecordSpan};
 
-/// What a topic knows about its records, beside the spans of its messages.
+/// What a topic knows about its records, in addition to the spans of its messages.
 #[derive(Debug, Default)]
 pub(in crate::queue) struct RecordLog {
     pub(super) row: RecordLogRow,
@@ -89,7 +89,7 @@ impl Queue {
         self.topic()?.log.as_deref()
     }
 
-    /// Creates the log if need be.
+    /// The topic's record log, which is created on first use.
     pub(super) fn record_log_mut(&mut self) -> Option<&mut RecordLog> {
         Some(self.topic_mut()?.log.get_or_insert_default())
     }
@@ -113,8 +113,8 @@ impl Queue {
         LogBounds { first_offset: kept.max(row.start_offset), end_offset }
     }
 
-    /// Leaves out the offsets that the first region may have given unseen. A reader that has got that far
-    /// would skip new records.
+    /// Skips the offsets that the original region may have assigned without this standby seeing them.
+    /// Otherwise a reader that had got that far would miss new records.
     pub(crate) fn skip_offsets(&mut self) {
         let settings = self.settings();
         let is_retained = settings.retain_ms != 0 || settings.retain_bytes != 0 || self.is_compact();
@@ -151,7 +151,8 @@ impl Queue {
         if before > first_offset {
             let retain_from = self.messages.sequence_at(before);
             if let Some(log) = self.record_log_mut() {
-                (log.row.start_offset, log.row.retain_from) = (before, retain_from);
+                log.row.start_offset = before;
+                log.row.retain_from = retain_from;
             }
             self.retain(now_ms, 0);
             self.trim(0);
@@ -164,14 +165,14 @@ impl Queue {
         self.record_log()?.producers.due_ms()
     }
 
-    /// Forgets idle producers of records, at most `budget`, which is lowered.
+    /// Forgets idle producers of records, at most `budget`, and decrements it for each.
     pub(in crate::queue) fn forget_record_producers(&mut self, now_ms: TimestampMs, budget: &mut usize) {
         if let Some(log) = self.topic_mut().and_then(|topic| topic.log.as_mut()) {
             log.producers.forget(now_ms, budget);
         }
     }
 
-    /// Takes a producer of the checkpoint.
+    /// Loads a producer from the checkpoint.
     pub(in crate::queue) fn load_record_producer(
         &mut self,
         id: u64,

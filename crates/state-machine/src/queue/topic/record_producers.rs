@@ -1,8 +1,8 @@
-//! Producers that number their records, and have epochs.
+//! Kafka-style idempotent producers, which number their records and have epochs.
 //!
-//! Only the record after the last one is accepted, and a refusal changes nothing. The last batches are
-//! remembered, so a repeated one gets its first answer. A forgotten producer is told so, unless it begins
-//! with record 0 or asks to be resumed. None is forgotten to make room while it may still repeat its first
+//! Only the record after the last one is accepted, and a rejection changes nothing. The last batches are
+//! remembered, so a retry gets its original result. An evicted producer gets an error, unless it starts with
+//! record 0 or asks to be resumed. No producer is evicted to make room while it may still retry its first
 //! batch.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +25,7 @@ use crate::rows::{AppendedBatchRow, RecordProducerRow, Table};
 #[derive(Debug, Default)]
 pub(super) struct RecordProducers {
     by_id: BTreeMap<u64, RecordProducerRow>,
-    /// By the time of their last batch.
+    /// The producers, by the time of their last batch.
     idle: BTreeSet<(TimestampMs, u64)>,
     pub(super) hash_sum: u64,
     /// Those that changed or were forgotten since the last checkpoint.
@@ -47,7 +47,7 @@ impl RecordProducerRow {
         self.record_count == 0
     }
 
-    /// As [`RecordProducers::check`], for a batch of this epoch.
+    /// Like [`RecordProducers::check`], for a batch of this epoch.
     fn check(&self, first: u64, record_count: u32) -> Result<Option<Appended>, Rejection> {
         let expected = u64::from(self.next_number());
         let behind = (expected + RECORD_NUMBERS - first) % RECORD_NUMBERS;
@@ -80,10 +80,11 @@ impl RecordProducers {
         self.by_id.keys().copied()
     }
 
-    /// `None` if the batch is the producer's next one; the first answer if it is a repetition.
+    /// Checks a batch against its producer. Returns `None` if it is the next one, and the original result if
+    /// it is a retry.
     ///
     /// # Errors
-    /// Why it is neither.
+    /// If the batch is neither.
     pub(super) fn check(
         &self,
         batch: ProducerSequence,
@@ -115,7 +116,7 @@ impl RecordProducers {
         }
     }
 
-    /// Whether a producer can be added, at the cost of forgetting another one if need be.
+    /// Whether a producer can be added, at the cost of forgetting another one if necessary.
     fn has_room(&self, id: u64, now_ms: TimestampMs) -> bool {
         let is_idle =
             |(active_ms, _): &(TimestampMs, u64)| now_ms.saturating_sub(*active_ms) >= REQUEST_WINDOW_MS;
@@ -144,9 +145,9 @@ impl RecordProducers {
         self.dirty.insert(batch.id);
     }
 
-    /// Remembers that a transaction has ended, so that its late batches are refused. Its batches are
+    /// Remembers that a transaction has ended, so that its late batches are rejected. Its batches are
     /// forgotten: librdkafka gives the numbers of aborted records to new ones, which must not count as
-    /// repetitions.
+    /// retries.
     pub(super) fn record_marker(&mut self, marker: ProducerSequence, transaction: u64, now_ms: TimestampMs) {
         if !self.has_room(marker.id, now_ms) {
             return;
@@ -191,7 +192,7 @@ impl RecordProducers {
         self.idle.first().map(|(active_ms, _)| active_ms.saturating_add(PRODUCER_IDLE_MS))
     }
 
-    /// Forgets producers that were idle for too long, at most `budget`, which is lowered.
+    /// Forgets producers that were idle for too long, at most `budget`, and decrements it for each.
     pub(super) fn forget(&mut self, now_ms: TimestampMs, budget: &mut usize) {
         while *budget > 0 && self.due_ms().is_some_and(|due_ms| due_ms <= now_ms) {
             let Some((_, id)) = self.idle.first().copied() else { break };
@@ -215,7 +216,7 @@ impl RecordProducers {
         }
     }
 
-    /// Takes a producer of the checkpoint.
+    /// Loads a producer from the checkpoint.
     pub(super) fn load_row(&mut self, id: u64, row: RecordProducerRow) -> Result<(), LoadError> {
         let is_batch = |batch: &AppendedBatchRow| (1..BATCH_RECORDS_END).contains(&batch.record_count.into());
         let is_bounded = row.batches.len() <= PRODUCER_BATCHES_MAX
@@ -229,7 +230,7 @@ impl RecordProducers {
         Ok(())
     }
 
-    /// See [`crate::invariants::check`].
+    /// Checks the invariants of this part: see [`crate::invariants::check`].
     pub(super) fn check_indexes(&self) -> Result<(), String> {
         let mut expected = Self::default();
         self.by_id.iter().for_each(|(id, producer)| expected.insert(*id, producer.clone()));

@@ -1,4 +1,4 @@
-//! Joins a subscription that was loaded to its topic, and checks that the two agree.
+//! Reconnects a loaded subscription to its topic, and checks that the two agree.
 
 use super::subscription::ReplayRange;
 use crate::ids::Sequence;
@@ -17,7 +17,8 @@ impl Queue {
         topic
             .add_subscription(self.uid(), &source, self.cursor())
             .map_err(|rejection| rejection.to_string())?;
-        let (uid, end) = (self.uid(), topic.messages.next_sequence());
+        let uid = self.uid();
+        let end = topic.messages.next_sequence();
         let replaying = self.subscription().and_then(|subscription| subscription.replaying);
         if let Some(topic) = topic.topic_mut() {
             if self.cursor().is_some_and(|cursor| cursor < topic.kept_from) {
@@ -48,14 +49,15 @@ impl Queue {
         let withheld = self.matches_from(topic.released_end()).filter(|at| topic.messages.get(*at).is_some());
         let match_count = waiting + withheld.count() as u64;
         let Some(subscription) = self.subscription_mut() else { return Ok(()) };
-        (subscription.waiting, subscription.waiting_bytes) = (waiting, waiting_bytes);
+        subscription.waiting = waiting;
+        subscription.waiting_bytes = waiting_bytes;
         if subscription.matches.as_ref().is_some_and(|matches| matches.count() != match_count) {
             return Err("it waits for messages that its topic does not have".into());
         }
         Ok(())
     }
 
-    /// See [`crate::invariants::check`].
+    /// Checks the invariants of this part: see [`crate::invariants::check`].
     pub(crate) fn check_subscription(&self, topic: &Self) -> Result<(), String> {
         let Some(subscription) = self.subscription() else { return Ok(()) };
         let waiting: Vec<u64> =

@@ -1,8 +1,9 @@
-//! Retention: a topic keeps its newest messages for a time or up to a size, whoever has settled them.
+//! Retention: a topic keeps its newest messages for a time or up to a size, even if all subscriptions have
+//! settled them.
 //!
-//! These are all messages from `retained.from` on. Earlier ones are there only while a subscription needs
-//! them, and they alone count in the topic's length and bytes. What retention keeps has its own bounds, and
-//! makes a topic refuse a publish only at the highest bounds that there are.
+//! This *retained tail* is all messages from `retained.from` on. Earlier messages stay only while a
+//! subscription needs them, and only they count towards the topic's length and bytes. The tail has its own
+//! bounds, and makes a topic reject a publish only if those are the highest possible.
 
 use super::Topic;
 use crate::feature_level::FULL_RETENTION_LEVEL;
@@ -57,8 +58,8 @@ impl Queue {
         (!is_last_marker || sequence < self.log_row().retain_from).then_some((sequence, slot))
     }
 
-    /// Every message costs memory, however small it is: the topic's length bounds what is retained, too. So
-    /// does a trim.
+    /// Whether the tail must shrink regardless of age. Every message costs memory, however small, so the
+    /// topic's length limit also bounds the tail. So does a trim.
     fn is_too_much(&self, retained: &RetainedTail) -> bool {
         retained.bytes > self.settings().retain_bytes
             || retained.count > self.settings().length_max
@@ -66,7 +67,8 @@ impl Queue {
             || retained.from < self.log_row().retain_from
     }
 
-    /// The highest bounds stand for "no limit", as in Kafka and Pub/Sub, so they must not drop a message.
+    /// Rejects a publish when retention is full at the highest bounds. Those stand for "no limit", as in
+    /// Kafka and Pub/Sub, so they must not drop a message.
     #[inline]
     pub(in crate::queue) fn check_retention_room(&self, level: u32) -> Result<(), Rejection> {
         let Some(topic) = self.topic() else { return Ok(()) };
@@ -80,8 +82,9 @@ impl Queue {
         Ok(())
     }
 
-    /// An owner who has set a lower bound expects drops at both. Kafka's partitions, named `TOPIC~N`, are
-    /// the exception: their owners can limit only the bytes.
+    /// Whether the topic's owner has chosen no lower bound. An owner who has set one expects drops at both
+    /// bounds. Kafka's partitions, named `TOPIC~N`, are the exception, because their owners can limit only
+    /// the bytes.
     fn has_no_chosen_bound(&self, count: u64) -> bool {
         let is_partition = self.full_name().1.rsplit_once('~').is_some_and(|(_, n)| n.parse::<u32>().is_ok());
         self.settings().length_max == LENGTH_MAX
@@ -195,7 +198,7 @@ impl Queue {
         }
     }
 
-    /// See [`crate::invariants::check`].
+    /// Checks the invariants of this part: see [`crate::invariants::check`].
     pub(in crate::queue) fn check_retained(&self, topic: &Topic) -> Result<(), String> {
         let retained = topic.retained;
         let kept = self.messages.iter_from(retained.from).map(|(_, slot)| u64::from(slot.payload_bytes));

@@ -1,4 +1,4 @@
-//! What only a topic or only a subscription has, and what the queue's row says of it.
+//! The state that only a topic or only a subscription has, and how it is stored in the queue's row.
 
 use super::Topic;
 use super::backlog_ttl::BacklogTtl;
@@ -149,7 +149,8 @@ impl Topic {
             "a topic is trimmed beyond its end",
         )?;
         let or = |place, otherwise| if place == 0 { otherwise } else { place };
-        let (kept, retained) = (or(row.kept_from, row.trimmed_to), or(row.retained_from, row.next_sequence));
+        let kept = or(row.kept_from, row.trimmed_to);
+        let retained = or(row.retained_from, row.next_sequence);
         ensure(
             row.trimmed_to <= kept && kept <= retained && retained <= row.next_sequence,
             "a topic retains more than it has",
@@ -158,7 +159,9 @@ impl Topic {
         let compacted_from = row.record_log.map_or(0, |log| log.compacted_from);
         let compacted_from_max = if self.compact.is_some() { retained } else { 0 };
         ensure(compacted_from <= compacted_from_max, "compaction begins where it cannot")?;
-        (self.trimmed_to, self.kept_from, self.priority_end) = (row.trimmed_to, kept, row.priority_end);
+        self.trimmed_to = row.trimmed_to;
+        self.kept_from = kept;
+        self.priority_end = row.priority_end;
         self.retained = RetainedTail::starting_at(retained);
         let log = row.record_log.map(|log| RecordLog::of_row(log, row.next_sequence));
         self.log = log.transpose()?.map(Box::new);
@@ -174,7 +177,8 @@ impl Subscription {
         )?;
         ensure(row.marks.len() <= MARKS_MAX, "too many marks")?;
         if row.replay_at != 0 {
-            let (at, end) = (row.replay_at, row.replay_end);
+            let at = row.replay_at;
+            let end = row.replay_end;
             ensure(row.has_match_rows && at < end && row.next_sequence <= at, "an empty replay")?;
             self.replaying = Some(ReplayRange { at, end, narrows: row.replay_narrows });
         }

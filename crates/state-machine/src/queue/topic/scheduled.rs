@@ -2,9 +2,10 @@
 //!
 //! The log must have no gaps, so a cancelled message stays there with a mark until it is trimmed.
 //!
-//! A binding of such a topic must not pass a message on before it is due, and must not hold up later ones. An
-//! inbox needs rising numbers, so the binding pulls messages like a subscription, and numbers them in its
-//! outbox when they are ready. The setting is fixed, since the two numberings must not be mixed.
+//! A binding of such a topic must not transfer a message before it is due, and must not block later ones. The
+//! target's inbox needs increasing numbers, so the binding pulls messages like a subscription, and numbers
+//! them in its outbox when they are ready. The setting is fixed at creation, because the two numberings must
+//! not be mixed.
 
 use std::ops::Range;
 
@@ -16,7 +17,7 @@ use crate::queue::{ApplyContext, Queue};
 use crate::reply::LeaveReason;
 use crate::rows::ScheduleMark;
 
-/// A binding stops pulling with so many messages in its outbox: those in the log cost less memory.
+/// A binding stops pulling with this many messages in its outbox: those in the log cost less memory.
 const STAGED_MESSAGES_MAX: u64 = SEND_MESSAGES_MAX as u64;
 
 impl Queue {
@@ -43,13 +44,15 @@ impl Queue {
         }
     }
 
-    /// Lets nobody get a delayed message of a topic. One that has entered it is counted when it is trimmed.
+    /// Cancels a delayed message of a topic. If it has already entered the topic, the books count it when it
+    /// is trimmed.
     pub(crate) fn drop_scheduled(&mut self, sequence: Sequence, reason: EndReason) {
         self.count_end(reason, u64::from(self.is_scheduled_original(sequence)));
         self.end_schedule(sequence, ScheduleMark::Cancelled);
     }
 
-    /// A held message is due or has entered, or it or its copy is cancelled.
+    /// Gives a scheduled message its final mark, because it is due or has entered, or because it or its copy
+    /// is cancelled.
     pub(in crate::queue) fn end_schedule(&mut self, sequence: Sequence, mark: ScheduleMark) {
         if self.is_scheduled_original(sequence)
             && let Some(topic) = self.topic_mut()
@@ -77,7 +80,7 @@ impl Queue {
         }
     }
 
-    /// Has the next entry stage what waits for a binding.
+    /// Makes the next entry move a binding's waiting messages to its outbox.
     pub(crate) fn stage_later(&mut self, topic: &Self) {
         if topic.settings().keep_scheduled
             && self.binding_target().is_some()

@@ -1,8 +1,9 @@
-//! Moves a subscription in its topic's log: the start at a position, `Seek`, marks, and replays.
+//! Moves a subscription within its topic's log: its start position, `Seek`, marks and replays.
 //!
-//! For a subscription that takes every message only the cursor moves. One with conditions must know which
-//! past messages match, and the machine may not have them in memory. Until a leader has said which match
-//! (`Replay`), the subscription waits at `ReplayRange::at`, and its topic keeps everything from there on.
+//! For a subscription that takes every message, only the cursor moves. One with a pattern or filter must know
+//! which past messages match, and their payloads may not be in memory. So it waits at `ReplayRange::at` until
+//! the leader has read them and proposed the matches (`Replay`). Meanwhile its topic keeps everything from
+//! there on.
 
 use super::copies::NO_PAST_COPIES;
 use super::subscription::{ReplayRange, Subscription};
@@ -28,11 +29,12 @@ impl Queue {
         position: &TopicPosition,
         wall: WallClock,
     ) -> Result<Sequence, String> {
-        let (kept, end) = (topic.first_readable(), topic.messages.next_sequence());
+        let kept = topic.first_readable();
+        let end = topic.messages.next_sequence();
         let makes_copies = topic.topic().is_some_and(|topic| topic.copies_for(self.uid()));
         match &position.kind {
             // The machine resolves a backlog, from the feature level on that has it.
-            None | Some(TopicPositionKind::Backlog(_)) => Err("a place of an unknown kind".into()),
+            None | Some(TopicPositionKind::Backlog(_)) => Err("a position of an unknown kind".into()),
             Some(TopicPositionKind::Earliest(_)) => Ok(kept),
             Some(TopicPositionKind::Latest(_)) if makes_copies => Ok(end),
             Some(TopicPositionKind::Latest(_)) => Ok(topic.released_end()),
@@ -93,15 +95,15 @@ impl Queue {
         waiting + self.messages.iter_from(from).count() as u64
     }
 
-    /// Starts a new subscription at a position, or at the first message behind it that is kept.
+    /// Starts a new subscription at a position, or at the first message after it that is kept.
     pub(crate) fn start_at_position(&mut self, topic: &mut Self, position: &TopicPosition, wall: WallClock) {
         if let Ok(sequence) = self.resolve_position(topic, position, wall) {
             self.start_at(topic, sequence.max(topic.first_readable()));
         }
     }
 
-    /// Lets a subscription without conditions have a bit for each waiting message.
-    pub(crate) fn give_up_cursor(&mut self, topic: &mut Self) {
+    /// Switches a subscription from a cursor to a match bit for each waiting message.
+    pub(crate) fn replace_cursor_with_matches(&mut self, topic: &mut Self) {
         self.switch_to_matches(topic);
         if let Some(topic) = topic.topic_mut() {
             topic.subscriptions.insert(self.uid(), false);
@@ -109,17 +111,20 @@ impl Queue {
         }
     }
 
-    /// Lets all messages from `sequence` on wait for a subscription for which none waits.
+    /// Makes all messages from `sequence` on wait for a subscription, whose backlog must be empty.
     pub(super) fn start_at(&mut self, topic: &mut Self, sequence: Sequence) {
         if topic.needs_matches_from(sequence) && self.cursor().is_some() {
-            self.give_up_cursor(topic);
+            self.replace_cursor_with_matches(topic);
         }
-        let (uid, end) = (self.uid(), topic.messages.next_sequence());
+        let uid = self.uid();
+        let end = topic.messages.next_sequence();
         let before = self.messages.move_cursor(sequence);
-        let (count, bytes) = (end - sequence, topic.bytes_from(sequence));
+        let count = end - sequence;
+        let bytes = topic.bytes_from(sequence);
         let Some(subscription) = self.subscription_mut() else { return };
         if subscription.matches.is_none() {
-            (subscription.waiting, subscription.waiting_bytes) = (count, bytes);
+            subscription.waiting = count;
+            subscription.waiting_bytes = bytes;
             self.count_accepted(count.cast_signed());
             if let Some(topic) = topic.topic_mut() {
                 topic.move_cursor(uid, before, sequence);
@@ -134,7 +139,8 @@ impl Queue {
 
     /// Adds the past messages that match, as a leader has found.
     pub(crate) fn replay(&mut self, context: &mut ApplyContext<'_>, replay: &Replay) -> Reply {
-        let (uid, version) = (self.uid(), self.version());
+        let uid = self.uid();
+        let version = self.version();
         let (Some(topic), Some(subscription)) = (context.topic.as_deref_mut(), self.subscription_mut())
         else {
             return invalid("only a subscription replays".into());
@@ -195,7 +201,7 @@ impl Queue {
         [own, unseen, waiting].into_iter().flatten().fold(topic.released_end(), Sequence::min)
     }
 
-    /// Names its position, or forgets a name.
+    /// Sets a mark at the subscription's position, or removes one.
     pub(crate) fn mark(&mut self, context: &ApplyContext<'_>, mark: &Mark) -> Reply {
         let Some(topic) = context.topic.as_deref() else {
             return invalid("only a subscription has marks".into());

@@ -1,9 +1,11 @@
-//! Subscriptions: which messages of the topic wait for one, and how it pulls them.
+//! Subscriptions: which messages of the topic wait for a subscription, and how it *pulls* them.
 //!
-//! A message is pulled when a consumer could get it. From then on it is a message of the subscription like
-//! any other of a queue: it may be leased, returned or delayed, and is in the chain of its group. Only its
-//! payload stays with the topic. Sequences are the topic's. Invariant: pulled messages are below the cursor
-//! (`Messages::next_sequence`), waiting ones are at it or above.
+//! A message is pulled when a consumer could get it. From then on it behaves like any message of a queue: it
+//! can be leased, returned or delayed, and is in the chain of its group. Only its payload stays in the topic.
+//! A subscription uses its topic's sequences.
+//!
+//! Invariant: pulled messages are below the cursor (`Messages::next_sequence`), and waiting ones are at or
+//! above it.
 
 use std::collections::BTreeMap;
 
@@ -24,17 +26,17 @@ use crate::queue::store::messages::{IncomingMessage, MessageContent, NO_GROUP, S
 use crate::queue::timers::ttl::fixes_open_expiries;
 use crate::reply::{Payload, Reply};
 
-/// What a subscription has beside a queue.
+/// The state that only a subscription or binding has.
 #[derive(Debug)]
 pub(crate) struct Subscription {
     pub(super) source: Source,
-    /// Of `source.filter`, which is too long to be hashed for each entry.
+    /// The hash of `source.filter`, cached because a filter is too long to hash for each entry.
     filter_hash: u64,
     /// The messages that wait; `None`: all that the topic has from the cursor on.
     pub(super) matches: Option<Matches>,
-    /// How many wait.
+    /// The number of messages that wait in the topic.
     pub(super) waiting: u64,
-    /// Their payload bytes.
+    /// The payload bytes of the waiting messages.
     pub(super) waiting_bytes: u64,
     /// There was more to pull than one command may: the next entry goes on.
     pub(super) needs_pull: bool,
@@ -48,7 +50,7 @@ pub(crate) struct Subscription {
     pub(super) marks: BTreeMap<String, Sequence>,
     /// With `latest_only`: the waiting message of each key.
     pub(super) waiting_by_key: BTreeMap<u32, Sequence>,
-    /// Changes with each purge or seek, after which sequences may come again. Not part of the state.
+    /// A counter of purges and seeks, after which sequences may be reused. Local to the replica.
     pub(in crate::queue) epoch: u32,
 }
 
@@ -66,7 +68,7 @@ pub(super) fn takes_all(source: &Source) -> bool {
 }
 
 impl Subscription {
-    /// A subscription that begins behind the last message of its topic.
+    /// A subscription that begins after the last message of its topic.
     pub(super) fn new(source: Source, latest_only: bool) -> Self {
         let matches = (latest_only || !takes_all(&source)).then(Matches::default);
         Self {
@@ -169,13 +171,13 @@ impl Queue {
         }
     }
 
-    /// A published message matches.
+    /// Adds a match for a newly published message.
     pub(crate) fn add_published_match(&mut self, topic: &mut Self, sequence: Sequence) {
         self.totals.sent += u64::from(sequence < topic.released_end());
         self.accept_match(topic, sequence, false);
     }
 
-    /// A past message matches.
+    /// Adds a match for a past message.
     pub(in crate::queue) fn add_past_match(&mut self, topic: &mut Self, sequence: Sequence) {
         let has = self
             .subscription()
@@ -225,7 +227,8 @@ impl Queue {
             return false;
         }
         *budget -= 1;
-        let (uid, now) = (self.uid(), context.now());
+        let uid = self.uid();
+        let now = context.now();
         let Some(topic) = context.topic.as_deref_mut() else { return false };
         let next = self.next_waiting(topic);
         let Some((sequence, slot)) = next.and_then(|at| Some((at, topic.messages.get(at)?))) else {
@@ -307,7 +310,7 @@ impl Queue {
         Reply::Done
     }
 
-    /// How many messages one command may pull.
+    /// Clears `needs_pull`, and returns how many messages one command may pull.
     pub(in crate::queue) fn reset_pull_budget(&mut self) -> usize {
         if let Some(subscription) = self.subscription_mut() {
             subscription.needs_pull = false;
@@ -315,7 +318,7 @@ impl Queue {
         PULLS_PER_COMMAND_MAX
     }
 
-    /// Starts a new subscription behind the last message of its topic.
+    /// Starts a new subscription after the last message of its topic.
     pub(crate) fn start_at_end(&mut self, topic: &Self) {
         self.messages.move_cursor(topic.messages.next_sequence());
         if topic.needs_matches_from(topic.messages.next_sequence())
@@ -379,10 +382,12 @@ impl Queue {
 
     /// Gives up all messages that wait in the topic.
     pub(in crate::queue) fn skip_waiting(&mut self, topic: &mut Self) {
-        let (uid, end) = (self.uid(), topic.messages.next_sequence());
+        let uid = self.uid();
+        let end = topic.messages.next_sequence();
         let cursor = self.messages.move_cursor(end);
         let Some(subscription) = self.subscription_mut() else { return };
-        (subscription.waiting, subscription.waiting_bytes) = (0, 0);
+        subscription.waiting = 0;
+        subscription.waiting_bytes = 0;
         subscription.waiting_by_key.clear();
         subscription.ttl.forget_earlier();
         subscription.epoch = subscription.epoch.wrapping_add(1);
@@ -428,7 +433,7 @@ impl Queue {
         }
     }
 
-    /// A subscription is done with a message: its topic will be told.
+    /// Records that a subscription no longer needs a message. `release_settled` tells its topic.
     pub(in crate::queue) fn release_in_topic(&mut self, sequence: Sequence) {
         if let Some(subscription) = self.subscription_mut() {
             subscription.released.push(sequence);
@@ -463,7 +468,7 @@ impl Queue {
         }
     }
 
-    /// The waiting messages up to `from`, falling.
+    /// The waiting messages up to `from`, in descending order.
     pub(in crate::queue) fn waiting_down_from<'a>(
         &'a self,
         topic: &'a Self,

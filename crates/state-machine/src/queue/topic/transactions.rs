@@ -1,8 +1,9 @@
-//! Transactions in a topic's log (ADR 0075).
+//! Kafka-style transactions in a topic's log (ADR 0075).
 //!
-//! A transaction's messages are appended like any others, and their spans name it by its first message. A
-//! marker ends it. The log is *stable* before the first open transaction. Invariant: a live message that
-//! names a transaction without a row is committed.
+//! A transaction's messages are appended like any others, and their spans identify it by its first message. A
+//! commit or abort *marker* ends it. The log is *stable* before the first open transaction.
+//!
+//! Invariant: a live message whose transaction has no row is committed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -102,7 +103,7 @@ impl LogTransactions {
         }
     }
 
-    /// A message of this transaction has left the log.
+    /// Records that a message of this transaction has left the log.
     pub(super) fn remove_message(&mut self, first: Sequence) {
         let Some(mut row) = self.get(first) else { return };
         row.message_count -= 1;
@@ -168,7 +169,7 @@ impl Queue {
             || log.transactions.get(span.transaction).is_some_and(|row| row.is_aborted)
     }
 
-    /// Takes a transaction of the checkpoint.
+    /// Loads a transaction from the checkpoint.
     pub(in crate::queue) fn load_transaction(
         &mut self,
         first: Sequence,

@@ -1,8 +1,11 @@
-//! Withholds the messages from the first open transaction on from subscriptions and from compaction.
+//! *Withholds* all messages from the first open transaction on, so that subscriptions and compaction see only
+//! committed data.
 //!
 //! Filters are evaluated when a message is appended, because its payload may leave memory afterwards. So a
-//! subscription has a bit for each withheld message that it matches, and holds it, but does not count it as
-//! waiting. Once the log is stable, its messages are *released* in order, a bounded number in each entry.
+//! subscription has a bit for each withheld message that it matches, and holds that message, but does not
+//! count it as waiting. When the transaction ends, the messages are *released* in order, a bounded number in
+//! each entry.
+//!
 //! Invariant: no subscription has a cursor while anything is withheld, or before a message of a transaction.
 
 use std::ops::Range;
@@ -57,7 +60,8 @@ impl Queue {
         start..end
     }
 
-    /// Readers need their time for replaced messages and tombstones from the release on.
+    /// Postpones compaction after a release, so that readers still get their full time for replaced messages
+    /// and tombstones.
     fn postpone_compaction(&mut self, released: Range<Sequence>, now_ms: TimestampMs) {
         let withheld_ms =
             self.messages.get(released.start).map_or(0, |first| now_ms.saturating_sub(first.enqueued_ms));

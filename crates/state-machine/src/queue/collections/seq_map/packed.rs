@@ -1,6 +1,6 @@
-//! A [`SeqMap`] whose chunks can be packed into [`Columns`] while nothing changes them.
+//! A [`SeqMap`] whose chunks can be *packed* (compressed) into [`Columns`] while nothing changes them.
 //!
-//! Packing is only a matter of memory: replicas pack at different times, and hold the same entries. Reads
+//! Packing affects only memory use: replicas pack at different times, and still hold the same entries. Reads
 //! return entries by value and leave a chunk packed. Any change unpacks its chunk, until the owner packs it
 //! again.
 
@@ -132,7 +132,8 @@ impl<T: Pack, M: Default> PackedChunk<T, M> {
     /// Packs it, if `is_cold` holds for all entries, each with its position.
     pub(crate) fn pack_if(&mut self, is_cold: impl Fn(u64, &T) -> bool) {
         let Packable::Unpacked(entries) = &self.slots else { return };
-        let (mut rows, mut count) = ([[0; COLUMNS]; CHUNK as usize], 0);
+        let mut rows = [[0; COLUMNS]; CHUNK as usize];
+        let mut count = 0;
         for (position, entry) in bits(self.present).zip(entries) {
             if self.live & (1 << position) == 0 {
                 continue;
@@ -143,7 +144,8 @@ impl<T: Pack, M: Default> PackedChunk<T, M> {
             rows[count] = entry.to_row();
             count += 1;
         }
-        (self.present, self.slots) = (self.live, Packable::Packed(Columns::new(&rows[..count])));
+        self.present = self.live;
+        self.slots = Packable::Packed(Columns::new(&rows[..count]));
     }
 }
 
@@ -159,7 +161,7 @@ impl<T: Pack, M: Default> PackedMap<T, M> {
         self.chunk(chunk_of(number))?.read(bit_of(number), read)
     }
 
-    /// Appends a whole chunk behind all others. `columns` has a row for each bit of `live`, which is not 0.
+    /// Appends a whole chunk after all others. `columns` has a row for each bit of `live`, which is not 0.
     pub(crate) fn push_packed(&mut self, chunk: u64, live: u64, columns: Columns, meta: M) {
         assert!(self.chunks.back().is_none_or(|(last, _)| *last < chunk), "numbers only rise");
         let packed =
@@ -175,12 +177,12 @@ impl<T: Pack, M: Default> PackedMap<T, M> {
         }
     }
 
-    /// All entries, rising.
+    /// All entries, in ascending order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, T)> {
         self.iter_from(0)
     }
 
-    /// All entries from `number` on, rising.
+    /// All entries from `number` on, in ascending order.
     pub(crate) fn iter_from(&self, number: u64) -> impl Iterator<Item = (u64, T)> {
         self.chunks_from(chunk_of(number)).flat_map(move |(index, chunk)| {
             let wanted = if index == chunk_of(number) { !(bit_of(number) - 1) } else { u64::MAX };
@@ -188,7 +190,7 @@ impl<T: Pack, M: Default> PackedMap<T, M> {
         })
     }
 
-    /// All entries up to `number`, falling.
+    /// All entries up to `number`, in descending order.
     pub(crate) fn iter_down_from(&self, number: u64) -> impl Iterator<Item = (u64, T)> {
         let chunks = self.chunks.range(..self.position_from(chunk_of(number) + 1)).rev();
         chunks.filter_map(|(index, chunk)| Some((*index, chunk.as_deref()?))).flat_map(

@@ -1,4 +1,4 @@
-//! Operations on a [`Run`] of entries, which look their chunk up once.
+//! Operations on a [`Run`] of entries (several of one chunk), which look the chunk up only once.
 
 use super::{CHUNK, Chunk, SeqMap, Storage, bit_of};
 use crate::queue::collections::run::Run;

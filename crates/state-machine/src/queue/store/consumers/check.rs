@@ -1,10 +1,12 @@
-//! Checks the indexes of consumers from scratch. For tests.
+//! Checks the indexes of a queue's consumers, for tests. It rebuilds them from the consumers alone, and
+//! compares them with the ones that were maintained incrementally.
 
 use super::{Consumers, attached_key};
 use crate::ids::Sequence;
 
 impl Consumers {
-    /// Checks that the indexes agree with the consumers.
+    /// Checks that the indexes, counters and hash sum agree with the consumers. `bytes_of` gives a message's
+    /// payload size.
     pub(in crate::queue) fn check(&self, bytes_of: impl Fn(Sequence) -> u32) -> Result<(), String> {
         let mut expected = Self { next_number: self.next_number, ..Self::default() };
         self.check_owners()?;
@@ -35,7 +37,7 @@ impl Consumers {
             let first = consumer
                 .next_reserved(&bytes_of)
                 .filter(|first| consumer.has_room(bytes_of(first.sequence())));
-            expected.sticky.extend(first.map(|first| (first, *number)));
+            expected.reserved_heads.extend(first.map(|first| (first, *number)));
             expected.unary_leases += u64::from(consumer.unary_leases());
             expected.retired_leases += u64::from(consumer.retired_leases());
             expected.selecting += u32::from(consumer.is_selecting());
@@ -47,7 +49,7 @@ impl Consumers {
             expected.attached.extend(consumer.attached().then(|| attached_key(*number, consumer)));
         }
         let same = expected.open == self.open
-            && expected.sticky == self.sticky
+            && expected.reserved_heads == self.reserved_heads
             && expected.exclusive == self.exclusive
             && expected.unary_leases == self.unary_leases
             && expected.retired_leases == self.retired_leases

@@ -1,4 +1,4 @@
-//! A consumer of a queue: who it is, what it asked for, and what it has in flight.
+//! One consumer of a queue: its identity, its options, and what it has in flight.
 
 use std::collections::BTreeSet;
 
@@ -14,101 +14,110 @@ use crate::rows::{CreditRow, HoldRow};
 /// How a consumer is connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::queue) enum ConsumerPhase {
-    /// It has a stream at the leader.
+    /// The consumer has a stream at the leader.
     Attached,
-    /// Its stream broke; its leases end at this time.
+    /// The consumer's stream broke. Its grace period, and with it its leases, ends at this machine time.
     Detached(TimestampMs),
-    /// It uses no stream: its leases end at their deadlines, and it is forgotten at this time at the
-    /// earliest.
+    /// The consumer polls, or has closed its stream. Its leases end at their deadlines, and it is removed at
+    /// this machine time at the earliest.
     Unary(TimestampMs),
 }
 
-/// What a consumer asked for with its last stream. All off below
+/// The options of a consumer's latest stream. All are off below
 /// [`GATEWAY_OPTIONS_LEVEL`](crate::feature_level::GATEWAY_OPTIONS_LEVEL).
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::queue) struct StreamOptions {
-    /// Other consumers are refused.
+    /// Other consumers are rejected.
     pub(in crate::queue) exclusive: bool,
-    /// Its leases last until their deadlines when its stream breaks.
+    /// Leases last until their deadlines, even if the stream breaks.
     pub(in crate::queue) keep_leases: bool,
-    /// Its priority also counts on a queue that is not `single_active`.
+    /// The consumer's priority also applies on a queue that is not `single_active`.
     pub(in crate::queue) prioritized: bool,
-    /// It is subtracted from the consumer's priority.
+    /// Subtracted from the consumer's priority, so that it can rank below the default.
     pub(in crate::queue) negative_priority: u32,
-    /// The stream only settles what it has: see `commands::retire`.
+    /// The stream gets no more messages, and only settles those in flight: see `commands::retire`.
     pub(in crate::queue) retired: bool,
-    /// It has a selector: the leader chooses its messages.
+    /// The stream has a selector, so the leader chooses its messages.
     pub(in crate::queue) selective: bool,
-    /// Most messages in flight of one ordering group; 0 = no limit.
+    /// Maximum number of messages in flight for each ordering group; 0 = no limit.
     pub(in crate::queue) group_window: u32,
-    /// The least time that it has to attach again, whatever the queue's `resume_ms` is.
+    /// The minimum reconnect grace period, whatever the queue's `resume_ms` is.
     pub(in crate::queue) resume_min_ms: u64,
 }
 
-/// Only [`Consumers`](super::Consumers) changes it.
+/// The state of one consumer. Only [`Consumers`](super::Consumers) changes it.
 #[derive(Debug)]
 pub(in crate::queue) struct Consumer {
     pub(in crate::queue) id: Id128,
     pub(in crate::queue) name: String,
+    /// Increases with each attach, so that commands of an older stream can be recognised.
     pub(in crate::queue) incarnation: u64,
     pub(in crate::queue) phase: ConsumerPhase,
     pub(in crate::queue) window_messages: u32,
     pub(in crate::queue) window_bytes: u64,
-    /// 0 = the queue's.
+    /// The lease length that the consumer asked for; 0 = the queue's setting.
     pub(in crate::queue) lease_ms: u64,
-    /// A higher one gets messages first; on a `single_active` queue all of them.
+    /// A consumer with a higher priority gets messages first, and all of them on a `single_active` queue.
     pub(in crate::queue) priority: u32,
-    /// The order among consumers of one priority: lower first.
+    /// Breaks ties between consumers of the same priority. The lower value goes first.
     pub(in crate::queue) join_order: u64,
-    /// Its messages are not delivered again, unless it returns them.
+    /// Whether messages are delivered at most once, unless the consumer returns them.
     pub(in crate::queue) auto_ack: bool,
     pub(in crate::queue) options: StreamOptions,
-    /// With a hold, it gets the messages of that group and no others.
+    /// An exclusive lock on one ordering group. With it, the consumer gets only that group's messages.
     pub(in crate::queue) hold: Option<Box<HoldRow>>,
     pub(in crate::queue) credit: Option<Box<CreditRow>>,
-    /// It never changes while the consumer has leases.
+    /// How strictly ordering groups constrain the consumer. It never changes while the consumer has leases.
     pub(in crate::queue) group_mode: GroupMode,
-    /// Its failed messages go behind those that wait: see `delivery::yields`.
+    /// Whether the consumer's failed messages go behind those that wait: see `delivery::yields`.
     pub(in crate::queue) returns_last: bool,
     pub(super) owned_groups: OwnedGroups,
-    /// The last token that is known to have arrived, if it expects receipts: see `delivery::receipts`.
+    /// The last token that is known to have reached the client; `None` unless receipts are expected. See
+    /// `delivery::receipts`.
     pub(in crate::queue) confirmed_through: Option<Token>,
-    /// Token of its last delivery; 0 = none. A lower one has been idle for longer.
+    /// The token of the last delivery; 0 = none. A consumer with a lower one has been idle for longer.
     pub(in crate::queue) last_token: Token,
     pub(in crate::queue) in_flight: u32,
     pub(in crate::queue) in_flight_bytes: u64,
-    /// Suspects among them: see `delivery::suspects`.
+    /// How many of the messages in flight are suspected poison messages: see `delivery::suspects`.
     pub(in crate::queue) suspects: u32,
-    /// Most messages in flight during a trial; without one: [`u32::MAX`].
+    /// The in-flight limit during the trial of a suspect; [`u32::MAX`] without a trial.
     pub(super) in_flight_max: u32,
-    /// When its trial ends; without one: 0.
+    /// When the trial ends; 0 without a trial.
     pub(super) trial_until_ms: TimestampMs,
-    /// Leases up to this token were in flight when another one was lost.
+    /// Leases up to this token were in flight when another lease was lost, so none of them counts as lost
+    /// alone.
     pub(super) lost_through: Token,
-    /// Both ends of the chain of its leases; 0 = none.
+    /// The ends of the linked list of the consumer's leases; 0 = none.
     pub(in crate::queue) first_lease: Token,
     pub(in crate::queue) last_lease: Token,
-    /// The next message of each group that it holds: only this consumer may get them.
+    /// The next message of each group that the consumer holds. Only this consumer may get them.
     pub(in crate::queue) reserved: BTreeSet<Rank>,
-    /// Results of its settled tokens.
+    /// The results of recently settled tokens, for retries.
     pub(in crate::queue) settle_results: SettleResults,
+    /// The key under which the consumer is in `Consumers::open`, so that it can be removed.
     pub(super) open_key: Option<(u64, Token)>,
-    pub(super) sticky_key: Option<Rank>,
-    /// The first of `reserved`, while it has no stream: it gets the message with its next receive.
+    /// The key under which the consumer is in `Consumers::reserved_heads`.
+    pub(super) reserved_head_key: Option<Rank>,
+    /// The first of `reserved` while the consumer has no stream. Its next receive gets that message.
     pub(super) next_for_receive: Option<Rank>,
+    /// Whether the consumer has changed since the last refresh of the indexes.
     pub(super) stale: bool,
-    /// [`Self::claim`] at the last refresh.
+    /// The value of [`Self::claim`] at the last refresh.
     pub(super) indexed_claim: Option<Claim>,
-    /// [`Self::unary_leases`] at the last refresh.
+    /// The value of [`Self::unary_leases`] at the last refresh.
     pub(super) counted_unary_leases: u32,
-    /// [`Self::retired_leases`] at the last refresh.
+    /// The value of [`Self::retired_leases`] at the last refresh.
     pub(super) counted_retired_leases: u32,
-    /// [`Self::is_selecting`] at the last refresh.
+    /// The value of [`Self::is_selecting`] at the last refresh.
     pub(super) counted_selecting: bool,
-    /// Part of the digest as last counted.
+    /// The consumer's last contribution to the digest.
     pub(super) hash: u64,
+    /// Whether `hash` is out of date.
     pub(super) touched: bool,
+    /// Whether the consumer has changed since the last checkpoint.
     pub(super) dirty: bool,
+    /// Whether the checkpoint has a row for the consumer.
     pub(super) written: bool,
 }
 
@@ -144,7 +153,7 @@ impl Consumer {
             reserved: BTreeSet::new(),
             settle_results: SettleResults::default(),
             open_key: None,
-            sticky_key: None,
+            reserved_head_key: None,
             next_for_receive: None,
             stale: false,
             indexed_claim: None,
@@ -162,7 +171,7 @@ impl Consumer {
         self.phase == ConsumerPhase::Attached
     }
 
-    /// It has a stream that takes messages.
+    /// Whether the consumer has a stream that accepts messages.
     #[inline]
     pub(in crate::queue) fn is_consuming(&self) -> bool {
         self.attached() && !self.options.retired
@@ -172,12 +181,12 @@ impl Consumer {
         self.in_flight_max != u32::MAX
     }
 
-    /// A trial keeps it from getting more messages.
+    /// Whether the consumer has reached the in-flight limit of its trial.
     pub(in crate::queue) fn is_held_back(&self) -> bool {
         self.in_flight >= self.in_flight_max
     }
 
-    /// When its phase ends by time alone.
+    /// When the consumer's phase times out; `None` while it is attached.
     pub(in crate::queue) fn due_ms(&self) -> Option<TimestampMs> {
         match self.phase {
             ConsumerPhase::Attached => None,
@@ -185,18 +194,19 @@ impl Consumer {
         }
     }
 
-    /// It did not come back in time: its leases are over, whatever their deadlines say.
+    /// Whether the consumer did not reconnect in time. Its leases are then over, whatever their deadlines
+    /// are.
     pub(in crate::queue) fn has_timed_out(&self, now_ms: TimestampMs) -> bool {
         matches!(self.phase, ConsumerPhase::Detached(due) if due <= now_ms && !self.options.keep_leases)
     }
 
-    /// The length of a lease that begins now: under a hold, what is left of that.
+    /// The length of a lease that starts now: `wanted_ms`, or the remaining time of the consumer's hold.
     #[inline]
     pub(in crate::queue) fn lease_ms_or(&self, wanted_ms: u64, now_ms: TimestampMs) -> u64 {
         self.hold.as_ref().map_or(wanted_ms, |hold| hold.deadline_ms.saturating_sub(now_ms))
     }
 
-    /// It has a stream, or may still come back with one, and has not retired.
+    /// Whether the consumer has a stream or may still reconnect, and has not retired.
     pub(in crate::queue) fn is_present(&self, now_ms: TimestampMs) -> bool {
         match self.phase {
             _ if self.options.retired => false,
@@ -206,48 +216,51 @@ impl Consumer {
         }
     }
 
-    /// The leases that it holds without a stream.
+    /// The number of its leases if the consumer is in the phase `Unary`, or else 0.
     pub(super) fn unary_leases(&self) -> u32 {
         if matches!(self.phase, ConsumerPhase::Unary(_)) { self.in_flight } else { 0 }
     }
 
-    /// Brings its share in a sum of such leases up to date.
+    /// Updates this consumer's share in a total of [`Self::unary_leases`].
     pub(super) fn recount_in(&self, sum: u64) -> u64 {
         sum - u64::from(self.counted_unary_leases) + u64::from(self.unary_leases())
     }
 
-    /// The leases of its retired stream, for as long as that may settle them.
+    /// The number of its leases if the consumer has retired and its stream can still settle them, or else 0.
     pub(in crate::queue) fn retired_leases(&self) -> u32 {
         if self.options.retired { self.in_flight - self.unary_leases() } else { 0 }
     }
 
-    /// Brings its share in a sum of the leases of retired streams up to date.
+    /// Updates this consumer's share in a total of [`Self::retired_leases`].
     pub(super) fn recount_retired_in(&self, sum: u64) -> u64 {
         sum - u64::from(self.counted_retired_leases) + u64::from(self.retired_leases())
     }
 
-    /// Of the consumers with room, the lowest is served first: by priority, then by messages in flight. One
-    /// word, because it is compared for each delivery.
+    /// The sort key among consumers with room: the highest priority first, then the fewest messages in
+    /// flight. It is packed into one word, because it is compared for each delivery.
     pub(super) fn serving_order(&self) -> u64 {
         let priority = if self.options.prioritized { self.priority } else { 0 };
-        // This takes 33 bits. No window needs the other 31.
+        // The inverted priority takes 33 bits. The count in flight always fits into the other 31.
         let inverse_priority = u64::from(!priority) + u64::from(self.options.negative_priority);
         inverse_priority << 31 | u64::from(self.in_flight)
     }
 
-    /// Whether any message of that size may be assigned to it.
+    /// Whether the machine may assign a message of this size to the consumer. With a selector, only the
+    /// leader can.
     #[inline]
     pub(in crate::queue) fn has_room(&self, payload_bytes: u32) -> bool {
         self.fits(payload_bytes) && !self.options.selective
     }
 
-    /// Whether it may get no more of a group of which it has so many messages in flight.
+    /// Whether `leased` messages of one group fill the consumer's `group_window`. A window of 0 is never
+    /// full.
     pub(in crate::queue) fn is_group_full(&self, leased: u32) -> bool {
         (1..=leased).contains(&self.options.group_window)
     }
 
-    /// The first of `reserved`. Such a message cannot be worked on yet, so with a window for groups it leaves
-    /// the last quarter of the window to those that can.
+    /// The first of `reserved`. The consumer cannot process such a message until it has finished the earlier
+    /// ones of the group. So with a `group_window`, reserved messages leave the last quarter of the window to
+    /// other groups.
     #[inline]
     pub(in crate::queue) fn next_reserved(&self, bytes_of: impl Fn(Sequence) -> u32) -> Option<Rank> {
         let first = *self.reserved.first()?;
@@ -260,20 +273,20 @@ impl Consumer {
         (leaves_room || self.in_flight == 0).then_some(first)
     }
 
-    /// It waits for the leader to find messages that match its selector.
+    /// Whether the consumer has room, and waits for the leader to find messages that match its selector.
     #[inline]
     pub(in crate::queue) fn is_selecting(&self) -> bool {
         self.options.selective && self.fits(0)
     }
 
-    /// How many more messages its window and credit allow.
+    /// How many more messages the consumer's window and credit allow.
     pub(in crate::queue) fn free_messages(&self) -> u64 {
         let window = u64::from(self.window_messages.min(self.in_flight_max).saturating_sub(self.in_flight));
         let left = |CreditRow { limit, used }: &CreditRow| limit.messages.saturating_sub(used.messages);
         window.min(self.credit.as_deref().map_or(u64::MAX, left))
     }
 
-    /// Whether its window has room for a message of that size. One message is always allowed.
+    /// Whether the window and credit allow a message of this size. With nothing in flight, any size fits.
     #[inline]
     pub(in crate::queue) fn fits(&self, payload_bytes: u32) -> bool {
         self.is_consuming()
@@ -283,6 +296,7 @@ impl Consumer {
             && self.has_credit()
     }
 
+    /// Whether the consumer competes for unreserved messages: it has room, and neither a hold nor a selector.
     pub(super) fn is_open(&self) -> bool {
         self.is_consuming()
             && self.in_flight < self.window_messages.min(self.in_flight_max)
@@ -297,6 +311,8 @@ impl Consumer {
         self.credit.as_deref().is_none_or(CreditRow::is_left)
     }
 
+    /// The consumer's contribution to the digest. Fields added in later versions count only if they are set,
+    /// so that older checkpoints keep their digest.
     pub(super) fn item_hash(&self, number: u64) -> u64 {
         let (phase, due) = match self.phase {
             ConsumerPhase::Attached => (1, 0),

@@ -1,4 +1,7 @@
-//! Credit: how much a stream may be sent, whatever its consumer settles.
+//! Tracks a stream's *credit*: a limit on the total messages and bytes that it may be sent since it attached.
+//!
+//! Unlike the window, credit is not restored when the consumer settles. Only the consumer can raise the
+//! limit.
 
 use super::Consumers;
 use crate::command::Credit;
@@ -17,19 +20,20 @@ impl CreditRow {
 }
 
 impl Consumers {
-    /// A new stream counts from 0.
+    /// Sets the credit limit of a new stream, with nothing used yet. `None` leaves only the window as a
+    /// limit.
     pub(in crate::queue) fn begin_credit(&mut self, number: u64, limit: Option<Credit>) {
         if let Some(consumer) = self.touch(number) {
             consumer.credit = limit.map(|limit| Box::new(CreditRow { limit, used: Credit::default() }));
         }
     }
 
-    /// `None` if its last stream had no credit.
+    /// The consumer's credit, to change it; `None` if its latest stream was attached without credit.
     pub(in crate::queue) fn credit_mut(&mut self, number: u64) -> Option<&mut CreditRow> {
         self.touch(number)?.credit.as_deref_mut()
     }
 
-    /// Counts a delivery to its stream.
+    /// Charges one delivery against the consumer's credit, if it has any.
     #[inline(never)]
     pub(in crate::queue) fn spend_credit(&mut self, number: u64, payload_bytes: u32) {
         if let Some(credit) = self.credit_mut(number) {

@@ -1,4 +1,5 @@
-//! Which consumer holds which group, and until when: see `commands::hold`.
+//! The index of *holds*: which consumer has an exclusive lock on which ordering group, and until when.
+//! `commands::hold` has the rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +9,7 @@ use super::Consumers;
 use crate::ids::TimestampMs;
 use crate::rows::HoldRow;
 
-/// The numbers of the holders. A queue without holds has no index.
+/// The numbers of the consumers with holds, by group and by deadline. Allocated only while there is a hold.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct HoldIndex {
     by_group: BTreeMap<Bytes, u64>,
@@ -21,7 +22,7 @@ impl Consumers {
         self.holds.is_some()
     }
 
-    /// The consumer that has a hold on a group, even one that is overdue.
+    /// The consumer that has a hold on a group, even if the hold is past its deadline.
     #[inline]
     pub(in crate::queue) fn holder_of(&self, group: &[u8]) -> Option<u64> {
         self.holds.as_ref()?.by_group.get(group).copied()
@@ -31,13 +32,13 @@ impl Consumers {
         self.get(number)?.hold.as_deref()
     }
 
-    /// When the first hold ends, and its consumer.
+    /// The earliest deadline of a hold, and the number of its consumer.
     #[inline]
     pub(in crate::queue) fn first_hold_deadline(&self) -> Option<(TimestampMs, u64)> {
         self.holds.as_ref()?.by_deadline.first().copied()
     }
 
-    /// Begins, changes or ends a hold. Returns the one before.
+    /// Starts, changes or ends a consumer's hold. Returns the previous one.
     pub(in crate::queue::store) fn replace_hold(
         &mut self,
         number: u64,

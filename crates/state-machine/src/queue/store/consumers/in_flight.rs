@@ -1,4 +1,5 @@
-//! What consumers have in flight: leases that begin and end, and the results of those that ended.
+//! Updates a consumer's counters and its linked list (*chain*) of leases when leases start and end, and
+//! records the results of ended leases for retried settles.
 
 use super::{Consumer, Consumers};
 use crate::ids::Token;
@@ -7,19 +8,20 @@ use crate::queue::store::messages::{Lease, LeaseRun};
 use crate::reply::SettleResult;
 
 impl Consumers {
-    /// The leases of all consumers without a stream.
+    /// The total leases of all consumers without a stream. Corrects the cached sum for consumers that changed
+    /// since the last refresh.
     pub(in crate::queue) fn unary_leases(&self) -> u64 {
         let changed = self.stale.iter().filter_map(|number| self.get(*number));
         changed.fold(self.unary_leases, |sum, consumer| consumer.recount_in(sum))
     }
 
-    /// The leases of all retired streams.
+    /// The total leases of all retired streams. Corrects the cached sum like [`Self::unary_leases`].
     pub(in crate::queue) fn retired_leases(&self) -> u64 {
         let changed = self.stale.iter().filter_map(|number| self.get(*number));
         changed.fold(self.retired_leases, |sum, consumer| consumer.recount_retired_in(sum))
     }
 
-    /// Adds a lease at the end of its holder's chain, and links it to the one before. Returns the holder.
+    /// Appends a lease to its holder's chain, and sets its `prev`. Returns the holder.
     #[inline(always)]
     pub(in crate::queue::store) fn add_lease(&mut self, token: Token, lease: &mut Lease) -> &Consumer {
         let consumer = self.touch(lease.consumer).expect("the holder is known");
@@ -34,7 +36,8 @@ impl Consumers {
         consumer
     }
 
-    /// Takes leases that have ended out of their holder's chain.
+    /// Removes a run of ended leases from their holder's chain. The end of its last suspect also ends its
+    /// trial.
     pub(in crate::queue::store) fn remove_leases(&mut self, run: &LeaseRun) {
         let Some(consumer) = self.touch(run.first.consumer) else { return };
         consumer.in_flight -= run.tokens.len();
@@ -53,7 +56,7 @@ impl Consumers {
         }
     }
 
-    /// Takes the leases of all consumers, which are removed together.
+    /// Clears the leases and reserved messages of all consumers, when all messages are removed at once.
     pub(in crate::queue::store) fn clear_leases(&mut self) {
         let holders = self
             .by_number
@@ -62,20 +65,23 @@ impl Consumers {
         let holders: Vec<u64> = holders.map(|(number, _)| *number).collect();
         for number in holders {
             if let Some(consumer) = self.touch(number) {
-                (consumer.in_flight, consumer.in_flight_bytes) = (0, 0);
-                (consumer.first_lease, consumer.last_lease, consumer.suspects) = (0, 0, 0);
+                consumer.in_flight = 0;
+                consumer.in_flight_bytes = 0;
+                consumer.first_lease = 0;
+                consumer.last_lease = 0;
+                consumer.suspects = 0;
                 consumer.reserved.clear();
             }
             self.end_trial(number);
         }
     }
 
-    /// Remembers the result of a token, in case it is settled again.
+    /// Remembers the result for a token, in case its settle is retried.
     pub(in crate::queue) fn record_result(&mut self, number: u64, token: Token, result: SettleResult) {
         self.record_results(number, Run::of(token), result);
     }
 
-    /// The same for a run of tokens.
+    /// Remembers the same result for a run of tokens.
     pub(in crate::queue) fn record_results(&mut self, number: u64, tokens: Run, result: SettleResult) {
         if let Some(consumer) = self.touch(number) {
             tokens.iter().for_each(|token| consumer.settle_results.record(number, token, result));

@@ -1,4 +1,5 @@
-//! Loads consumers from the rows of a checkpoint. Their leases come with the messages.
+//! Loads a queue's consumers and their remembered settle results from the rows of a checkpoint, and validates
+//! each row. Their leases are loaded later, with the messages.
 
 use super::settle_results::RESULTS_PER_SEGMENT;
 use super::{Consumer, ConsumerPhase, Consumers, StreamOptions};
@@ -12,14 +13,14 @@ use crate::queue::persist::rows::{parse_number, split_number};
 use crate::rows::{ConsumerRow, QueueRow, SettleResultsRow};
 
 impl Consumers {
-    /// Begins with the queue's row.
+    /// Starts with the counters in the queue's row.
     pub(in crate::queue) fn of_row(row: &QueueRow) -> Result<Self, LoadError> {
         ensure((1..COUNTER_END).contains(&row.next_consumer), "a consumer's number beyond all bounds")?;
         let slow_start = row.slow_start.min(WINDOW_MESSAGES_MAX);
         Ok(Self { slow_start, ..Self::starting_at(row.next_consumer) })
     }
 
-    /// Takes a consumer; `next_token` is the queue's.
+    /// Loads one consumer. `next_token` is the queue's next token.
     pub(in crate::queue) fn load_row(
         &mut self,
         number: u64,
@@ -88,7 +89,8 @@ impl Consumers {
         Ok(self.load_owned(number, &row.owned_groups)?)
     }
 
-    /// Takes a segment of the results of a consumer's settled tokens.
+    /// Loads one segment of a consumer's settle results. The row stores each packed result as the difference
+    /// from the previous one.
     pub(in crate::queue) fn load_results(
         &mut self,
         id: &[u8],
@@ -96,10 +98,10 @@ impl Consumers {
     ) -> Result<(), LoadError> {
         let (number, segment) = split_number(id)?;
         let segment = parse_number(segment)?;
-        let answers = &mut self.touch(number).ok_or("answers without their consumer")?.settle_results;
-        let last_full = answers.segments.back().is_none_or(|last| last.len() == RESULTS_PER_SEGMENT);
-        ensure(segment == answers.rows.end && last_full, "segments of answers with a gap")?;
-        ensure(answers.segments.len() <= SETTLE_RESULTS_MIN / RESULTS_PER_SEGMENT, "too many answers")?;
+        let results = &mut self.touch(number).ok_or("answers without their consumer")?.settle_results;
+        let last_full = results.segments.back().is_none_or(|last| last.len() == RESULTS_PER_SEGMENT);
+        ensure(segment == results.rows.end && last_full, "segments of answers with a gap")?;
+        ensure(results.segments.len() <= SETTLE_RESULTS_MIN / RESULTS_PER_SEGMENT, "too many answers")?;
         ensure(
             !row.words.is_empty() && row.words.len() <= RESULTS_PER_SEGMENT,
             "a segment of answers of a wrong size",
@@ -111,14 +113,14 @@ impl Consumers {
             before = word.ok_or("answers are out of order")?;
             words.push(before);
         }
-        answers.load_segment(words);
-        answers.rows.end = segment.saturating_add(1);
-        answers.clean_below = answers.rows.end;
+        results.load_segment(words);
+        results.rows.end = segment.saturating_add(1);
+        results.clean_below = results.rows.end;
         Ok(())
     }
 
-    /// Called after the last row, when the leases and chains are there. `bytes_of` gives the size of a
-    /// message.
+    /// Completes the load, after the leases and group chains are in place. `bytes_of` gives a message's
+    /// payload size.
     pub(in crate::queue) fn finish_load(
         &mut self,
         bytes_of: impl Fn(Sequence) -> u32,
@@ -133,6 +135,7 @@ impl Consumers {
         }
         self.refresh(bytes_of);
         self.update_digest();
+        // Loading has marked every consumer as changed, but there is nobody to wake and nothing to write.
         self.to_wake.clear();
         self.dirty.clear();
         self.by_number.values_mut().for_each(|consumer| consumer.dirty = false);

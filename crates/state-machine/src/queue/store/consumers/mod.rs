@@ -1,9 +1,14 @@
 //! The consumers of a queue: who they are, what they have in flight, and who gets the next message.
 //!
-//! `open` has the consumers with room: by priority, then the least loaded, then the one idle for longest.
-//! The next message of a group that a consumer holds is reserved for that consumer. `sticky` has the first
-//! reserved message of each consumer that has room for it. Invariant: `open` and `sticky` agree with
-//! `Consumer`, except for the consumers in `stale`, until `refresh`.
+//! Clients know a consumer by its id. Inside the queue it has a smaller *number*.
+//!
+//! Two indexes choose the next consumer. `open` has the consumers with room in their window: the highest
+//! priority first, then the least loaded, then the one idle for longest. The next message of an ordering
+//! group that a consumer holds is *reserved* for that consumer, and `reserved_heads` has the first reserved
+//! message of each consumer that has room for it.
+//!
+//! Every change to a consumer goes through `touch`, and the indexes are updated lazily. Invariant: `open` and
+//! `reserved_heads` agree with each `Consumer`, except for those in `stale` until the next `refresh`.
 
 mod check;
 mod claims;
@@ -37,7 +42,7 @@ shared_default!(Vec<(u64, std::ops::Range<u64>)>);
 /// Key in `Consumers::open`: serving order, last token, number.
 type OpenKey = (u64, Token, u64);
 
-/// Key in `Consumers::attached`: whether it has retired, priority, order of joining, number.
+/// Key in `Consumers::attached`: whether the consumer has retired, priority, join order, number.
 type AttachedKey = (bool, Reverse<i64>, u64, u64);
 
 fn attached_key(number: u64, consumer: &Consumer) -> AttachedKey {
@@ -49,41 +54,44 @@ fn attached_key(number: u64, consumer: &Consumer) -> AttachedKey {
 pub(in crate::queue) struct Consumers {
     by_number: BTreeMap<u64, Consumer>,
     by_id: BTreeMap<Id128, u64>,
-    /// Number of the next consumer; never reused.
+    /// The number of the next consumer. Numbers are never reused.
     next_number: u64,
-    /// Consumers with room.
+    /// The consumers that have room for an unreserved message, in serving order.
     open: BTreeSet<OpenKey>,
-    /// Consumers with room for a reserved message: (rank of the message, number).
-    sticky: BTreeSet<(Rank, u64)>,
-    /// Those that are attached, the highest priority first, and the retired ones last.
+    /// The consumers that have room for their first reserved message, as (rank of the message, number).
+    reserved_heads: BTreeSet<(Rank, u64)>,
+    /// The attached consumers, the highest priority first and the retired ones last.
     attached: BTreeSet<AttachedKey>,
-    /// The exclusive consumer. It keeps others away only while it is present.
+    /// The exclusive consumer. It blocks others only while it is attached or may reconnect.
     exclusive: Option<u64>,
     holds: Option<Box<holds::HoldIndex>>,
     owners: Lazy<owners::GroupOwners>,
-    /// Each [`Consumer::indexed_claim`].
+    /// The [`Consumer::indexed_claim`] of each consumer that has one, with its id.
     claims: Lazy<BTreeSet<(Claim, Id128)>>,
+    /// The consumers that are not attached, by the time at which their phase ends.
     due: BTreeSet<(TimestampMs, u64)>,
-    /// Consumers on trial, by when that ends.
+    /// The consumers that are trying a suspected poison message, by the end of their trial.
     trials: Lazy<BTreeSet<(TimestampMs, u64)>>,
-    /// Most messages that a consumer may have in flight during a trial; 0 means 1. See `delivery::suspects`.
+    /// The in-flight limit for the next trial; 0 means 1. See `delivery::suspects`.
     slow_start: u32,
-    /// How many have [`Consumer::counted_selecting`].
+    /// The number of consumers with [`Consumer::counted_selecting`].
     selecting: u32,
-    /// Consumers without a stream that got a reserved message in this entry: a receive of theirs may be
-    /// waiting.
+    /// Consumers that got a reserved message in this entry, and lack the stream or the credit for it. A
+    /// receive of theirs may be waiting.
     to_wake: Vec<u64>,
+    /// Consumers that have changed since the last `refresh`.
     stale: Vec<u64>,
     /// Sum of [`Consumer::counted_unary_leases`].
     unary_leases: u64,
     /// Sum of [`Consumer::counted_retired_leases`].
     retired_leases: u64,
+    /// Consumers that have changed since the last `update_digest`.
     touched: Vec<u64>,
-    /// Hashes of all consumers and their settle results.
+    /// Sum of the hashes of all consumers and their settle results.
     hash_sum: u64,
-    /// Removed consumers that have rows: number, segments of settle results.
+    /// Removed consumers whose rows the next checkpoint must delete, as (number, segments of settle results).
     removed: Lazy<Vec<(u64, std::ops::Range<u64>)>>,
-    /// Numbers of consumers whose rows changed.
+    /// Consumers that have changed since the last checkpoint.
     dirty: Vec<u64>,
 }
 
@@ -94,14 +102,14 @@ impl Default for Consumers {
 }
 
 impl Consumers {
-    /// No consumers yet; the first one gets the number `next_number`.
+    /// Creates an empty set whose first consumer gets the number `next_number`.
     fn starting_at(next_number: u64) -> Self {
         Self {
             by_number: BTreeMap::new(),
             by_id: BTreeMap::new(),
             next_number,
             open: BTreeSet::new(),
-            sticky: BTreeSet::new(),
+            reserved_heads: BTreeSet::new(),
             attached: BTreeSet::new(),
             exclusive: None,
             holds: None,
@@ -139,12 +147,12 @@ impl Consumers {
         self.attached.len()
     }
 
-    /// Those that are attached, and those that poll: they hold messages, or have just had some. Of consumers
-    /// without a stream, only the last few to be heard of are looked at.
+    /// The number of consumers to show in statistics: the attached ones, and polling ones that hold messages
+    /// or recently did. Only the most recently active of those without a stream are examined.
     pub(in crate::queue) fn active_count(&self) -> usize {
-        const LOOKED_AT_MAX: usize = 256;
-        let others = self.due.iter().rev().take(LOOKED_AT_MAX).filter_map(|(_, number)| self.get(*number));
-        // One that has a window had a stream, and has closed it.
+        const SCANNED_MAX: usize = 256;
+        let others = self.due.iter().rev().take(SCANNED_MAX).filter_map(|(_, number)| self.get(*number));
+        // A consumer with a window had a stream and has closed it, so it counts only while it has leases.
         let polls = |one: &&Consumer| {
             matches!(one.phase, ConsumerPhase::Unary(_)) && (one.in_flight > 0 || one.window_messages == 0)
         };
@@ -152,22 +160,22 @@ impl Consumers {
         self.attached.len() - retired_count + others.filter(polls).count()
     }
 
-    /// All of them, by number.
+    /// All consumers, in the order of their numbers.
     pub(in crate::queue) fn iter(&self) -> impl Iterator<Item = (u64, &Consumer)> {
         self.by_number.iter().map(|(number, consumer)| (*number, consumer))
     }
 
-    /// Number of the next consumer.
+    /// The number that the next consumer gets.
     pub(in crate::queue) fn next_number(&self) -> u64 {
         self.next_number
     }
 
-    /// The first consumer whose phase ends, and when.
+    /// The earliest timeout of a consumer that is not attached, and its number.
     pub(in crate::queue) fn first_due(&self) -> Option<(TimestampMs, u64)> {
         self.due.first().copied()
     }
 
-    /// A new consumer; the id must not be known.
+    /// Adds a consumer whose id is not known yet, and returns its number.
     pub(in crate::queue) fn add(&mut self, consumer: Consumer) -> u64 {
         let number = self.next_number;
         self.next_number += 1;
@@ -176,7 +184,7 @@ impl Consumers {
         number
     }
 
-    /// Adds a consumer under a number of its own, as a checkpoint has it.
+    /// Inserts a consumer under the given number, and adds it to the indexes.
     fn put(&mut self, number: u64, mut consumer: Consumer) {
         if let Some(due) = consumer.due_ms() {
             self.due.insert((due, number));
@@ -196,7 +204,7 @@ impl Consumers {
         self.by_number.insert(number, consumer);
     }
 
-    /// The consumer, for changing it. Its indexes, hash and row are brought up to date later.
+    /// Borrows a consumer to change it, and marks it so that its indexes, hash and row are updated later.
     #[inline]
     fn touch(&mut self, number: u64) -> Option<&mut Consumer> {
         let consumer = self.by_number.get_mut(&number)?;
@@ -219,7 +227,8 @@ impl Consumers {
         let Some(consumer) = self.touch(number) else { return };
         let before = consumer.due_ms();
         consumer.phase = phase;
-        let (after, key) = (consumer.due_ms(), attached_key(number, consumer));
+        let after = consumer.due_ms();
+        let key = attached_key(number, consumer);
         match before {
             Some(due) => _ = self.due.remove(&(due, number)),
             None => _ = self.attached.remove(&key),
@@ -230,13 +239,14 @@ impl Consumers {
         }
     }
 
-    /// An order of joining that puts a consumer behind all others of its priority.
+    /// A new join order, which puts a consumer after all others of its priority. It shares the counter of
+    /// consumer numbers.
     pub(in crate::queue) fn next_join_order(&mut self) -> u64 {
         self.next_number += 1;
         self.next_number - 1
     }
 
-    /// A consumer begins a stream.
+    /// Marks a consumer as attached, with the parameters of its new stream.
     pub(in crate::queue) fn attach(&mut self, number: u64, attach: &Attach, join_order: u64) {
         self.set_phase(number, ConsumerPhase::Attached);
         self.set_priority(number, attach.priority, join_order);
@@ -254,7 +264,8 @@ impl Consumers {
         }
     }
 
-    /// Sets the options of a consumer. One that becomes exclusive takes that from its predecessor.
+    /// Sets the options of a consumer. If it becomes exclusive, the previous exclusive consumer loses that
+    /// option.
     pub(in crate::queue) fn set_options(&mut self, number: u64, options: StreamOptions) {
         let before = self.exclusive.take_if(|before| options.exclusive || *before == number);
         if let Some(consumer) = before.and_then(|before| self.touch(before)) {
@@ -293,7 +304,8 @@ impl Consumers {
     fn set_priority(&mut self, number: u64, priority: u32, join_order: u64) {
         let Some(consumer) = self.touch(number) else { return };
         let before = attached_key(number, consumer);
-        (consumer.priority, consumer.join_order) = (priority, join_order);
+        consumer.priority = priority;
+        consumer.join_order = join_order;
         let after = attached_key(number, consumer);
         self.attached.remove(&before);
         self.attached.insert(after);
@@ -306,15 +318,15 @@ impl Consumers {
         }
     }
 
-    /// A message is not reserved any more.
+    /// Cancels the reservation of a message.
     pub(in crate::queue::store) fn unreserve(&mut self, holder: u64, rank: Rank) {
         if let Some(consumer) = self.touch(holder) {
             consumer.reserved.remove(&rank);
         }
     }
 
-    /// The attached consumer with the highest priority; of several, the one that attached first.
-    /// It is never a retired one.
+    /// The attached consumer with the highest priority, and on a tie the one that attached first. Never a
+    /// retired one.
     pub(in crate::queue) fn best_attached(&self) -> Option<u64> {
         self.attached.first().filter(|(is_retired, ..)| !is_retired).map(|(.., number)| *number)
     }
@@ -334,22 +346,23 @@ impl Consumers {
             Some(due) => _ = self.due.remove(&(due, number)),
             None => _ = self.attached.remove(&attached_key(number, &consumer)),
         }
-        self.unregister(number, consumer.open_key, consumer.sticky_key);
+        self.unregister(number, consumer.open_key, consumer.reserved_head_key);
         if consumer.written {
             self.removed.push((number, consumer.settle_results.rows));
         }
     }
 
-    fn unregister(&mut self, number: u64, open: Option<(u64, Token)>, sticky: Option<Rank>) {
+    fn unregister(&mut self, number: u64, open: Option<(u64, Token)>, reserved_head: Option<Rank>) {
         if let Some((order, last)) = open {
             self.open.remove(&(order, last, number));
         }
-        if let Some(rank) = sticky {
-            self.sticky.remove(&(rank, number));
+        if let Some(rank) = reserved_head {
+            self.reserved_heads.remove(&(rank, number));
         }
     }
 
-    /// Brings `open` and `sticky` up to date. `bytes_of` gives the size of a message.
+    /// Updates the indexes and cached totals for all consumers that have changed. `bytes_of` gives a
+    /// message's payload size.
     pub(in crate::queue) fn refresh(&mut self, bytes_of: impl Fn(Sequence) -> u32) {
         while let Some(number) = self.stale.pop() {
             let Some(consumer) = self.by_number.get_mut(&number) else { continue };
@@ -361,35 +374,38 @@ impl Consumers {
             self.selecting -= u32::from(consumer.counted_selecting);
             consumer.counted_selecting = consumer.is_selecting();
             self.selecting += u32::from(consumer.counted_selecting);
-            let (old_open, old_sticky) = (consumer.open_key, consumer.sticky_key);
+            let old_open = consumer.open_key;
+            let old_reserved = consumer.reserved_head_key;
             consumer.open_key = consumer.is_open().then(|| (consumer.serving_order(), consumer.last_token));
             let first = consumer.next_reserved(&bytes_of);
-            consumer.sticky_key = first.filter(|rank| consumer.has_room(bytes_of(rank.sequence())));
+            consumer.reserved_head_key = first.filter(|rank| consumer.has_room(bytes_of(rank.sequence())));
             let next_for_receive = first.filter(|_| !consumer.attached() && !consumer.is_held_back());
             let lacks_credit = consumer.credit.is_some()
                 && first.is_some()
-                && consumer.sticky_key.is_none()
+                && consumer.reserved_head_key.is_none()
                 && consumer.attached();
             if lacks_credit || (next_for_receive.is_some() && next_for_receive != consumer.next_for_receive) {
                 self.to_wake.push(number);
             }
             consumer.next_for_receive = next_for_receive;
-            let (new_open, new_sticky) = (consumer.open_key, consumer.sticky_key);
-            let (id, new_claim) = (consumer.id, consumer.claim());
+            let new_open = consumer.open_key;
+            let new_reserved = consumer.reserved_head_key;
+            let id = consumer.id;
+            let new_claim = consumer.claim();
             let old_claim = std::mem::replace(&mut consumer.indexed_claim, new_claim);
             self.index_claim(id, old_claim, new_claim);
             if old_open != new_open {
                 self.unregister(number, old_open, None);
                 self.open.extend(new_open.map(|(order, last)| (order, last, number)));
             }
-            if old_sticky != new_sticky {
-                self.unregister(number, None, old_sticky);
-                self.sticky.extend(new_sticky.map(|rank| (rank, number)));
+            if old_reserved != new_reserved {
+                self.unregister(number, None, old_reserved);
+                self.reserved_heads.extend(new_reserved.map(|rank| (rank, number)));
             }
         }
     }
 
-    /// The consumer that gets a message of that size, if it is reserved for none.
+    /// The consumer that should get an unreserved message of this size.
     pub(in crate::queue) fn pick(&self, payload_bytes: u32) -> Option<u64> {
         let has_room = |number: &u64| {
             self.by_number.get(number).is_some_and(|consumer| consumer.has_room(payload_bytes))
@@ -397,10 +413,11 @@ impl Consumers {
         self.open.iter().map(|(_, _, number)| *number).find(has_room)
     }
 
-    /// Whether any consumer could get a message. Those with a hold are never in `open`.
+    /// Whether any consumer could get a message. Consumers with a hold are never in `open`, so both indexes
+    /// count.
     #[inline]
     pub(in crate::queue) fn any_open(&self) -> bool {
-        !self.open.is_empty() || !self.sticky.is_empty()
+        !self.open.is_empty() || !self.reserved_heads.is_empty()
     }
 
     /// Whether a stream with a selector has room.
@@ -410,12 +427,12 @@ impl Consumers {
     }
 
     /// The first reserved message whose holder has room for it, and the holder.
-    pub(in crate::queue) fn first_sticky(&self) -> Option<(Rank, u64)> {
-        self.sticky.first().copied()
+    pub(in crate::queue) fn first_reserved_head(&self) -> Option<(Rank, u64)> {
+        self.reserved_heads.first().copied()
     }
 
-    /// Consumers without a stream for which a reserved message became ready in this entry.
-    /// `with_streams`: also streams that lack the credit for theirs.
+    /// Takes the consumers without a stream for which a reserved message became ready in this entry.
+    /// `with_streams` adds the streams that lack the credit for theirs.
     pub(in crate::queue) fn take_consumers_to_wake(&mut self, with_streams: bool) -> Vec<Id128> {
         let mut numbers = std::mem::take(&mut self.to_wake);
         numbers.sort_unstable();
@@ -431,7 +448,7 @@ impl Consumers {
         numbers.into_iter().filter_map(still).collect()
     }
 
-    /// Counts the changes of this entry into the digest. Returns the sum over all consumers.
+    /// Rehashes the consumers that have changed. Returns the hash sum of all consumers.
     pub(in crate::queue) fn update_digest(&mut self) -> u64 {
         while let Some(number) = self.touched.pop() {
             let Some(consumer) = self.by_number.get_mut(&number) else { continue };
@@ -444,7 +461,7 @@ impl Consumers {
     }
 }
 
-/// The name, cut to [`CONSUMER_NAME_BYTES_MAX`].
+/// Truncates a name to at most [`CONSUMER_NAME_BYTES_MAX`] bytes, at a character boundary.
 fn truncate_name(name: &str) -> &str {
     let mut end = name.len().min(CONSUMER_NAME_BYTES_MAX);
     while !name.is_char_boundary(end) {

@@ -1,6 +1,8 @@
-//! The group modes of consumers, and the groups that stay with each: see `delivery::group_modes`.
+//! Consumers' group modes, and the *owners* of sticky groups. In the mode `Sticky`, an ordering group stays
+//! with its consumer even while none of its messages is leased. `delivery::group_modes` has the rules.
 //!
-//! A group is known by the hash of its key. Two keys with one hash merely stay with the same consumer.
+//! A group is identified by the hash of its key. If two keys collide, both merely stay with the same
+//! consumer.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,16 +13,16 @@ use crate::invariants::ensure;
 use crate::limits::OWNED_GROUPS_MAX;
 use crate::queue::collections::lazy::shared_default;
 
-/// The number of the owner, by key hash.
+/// The number of the owning consumer, by key hash.
 #[derive(Debug, Default)]
 pub(super) struct GroupOwners(BTreeMap<u64, u64>);
 
 shared_default!(GroupOwners);
 
-/// The groups of one consumer.
+/// The groups that one consumer owns.
 #[derive(Debug, Default)]
 pub(super) struct OwnedGroups {
-    /// Oldest first.
+    /// The key hashes of the groups, oldest first.
     pub(super) key_hashes: VecDeque<u64>,
     pub(super) hash_sum: u64,
 }
@@ -31,7 +33,8 @@ impl Consumers {
         self.get(number).map_or(GroupMode::Ordered, |consumer| consumer.group_mode)
     }
 
-    /// The mode may change only while the consumer has neither leases nor groups.
+    /// Sets a consumer's modes. The group mode may change only while the consumer has neither leases nor
+    /// groups.
     pub(in crate::queue) fn set_modes(&mut self, number: u64, group_mode: GroupMode, returns_last: bool) {
         if let Some(consumer) = self.touch(number) {
             consumer.group_mode = group_mode;
@@ -44,13 +47,13 @@ impl Consumers {
         self.owners.if_allocated()?.0.get(&key_hash).copied()
     }
 
-    /// One of the consumers that own groups.
+    /// Any one consumer that owns a group.
     #[inline]
     pub(in crate::queue) fn any_owner(&self) -> Option<u64> {
         self.owners.if_allocated()?.0.values().next().copied()
     }
 
-    /// The group must have no owner.
+    /// Makes a consumer the owner of a group, which must have no owner.
     pub(in crate::queue::store) fn add_owned(&mut self, number: u64, key_hash: u64) {
         let Some(consumer) = self.touch(number) else { return };
         let owned = &mut consumer.owned_groups;
@@ -59,7 +62,7 @@ impl Consumers {
         self.owners.0.insert(key_hash, number);
     }
 
-    /// Takes the oldest group from a consumer that has more than `kept`.
+    /// Removes the oldest group from a consumer that owns more than `kept`, and returns its key hash.
     pub(in crate::queue::store) fn pop_owned(&mut self, number: u64, kept: usize) -> Option<u64> {
         if self.get(number)?.owned_groups.key_hashes.len() <= kept {
             return None;
@@ -82,7 +85,7 @@ impl Consumers {
         Ok(())
     }
 
-    /// See [`crate::invariants::check`].
+    /// Checks the index of owners against the consumers: see [`crate::invariants::check`].
     pub(super) fn check_owners(&self) -> Result<(), String> {
         let mut expected = BTreeMap::new();
         for (number, consumer) in self.iter() {

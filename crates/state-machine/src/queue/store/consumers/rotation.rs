@@ -1,23 +1,27 @@
-//! Who gets each message of a run: the consumers that [`Consumers::pick`] would name one after the other.
+//! Round-robin over the consumers for a run of messages. It chooses exactly the consumers that repeated calls
+//! of [`Consumers::pick`] would, but faster.
 //!
-//! `pick` needs `open` to be sorted anew after each lease. A run can do without: a lease puts its consumer
-//! behind all that have as many messages in flight, so the consumers that were served are in order already.
-//! The next one is the first of these, or the first of `open` that has not had a turn.
+//! `pick` needs the index `open` (consumers with room, least loaded first) to be sorted again after each
+//! lease. A run can skip that: a lease puts its consumer behind all others with as many messages in flight,
+//! so the consumers that were served are already in order. The next consumer is the first of those, or the
+//! first in `open` that has not had a turn.
 
 use std::collections::VecDeque;
 use std::ops::Bound;
 
 use super::{Consumer, Consumers, OpenKey};
 
-/// Valid while `open` is not refreshed, and each consumer that it names gets its lease.
+/// The state of the round-robin. Valid only while `open` is not refreshed, and each chosen consumer gets its
+/// lease.
 #[derive(Debug)]
 pub(in crate::queue) struct Rotation {
     /// The first key of `open` that has not had a turn.
     unserved: Option<OpenKey>,
-    /// Serving order and number of those that have had one.
+    /// The consumers that have had a turn, as (new serving order, number).
     served: VecDeque<(u64, u64)>,
-    /// A consumer was passed over for a message of this size. It may have room for a smaller one.
-    refused_bytes: u32,
+    /// The size of the last message for which a consumer was skipped. That consumer may have room for a
+    /// smaller one.
+    skipped_bytes: u32,
 }
 
 impl Consumers {
@@ -35,20 +39,20 @@ impl Consumers {
 }
 
 impl Rotation {
-    /// The consumers must be refreshed.
+    /// Starts a rotation. The consumers' indexes must be up to date.
     pub(in crate::queue) fn new(consumers: &Consumers) -> Self {
-        Self { unserved: consumers.open.first().copied(), served: VecDeque::new(), refused_bytes: 0 }
+        Self { unserved: consumers.open.first().copied(), served: VecDeque::new(), skipped_bytes: 0 }
     }
 
-    /// The consumer for the next message, and its number. `None` ends the run: nobody has room, or only a new
-    /// rotation can tell.
+    /// The consumer for the next message, and its number. `None` ends the run: either nobody has room, or a
+    /// skipped consumer must be considered again by a new rotation.
     #[inline]
     pub(in crate::queue) fn pick<'a>(
         &mut self,
         consumers: &'a Consumers,
         payload_bytes: u32,
     ) -> Option<(u64, &'a Consumer)> {
-        if payload_bytes < self.refused_bytes {
+        if payload_bytes < self.skipped_bytes {
             return None;
         }
         loop {
@@ -59,14 +63,14 @@ impl Rotation {
                 return Some((number, consumer));
             }
             if consumer.is_open() {
-                self.refused_bytes = payload_bytes;
+                self.skipped_bytes = payload_bytes;
             }
         }
     }
 
     #[inline]
     fn pop(&mut self, consumers: &Consumers) -> Option<u64> {
-        // Of two with the same serving order, the one without a turn has been idle for longer.
+        // On a tie, the consumer that has not had a turn goes first, because it has been idle for longer.
         let is_first = |(order, ..): &OpenKey| self.served.front().is_none_or(|(served, _)| order <= served);
         let Some(key @ (_, _, number)) = self.unserved.filter(is_first) else {
             return self.served.pop_front().map(|(_, number)| number);

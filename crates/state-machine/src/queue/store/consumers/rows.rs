@@ -1,4 +1,4 @@
-//! Writes the rows of consumers that changed, and of the results of their settled tokens.
+//! Writes the checkpoint rows of the consumers that changed, and of their remembered settle results.
 
 use super::settle_results::SettleResults;
 use super::{Consumer, ConsumerPhase, Consumers};
@@ -21,11 +21,16 @@ impl Consumers {
         }
     }
 
-    /// Frees the indexes if there is no consumer. What the next checkpoint must write stays.
+    /// Frees the indexes if the queue has no consumer. Keeps what the next checkpoint must write.
     pub(in crate::queue) fn shrink(&mut self) {
         if self.by_number.is_empty() {
-            (self.by_number, self.by_id, self.open, self.sticky) = Default::default();
-            (self.attached, self.due, self.trials) = Default::default();
+            self.by_number = Default::default();
+            self.by_id = Default::default();
+            self.open = Default::default();
+            self.reserved_heads = Default::default();
+            self.attached = Default::default();
+            self.due = Default::default();
+            self.trials = Default::default();
             [&mut self.to_wake, &mut self.stale, &mut self.touched].into_iter().for_each(Vec::shrink_to_fit);
         }
     }
@@ -83,6 +88,7 @@ fn delete_results(number: u64, segment: u64, rows: &mut RowWriter<'_>) {
 }
 
 impl SettleResults {
+    /// Deletes the rows of evicted segments, and writes the segments that changed.
     fn take_rows(&mut self, number: u64, rows: &mut RowWriter<'_>) {
         for segment in self.rows.start..self.first_segment.min(self.rows.end) {
             delete_results(number, segment, rows);
@@ -92,6 +98,7 @@ impl SettleResults {
             if segment < self.clean_below {
                 continue;
             }
+            // A segment is sorted, so the differences are small, and protobuf encodes them in few bytes.
             let mut before = 0;
             let deltas = words.iter().map(|word| word - std::mem::replace(&mut before, *word)).collect();
             let row = SettleResultsRow { words: deltas };

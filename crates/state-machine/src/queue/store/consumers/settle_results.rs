@@ -1,8 +1,8 @@
-//! Results of settled tokens, so that settling twice is answered the same way twice.
+//! Remembers the results of settled tokens, so that a retried settle gets the same result.
 //!
-//! Each consumer has its own, in segments in the order of settling; inside a segment they are sorted by
-//! token. The oldest segment is dropped as a whole, so between 65,536 and 67,584 results are remembered. A
-//! segment is a row of the checkpoint; only the newest changes.
+//! Each consumer has its own list. It is split into segments in the order of settling, and each segment is
+//! sorted by token. The oldest segment is evicted as a whole, so between 65,536 and 67,584 results are
+//! remembered. Each segment is one checkpoint row, and only the newest one changes.
 
 use std::collections::VecDeque;
 
@@ -11,12 +11,12 @@ use crate::ids::Token;
 use crate::limits::SETTLE_RESULTS_MIN;
 use crate::reply::SettleResult;
 
-/// Results in one segment: a row stays under 32 KiB even with the widest tokens.
+/// The number of results in a segment. Its row stays under 32 KiB even with the largest tokens.
 pub(super) const RESULTS_PER_SEGMENT: usize = 2048;
 const SEGMENTS_MAX: usize = SETTLE_RESULTS_MIN / RESULTS_PER_SEGMENT + 1;
 const RESULT_BITS: u32 = 2;
 
-/// A token and its result in one word. Tokens stay far below 2^62.
+/// Packs a token and its result into one word that sorts by token. Tokens stay far below 2^62.
 fn pack(token: Token, result: SettleResult) -> u64 {
     let code = match result {
         SettleResult::Acked => 0,
@@ -39,17 +39,18 @@ fn unpack(word: u64) -> (Token, SettleResult) {
 
 #[derive(Debug, Default)]
 pub(in crate::queue) struct SettleResults {
-    /// Oldest first; all but the last are full.
+    /// The segments, oldest first. All but the last are full.
     pub(super) segments: VecDeque<Vec<u64>>,
-    /// Number of the first of `segments`.
+    /// The number of the oldest segment.
     pub(super) first_segment: u64,
-    /// No result is for a higher token. Tokens are mostly settled in order, which then needs no search.
+    /// The highest token with a result. Tokens are mostly settled in order, and a range above this needs no
+    /// search.
     token_max: Token,
     /// Sum of the hashes of all results.
     pub(super) hash_sum: u64,
     /// Segments below this number are in the checkpoint and have not changed.
     pub(super) clean_below: u64,
-    /// Segments that have a row.
+    /// The numbers of the segments that have a checkpoint row.
     pub(super) rows: std::ops::Range<u64>,
 }
 
@@ -79,7 +80,7 @@ impl SettleResults {
         self.hash_sum = self.hash_sum.wrapping_add(digest::mix(consumer ^ 3, word));
     }
 
-    /// Adds a segment as a checkpoint has it.
+    /// Appends a segment from a checkpoint.
     pub(super) fn load_segment(&mut self, words: Vec<u64>) {
         self.token_max = self.token_max.max(words.last().map_or(0, |word| unpack(*word).0));
         self.segments.push_back(words);
@@ -88,7 +89,8 @@ impl SettleResults {
     pub(in crate::queue) fn get(&self, token: Token) -> Option<SettleResult> {
         let least = token << RESULT_BITS;
         self.segments.iter().rev().find_map(|segment| {
-            let (first, last) = (segment.first()?, segment.last()?);
+            let first = segment.first()?;
+            let last = segment.last()?;
             if least > *last || least | 3 < *first {
                 return None;
             }
@@ -102,8 +104,8 @@ impl SettleResults {
         if first > self.token_max {
             return Vec::new();
         }
-        let (least, most) =
-            (first.min(u64::MAX >> 2) << RESULT_BITS, (last.min(u64::MAX >> 2) << RESULT_BITS) | 3);
+        let least = first.min(u64::MAX >> 2) << RESULT_BITS;
+        let most = (last.min(u64::MAX >> 2) << RESULT_BITS) | 3;
         let mut words: Vec<u64> = Vec::new();
         for segment in self.segments.iter().filter(|segment| segment.last() >= Some(&least)) {
             let begin = segment.partition_point(|word| *word < least);
@@ -114,7 +116,7 @@ impl SettleResults {
         words.into_iter().map(unpack).collect()
     }
 
-    /// The sum of the hashes, counted anew.
+    /// Recomputes `hash_sum` from scratch.
     pub(super) fn recompute(&self, consumer: u64) -> u64 {
         self.segments
             .iter()

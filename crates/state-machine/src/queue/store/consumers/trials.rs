@@ -1,4 +1,6 @@
-//! Trials of consumers that have a suspect in flight: see `delivery::suspects`.
+//! *Trials*: while a consumer has a suspected poison message in flight, its in-flight limit is lowered, so
+//! that another crash points to few messages. The limit grows again like TCP's slow start.
+//! `delivery::suspects` has the rules.
 
 use super::Consumers;
 use crate::command::SettleAction;
@@ -7,7 +9,7 @@ use crate::limits::WINDOW_MESSAGES_MAX;
 use crate::queue::delivery::suspects::LossRecord;
 
 impl Consumers {
-    /// Part of the queue's row.
+    /// The in-flight limit for the next trial; 0 means 1. Stored in the queue's row.
     pub(in crate::queue) fn slow_start(&self) -> u32 {
         self.slow_start
     }
@@ -17,11 +19,11 @@ impl Consumers {
         self.trials.if_allocated()?.first().map(|(until_ms, _)| *until_ms)
     }
 
-    /// A consumer was lost, or let a lease expire. Returns whether it had nothing else in flight.
-    /// `is_only`: no other lease of it is unsettled now.
+    /// Records that a consumer was lost, or let the lease `token` expire. Returns whether it had nothing else
+    /// in flight. `is_only` says that it has no other unsettled lease at this moment.
     pub(in crate::queue::store) fn record_loss(&mut self, number: u64, token: Token, is_only: bool) -> bool {
         let Some(consumer) = self.touch(number) else { return false };
-        // Leases that run out together end one by one: the last one was not alone either.
+        // Leases that are lost together end one by one, so the last of them looks as if it had been alone.
         let is_alone = is_only && token > consumer.lost_through;
         if !is_alone {
             consumer.lost_through = consumer.lost_through.max(consumer.last_lease);
@@ -29,28 +31,30 @@ impl Consumers {
         is_alone
     }
 
-    /// A suspect brought its consumer down: the next trials are of one message each.
+    /// Limits the next trials to one message each, because a suspect may have crashed its consumer.
     pub(in crate::queue::store) fn reset_slow_start(&mut self) {
         self.slow_start = 0;
     }
 
-    /// A consumer was handed a suspect.
+    /// Starts a trial for a consumer that has just got a suspect, replacing any current trial.
     pub(in crate::queue::store) fn begin_trial(
         &mut self,
         number: u64,
         losses: LossRecord,
         now_ms: TimestampMs,
     ) {
+        // A message that was in several losses is tried alone.
         let in_flight_max = if losses.suspicion() > 1 { 1 } else { self.slow_start.max(1) };
         let until_ms = now_ms.saturating_add(losses.trial_ms());
         self.end_trial(number);
         if let Some(consumer) = self.touch(number) {
-            (consumer.in_flight_max, consumer.trial_until_ms) = (in_flight_max, until_ms);
+            consumer.in_flight_max = in_flight_max;
+            consumer.trial_until_ms = until_ms;
             self.trials.insert((until_ms, number));
         }
     }
 
-    /// Ends a trial: the consumer may have as much in flight as its window says.
+    /// Ends a consumer's trial, so that its full window applies again.
     pub(super) fn end_trial(&mut self, number: u64) {
         let Some(until_ms) =
             self.get(number).filter(|known| known.is_on_trial()).map(|known| known.trial_until_ms)
@@ -59,11 +63,13 @@ impl Consumers {
         };
         self.trials.remove(&(until_ms, number));
         if let Some(consumer) = self.touch(number) {
-            (consumer.in_flight_max, consumer.trial_until_ms) = (u32::MAX, 0);
+            consumer.in_flight_max = u32::MAX;
+            consumer.trial_until_ms = 0;
         }
     }
 
-    /// Consumers whose trials are over get messages again, whatever became of the suspects that they hold.
+    /// Ends the trials that have timed out, at most `budget`. The suspects that their consumers still hold
+    /// count as survived.
     pub(in crate::queue) fn end_trials(&mut self, now_ms: TimestampMs, budget: &mut usize) {
         while *budget > 0
             && let Some((_, number)) = self.trials.first().copied().filter(|(until, _)| *until <= now_ms)
@@ -75,7 +81,8 @@ impl Consumers {
         }
     }
 
-    /// A consumer settles a suspect.
+    /// Raises the limit for trials if this settle of a suspect shows that its consumer has processed it and
+    /// survived.
     pub(in crate::queue) fn record_survivor(&mut self, action: SettleAction) {
         let has_survived = match action {
             SettleAction::Ack | SettleAction::Nack | SettleAction::Reject | SettleAction::Defer => true,

@@ -1,4 +1,7 @@
-//! Whether a window takes more ids: [`MemoryQuota`], applied to each kind of id.
+//! Admission control for remembered ids: applies the queue's [`MemoryQuota`] to each kind of id.
+//!
+//! An id is never evicted before it expires, because that would let a duplicate through. If there is no room,
+//! the new call is rejected instead.
 
 use super::id_window::IdWindow;
 use super::values::WindowValue;
@@ -13,23 +16,23 @@ pub(super) const DEDUP_IDS: Allowance =
 pub(super) const REQUESTS: Allowance =
     Allowance { count: REQUESTS_ALLOWANCE, kind: "request ids", unit: "requests" };
 
-/// The ids of one kind that a queue of any size may remember.
+/// How many ids of one kind a queue may remember, whatever its size.
 #[derive(Clone, Copy)]
 pub(super) struct Allowance {
     count: usize,
-    /// Their name in a refusal.
+    /// What a rejection calls these ids.
     kind: &'static str,
-    /// Their name in a refusal for the fixed limit.
+    /// What a rejection calls them when the allowance is a fixed limit, as it is at older feature levels.
     unit: &'static str,
 }
 
-/// How many request ids a send adds.
+/// How many request ids a send adds: 1 if it has one and no producer, or else 0.
 pub(super) fn request_count(send: &Send) -> usize {
     usize::from(send.producer.is_none() && send.request.is_some())
 }
 
 impl<V: WindowValue> IdWindow<V> {
-    /// What keeps it from taking `count` more ids, if anything does.
+    /// Why the window cannot take `count` more ids; `None` if it can.
     #[inline]
     pub(super) fn shortage(&self, count: usize, allowance: Allowance, room: MemoryQuota) -> Option<Shortage> {
         if count == 0 {
@@ -38,10 +41,11 @@ impl<V: WindowValue> IdWindow<V> {
         room.shortage(self.bytes + count as u64 * V::ENTRY_BYTES, self.len() + count <= allowance.count)
     }
 
-    /// If there is no room for `count` more ids, forgets expired ones: at most `budget`, which is lowered.
+    /// Evicts expired ids if there is no room for `count` more. Evicts at most `budget`, and decrements it
+    /// for each.
     ///
     /// # Errors
-    /// `DedupFull` if that is not enough.
+    /// `DedupFull` if there is still no room.
     pub(super) fn make_room(
         &mut self,
         count: usize,

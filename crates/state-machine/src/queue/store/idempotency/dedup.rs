@@ -1,10 +1,12 @@
-//! Deduplication ids, some of which outlast their window.
+//! The log of deduplication ids. Most count for the queue's window, but two kinds are *retained* for longer:
+//! ids that count while their message is queued, and *recent* ids, which count until enough newer ones have
+//! come.
 //!
-//! Such an id stops the sweep at the front of the log, so an idle queue has no work. New ids move it to the
-//! back, so one message that waits for days does not keep all ids behind it in memory.
+//! A retained id at the front of the log stops the sweep, so an idle queue has no work to do. New ids move it
+//! to the back, so one message that waits for days does not keep all later ids in memory.
 //!
 //! Recent ids are numbered within their scope. The last number of each scope is an entry of the same log, so
-//! checkpoints, digests and backups need nothing else.
+//! checkpoints, digests and backups need no extra state.
 
 use super::id_window::WindowEntry;
 use super::{IdRetention, Idempotency, Original};
@@ -13,18 +15,19 @@ use crate::ids::{Id128, TimestampMs};
 use crate::limits::{DEDUP_RECENT_IDS, DEDUP_WINDOW_DEFAULT_MS};
 use crate::queue::store::messages::{Messages, SlotState};
 
-/// The entry that ends all recent ids before it. Stored, like [`counter_id`].
+/// The id of a marker entry that invalidates all recent ids before it. Stored, like [`counter_id`].
 const PURGE_ID: Id128 = Id128 { hi: u64::MAX, lo: 1 << 32 };
-/// Scopes have no limit. If a log of more entries runs out of room, recent ids end with their window.
+/// The number of scopes is unlimited. So if a log with more entries than this runs out of room, recent ids
+/// lose their protection and end with their window.
 const PROTECTED_ENTRIES_MAX: usize = 5 * DEDUP_RECENT_IDS as usize;
 
-/// The entry with the last number of a scope.
+/// The id of the entry that holds the last number of a scope.
 fn counter_id(scope: u32) -> Id128 {
     Id128 { hi: u64::MAX, lo: scope.into() }
 }
 
 impl Original {
-    /// Whether it waits or is in flight.
+    /// Whether the original message still waits or is in flight.
     pub(in crate::queue) fn is_queued(self, messages: &Messages) -> bool {
         messages
             .get(self.sequence)
@@ -33,7 +36,7 @@ impl Original {
 }
 
 impl Idempotency {
-    /// The message that was sent with an id that still counts, and the end of its window.
+    /// The original message of an id that still counts, and the end of the id's window.
     pub(in crate::queue) fn original_of(
         &self,
         id: Id128,
@@ -45,7 +48,8 @@ impl Idempotency {
         (is_in_window || self.is_retained(&entry, messages)).then_some((entry.value, entry.until_ms))
     }
 
-    /// Also frees up to two entries for each new one, so that a busy queue needs no sweep.
+    /// Remembers an id. Also examines up to two old entries for each new one, so that a busy queue needs no
+    /// sweep.
     pub(in crate::queue) fn remember_original(
         &mut self,
         id: Id128,
@@ -55,6 +59,7 @@ impl Idempotency {
         now_ms: TimestampMs,
     ) {
         let is_recent = original.retention == IdRetention::Recent;
+        // A recent id adds two entries: itself and its scope's counter.
         let mut steps = if is_recent { 4 } else { 2 };
         self.compact_dedup(messages, now_ms, false, &mut steps);
         let until_ms = now_ms.saturating_add(window_ms);
@@ -66,7 +71,7 @@ impl Idempotency {
         self.dedup.push(id, until_ms, &original);
     }
 
-    /// Ends all ids, except those that count while their messages are queued.
+    /// Invalidates all deduplication ids, except those that count while their messages are queued.
     pub(in crate::queue) fn end_dedup_ids(&mut self, now_ms: TimestampMs, level: u32) {
         if level >= DEDUP_OPTIONS_LEVEL && self.dedup.len() > 0 {
             self.dedup.push(PURGE_ID, now_ms, &Original::plain(0));
@@ -74,11 +79,13 @@ impl Idempotency {
         self.shorten_dedup_window(now_ms, level);
     }
 
+    /// When the oldest entry can be evicted; `None` if there is none, or if it is retained.
     #[inline]
     pub(super) fn dedup_due_ms(&self, messages: &Messages) -> Option<TimestampMs> {
         self.dedup.at(0).filter(|first| !self.is_retained(first, messages)).map(|first| first.until_ms)
     }
 
+    /// Evicts expired entries from the front, at most `budget`. Stops at the first retained one.
     pub(super) fn forget_dedup(&mut self, messages: &Messages, now_ms: TimestampMs, budget: &mut usize) {
         while *budget > 0 && self.dedup_due_ms(messages).is_some_and(|due_ms| due_ms <= now_ms) {
             *budget -= 1;
@@ -86,7 +93,8 @@ impl Idempotency {
         }
     }
 
-    /// As [`Self::forget_dedup`], but moves the ids that still count out of the way.
+    /// Like [`Self::forget_dedup`], but moves retained entries to the back instead of stopping. `is_full`
+    /// says that the log is out of room.
     pub(super) fn compact_dedup(
         &mut self,
         messages: &Messages,
@@ -98,7 +106,7 @@ impl Idempotency {
             let Some(first) = self.dedup.at(0).filter(|first| first.until_ms <= now_ms) else { return };
             if self.is_retained(&first, messages) && self.is_newest(&first) {
                 if first.value.retention == IdRetention::WhileQueued {
-                    // This time only says when it may be moved again.
+                    // The time of such an entry only says when it may be moved again.
                     self.dedup.push(first.id, now_ms.saturating_add(DEDUP_WINDOW_DEFAULT_MS), &first.value);
                 } else if !is_full || self.dedup.len() <= PROTECTED_ENTRIES_MAX {
                     self.dedup.push(first.id, first.until_ms, &first.value);

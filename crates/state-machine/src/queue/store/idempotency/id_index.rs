@@ -1,8 +1,9 @@
-//! Finds the ordinal of a remembered id, in about ten bytes for each.
+//! Maps a remembered id to its *ordinal* (its position in the log of ids), in about ten bytes for each id.
 //!
-//! The index is sorted by a short hash and then by the whole id, which it reads from the log where two hashes
-//! are equal. So a match is always exact, and ids that a client chose to collide still take a binary search.
-//! It grows and shrinks leaf by leaf: unlike a hash table, it never stalls an entry to move everything.
+//! The index stores only a 32-bit hash and the ordinal. It is sorted by that hash and then by the full id,
+//! which it reads from the log when two hashes are equal. So a match is always exact, and even ids that a
+//! client chose to collide need only a binary search. The index grows and shrinks one leaf at a time: unlike
+//! a hash table, it never stalls the shard to rehash.
 
 use std::collections::BTreeMap;
 
@@ -11,13 +12,13 @@ use crate::ids::Id128;
 
 /// A leaf is split when it has this many slots.
 const LEAF_SLOTS_MAX: usize = 128;
-/// A leaf with fewer slots joins the one before it.
+/// A leaf with fewer slots is merged into the previous one.
 const LEAF_SLOTS_MIN: usize = 32;
-/// A leaf grows by this many slots, since doubling would leave a quarter of the memory unused.
+/// A leaf grows by this many slots, because doubling would leave a quarter of the memory unused.
 const GROWTH_SLOTS: usize = 16;
 const LOWEST_KEY: Key = (0, Id128 { hi: 0, lo: 0 });
 
-/// The low bits of an ordinal. They are unique, since a window has fewer than 2^32 entries.
+/// The low 32 bits of an ordinal. They are unique, because a window has fewer than 2^32 entries.
 pub(super) type ShortOrdinal = u32;
 type Key = (u32, Id128);
 
@@ -27,10 +28,10 @@ struct Slot {
     ordinal: ShortOrdinal,
 }
 
-/// Each method takes `id_at`, which reads the id of an indexed ordinal from the log.
+/// The index. Its methods take `id_at`, which reads the id of an indexed ordinal from the log.
 #[derive(Debug, Default)]
 pub(super) struct IdIndex {
-    /// Sorted leaves, by the lowest key that each may hold. The first one has [`LOWEST_KEY`].
+    /// Sorted leaves, keyed by the lowest key that each may hold. The first one has [`LOWEST_KEY`].
     leaves: BTreeMap<Key, Vec<Slot>>,
 }
 
@@ -67,7 +68,7 @@ impl IdIndex {
         }
     }
 
-    /// Removes an id, unless it has got another ordinal since.
+    /// Removes an id, unless it was inserted again with another ordinal.
     pub(super) fn remove(&mut self, id: Id128, ordinal: ShortOrdinal, id_at: impl Fn(ShortOrdinal) -> Id128) {
         let key = key_of(id);
         let mut leaves = self.leaves.range_mut(..=key);
@@ -94,22 +95,24 @@ fn key_of(id: Id128) -> Key {
     (digest::mix(id.hi, id.lo) as u32, id)
 }
 
+/// Finds a key in a leaf, or else the position at which to insert it.
 fn search(leaf: &[Slot], (hash, id): Key, id_at: impl Fn(ShortOrdinal) -> Id128) -> Result<usize, usize> {
-    // A scan loads the leaf's cache lines together; a binary search would wait for one after the other.
+    // A linear scan loads the leaf's cache lines in parallel. A binary search would wait for one after the
+    // other.
     let start = leaf.iter().filter(|slot| slot.hash < hash).count();
     let equal_count = leaf[start..].iter().take_while(|slot| slot.hash == hash).count();
     let found = leaf[start..start + equal_count].binary_search_by_key(&id, |slot| id_at(slot.ordinal));
     found.map(|at| start + at).map_err(|at| start + at)
 }
 
-/// A copy with room for at least one more slot.
+/// Copies slots into a new leaf with capacity for at least one more.
 fn new_leaf(slots: &[Slot]) -> Vec<Slot> {
     let mut leaf = Vec::with_capacity((slots.len() + 1).next_multiple_of(GROWTH_SLOTS));
     leaf.extend_from_slice(slots);
     leaf
 }
 
-/// Takes the upper half out of a full leaf, and returns it with its lowest key.
+/// Splits the upper half off a full leaf, and returns it with its lowest key.
 fn split_if_full(leaf: &mut Vec<Slot>, id_at: impl Fn(ShortOrdinal) -> Id128) -> Option<(Key, Vec<Slot>)> {
     if leaf.len() < LEAF_SLOTS_MAX {
         return None;

@@ -1,7 +1,7 @@
-//! Remembered ids in the order of their arrival, packed by column.
+//! A FIFO log of remembered ids, compressed by column in chunks of 64 entries.
 //!
-//! Times and sequences of neighbours differ in few bits, so an entry takes little more than the 16 bytes of
-//! its id. Where chunks begin differs between replicas, so no result may depend on it.
+//! The times and sequences of neighbouring entries differ in few bits, so an entry takes little more than the
+//! 16 bytes of its id. Chunk boundaries differ between replicas, so no result may depend on them.
 
 use std::collections::VecDeque;
 
@@ -19,10 +19,10 @@ pub(super) type Numbers = [u64; 4];
 #[derive(Clone, Copy, Debug)]
 pub(super) struct IdEntry<'a> {
     pub(super) id: Id128,
-    /// Exclusive.
+    /// When the id stops counting, machine time, exclusive.
     pub(super) expires_ms: TimestampMs,
     pub(super) numbers: Numbers,
-    /// The part of the value that the numbers cannot hold. Mostly empty.
+    /// The part of the value that does not fit into `numbers`. Usually empty.
     pub(super) extra: &'a [u8],
 }
 
@@ -34,12 +34,13 @@ struct Chunk {
 
 #[derive(Debug, Default)]
 pub(super) struct IdLog {
-    /// Each has [`CHUNK_ENTRIES`] entries.
+    /// The packed chunks, oldest first. Each has [`CHUNK_ENTRIES`] entries.
     chunks: VecDeque<Chunk>,
-    /// The newest entries, until they fill a chunk.
+    /// The newest entries, unpacked until they fill a chunk.
     tail: Vec<Row>,
     tail_extras: Vec<u8>,
-    /// Removed entries that still stand at the front of the first chunk, or of the tail if there is none.
+    /// How many entries at the front of the first chunk (or of the tail, if there is no chunk) are already
+    /// removed.
     removed: usize,
 }
 
@@ -60,7 +61,8 @@ impl IdLog {
         Some(IdEntry { id: Id128 { hi, lo }, expires_ms, numbers, extra })
     }
 
-    /// The `extra` of an entry begins where that of the one before it ends.
+    /// Where an entry's `extra` starts. Rows store only the end, so this is the end of the previous entry in
+    /// the chunk.
     fn extra_start(&self, at: usize, extra_end: u64) -> usize {
         let Some(before) = (at % CHUNK_ENTRIES).checked_sub(1).filter(|_| extra_end != 0) else { return 0 };
         let [.., start] = match self.chunks.get(at / CHUNK_ENTRIES) {
@@ -75,7 +77,8 @@ impl IdLog {
         self.tail_extras.extend_from_slice(extra);
         self.tail.push([id.hi, id.lo, expires_ms, a, b, c, d, self.tail_extras.len() as u64]);
         if self.tail.len() == CHUNK_ENTRIES {
-            // A copy has the exact size: an allocator may keep the whole block when it is asked to shrink it.
+            // Copy into an allocation of the exact size. An allocator may keep the whole block when it is
+            // asked to shrink it.
             let extras = std::mem::take(&mut self.tail_extras).as_slice().into();
             self.chunks.push_back(Chunk { columns: Columns::new(&self.tail), extras });
             self.tail.clear();
@@ -94,7 +97,7 @@ impl IdLog {
         }
     }
 
-    /// Lowers all expiries that are later than `until_ms`.
+    /// Caps all expiry times at `until_ms`.
     pub(super) fn shorten(&mut self, until_ms: TimestampMs) {
         let shorten = |row: &mut Row| row[EXPIRY_COLUMN] = row[EXPIRY_COLUMN].min(until_ms);
         let mut rows = [Row::default(); CHUNK_ENTRIES];

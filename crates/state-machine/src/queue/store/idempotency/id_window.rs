@@ -1,10 +1,15 @@
-//! Ids that are remembered for a time: deduplication ids, requests of sends, requests of receives.
+//! A *window* of ids that are remembered for a time. A queue has three: for deduplication ids, for the
+//! request ids of sends, and for those of receives.
 //!
-//! A window is a log in the order of arrival with an index into it. An entry counts until its own time,
-//! however long it stays in memory: forgetting only frees memory, and never comes early. Each checkpoint row
-//! has a run of the log. Only the newest run changes, unless [`IdWindow::shorten`] changes the times of
-//! others. Invariants: the index has the newest entry of each id, and nothing else; if no entry came with an
-//! earlier time than the one before it, the first entry is the first to be forgotten.
+//! A window is a log in arrival order with an index into it. Each entry has an *ordinal*, its position since
+//! the queue was created. An entry counts until its own expiry, however long it stays in memory: eviction
+//! only frees memory, and never comes early.
+//!
+//! Each checkpoint row holds a *run* of 256 ordinals. Only the newest run changes, unless
+//! [`IdWindow::shorten`] changes the times in others.
+//!
+//! Invariants: the index has exactly the newest entry of each id; if entries arrive with non-decreasing
+//! expiries, the first entry is the first to expire.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::marker::PhantomData;
@@ -19,27 +24,27 @@ use crate::invariants::ensure;
 use crate::queue::collections::lazy::{Lazy, shared_default};
 use crate::rows::IdWindowItem;
 
-/// Entries of one row.
+/// The number of entries in one checkpoint row.
 pub(super) const IDS_PER_ROW: u64 = 256;
 
 #[derive(Debug)]
 pub(super) struct IdWindow<V> {
     entries: Lazy<Entries>,
-    /// Ordinal of the first entry.
+    /// The ordinal of the oldest entry.
     pub(super) first: u64,
     pub(super) hash_sum: u64,
-    /// What the entries count in the limits. It is the same on every replica, unlike their real memory.
+    /// The size that counts towards the limits. Unlike the real memory use, it is the same on every replica.
     pub(super) bytes: u64,
     /// Entries with a lower ordinal are in the checkpoint.
     pub(super) clean_below: u64,
-    /// Runs that have a row.
+    /// The numbers of the runs that have a checkpoint row.
     pub(super) rows: Range<u64>,
-    /// Separates the hashes of the logs of a queue.
+    /// The hash seed, which differs between the windows of a queue.
     kind: u64,
     value: PhantomData<V>,
 }
 
-/// An entry, whether or not its time has passed.
+/// An entry of a window, expired or not.
 pub(super) struct WindowEntry<V> {
     pub(super) id: Id128,
     pub(super) ordinal: u64,
@@ -51,14 +56,16 @@ pub(super) struct WindowEntry<V> {
 struct Entries {
     log: IdLog,
     index: IdIndex,
-    /// Ordinal and time of the [cut-offs](IdWindowItem::CUTOFF_ID) that no later one undercuts. Both rise.
+    /// The ordinal and time of each [cut-off](IdWindowItem::CUTOFF_ID): a marker entry that caps the expiry
+    /// of all entries before it. A cut-off is dropped when a later one is at least as strict, so both values
+    /// ascend.
     cutoffs: VecDeque<(u64, TimestampMs)>,
 }
 
 shared_default!(Entries);
 
 impl<V: WindowValue> IdWindow<V> {
-    /// An empty log whose next entry has the ordinal `first`.
+    /// Creates an empty window whose next entry gets the ordinal `first`.
     pub(super) fn new(kind: u64, first: u64) -> Self {
         let run = first / IDS_PER_ROW;
         Self {
@@ -73,7 +80,7 @@ impl<V: WindowValue> IdWindow<V> {
         }
     }
 
-    /// Ids in memory, expired ones included.
+    /// The number of entries in memory, including expired ones.
     pub(super) fn len(&self) -> usize {
         self.entries.if_allocated().map_or(0, |entries| entries.log.len())
     }
@@ -87,12 +94,12 @@ impl<V: WindowValue> IdWindow<V> {
         ((self.next() - self.clean_below.min(self.next())) / IDS_PER_ROW + 1) as usize
     }
 
-    /// The entries with these ordinals, none of which is forgotten.
+    /// The entries with these ordinals, none of which may have been evicted.
     pub(super) fn range(&self, ordinals: Range<u64>) -> impl Iterator<Item = (u64, IdEntry<'_>)> {
         ordinals.filter_map(|ordinal| Some((ordinal, self.entries.log.get((ordinal - self.first) as usize)?)))
     }
 
-    /// What is remembered under `id`, if it still counts.
+    /// The value remembered under `id`, unless it has expired.
     pub(super) fn get(&self, id: Id128, now_ms: TimestampMs) -> Option<V> {
         self.newest(id).filter(|entry| entry.until_ms > now_ms).map(|entry| entry.value)
     }
@@ -115,15 +122,15 @@ impl<V: WindowValue> IdWindow<V> {
         })
     }
 
-    /// Remembers an id; an earlier entry of the same id no longer counts. Also forgets up to two expired
-    /// entries, so that a busy queue needs no sweep.
+    /// Remembers an id, superseding any earlier entry for it. Also evicts up to two expired entries, so that
+    /// a busy queue needs no sweep.
     pub(super) fn insert(&mut self, id: Id128, expires_ms: TimestampMs, value: &V, now_ms: TimestampMs) {
         let mut steps = 2;
         self.forget(now_ms, &mut steps);
         self.push(id, expires_ms, value);
     }
 
-    /// Appends an entry as it is.
+    /// Appends an entry without evicting any.
     pub(super) fn push(&mut self, id: Id128, expires_ms: TimestampMs, value: &V) {
         let ordinal = self.next();
         let (numbers, extra) = value.pack();
@@ -139,8 +146,8 @@ impl<V: WindowValue> IdWindow<V> {
         }
     }
 
-    /// Lets no entry count longer than until `until_ms`. Visits every entry, so it is only for changes of
-    /// settings.
+    /// Caps the expiry of every entry at `until_ms`. This visits all entries, so it is only for rare commands
+    /// such as a change of settings.
     pub(super) fn shorten(&mut self, until_ms: TimestampMs) {
         let mut sum = self.hash_sum;
         let mut first_changed = None;
@@ -159,7 +166,7 @@ impl<V: WindowValue> IdWindow<V> {
         }
     }
 
-    /// Frees entries at the front that no longer count, at most `budget`, which is lowered.
+    /// Evicts expired entries from the front, at most `budget`, and decrements it for each.
     pub(super) fn forget(&mut self, now_ms: TimestampMs, budget: &mut usize) {
         while *budget > 0 && self.due_ms().is_some_and(|due_ms| due_ms <= now_ms) {
             *budget -= 1;
@@ -167,7 +174,7 @@ impl<V: WindowValue> IdWindow<V> {
         }
     }
 
-    /// Frees the first entry.
+    /// Evicts the oldest entry. Returns `false` if there was none.
     pub(super) fn pop(&mut self) -> bool {
         let Some(Entries { log, index, cutoffs }) = self.entries.allocated() else { return false };
         let Some(entry) = log.get(0) else { return false };
@@ -183,18 +190,19 @@ impl<V: WindowValue> IdWindow<V> {
         true
     }
 
-    /// When the first entry may be freed.
+    /// When the oldest entry can be evicted.
     pub(super) fn due_ms(&self) -> Option<TimestampMs> {
         Some(self.counts_until(self.first, self.entries.if_allocated()?.log.get(0)?))
     }
 
+    /// The effective expiry of an entry: its own, capped by the next cut-off after it.
     fn counts_until(&self, ordinal: u64, entry: IdEntry<'_>) -> TimestampMs {
         let cutoffs = &self.entries.cutoffs;
         let next = cutoffs.get(cutoffs.partition_point(|(at, _)| *at < ordinal));
         next.map_or(entry.expires_ms, |(_, until_ms)| entry.expires_ms.min(*until_ms))
     }
 
-    /// Checks the invariant of the module and recomputes the sums.
+    /// Checks the index, and recomputes the hash sum and the size.
     pub(super) fn check(&self) -> Result<(), String> {
         let mut sum = 0_u64;
         let mut bytes = 0;
@@ -216,7 +224,7 @@ fn position_of(ordinal: ShortOrdinal, first: u64) -> usize {
     ordinal.wrapping_sub(first as ShortOrdinal) as usize
 }
 
-/// Reads ids for the index, from a log that begins at the ordinal `first`.
+/// The function with which the index reads ids from a log that starts at the ordinal `first`.
 fn id_reader(log: &IdLog, first: u64) -> impl Fn(ShortOrdinal) -> Id128 {
     move |ordinal| log.get(position_of(ordinal, first)).map(|entry| entry.id).unwrap_or_default()
 }

@@ -1,4 +1,5 @@
-//! Loads what is remembered from the rows of a checkpoint.
+//! Loads a queue's idempotency state from the rows of a checkpoint: producers with their results,
+//! deduplication ids and request ids. Each row is validated against the rows before it.
 
 use std::collections::BTreeMap;
 
@@ -15,22 +16,22 @@ use crate::machine::LoadError;
 use crate::queue::persist::rows::{decode, parse_number, split_id};
 use crate::rows::{IdWindowRow, ProducerRow, QueueRow, SendResultsRow, Table};
 
-/// What is being loaded.
+/// The idempotency state while it is being loaded.
 pub(in crate::queue) struct IdempotencyLoader {
     loaded: Idempotency,
-    /// Producers with the results so far, and the sequence of the first result that is remembered.
+    /// Each producer with the results loaded so far, and the sequence of its oldest remembered result.
     producers: BTreeMap<Id128, (Producer, u64)>,
 }
 
 impl IdempotencyLoader {
-    /// Begins with the queue's row.
+    /// Starts with the counters in the queue's row.
     pub(in crate::queue) fn new(row: &QueueRow) -> Result<Self, LoadError> {
         let first_ids = [row.dedup_first, row.send_requests_first, row.receive_requests_first];
         ensure(first_ids.iter().all(|first| *first < COUNTER_END), "a counter beyond all bounds")?;
         Ok(Self { loaded: Idempotency::starting_at(first_ids), producers: BTreeMap::new() })
     }
 
-    /// Takes a row of one of its tables.
+    /// Loads one row. `id` is the suffix of its key.
     pub(in crate::queue) fn load_row(
         &mut self,
         table: Table,
@@ -93,7 +94,7 @@ impl IdempotencyLoader {
         Ok(())
     }
 
-    /// Called after the last row.
+    /// Completes the load after the last row, and checks that no result is missing.
     pub(in crate::queue) fn finish(mut self) -> Result<Idempotency, LoadError> {
         for (id, (producer, first_result)) in self.producers {
             let count = producer.results.len() as u64;

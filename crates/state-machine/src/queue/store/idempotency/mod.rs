@@ -1,8 +1,8 @@
-//! What a queue remembers to answer repetitions: the results of idempotent producers, deduplication ids, and
-//! the answers to single sends and receives.
+//! The state that makes retries safe: the results of idempotent producers, deduplication ids, and the replies
+//! to sends and receives that have a request id.
 //!
-//! A repetition gets the answer that the first call got, for as long as that is remembered. Nothing is
-//! forgotten before its time to make room for something new: then the new call is refused.
+//! A retry gets the reply of the first attempt, for as long as that is remembered. No id is evicted early to
+//! make room for a new one: the new call is rejected instead.
 
 mod admission;
 mod dedup;
@@ -51,7 +51,7 @@ impl Default for Idempotency {
 }
 
 impl Idempotency {
-    /// Remembers nothing yet; `first` as in [`Self::first_ids`].
+    /// Creates an empty state whose three windows start at these ordinals: see [`Self::first_ids`].
     fn starting_at([dedup, sends, receives]: [u64; 3]) -> Self {
         Self {
             producers: Producers::default(),
@@ -61,12 +61,13 @@ impl Idempotency {
         }
     }
 
-    /// How many deduplication ids, sends and receives were forgotten so far. Part of the queue's row.
+    /// The first ordinal of each window, which is how many deduplication ids, sends and receives were evicted
+    /// so far. Stored in the queue's row.
     pub(in crate::queue) fn first_ids(&self) -> [u64; 3] {
         [self.dedup.first, self.send_requests.first, self.receive_requests.first]
     }
 
-    /// Whether it is the same as a new one, also for the checkpoint.
+    /// Whether this equals a new state, and has nothing to write to a checkpoint.
     pub(in crate::queue) fn is_unused(&self) -> bool {
         let ids = self.dedup.next() + self.send_requests.next() + self.receive_requests.next();
         let Producers { by_id, dirty, removed, .. } = &self.producers;
@@ -82,7 +83,8 @@ impl Idempotency {
         self.producers.by_id.len() as u64
     }
 
-    /// The answer to a repeated send, or to one whose sequence cannot be accepted.
+    /// The reply to a retried send, or to one with an invalid id or producer sequence. `None` if the send is
+    /// new.
     pub(in crate::queue) fn reply_without_append(&self, send: &Send, now_ms: TimestampMs) -> Option<Reply> {
         let zero = Some(Id128 { hi: 0, lo: 0 });
         if send.producer == zero || send.request == zero {
@@ -95,7 +97,7 @@ impl Idempotency {
         Some(before.repeated_reply())
     }
 
-    /// What a send was answered when it was carried out; `None`: it never was, or that is forgotten.
+    /// The remembered reply to a send; `None` if it was never applied, or if its reply was evicted.
     pub(in crate::queue) fn recorded_reply(&self, send: &Send, now_ms: TimestampMs) -> Option<Reply> {
         match send.producer {
             Some(producer) => self.producers.recorded_reply(producer, send.producer_sequence, now_ms),
@@ -103,7 +105,8 @@ impl Idempotency {
         }
     }
 
-    /// Remembers the answer to a send for a repetition.
+    /// Remembers the reply to a send, in case it is retried. Rejections are remembered only for a producer,
+    /// whose sequence they consume. With a request id, a rejected send can be tried again.
     pub(in crate::queue) fn remember_sent(&mut self, send: &Send, reply: &Reply, now_ms: TimestampMs) {
         let Some(outcome) = RecordedResult::of(reply) else { return };
         if let Some(producer) = send.producer {
@@ -114,10 +117,10 @@ impl Idempotency {
         }
     }
 
-    /// The answer that a batch of an `Append` got under that request id, if it was appended.
+    /// The result of the `Append` batch with this request id, if it was appended before.
     ///
     /// # Errors
-    /// `Invalid` if the id is zero, or is that of a send or transaction.
+    /// `Invalid` if the id is zero, or belongs to a send or transaction.
     pub(in crate::queue) fn earlier_append(
         &self,
         request: Id128,
@@ -134,7 +137,7 @@ impl Idempotency {
         Ok(Some(Appended { first_offset, first_sequence: row.first, new_messages: 0 }))
     }
 
-    /// Remembers a batch of an `Append` for a repetition.
+    /// Remembers the result of an `Append` batch, in case it is retried.
     pub(in crate::queue) fn remember_appended(
         &mut self,
         request: Id128,
@@ -142,38 +145,41 @@ impl Idempotency {
         first_offset: Offset,
         now_ms: TimestampMs,
     ) {
-        let (first, count, first_offset) = (sent.first, sent.count, Some(first_offset));
+        let first = sent.first;
+        let count = sent.count;
+        let first_offset = Some(first_offset);
         let result =
             RecordedResult::of_row(SendResultRow { first, count, first_offset, ..SendResultRow::default() });
         self.send_requests.insert(request, now_ms.saturating_add(REQUEST_WINDOW_MS), &result, now_ms);
     }
 
-    /// Lets no deduplication id count longer than until `until_ms`.
+    /// Caps the expiry of all current deduplication ids at `until_ms`.
     pub(in crate::queue) fn shorten_dedup_window(&mut self, until_ms: TimestampMs, level: u32) {
         if level >= ID_MEMORY_LEVEL && self.dedup.len() > DEDUP_IDS_ALLOWANCE {
-            // Changing so many entries would stall the shard, and put all their rows into one checkpoint.
+            // Append a cut-off marker instead. Changing so many entries would stall the shard, and put all
+            // their rows into one checkpoint.
             self.dedup.push(IdWindowItem::CUTOFF_ID, until_ms, &Original::plain(0));
         } else {
             self.dedup.shorten(until_ms);
         }
     }
 
-    /// What all ids count in the limits.
+    /// The size of all ids, as counted towards the limits.
     pub(in crate::queue) fn bytes(&self) -> u64 {
         self.dedup.bytes + self.send_requests.bytes + self.receive_requests.bytes
     }
 
-    /// Whether there is room for what a send adds: `new_ids` deduplication ids, and its request.
+    /// Whether there is room for the ids that a send adds: `new_ids` deduplication ids, and its request id.
     #[inline]
     pub(in crate::queue) fn has_room(&self, send: &Send, new_ids: usize, room: MemoryQuota) -> bool {
         self.dedup.shortage(new_ids, DEDUP_IDS, room).is_none()
             && self.send_requests.shortage(request_count(send), REQUESTS, room).is_none()
     }
 
-    /// Forgets expired ids to make room for a send.
+    /// Evicts expired ids to make room for a send.
     ///
     /// # Errors
-    /// `DedupFull` if that is not enough.
+    /// `DedupFull` if there is still no room.
     pub(in crate::queue) fn make_room(
         &mut self,
         send: &Send,
@@ -190,7 +196,7 @@ impl Idempotency {
         self.send_requests.make_room(request_count(send), REQUESTS, room, now_ms, &mut budget)
     }
 
-    /// What a receive with that request id was given.
+    /// The tokens that an earlier receive with this request id got.
     pub(in crate::queue) fn earlier_receive(
         &self,
         request: Id128,
@@ -199,10 +205,10 @@ impl Idempotency {
         self.receive_requests.get(request, now_ms)
     }
 
-    /// Forgets expired receives if need be.
+    /// Evicts expired request ids of receives, if necessary, to make room for one more.
     ///
     /// # Errors
-    /// `DedupFull` if there is no room for another one all the same.
+    /// `DedupFull` if there is still no room.
     pub(in crate::queue) fn make_room_for_receive(
         &mut self,
         room: MemoryQuota,
@@ -212,7 +218,7 @@ impl Idempotency {
         self.receive_requests.make_room(1, REQUESTS, room.for_consumers(), now_ms, &mut budget)
     }
 
-    /// Remembers which tokens a receive was given.
+    /// Remembers the tokens that a receive got: `count` of them, starting at `first`.
     pub(in crate::queue) fn remember_receive(
         &mut self,
         receive: &Receive,
@@ -227,7 +233,7 @@ impl Idempotency {
         self.receive_requests.insert(receive.request, expires_ms, &given, context.now_ms);
     }
 
-    /// When something can be forgotten.
+    /// The earliest time at which something can be evicted.
     pub(in crate::queue) fn due_ms(&self, messages: &Messages) -> Option<TimestampMs> {
         let all = [
             self.dedup_due_ms(messages),
@@ -238,7 +244,7 @@ impl Idempotency {
         all.into_iter().flatten().min()
     }
 
-    /// Forgets what counts no more, at most `budget`, which is lowered.
+    /// Evicts expired ids and idle producers, at most `budget`, and decrements it for each.
     pub(in crate::queue) fn forget(&mut self, messages: &Messages, now_ms: TimestampMs, budget: &mut usize) {
         self.forget_dedup(messages, now_ms, budget);
         self.send_requests.forget(now_ms, budget);
@@ -246,7 +252,7 @@ impl Idempotency {
         self.producers.forget(now_ms, budget);
     }
 
-    /// Frees a small part of the memory; `false` if nothing is left.
+    /// Frees a small part of the memory during teardown. Returns `false` if nothing is left.
     pub(in crate::queue) fn free_some(&mut self) -> bool {
         let mut left = self.producers.pop();
         for _ in 0..CHUNK {
@@ -256,12 +262,13 @@ impl Idempotency {
     }
 
     pub(in crate::queue) fn hash_sum(&self) -> u64 {
+        // The canary is a deliberate bug that only test builds can switch on.
         let dedup = if Canary::DedupNotInSnapshot.is_planted() { 0 } else { self.dedup.hash_sum };
         let others = [self.producers.hash_sum, self.send_requests.hash_sum, self.receive_requests.hash_sum];
         others.into_iter().fold(dedup, u64::wrapping_add)
     }
 
-    /// See [`crate::invariants::check`].
+    /// Checks the producers and all three windows: see [`crate::invariants::check`].
     pub(in crate::queue) fn check(&self) -> Result<(), String> {
         self.producers.check()?;
         self.dedup.check()?;

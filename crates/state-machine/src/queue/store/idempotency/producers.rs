@@ -1,9 +1,12 @@
-//! Idempotent producers: what each has sent, so that a repetition is answered and never appended.
+//! Idempotent producers. Each numbers its sends from 1, so that a retry is recognised and never appended
+//! twice.
 //!
-//! Only the sequence after the last one is accepted. The last 1,024 results are kept, rejections included: a
-//! repeated send gets the answer it got. A forgotten producer is told so, and never taken for a new one: its
-//! sequence is above 1. A producer that has only used sequence 1 is not forgotten to make room while it may
-//! still repeat that send.
+//! Only the sequence after the last one is accepted. The last 1,024 results are kept, including rejections,
+//! and a retry gets its original result.
+//!
+//! An evicted producer gets `ProducerForgotten`. It cannot be mistaken for a new one, because its next
+//! sequence is above 1. Only a retry of sequence 1 would look new, so no producer is evicted to make room
+//! while it may still retry.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -13,15 +16,16 @@ use crate::limits::{PRODUCER_IDLE_MS, PRODUCER_RESULTS_MAX, PRODUCERS_PER_QUEUE_
 use crate::reply::{Rejection, Reply, Sent};
 use crate::rows::SendResultRow;
 
-/// Results of one row. The row of run `r` has the sequences from `r * RESULTS_PER_ROW` on.
+/// The number of results in one checkpoint row (a *run*). Run `r` has the sequences from
+/// `r * RESULTS_PER_ROW` on.
 pub(super) const RESULTS_PER_ROW: u64 = 64;
 
-/// A result, small in the common case.
+/// The result of a send, without an allocation in the common case.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum RecordedResult {
-    /// All messages appended: first sequence, count.
+    /// All messages were appended: the first sequence and the count.
     Sent(u64, u32),
-    /// Anything else.
+    /// Any other result.
     Other(Box<SendResultRow>),
 }
 
@@ -38,7 +42,7 @@ impl RecordedResult {
         }
     }
 
-    /// The answer to a repetition.
+    /// The reply to a retry.
     pub(super) fn repeated_reply(&self) -> Reply {
         match self {
             Self::Sent(first, count) => Reply::Sent(Sent {
@@ -75,16 +79,16 @@ impl RecordedResult {
 
 #[derive(Debug, Default)]
 pub(super) struct Producer {
-    /// Highest sequence that was accepted or refused for good.
+    /// The highest producer sequence that was accepted or permanently rejected.
     pub(super) last: u64,
     pub(super) active_ms: TimestampMs,
-    /// Results of `last + 1 - results.len() ..= last`.
+    /// The results of the sequences `last + 1 - results.len() ..= last`.
     pub(super) results: VecDeque<RecordedResult>,
-    /// In `Producers::dirty`.
+    /// Whether the producer is listed in `Producers::dirty`.
     pub(super) in_dirty_list: bool,
     /// Results of sequences below this are in the checkpoint.
     pub(super) clean_below: u64,
-    /// Runs that have a row.
+    /// The numbers of the runs that have a checkpoint row.
     pub(super) rows: std::ops::Range<u64>,
     pub(super) written: bool,
 }
@@ -94,7 +98,7 @@ impl Producer {
         self.last + 1 - self.results.len() as u64
     }
 
-    /// The reply to a repeated sequence.
+    /// The reply to a retry of `sequence`, or `Duplicate` if its result was evicted.
     fn repeated_reply(&self, sequence: u64) -> Reply {
         let position =
             sequence.checked_sub(self.first_result()).and_then(|position| usize::try_from(position).ok());
@@ -114,10 +118,11 @@ impl Producer {
 #[derive(Debug, Default)]
 pub(super) struct Producers {
     pub(super) by_id: BTreeMap<Id128, Producer>,
+    /// The producers by the time of their last send, which is their eviction order.
     idle: BTreeSet<(TimestampMs, Id128)>,
     pub(super) hash_sum: u64,
     pub(super) dirty: Vec<Id128>,
-    /// Forgotten producers that have rows: their run numbers.
+    /// Evicted producers whose rows the next checkpoint must delete, with their run numbers.
     pub(super) removed: Vec<(Id128, std::ops::Range<u64>)>,
 }
 
@@ -125,11 +130,13 @@ impl Producers {
     /// Frees the indexes, if they are empty.
     pub(super) fn shrink(&mut self) {
         if self.by_id.is_empty() {
-            (self.by_id, self.idle) = Default::default();
+            self.by_id = Default::default();
+            self.idle = Default::default();
         }
     }
 
-    /// Checks a producer's sequence: `Ok` if the send may go on, else its answer.
+    /// Checks a producer's sequence. `Ok` if the send is new and in order. Otherwise the reply: its
+    /// remembered result, or a rejection.
     pub(super) fn check_sequence(&self, id: Id128, sequence: u64, now_ms: TimestampMs) -> Result<(), Reply> {
         let invalid = |text: &str| Err(Reply::Rejected(Rejection::Invalid(text.into())));
         if sequence == 0 {
@@ -155,7 +162,7 @@ impl Producers {
         Err(producer.repeated_reply(sequence))
     }
 
-    /// The answer that a producer's sequence got; `None`: it got none.
+    /// The reply that a producer's sequence got; `None` if the producer is unknown or has not used it.
     pub(super) fn recorded_reply(&self, id: Id128, sequence: u64, now_ms: TimestampMs) -> Option<Reply> {
         let producer = self.remembered(id, now_ms)?;
         (1..=producer.last).contains(&sequence).then(|| producer.repeated_reply(sequence))
@@ -167,7 +174,8 @@ impl Producers {
         (now_ms.saturating_sub(producer.active_ms) < PRODUCER_IDLE_MS).then_some(producer)
     }
 
-    /// Whether a producer can be added, at the cost of forgetting another one if need be.
+    /// Whether a producer can be added, if necessary by evicting one that has been idle for too long to
+    /// retry.
     fn has_room(&self, id: Id128, now_ms: TimestampMs) -> bool {
         let idle = |active_ms: TimestampMs| now_ms.saturating_sub(active_ms) >= REQUEST_WINDOW_MS;
         self.by_id.len() < PRODUCERS_PER_QUEUE_MAX
@@ -175,10 +183,10 @@ impl Producers {
             || self.idle.first().is_some_and(|(active_ms, _)| idle(*active_ms))
     }
 
-    /// Records the result of a sequence that [`Self::check_sequence`] let pass.
+    /// Records the result of a sequence that [`Self::check_sequence`] accepted.
     pub(super) fn record(&mut self, id: Id128, sequence: u64, outcome: RecordedResult, now_ms: TimestampMs) {
         if sequence == 1 {
-            self.remove(id); // it may be there, idle for too long
+            self.remove(id); // An expired entry for this id may still be here.
             if self.by_id.len() >= PRODUCERS_PER_QUEUE_MAX
                 && let Some((_, oldest)) = self.idle.first().copied()
             {
@@ -212,7 +220,7 @@ impl Producers {
         }
     }
 
-    /// Forgets producers that were idle for too long, at most `budget`, which is lowered.
+    /// Evicts producers that were idle for too long, at most `budget`, and decrements it for each.
     pub(super) fn forget(&mut self, now_ms: TimestampMs, budget: &mut usize) {
         while *budget > 0 && self.due_ms().is_some_and(|due| due <= now_ms) {
             let Some((_, id)) = self.idle.first().copied() else { break };
@@ -221,7 +229,7 @@ impl Producers {
         }
     }
 
-    /// When the first producer may be forgotten.
+    /// When the longest-idle producer can be evicted.
     pub(super) fn due_ms(&self) -> Option<TimestampMs> {
         self.idle.first().map(|(active, _)| active.saturating_add(PRODUCER_IDLE_MS))
     }
@@ -235,12 +243,12 @@ impl Producers {
         }
     }
 
-    /// Frees one; `false` if there was none.
+    /// Frees one producer during teardown. Returns `false` if none was left.
     pub(super) fn pop(&mut self) -> bool {
         self.by_id.pop_first().is_some()
     }
 
-    /// Adds a producer of a checkpoint.
+    /// Adds a producer from a checkpoint.
     pub(super) fn load(&mut self, id: Id128, producer: Producer) {
         self.idle.insert((producer.active_ms, id));
         self.hash_sum = self.hash_sum.wrapping_add(Self::hash(id, &producer));

@@ -1,4 +1,7 @@
-//! Writes the rows of what is remembered. Only what changed since the last checkpoint is touched.
+//! Writes the checkpoint rows of a queue's idempotency state.
+//!
+//! Results and ids are stored in *runs* of consecutive numbers, one row for each. They are only appended and
+//! evicted in order, so a checkpoint deletes the oldest runs, writes the newest, and leaves the rest alone.
 
 use phalanx_canary::Canary;
 
@@ -14,6 +17,7 @@ impl Idempotency {
     /// Writes the rows that changed.
     pub(in crate::queue) fn take_rows(&mut self, rows: &mut RowWriter<'_>) {
         self.producers.take_rows(rows);
+        // The canary is a deliberate bug that only test builds can switch on.
         if !Canary::DedupNotInSnapshot.is_planted() {
             self.dedup.take_rows(Table::Dedup, rows);
         }
@@ -57,7 +61,8 @@ fn take_producer(id: Id128, producer: &mut Producer, rows: &mut RowWriter<'_>) {
     let first_result = producer.first_result();
     let head = ProducerRow { last_sequence: producer.last, first_result, active_ms: producer.active_ms };
     rows.put(Table::Producers, &[&id.to_bytes()], &head);
-    let (first_run, end_run) = (first_result / RESULTS_PER_ROW, producer.last / RESULTS_PER_ROW + 1);
+    let first_run = first_result / RESULTS_PER_ROW;
+    let end_run = producer.last / RESULTS_PER_ROW + 1;
     for run in producer.rows.start..first_run.min(producer.rows.end) {
         delete_results(id, run, rows);
     }
@@ -75,7 +80,8 @@ fn take_producer(id: Id128, producer: &mut Producer, rows: &mut RowWriter<'_>) {
 
 impl<V: WindowValue> IdWindow<V> {
     fn take_rows(&mut self, table: Table, rows: &mut RowWriter<'_>) {
-        let (first_run, end_run) = (self.first / IDS_PER_ROW, self.next().div_ceil(IDS_PER_ROW));
+        let first_run = self.first / IDS_PER_ROW;
+        let end_run = self.next().div_ceil(IDS_PER_ROW);
         for run in self.rows.start..first_run.min(self.rows.end) {
             rows.delete_numbered(table, run);
         }

@@ -1,4 +1,5 @@
-//! What is remembered under an id, in its packed and in its stored form.
+//! The values that are remembered under an id: the original of a deduplication id, the result of a send, and
+//! the tokens of a receive. Each has a packed form for memory, and a stored form for checkpoints.
 
 use prost::Message as _;
 
@@ -10,16 +11,16 @@ use crate::limits::{ID_BYTES, RECEIVE_ID_BYTES};
 use crate::rows::{IdWindowValue, SendResultRow};
 
 pub(super) trait WindowValue: Sized {
-    /// What an entry counts in the limits, besides its [`IdEntry::extra`], bytes.
+    /// The bytes that an entry counts towards the limits, in addition to its [`IdEntry::extra`].
     const ENTRY_BYTES: u64 = ID_BYTES;
-    /// The numbers and the extra bytes of its entry.
+    /// Packs the value into the numbers and the extra bytes of an entry.
     fn pack(&self) -> (Numbers, Vec<u8>);
     fn unpack(entry: IdEntry<'_>) -> Self;
     /// The hash of an entry's value, for the digest.
     fn hash(entry: IdEntry<'_>) -> u64;
-    /// As it is stored.
+    /// Converts the value to its stored form.
     fn to_row(&self) -> IdWindowValue;
-    /// `None` if the row makes no sense.
+    /// Reads the stored form; `None` if it is invalid.
     fn from_row(row: IdWindowValue) -> Option<Self>;
 }
 
@@ -28,9 +29,10 @@ pub(super) trait WindowValue: Sized {
 pub(in crate::queue) enum IdRetention {
     #[default]
     Window = 0,
-    /// While its message waits or is in flight, whatever the window is.
+    /// While its message waits or is in flight, regardless of the window.
     WhileQueued = 1,
-    /// For the window, and while it is among the last [`crate::limits::DEDUP_RECENT_IDS`] of its scope.
+    /// For the window, and after it while it is among the last [`crate::limits::DEDUP_RECENT_IDS`] of its
+    /// scope.
     Recent = 2,
 }
 
@@ -40,16 +42,16 @@ impl IdRetention {
     }
 }
 
-/// The message that a deduplication id belongs to.
+/// The message that was first sent with a deduplication id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::queue) struct Original {
     pub(in crate::queue) sequence: Sequence,
     pub(in crate::queue) retention: IdRetention,
-    /// See [`IdWindowValue::sent_ms`].
+    /// When a relayed message was first sent; 0 if it was not relayed. See [`IdWindowValue::sent_ms`].
     pub(in crate::queue) sent_ms: TimestampMs,
-    /// See [`IdWindowValue::scope`].
+    /// Hash of the scope or the ordering group in which the id counts: see [`IdWindowValue::scope`].
     pub(in crate::queue) scope: u32,
-    /// See [`IdWindowValue::number_in_scope`].
+    /// How many recent ids its scope had before: see [`IdWindowValue::number_in_scope`].
     pub(in crate::queue) number_in_scope: u32,
 }
 
@@ -103,7 +105,8 @@ impl WindowValue for RecordedResult {
     fn pack(&self) -> (Numbers, Vec<u8>) {
         match self {
             Self::Sent(first, count) => ([*first, u64::from(*count), 0, 0], Vec::new()),
-            // Such a row has some field set, so its encoding is never empty.
+            // Such a row always has a field set, so its encoding is never empty. `unpack` relies on that to
+            // tell the variants apart.
             Self::Other(row) => (Numbers::default(), row.encode_to_vec()),
         }
     }
@@ -128,7 +131,7 @@ impl WindowValue for RecordedResult {
     }
 }
 
-/// What a receive was given: the tokens `first..first + count`.
+/// The tokens that a receive got: `first..first + count`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::queue) struct RememberedReceive {
     pub(in crate::queue) consumer: Id128,

@@ -1,4 +1,7 @@
-//! Checks every invariant of the messages from scratch. For tests.
+//! Checks every invariant of a queue's messages, for tests.
+//!
+//! It rebuilds each index, counter and hash sum from the slots alone, and compares them with the ones that
+//! were maintained incrementally. The invariants are stated in the parent module and in `groups`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +22,7 @@ use crate::queue::collections::seq_map::{CHUNK, bit_of, bits};
 use crate::queue::store::consumers::Consumers;
 use crate::reply::Payload;
 
-/// What the indexes must have, counted from the messages.
+/// The contents that the indexes must have, recomputed from the messages.
 #[derive(Default)]
 struct Expected {
     ungrouped_ready: RankSet,
@@ -33,7 +36,8 @@ struct Expected {
 }
 
 impl Messages {
-    /// See [`crate::invariants::check`].
+    /// Runs all checks: see [`crate::invariants::check`]. `is_evictable` says in which states a full queue
+    /// may evict a message.
     pub(in crate::queue) fn check(
         &self,
         consumers: &Consumers,
@@ -52,7 +56,7 @@ impl Messages {
         self.check_messages(&mut expected)?;
         self.check_chains(consumers, &mut expected)?;
         self.check_leases()?;
-        self.check_beside_slots()?;
+        self.check_side_tables()?;
         self.check_outbox()?;
         self.check_notes()?;
         self.check_yields()?;
@@ -66,10 +70,12 @@ impl Messages {
         ensure(expected.fresh == self.table.fresh_count, "count of fresh messages is wrong")
     }
 
-    /// Checks what is kept of messages beside their slots.
-    fn check_beside_slots(&self) -> Result<(), String> {
+    /// Checks the per-message data that is kept outside the slots: expiries, fair-queue rounds and delivery
+    /// history.
+    fn check_side_tables(&self) -> Result<(), String> {
         let table = &self.table;
-        let (mut expiries, mut rounds) = (Expiries::default(), Rounds::default());
+        let mut expiries = Expiries::default();
+        let mut rounds = Rounds::default();
         let mut history = DeliveryHistory::default();
         table.rounds.reached_rows().into_iter().for_each(|row| rounds.put_reached(row));
         for (sequence, slot) in table.slots.iter() {
@@ -83,12 +89,16 @@ impl Messages {
             past.for_each(|past| history.record(sequence, past));
         }
         ensure(expiries.is_same(&table.expiries), "times to live are wrong")?;
-        ensure(rounds.is_apart() && rounds == table.rounds, "rounds of tenants are wrong")?;
+        ensure(rounds.has_unique_rounds() && rounds == table.rounds, "rounds of tenants are wrong")?;
         ensure(history == *table.delivery_history, "past deliveries are wrong")
     }
 
+    /// Checks each message, and the totals of bytes, hashes and groups. Collects the expected indexes.
     fn check_messages(&self, expected: &mut Expected) -> Result<(), String> {
-        let (mut sum, mut bytes, mut resident, mut unwritten) = (0_u64, 0, 0, 0);
+        let mut sum = 0_u64;
+        let mut bytes = 0;
+        let mut resident = 0;
+        let mut unwritten = 0;
         let mut by_group: BTreeMap<u32, u64> = BTreeMap::new();
         for (number, chunk) in self.table.slots.chunks_from(0) {
             for at in bits(chunk.live()) {
@@ -185,7 +195,7 @@ impl Messages {
             SlotState::Parked => {
                 expected.parked.insert(sequence, slot.payload_bytes, slot.park_reason());
             }
-            // See `check_outbox`.
+            // `check_outbox` checks these.
             SlotState::Leaving => {}
             SlotState::Leased => {
                 expected.leased += 1;
@@ -199,6 +209,8 @@ impl Messages {
         Ok(())
     }
 
+    /// Checks the chain (the linked list of messages) of each ordering group, and which of its messages is
+    /// offered.
     fn check_chains(&self, consumers: &Consumers, expected: &mut Expected) -> Result<(), String> {
         let mut chains: BTreeMap<u32, Vec<(Sequence, Slot)>> = BTreeMap::new();
         for (sequence, slot) in self.table.slots.iter() {
@@ -231,18 +243,22 @@ impl Messages {
         let stored = self.groups.chain(index);
         let sequences: Vec<Sequence> = chain.iter().map(|(sequence, _)| *sequence).collect();
         let mut linked = Vec::new();
-        let (mut at, mut before) = (stored.head, 0);
+        let mut at = stored.head;
+        let mut before = 0;
         while let Some(slot) = self.get(at) {
             ensure(
                 slot.prev == before && linked.len() <= chain.len(),
                 format_args!("chain {index} has a wrong link"),
             )?;
             linked.push(at);
-            (before, at) = (at, slot.next);
+            before = at;
+            at = slot.next;
         }
         ensure(linked == sequences && stored.tail == before, format_args!("chain {index} misses a message"))
     }
 
+    /// Checks a chain that is reserved for `holder` by a hold or a group mode. Its leases may be anywhere in
+    /// it.
     fn check_held_chain(
         &self,
         consumers: &Consumers,
@@ -282,6 +298,7 @@ impl Messages {
         )
     }
 
+    /// Checks an ordinary chain, whose leases must be a prefix and belong to one consumer.
     fn check_chain(
         &self,
         consumers: &Consumers,
@@ -372,6 +389,7 @@ impl Messages {
         ensure(deadlines == self.leases.deadlines, "deadlines are wrong")
     }
 
+    /// Checks each consumer's list of leases, its counters and its reserved messages against the leases.
     fn check_consumers(&self, consumers: &Consumers, expected: &Expected) -> Result<(), String> {
         let mut tokens_by_consumer: BTreeMap<u64, Vec<Token>> = BTreeMap::new();
         for (token, lease) in self.leases.by_token.iter() {

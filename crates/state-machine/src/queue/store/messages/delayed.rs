@@ -1,4 +1,7 @@
-//! Messages that wait for a time, sorted by it: see `timers::delay`.
+//! The index of delayed messages, sorted by due time. `timers::delay` has the rules.
+//!
+//! A delay is measured in machine time, which is monotonic. A message for a given date waits by wall-clock
+//! time, which can be set. Each clock has its own set, so that setting the wall clock changes no entry.
 
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -9,17 +12,17 @@ use crate::queue::collections::lazy::shared_default;
 use crate::rows::ScheduleMark;
 use crate::wall_clock::{ApplyTime, WallClock};
 
-/// Until when a message waits.
+/// The time at which a delayed message is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::queue) enum DueTime {
-    /// By machine time.
+    /// A machine time.
     Machine(TimestampMs),
-    /// By the time of day.
+    /// A wall-clock time.
     Wall(TimestampMs),
 }
 
 impl DueTime {
-    /// The time by its own clock.
+    /// The timestamp on its own clock, without conversion.
     pub(in crate::queue) fn ms(self) -> TimestampMs {
         match self {
             Self::Machine(due_ms) | Self::Wall(due_ms) => due_ms,
@@ -45,12 +48,13 @@ impl DueTime {
     }
 }
 
-/// The messages that wait for a time, sorted by it. Each is in one of the sets.
+/// The delayed messages, sorted by due time. Each is in exactly one of the sets.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(in crate::queue) struct Delayed {
     by_machine_time: BTreeSet<(TimestampMs, Sequence)>,
     by_wall_clock: BTreeSet<(TimestampMs, Sequence)>,
-    /// Those with [`ScheduleMark::Due`], by machine time. They wait for the leader, and need no timer.
+    /// Scheduled messages with [`ScheduleMark::Due`], by machine time. They wait for the leader's
+    /// `EnqueueDue`, and need no timer.
     due: BTreeSet<(TimestampMs, Sequence)>,
 }
 
@@ -64,7 +68,7 @@ impl Delayed {
         };
     }
 
-    /// As [`Self::insert`], for a message that may have a mark.
+    /// Like [`Self::insert`], for a message that may have a schedule mark.
     pub(super) fn insert_marked(&mut self, until: DueTime, sequence: Sequence, mark: ScheduleMark) {
         if mark == ScheduleMark::Due {
             self.due.insert((until.ms(), sequence));
@@ -73,24 +77,24 @@ impl Delayed {
         }
     }
 
-    /// The scheduled messages that are due, in the order in which they enter.
+    /// The scheduled messages that are due, in the order in which they are enqueued.
     pub(in crate::queue) fn due(&self) -> impl Iterator<Item = Sequence> + '_ {
         self.due.iter().map(|(_, sequence)| *sequence)
     }
 
-    /// Removes a message, whichever clock it waits by.
+    /// Removes a message from whichever set has it.
     pub(super) fn remove(&mut self, due: &(TimestampMs, Sequence)) {
         if !self.by_machine_time.remove(due) && !self.by_wall_clock.remove(due) {
             self.due.remove(due);
         }
     }
 
-    /// The first by machine time.
+    /// The first message that is due by machine time.
     pub(in crate::queue) fn first(&self) -> Option<(TimestampMs, Sequence)> {
         self.by_machine_time.first().copied()
     }
 
-    /// The first by the time of day.
+    /// The first message that is due by wall-clock time.
     pub(in crate::queue) fn first_by_wall(&self) -> Option<(TimestampMs, Sequence)> {
         self.by_wall_clock.first().copied()
     }
@@ -99,19 +103,20 @@ impl Delayed {
         self.by_machine_time.len() + self.by_wall_clock.len() + self.due.len()
     }
 
-    /// All of them, in no useful order.
+    /// The sequences of all delayed messages, unsorted.
     pub(in crate::queue) fn sequences(&self) -> impl Iterator<Item = Sequence> + '_ {
         self.by_machine_time.iter().chain(&self.by_wall_clock).chain(&self.due).map(|(_, sequence)| *sequence)
     }
 
-    /// Frees one; `false` if there was none.
+    /// Frees one entry during teardown. Returns `false` if none was left.
     pub(super) fn pop(&mut self) -> bool {
         self.by_machine_time.pop_first().is_some()
             || self.by_wall_clock.pop_first().is_some()
             || self.due.pop_first().is_some()
     }
 
-    /// The messages behind `after`, the next due first, each with its time of day.
+    /// The delayed messages after the position `after`, merged from both clocks and sorted by wall-clock due
+    /// time.
     pub(in crate::queue) fn after(
         &self,
         after: (TimestampMs, Sequence),

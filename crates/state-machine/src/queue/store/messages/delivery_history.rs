@@ -1,10 +1,11 @@
-//! The past deliveries of a message that came back: which consumer had it, from when to when, and why it was
+//! The delivery history of returned messages: which consumer had each, from when to when, and why it was
 //! returned.
 //!
-//! This is for diagnosis only. It is not part of the digest, so that older versions compute the same one.
-//! Only deliveries that count as attempts are recorded, and they are forgotten with the message. There are
-//! two bounds: a message keeps its last deliveries, and once a queue has as many as it may, a delivery is
-//! only recorded in place of an earlier one of the same message.
+//! This is only for diagnosis. It is not part of the digest, so that older versions compute the same digest.
+//! Only deliveries that count as attempts are recorded, and they are removed with their message.
+//!
+//! There are two bounds. A message keeps only its latest deliveries. Once the queue's total limit is reached,
+//! a delivery is recorded only if it replaces an older one of the same message.
 
 use std::collections::BTreeMap;
 
@@ -19,9 +20,9 @@ use crate::rows::PastDelivery;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct DeliveryHistory {
-    /// Oldest first. No list is empty.
+    /// The deliveries of each message, oldest first. No list is empty.
     by_message: BTreeMap<Sequence, Vec<PastDelivery>>,
-    /// Deliveries in all.
+    /// The total number of deliveries in all lists.
     count: usize,
 }
 
@@ -48,6 +49,7 @@ impl DeliveryHistory {
         let all = self.by_message.entry(sequence).or_default();
         if all.len() >= PAST_DELIVERIES_MAX {
             let forgotten = all.remove(0);
+            // The oldest remaining entry inherits the time of the very first delivery.
             all[0].first_delivered_ms = first_delivered_ms(&forgotten);
             self.count -= 1;
         }
@@ -55,7 +57,7 @@ impl DeliveryHistory {
         self.count += 1;
     }
 
-    /// Forgets the deliveries of a message that is gone.
+    /// Removes the history of a message that is gone.
     #[inline]
     pub(super) fn forget(&mut self, sequence: Sequence) {
         if !self.by_message.is_empty() {
@@ -63,7 +65,7 @@ impl DeliveryHistory {
         }
     }
 
-    /// Frees the deliveries of one message; `false` if there were none.
+    /// Frees the history of one message during teardown. Returns `false` if none was left.
     pub(super) fn pop(&mut self) -> bool {
         self.by_message.pop_first().is_some()
     }
@@ -83,9 +85,9 @@ impl Messages {
         Some(self.leases.get(slot.state_value)?.delivered_ms).filter(|delivered_ms| *delivered_ms != 0)
     }
 
-    /// Records a delivery that ended, and whose message stays.
+    /// Records a delivery that has ended, for a message that stays in the queue.
     pub(super) fn record_past_delivery(&mut self, consumers: &Consumers, lease: &Lease, end: LeaseEnd) {
-        // Leases of an older version do not say when they began.
+        // Leases that an older version stored have no start time.
         let is_known = lease.delivered_ms != 0 && end.reason.is_attempt();
         let history = &mut self.table.delivery_history;
         let holder = consumers.get(lease.consumer);

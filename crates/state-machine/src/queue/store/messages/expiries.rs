@@ -1,7 +1,10 @@
-//! When messages expire: see `timers::ttl`.
+//! The expiry times of messages. `timers::ttl` has the rules.
 //!
-//! Invariant: `due` has all messages that can expire and are neither leased nor deferred, except for those
-//! that wait for a time of day: their time to live has not begun. That of a topic is empty.
+//! `times` has the expiry of every message that has one. `due` is the timer index: it has only the messages
+//! that can expire now.
+//!
+//! Invariant: `due` has every message with an expiry, unless it is leased, is deferred, or waits for a
+//! wall-clock time (its time to live has not started then). In a topic, `due` is empty.
 
 use super::Messages;
 use crate::digest;
@@ -32,8 +35,7 @@ impl Expiries {
         self.times.get(sequence)
     }
 
-    /// Sets when a message expires. Messages must come in rising order. `is_running`: its time to live runs
-    /// now.
+    /// Sets the expiry of a new message. Messages must come in sequence order. `is_running` starts its timer.
     pub(super) fn set(&mut self, sequence: Sequence, expires_ms: TimestampMs, is_running: bool) {
         self.times.push(sequence, expires_ms);
         self.hash_sum = self.hash_sum.wrapping_add(hash(sequence, expires_ms));
@@ -42,7 +44,8 @@ impl Expiries {
         }
     }
 
-    /// Starts the time to live of a message that waited for a time of day, and is offered now.
+    /// Replaces a message's stored time with `begun(stored)`, and starts its timer. This starts the time to
+    /// live of a message that waited for a wall-clock time.
     pub(super) fn start(&mut self, sequence: Sequence, begun: impl FnOnce(TimestampMs) -> TimestampMs) {
         let Some(time) = self.times.get_mut(sequence) else { return };
         let before = std::mem::replace(time, begun(*time));
@@ -51,28 +54,29 @@ impl Expiries {
         self.due.insert(*time, sequence);
     }
 
-    /// The message was leased or deferred.
+    /// Stops the timer of a message that was leased or deferred. Its expiry time does not move.
     pub(super) fn pause(&mut self, sequence: Sequence) {
         if let Some(expires_ms) = self.of(sequence) {
             self.due.remove(expires_ms, sequence);
         }
     }
 
-    /// The messages were leased.
+    /// Stops the timers of a run of messages that were leased.
     pub(super) fn pause_run(&mut self, run: Run) {
         if self.times.len() != 0 {
             run.iter().for_each(|sequence| self.pause(sequence));
         }
     }
 
-    /// The message is neither leased nor deferred any more.
+    /// Restarts the timer of a message that is no longer leased or deferred.
     pub(super) fn resume(&mut self, sequence: Sequence) {
         if let Some(expires_ms) = self.of(sequence) {
             self.due.insert(expires_ms, sequence);
         }
     }
 
-    /// The message is gone, or cannot expire any more; `was_running`: its time to live ran.
+    /// Removes the expiry of a message that is gone, or can no longer expire. `was_running` says that it had
+    /// a timer.
     #[inline]
     pub(super) fn forget(&mut self, sequence: Sequence, was_running: bool) {
         if self.times.len() == 0 {
@@ -86,12 +90,12 @@ impl Expiries {
         self.hash_sum = self.hash_sum.wrapping_sub(hash(sequence, expires_ms));
     }
 
-    /// Packs the times of a chunk of messages.
+    /// Compresses the times of one chunk of 64 messages.
     pub(super) fn pack(&mut self, chunk: u64) {
         self.times.pack(chunk);
     }
 
-    /// The next to expire.
+    /// The next message to expire, with its time.
     pub(super) fn first(&self) -> Option<(TimestampMs, Sequence)> {
         self.due.first()
     }
@@ -100,7 +104,7 @@ impl Expiries {
         self.due.first_from(from_ms)
     }
 
-    /// Frees one; `false` if there was none.
+    /// Frees a few entries during teardown. Returns `false` if none was left.
     pub(super) fn pop(&mut self) -> bool {
         self.times.drop_first_chunk() | self.due.pop()
     }
@@ -112,17 +116,17 @@ impl Expiries {
 }
 
 impl Messages {
-    /// Replaces the expiry of a message that has one; `None`: it never expires.
+    /// Replaces the expiry of a message that has one. With `None`, the message never expires.
     pub(in crate::queue) fn replace_expiry(&mut self, sequence: Sequence, expires_ms: Option<TimestampMs>) {
         if self.expires_ms(sequence).is_none() {
             return;
         }
-        // Its row has the time, and must be written again.
+        // The empty change marks the message's checkpoint row as dirty, because that row stores the expiry.
         let is_running = self.table.change(sequence, |_| {}).is_some_and(|slot| slot.state.ttl_runs());
         let expiries = &mut self.table.expiries;
         expiries.pause(sequence);
         match expires_ms {
-            // In a row, 0 means never.
+            // At least 1, because 0 means "never" in a checkpoint row.
             Some(expires_ms) => expiries.start(sequence, |_| expires_ms.max(1)),
             None => expiries.forget(sequence, false),
         }

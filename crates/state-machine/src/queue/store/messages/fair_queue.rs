@@ -1,19 +1,20 @@
-//! Fair queues (`fair_by`): deliveries rotate between the tenants whose messages wait, however many each has.
+//! Fair queues (`fair_by`): deliveries go round-robin between tenants, however many messages each has
+//! waiting.
 //!
-//! A header names the tenant of a message; all messages without it have the same tenant. When a message can
-//! first be offered it gets a *round*: the one after the last message of its tenant, and after all rounds
-//! that deliveries have reached. Earlier rounds are offered first. When a message is delivered or removed,
-//! the next one of its tenant moves up if there is a gap. So every tenant with a backlog has one message in
-//! each round, and a new tenant waits for the rest of one round at most. Each priority has rounds of its own.
+//! A header names the tenant of a message. All messages without that header share one tenant. When a message
+//! first becomes deliverable it gets a *round*: one more than both the round of its tenant's last message,
+//! and the highest round that deliveries have *reached*. Earlier rounds are delivered first. When a message
+//! is delivered or removed, its tenant's next message moves up to close any gap. So every tenant with a
+//! backlog has one message in each round, and a new tenant waits at most for the rest of the current round.
+//! Each priority has its own rounds.
 //!
-//! Invariant: of a tenant's messages that were never delivered, the first is in the round after the one that
-//! was reached, or earlier.
+//! Invariant: a tenant's first undelivered message is at most one round after the reached one.
 //!
-//! A message that waits for a time, is parked or leaves has a tenant but no round. It gets one when it is
+//! A message that is delayed, parked or in the outbox has a tenant but no round. It gets one when it is
 //! offered again.
 //!
-//! When a queue stops being fair, its new messages all have one tenant, and rounds end with the last message
-//! that has one. Messages from before a queue became fair have no round, and come first.
+//! When `fair_by` is removed, new messages all share one tenant until the last message with a round is gone.
+//! Messages from before `fair_by` was set have no round, and come first.
 
 use std::collections::BTreeMap;
 
@@ -33,9 +34,10 @@ use crate::rows::RoundRow;
 /// The tenant of a message, and the round in which it is offered.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct FairShare {
-    /// Hash of the priority and the header, never 0. Two tenants with one hash would share their rounds.
+    /// Hash of the priority and the header value, never 0. Two tenants whose hashes collide share their
+    /// rounds.
     pub(super) tenant: u64,
-    /// From 1; 0 = it waits for a time, is parked or leaves, and has no round.
+    /// The round, from 1; 0 while the message is delayed, parked or in the outbox.
     pub(super) round: u64,
 }
 
@@ -45,7 +47,7 @@ impl FairShare {
     }
 }
 
-/// The round that a message leaves, because it is delivered or gone.
+/// The round that a message vacates when it is delivered or removed.
 #[derive(Clone, Copy)]
 pub(in crate::queue) struct Vacancy {
     share: FairShare,
@@ -56,13 +58,14 @@ pub(in crate::queue) struct Vacancy {
 /// How far the tenant's next message moves up.
 #[derive(Clone, Copy)]
 enum MoveUp {
-    /// The tenant has had its turn.
+    /// To the round after the reached one, because the tenant has had its turn.
     ToNextRound,
-    /// The same, but not past other messages of the tenant. One that was parked has got a round behind them.
+    /// Like `ToNextRound`, but not past other messages of the tenant. A message that was parked has got a
+    /// round behind them.
     ToNextFreeRound,
-    /// Into the free round, but not past other messages of the tenant.
+    /// Into the vacated round, but not past other messages of the tenant.
     InOrder,
-    /// Into the free round in any case, as below [`TENANT_ORDER_LEVEL`].
+    /// Into the vacated round in any case. This is the behaviour below [`TENANT_ORDER_LEVEL`].
     Passing,
 }
 
@@ -98,12 +101,12 @@ impl Rounds {
         Rank::new(slot.priority(), round, sequence)
     }
 
-    /// Whether no message has this share yet.
+    /// Whether no message has this tenant and round yet.
     pub(super) fn is_free(&self, share: FairShare) -> bool {
         !self.by_tenant.contains_key(&(share.tenant, share.round))
     }
 
-    /// Gives a message a share, in place of the one that it had.
+    /// Sets the tenant and round of a message, replacing any that it had.
     pub(super) fn put(&mut self, sequence: Sequence, share: FairShare) {
         self.forget(sequence);
         self.shares.insert(sequence, share);
@@ -113,7 +116,7 @@ impl Rounds {
         }
     }
 
-    /// Forgets the share of a message that is gone or needs none any more.
+    /// Removes the tenant and round of a message that is gone or no longer needs them.
     #[inline]
     pub(super) fn forget(&mut self, sequence: Sequence) {
         if self.shares.is_empty() {
@@ -125,14 +128,14 @@ impl Rounds {
         }
     }
 
-    /// Takes the round of a message that is offered to nobody for now.
+    /// Takes a message out of its round while it is not deliverable. It keeps its tenant.
     pub(super) fn suspend(&mut self, sequence: Sequence) {
         if let Some(share) = self.share_of(sequence) {
             self.put(sequence, FairShare { round: 0, ..share });
         }
     }
 
-    /// Gives a message its round: it can be offered from now on.
+    /// Gives a message that has become deliverable the next round of its tenant.
     pub(super) fn assign_round(&mut self, sequence: Sequence, tenant: u64, priority: u32) {
         let last = self.by_tenant.range((tenant, 0)..=(tenant, u64::MAX)).next_back();
         let last = last.map_or(0, |((_, round), _)| *round);
@@ -143,8 +146,8 @@ impl Rounds {
         self.reached.get(&priority).copied().unwrap_or(0)
     }
 
-    /// Which message moves up when one of its tenant leaves its round, and its new share. Only messages
-    /// behind the round that was reached move up: none of these was ever delivered.
+    /// The message that moves up when its tenant vacates a round, and its new share. Only messages after the
+    /// reached round move up, and none of those was ever delivered.
     fn next_to_move_up(&self, vacancy: Vacancy) -> Option<(Sequence, FairShare)> {
         let vacated = vacancy.share;
         let reached = self.reached(vacancy.priority);
@@ -164,7 +167,7 @@ impl Rounds {
             .then_some((*sequence, FairShare { tenant: *tenant, round: free }))
     }
 
-    /// Records that a message is delivered, and with it its round.
+    /// Advances the reached round to that of a message that is being delivered.
     pub(super) fn record_delivery(&mut self, share: Option<FairShare>, priority: u32) {
         if let Some(FairShare { round, .. }) = share.filter(|share| share.round > self.reached(priority)) {
             self.put_reached(RoundRow { priority, round });
@@ -182,12 +185,12 @@ impl Rounds {
         self.reached.iter().map(|(&priority, &round)| RoundRow { priority, round }).collect()
     }
 
-    /// Whether no two messages of a tenant have one round. For tests.
-    pub(super) fn is_apart(&self) -> bool {
+    /// Whether no two messages of a tenant share a round. For tests.
+    pub(super) fn has_unique_rounds(&self) -> bool {
         self.by_tenant.len() == self.shares.values().filter(|share| share.round != 0).count()
     }
 
-    /// Frees one; `false` if there was none.
+    /// Frees one entry during teardown. Returns `false` if none was left.
     pub(super) fn pop(&mut self) -> bool {
         self.shares.pop_first().is_some() | self.by_tenant.pop_first().is_some()
     }
@@ -199,8 +202,8 @@ impl Messages {
         !self.table.rounds.by_tenant.is_empty()
     }
 
-    /// Gives a message that had no round one, since it can be offered now. If the queue is not fair any more,
-    /// it needs none.
+    /// Gives a round to a message that is deliverable again. If the queue is no longer fair, the message
+    /// drops its tenant instead.
     pub(super) fn restore_round(&mut self, sequence: Sequence, is_fair: bool) {
         let Some(FairShare { tenant, round: 0 }) = self.table.rounds.share_of(sequence) else { return };
         if !is_fair {
@@ -210,7 +213,8 @@ impl Messages {
         self.table.rounds.assign_round(sequence, tenant, priority);
     }
 
-    /// What a message leaves behind that is about to go without a delivery.
+    /// The vacancy that a message will leave if it is removed without a delivery. Call this before removing
+    /// it.
     pub(in crate::queue) fn vacancy_of(&self, sequence: Sequence, level: u32) -> Option<Vacancy> {
         let share = self.table.rounds.share_of(sequence)?;
         let slot = self.table.get(sequence)?;
@@ -223,13 +227,13 @@ impl Messages {
         Some(Vacancy { share, priority: slot.priority(), move_up })
     }
 
-    /// Moves up the next message of the tenant.
+    /// Moves the tenant's next message up after a vacancy, and offers it at its new rank.
     pub(in crate::queue) fn close_round_gap(&mut self, consumers: &mut Consumers, vacancy: Option<Vacancy>) {
         let next = vacancy.and_then(|vacancy| self.table.rounds.next_to_move_up(vacancy));
         let Some((sequence, share)) = next else { return };
         let before = self.table.rank_of(sequence);
         self.table.rounds.put(sequence, share);
-        // Its row has its round, and must be written again.
+        // The empty change marks the message's checkpoint row as dirty, because that row stores the round.
         self.table.change(sequence, |_| {});
         if let Some(chain_id) = self.chain_of_message(sequence) {
             self.refresh_offer(consumers, chain_id);

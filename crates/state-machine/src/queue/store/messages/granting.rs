@@ -1,7 +1,8 @@
-//! How leases begin: for a run of messages at a time.
+//! Creates leases, for a *run* of messages at a time. A run is up to 64 messages of one chunk that share
+//! their lookups.
 //!
-//! Only fresh messages make runs of more than one. They have no group, priority or round, so a lease on one
-//! of them does not change which message is offered next.
+//! Only *fresh* messages form runs longer than one. They are ready, were never returned, and have no ordering
+//! group, priority or fair-queue round. So leasing one of them does not change which message is offered next.
 
 use std::sync::Arc;
 
@@ -22,50 +23,52 @@ use crate::reply::{Delivery, Payload};
 /// A lease to be granted.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::queue) struct NewLease {
-    /// Number of the consumer.
+    /// The number of the consumer that gets the lease.
     pub(in crate::queue) consumer: u64,
     pub(in crate::queue) lease_ms: u64,
-    /// The message is not delivered again, unless the consumer returns it.
+    /// Whether the message is delivered at most once, unless the consumer returns it.
     pub(in crate::queue) is_auto_ack: bool,
-    /// It goes to a stream that has credit.
+    /// Whether the delivery counts against the credit of a stream.
     pub(in crate::queue) spends_credit: bool,
 }
 
-/// How many leases a run got.
+/// How many leases were created for a run.
 pub(in crate::queue) struct Granted {
     pub(in crate::queue) count: u64,
-    /// Those on a message that was delivered before.
+    /// How many of them are redeliveries.
     pub(in crate::queue) redelivered: u64,
 }
 
 impl Messages {
-    /// How many messages are offered that can be part of a longer run.
+    /// The number of fresh messages, which are those that can form longer runs.
     pub(in crate::queue) fn fresh_count(&self) -> u64 {
         self.table.fresh_count
     }
 
-    /// The message that is delivered next, and those that can follow it in one run. They all come before
-    /// `reserved`, the first reserved message that competes with them.
+    /// The run that starts with the next message, `first`. It ends before any competing message, including
+    /// `reserved`: the first message that is reserved for a consumer.
     pub(in crate::queue) fn run_from(&self, first: Sequence, reserved: Option<Rank>) -> Run {
         let fresh = self.table.fresh_run(first).filter(|fresh| !fresh.is_single());
-        // Each lease may end the wait of a message that has let others pass.
+        // While a failed message yields to others, any lease may end its wait, so messages are leased one at
+        // a time.
         let fresh = fresh.filter(|_| self.first_yield().is_none());
         let Some(fresh) = fresh else { return Run::of(first) };
         let others = [reserved, self.ungrouped_ready.first(), self.group_heads.first(), self.first_urgent()];
-        // Only `priority_burst` lets a fresh message pass one with a priority, and only one.
+        // A fresh message is ahead of one with a priority only on its `priority_burst` turn, and that is for
+        // one message.
         if others.iter().flatten().any(|rank| rank.priority() > 0) {
             return Run::of(first);
         }
-        // What has a round comes behind all fresh ones.
+        // Messages with a round rank after all fresh ones, so only those without one can end the run.
         let ends = others.into_iter().flatten().filter(|rank| rank.is_plain()).map(Rank::sequence);
         ends.fold(fresh, Run::below).take(LEASES_PER_QUEUE_MAX.saturating_sub(self.leases.len()))
     }
 
-    /// Leases the messages of a run of [`Self::run_from`] in order, as long as `grant` has a lease for one of
-    /// that size. If the message has a group that a consumer holds, the lease must be for that one.
+    /// Leases the messages of a run from [`Self::run_from`] in order, as long as `grant` returns a lease for
+    /// the next payload size. If a consumer holds the message's group, the lease must be for that consumer.
     ///
-    /// `deliver` gets each holder and its delivery, which lacks what only the queue has: the state of the
-    /// group, and a payload that a topic keeps. Its expiry is the stored one.
+    /// `deliver` is called with each holder and its delivery. The caller must add what only the queue knows:
+    /// the group's state, and a payload that is stored in a topic. The expiry is the stored one.
     pub(in crate::queue) fn lease_run(
         &mut self,
         consumers: &mut Consumers,
@@ -76,15 +79,17 @@ impl Messages {
     ) -> Granted {
         let Self { table, leases, groups, .. } = self;
         let first_token = leases.next_token;
-        let (mut granted, mut redelivered) = (Vec::with_capacity(run.len() as usize), 0);
-        // Taken out, since the whole table is borrowed meanwhile.
+        let mut granted = Vec::with_capacity(run.len() as usize);
+        let mut redelivered = 0;
+        // Move these out for the duration of `change_run`, which borrows the whole table.
         let notes = std::mem::take(&mut table.notes);
         let expiries = (!table.expiries.is_empty()).then(|| std::mem::take(&mut table.expiries));
         let leased = table.change_run(run, |sequence, slot, payload| {
             let Some(new) = grant(consumers, slot.payload_bytes) else { return false };
             assert!(slot.state == SlotState::Ready, "only a ready message is offered");
             let token = first_token + granted.len() as u64;
-            (slot.state, slot.state_value) = (SlotState::Leased, token);
+            slot.state = SlotState::Leased;
+            slot.state_value = token;
             slot.attempts = slot.attempts.saturating_add(1);
             let mut lease = new.lease_on(sequence, slot, now_ms);
             let holder = consumers.add_lease(token, &mut lease);
@@ -116,6 +121,7 @@ impl Messages {
         leases.next_token += granted.len() as u64;
         leases.insert(first_token, &mut granted);
         table.expiries.pause_run(leased);
+        // A message that was not fresh is alone in its run, and is listed in another index.
         if !table.clear_fresh_run(leased)
             && let [only] = granted.as_slice()
         {
@@ -124,8 +130,8 @@ impl Messages {
         Granted { count: granted.len() as u64, redelivered }
     }
 
-    /// Takes a message that was leased, and was not fresh, from where it was offered. The next one of its
-    /// group and of its tenant move up.
+    /// Removes a newly leased message that was not fresh from the index that offered it. The next messages of
+    /// its group and of its tenant move up.
     fn withdraw_offer(&mut self, consumers: &mut Consumers, sequence: Sequence, holder: u64) {
         let slot = self.table.get(sequence).expect("a leased message is live");
         let priority = slot.priority();
@@ -158,7 +164,7 @@ impl NewLease {
 }
 
 impl Lease {
-    /// What its holder is sent, without the expiry and the state of the group.
+    /// Builds the delivery for this lease. The caller fills in the expiry and the group's state.
     #[inline]
     pub(in crate::queue) fn delivery(
         &self,

@@ -1,7 +1,11 @@
-//! The chains of ordering groups: messages that must be delivered and settled in order.
+//! Operations on the *chain* of an ordering group: the doubly linked list of its messages, in sequence order.
 //!
-//! See `groups` for the invariant. Every change of a chain ends in `refresh_offer`, which registers
-//! its next message where it will be found: in `group_heads`, with its holder, or nowhere.
+//! Normally a chain's leased messages are a prefix and belong to one consumer, and only the first unleased
+//! message can be offered. *Overtaken* messages (delayed, parked or leaving ones that do not block their
+//! group) are kept outside the chain. `groups` has the full invariant.
+//!
+//! Every change to a chain ends with `refresh_offer`, which registers the group's next message in the right
+//! place: in `group_heads` if any consumer may get it, with its holder if it is reserved, or nowhere.
 
 use super::groups::{GroupOffer, NO_GROUP, STRICT_GROUP};
 use super::slot::{Slot, SlotState};
@@ -10,7 +14,8 @@ use crate::ids::Sequence;
 use crate::queue::store::consumers::Consumers;
 
 impl Messages {
-    /// The chain for messages of a group, named by the index of a group; `None` if they need no order.
+    /// The id of the chain for the messages of `group`; `None` if they need no order. A chain's id is the
+    /// index of a group, and a `strict` queue has one chain for all groups.
     pub(in crate::queue) fn chain_of(&self, group: u32) -> Option<u32> {
         match self.order {
             MessageOrder::Log | MessageOrder::Unordered => None,
@@ -19,12 +24,12 @@ impl Messages {
         }
     }
 
-    /// The chain of a live message, if it has a group.
+    /// The chain of a live message, if it has one.
     pub(in crate::queue) fn chain_of_message(&self, sequence: Sequence) -> Option<u32> {
         self.table.get(sequence).and_then(|slot| self.chain_of(slot.group))
     }
 
-    /// Puts a new message at the end of a chain.
+    /// Appends a new message to a chain.
     pub(super) fn append_to_chain(&mut self, consumers: &mut Consumers, chain_id: u32, sequence: Sequence) {
         let slot = self.table.get(sequence).expect("a chain names live messages only");
         let chain = self.groups.chain_mut(chain_id);
@@ -42,6 +47,7 @@ impl Messages {
         if before != 0 {
             let last = self.table.links(before);
             last.next = sequence;
+            // This happens only in held and loose chains, where leases need not be a prefix.
             if !is_next && last.state == SlotState::Leased {
                 self.groups.gaps.insert((chain_id, sequence));
             }
@@ -53,8 +59,8 @@ impl Messages {
         }
     }
 
-    /// Takes a removed message out of its chain, or out of `overtaken`. Its lease must have ended
-    /// (`drop_chain_lease`).
+    /// Unlinks a removed message from its chain, or from `overtaken`. If it was leased, `drop_chain_lease`
+    /// must have been called.
     pub(super) fn unlink_removed(
         &mut self,
         consumers: &mut Consumers,
@@ -70,7 +76,7 @@ impl Messages {
         }
     }
 
-    /// Closes the gap that a message leaves between its neighbours.
+    /// Unlinks a message from its chain by joining its neighbours `prev` and `next`.
     pub(super) fn unlink_from_chain(
         &mut self,
         consumers: &mut Consumers,
@@ -101,7 +107,7 @@ impl Messages {
         self.refresh_offer(consumers, chain_id);
     }
 
-    /// Counts a lease more: the next message of a chain was leased, and `next` comes after it.
+    /// Records that a message of a chain was leased to `holder`. `next` becomes the first unleased message.
     pub(super) fn add_chain_lease(
         &mut self,
         consumers: &mut Consumers,
@@ -116,20 +122,22 @@ impl Messages {
         self.refresh_offer(consumers, chain_id);
     }
 
-    /// Counts a lease less. The caller then moves `first_unleased` back or removes the message, and refreshes
-    /// the offer.
+    /// Records that a lease in a chain has ended. The caller must then move `first_unleased` back or remove
+    /// the message, and refresh the offer.
     pub(super) fn drop_chain_lease(&mut self, chain_id: u32) {
         let chain = self.groups.chain_mut(chain_id);
         chain.leased -= 1;
         if chain.leased == 0 {
-            (chain.holder, chain.holds_overtaken) = (0, false);
+            chain.holder = 0;
+            chain.holds_overtaken = false;
         }
     }
 
-    /// Who may get the next message of a chain.
+    /// Computes the next message of an ordinary chain, and who may get it.
     fn next_offer(&self, consumers: &Consumers, chain_id: u32) -> GroupOffer {
         let chain = self.groups.chain(chain_id);
         let first_overtaken = self.overtaken.first_ready(chain_id);
+        // An overtaken message that is ready again goes first, but only once the group has no leases.
         if let Some(first) =
             first_overtaken.filter(|first| chain.first_unleased == 0 || *first < chain.first_unleased)
         {
@@ -150,7 +158,8 @@ impl Messages {
         }
     }
 
-    /// Whether a message is the next one of its chain for this consumer; `None` stands for a new one.
+    /// Whether a message is the next one of its chain, and this consumer may get it. A `number` of `None` is
+    /// a new consumer.
     pub(in crate::queue) fn is_next_for(
         &self,
         chain_id: u32,
@@ -164,7 +173,8 @@ impl Messages {
         }
     }
 
-    /// Registers the next messages of all groups of a consumer again, after its limit for them has changed.
+    /// Refreshes the offers of all groups in which a consumer has leases, after its `group_window` has
+    /// changed.
     pub(in crate::queue) fn refresh_offers_to(&mut self, consumers: &mut Consumers, number: u64) {
         let leases = self.leases.chain(consumers.get(number).map_or(0, |consumer| consumer.first_lease));
         let chains: Vec<u32> =
@@ -172,7 +182,7 @@ impl Messages {
         chains.into_iter().for_each(|chain_id| self.refresh_offer(consumers, chain_id));
     }
 
-    /// Registers the next message of a chain for those who may get it now.
+    /// Recomputes the next message of a chain, and registers it for the consumers that may get it.
     pub(super) fn refresh_offer(&mut self, consumers: &mut Consumers, chain_id: u32) {
         let wanted = match self.held_by(consumers, chain_id) {
             None => match self.loose_holder(consumers, chain_id) {
@@ -206,7 +216,7 @@ impl Messages {
         }
     }
 
-    /// The messages of a chain, and the overtaken ones beside it, rising. May begin before `from`.
+    /// The messages of a chain and its overtaken messages, in ascending order. May start before `from`.
     pub(in crate::queue) fn of_chain(
         &self,
         chain_id: u32,
@@ -216,7 +226,7 @@ impl Messages {
         self.merge_chain(first, self.overtaken.of_chain(chain_id, from), false)
     }
 
-    /// The same, falling. May begin behind `from`.
+    /// Like [`Self::of_chain`], in descending order. May start after `from`.
     pub(in crate::queue) fn of_chain_down(
         &self,
         chain_id: u32,
@@ -231,7 +241,7 @@ impl Messages {
         slot.is_some_and(|slot| self.chain_of(slot.group) == Some(chain_id) && !slot.is_overtaken())
     }
 
-    /// Follows a chain from `next_in_chain` on, and puts the overtaken messages in between.
+    /// Walks a chain from `next_in_chain`, and merges the overtaken messages in by sequence.
     fn merge_chain(
         &self,
         mut next_in_chain: Sequence,

@@ -1,9 +1,14 @@
-//! Ordering groups: the interned keys of a queue's messages, and the chain of messages of each.
+//! The table of a queue's ordering groups. It interns their keys, so that a message stores only an index.
 //!
-//! A chain links a group's messages in sequence order (links are in the messages). Leased messages are always
-//! a prefix of the chain and all belong to one holder; only the first message behind them may be offered. A
-//! `strict` queue has one chain, that of [`STRICT_GROUP`], for all its messages; its keys are only kept for
-//! deliveries. For a group with a hold on it, see `held_groups`; for the modes of consumers, `loose_groups`.
+//! Each group has a *chain*: a linked list of its messages in sequence order. The links are in the messages'
+//! slots.
+//!
+//! Invariant: leased messages are a prefix of the chain and all belong to one consumer, the *holder*. Only
+//! the first message after them may be offered. Holds (`held_groups`) and consumers' group modes
+//! (`loose_groups`) relax this.
+//!
+//! A `strict` queue has a single chain for all its messages, that of [`STRICT_GROUP`]. It keeps keys only to
+//! put them into deliveries.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -25,29 +30,30 @@ pub(in crate::queue) const STRICT_GROUP: u32 = 0;
 /// Who may get the next message of a group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum GroupOffer {
-    /// Nobody: there is none, or it waits for a time.
+    /// Nobody: the group has no next message, or that message has to wait.
     #[default]
     Nothing,
     /// Any consumer: the message is in `Messages::group_heads`.
     Unreserved(Rank),
-    /// Only the consumer with this number, which holds the messages before it.
+    /// Only the consumer with this number, which holds the group.
     Reserved(u64, Rank),
 }
 
-/// The chain of a group. 0 as a sequence = none.
+/// The ends and the lease state of a group's chain. A sequence of 0 means none.
 #[derive(Debug, Default)]
 pub(in crate::queue) struct GroupChain {
     pub(in crate::queue) head: Sequence,
     pub(in crate::queue) tail: Sequence,
-    /// First message that is not leased.
+    /// The first message that is not leased.
     pub(in crate::queue) first_unleased: Sequence,
     pub(in crate::queue) leased: u32,
-    /// The leased message is an overtaken one: nothing else of the group is offered meanwhile.
+    /// Whether the leased message is an overtaken one. If so, nothing else of the group is offered.
     pub(super) holds_overtaken: bool,
-    /// No message of the chain has a lower priority.
+    /// A lower bound on the priorities in the chain.
     pub(super) priority_min: u8,
-    /// Number of the consumer; 0 while nothing is leased.
+    /// The number of the consumer that has the leases; 0 while nothing is leased.
     pub(in crate::queue) holder: u64,
+    /// Where the next message is currently registered, so that it can be unregistered.
     pub(super) registered_offer: GroupOffer,
 }
 
@@ -55,9 +61,9 @@ pub(in crate::queue) struct GroupChain {
 pub(in crate::queue) struct Group {
     pub(in crate::queue) key: Bytes,
     pub(super) key_hash: u64,
-    /// Another group whose key has the same hash; [`NO_GROUP`] = no more.
+    /// The next group whose key has the same hash; [`NO_GROUP`] = none.
     next_same_hash: u32,
-    /// Live messages with this key.
+    /// The number of live messages with this key. It is the group's reference count.
     pub(in crate::queue) message_count: u64,
     pub(in crate::queue) chain: GroupChain,
 }
@@ -77,14 +83,15 @@ impl Default for Group {
 #[derive(Debug)]
 pub(in crate::queue) struct Groups {
     pub(super) slots: Vec<Group>,
+    /// Indexes of unused `slots`.
     free: Vec<u32>,
-    /// The first group of each hash; the others follow in `next_same_hash`. Comparing hashes is faster than
-    /// comparing keys.
+    /// The first group for each key hash. Collisions are chained through `next_same_hash`. Comparing hashes
+    /// is faster than comparing keys.
     by_hash: BTreeMap<u64, u32>,
-    /// Groups with messages.
+    /// The number of groups that have messages.
     count: u64,
-    /// By chain, every message behind `first_unleased` that is not leased and follows a leased one. Only held
-    /// and loose chains have such gaps. Other messages of a chain may be listed too.
+    /// As (chain, sequence), every unleased message after `first_unleased` that directly follows a leased
+    /// one. Only held and loose chains have such gaps. The set may also list other messages of a chain.
     pub(super) gaps: Lazy<BTreeSet<(u32, Sequence)>>,
     pub(super) urgent: Lazy<Urgent>,
 }
@@ -117,7 +124,8 @@ impl Groups {
         None
     }
 
-    /// Counts one message more for a key, and returns its group. A new key gets its own allocation.
+    /// Adds a reference for one message, and returns the index of the key's group. A new key is copied, so
+    /// that it does not keep the whole log entry in memory.
     pub(super) fn acquire(&mut self, key: &[u8]) -> u32 {
         if key.is_empty() {
             return NO_GROUP;
@@ -147,12 +155,12 @@ impl Groups {
         index
     }
 
-    /// Counts one message more for a group that has some.
+    /// Adds a reference to a group that already has messages.
     pub(super) fn acquire_again(&mut self, index: u32) {
         self.slots[index as usize].message_count += 1;
     }
 
-    /// Counts one message less; without messages the group is removed.
+    /// Drops the reference of one message. The last one removes the group.
     pub(super) fn release(&mut self, index: u32) {
         if index == NO_GROUP {
             return;
@@ -162,7 +170,8 @@ impl Groups {
         if group.message_count > 0 {
             return;
         }
-        let (key_hash, next) = (group.key_hash, group.next_same_hash);
+        let key_hash = group.key_hash;
+        let next = group.next_same_hash;
         *group = Group::default();
         self.free.push(index);
         self.count -= 1;
@@ -180,18 +189,18 @@ impl Groups {
         }
     }
 
-    /// Groups with messages.
+    /// The number of groups that have messages.
     pub(in crate::queue) fn count(&self) -> u64 {
         self.count
     }
 
-    /// The hashes of all keys behind `after`, rising, each with its first group.
+    /// The key hashes above `after` in ascending order, each with its first group.
     pub(in crate::queue) fn hashes_after(&self, after: Option<u64>) -> impl Iterator<Item = (u64, u32)> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         self.by_hash.range((from, Bound::Unbounded)).map(|(hash, first)| (*hash, *first))
     }
 
-    /// The groups whose keys share a hash, from the first on, with their indexes.
+    /// The groups with the same key hash, starting at `first`, with their indexes.
     pub(in crate::queue) fn iter_same_hash(&self, first: u32) -> impl Iterator<Item = (u32, &Group)> {
         let at = |index: u32| self.slots.get(index as usize).map(|group| (index, group));
         std::iter::successors(at(first), move |(_, group)| at(group.next_same_hash))
@@ -216,7 +225,7 @@ impl Groups {
         if index == NO_GROUP { 0 } else { self.slots[index as usize].key_hash }
     }
 
-    /// Live messages with the key of a group.
+    /// The number of live messages in a group.
     pub(in crate::queue) fn message_count(&self, index: u32) -> u64 {
         self.slots[index as usize].message_count
     }
@@ -229,7 +238,7 @@ impl Groups {
         &mut self.slots[index as usize].chain
     }
 
-    /// Frees a few; `false` if there was none.
+    /// Frees a few groups during teardown. Returns `false` if none was left.
     pub(super) fn free_some(&mut self) -> bool {
         self.slots.truncate(self.slots.len().saturating_sub(CHUNK as usize));
         let mut left = !self.slots.is_empty();

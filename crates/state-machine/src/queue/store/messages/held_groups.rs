@@ -1,8 +1,10 @@
-//! The chains of groups on which a consumer has a hold.
+//! The chains (linked lists of messages) of ordering groups on which a consumer has a *hold*, that is, an
+//! exclusive lock.
 //!
-//! Their next message is always reserved for the holder. Since no other consumer can get one, leased messages
-//! need not be a prefix of the chain, and overtaken ones need not be leased alone. All leases end before the
-//! hold does, which restores both rules.
+//! The next message of such a group is always reserved for the holder. No other consumer can get one, so two
+//! of the usual rules are relaxed: leased messages need not be a prefix of the chain, and an overtaken
+//! message need not be the group's only lease. All leases end before the hold does, which restores both
+//! rules.
 
 use bytes::Bytes;
 
@@ -21,7 +23,7 @@ impl Messages {
         if consumers.has_holds() { consumers.holder_of(&self.groups.get(chain_id).key) } else { None }
     }
 
-    /// The chain of an ordering key, if that has messages and a chain of its own.
+    /// The chain for an ordering key, if the key has messages and the queue orders by group.
     pub(in crate::queue) fn chain_of_key(&self, key: &[u8]) -> Option<u32> {
         self.groups.find(key, digest::bytes(key)).filter(|_| self.order == MessageOrder::ByGroup)
     }
@@ -31,7 +33,7 @@ impl Messages {
         Some(self.key_of(&self.get(self.group_heads.first()?.sequence())?))
     }
 
-    /// Begins, renews or ends a hold. It may begin and end only while no message of the group is leased.
+    /// Starts, renews or ends a hold. A hold may start and end only while no message of the group is leased.
     pub(in crate::queue) fn set_hold(
         &mut self,
         consumers: &mut Consumers,
@@ -44,7 +46,7 @@ impl Messages {
         }
     }
 
-    /// Moves `first_unleased` past leased messages, and finds the holder's next one.
+    /// Advances `first_unleased` past leased messages, and returns the holder's next message.
     pub(super) fn next_held_offer(&mut self, chain_id: u32, holder: u64) -> GroupOffer {
         let mut first = self.groups.chain(chain_id).first_unleased;
         if self.has_lease(first) {
@@ -63,7 +65,8 @@ impl Messages {
         self.table.get(sequence).is_some_and(|slot| slot.state == SlotState::Leased)
     }
 
-    /// 0: all messages of the chain are leased. A walk along it would cost a step for each lease.
+    /// Finds the first unleased message of a chain in the index of gaps; 0 if all are leased. Walking the
+    /// chain instead would cost a step for each lease.
     fn take_first_gap(&mut self, chain_id: u32) -> Sequence {
         let of_chain = (chain_id, 0)..=(chain_id, Sequence::MAX);
         while let Some(&(_, sequence)) = self.groups.gaps.range(of_chain.clone()).next() {
@@ -75,7 +78,7 @@ impl Messages {
         0
     }
 
-    /// A message of a held chain has come back. The leases behind it go on.
+    /// Records that a message of a held or loose chain was returned. The leases after it stay.
     pub(super) fn return_to_held_chain(
         &mut self,
         consumers: &mut Consumers,

@@ -1,8 +1,8 @@
-//! Leases: who may settle a message, and until when.
+//! The table of leases: which consumer may settle a message, and until when.
 //!
-//! A lease is named by its token. Tokens rise strictly in a queue, so an old one can never name a later
-//! delivery. The leases of a consumer form a chain in token order (links are in the leases). A lease past its
-//! deadline is over, whether the sweep has reached it or not.
+//! A lease is identified by its token. Tokens increase strictly within a queue, so an old token never names a
+//! later delivery. The leases of each consumer form a doubly linked list (its *chain*) in token order. A
+//! lease is over at its deadline, whether or not the sweep has removed it yet.
 
 use std::iter::Peekable;
 
@@ -18,33 +18,35 @@ use crate::rows::LeaseItem;
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::queue) struct Lease {
     pub(in crate::queue) sequence: Sequence,
-    /// When the lease began, for display only: it is not part of the digest. 0 = not known.
+    /// When the lease began; 0 = unknown. Only for display, and not part of the digest.
     pub(in crate::queue) delivered_ms: TimestampMs,
-    /// Exclusive.
+    /// The end of the lease, machine time, exclusive.
     pub(in crate::queue) deadline_ms: TimestampMs,
-    /// Number of the holder.
+    /// The number of the consumer that holds the lease.
     pub(in crate::queue) consumer: u64,
-    /// Neighbours in the holder's chain; 0 = none.
+    /// The next and the previous token in the holder's chain; 0 = none.
     pub(in crate::queue) next: Token,
     pub(in crate::queue) prev: Token,
-    /// Length of the lease, ms, with the flags [`AUTO_ACK`] and [`SUSPECT`]: see [`pack_lease_ms`].
+    /// The length of the lease in ms, with flags in the high bits: [`AUTO_ACK`], [`SUSPECT`] and those of
+    /// `LeaseItem`. [`Self::granted_ms`] returns the length alone.
     pub(in crate::queue) lease_ms: u32,
     pub(in crate::queue) payload_bytes: u32,
 }
 
-/// Flag: the message is not delivered again, unless its holder returns it. Longer than any lease.
+/// Flag in `lease_ms`: the message is delivered at most once, unless its holder returns it.
 const AUTO_ACK: u32 = 1 << 31;
-/// Flag: the message was a suspect when it was delivered. Longer than any lease.
+/// Flag in `lease_ms`: the message was a suspected poison message when it was delivered.
 const SUSPECT: u32 = 1 << 30;
+// No lease is long enough to reach the lowest flag.
 const _: () = assert!(LEASE_MAX_MS < LeaseItem::DEAD_LETTER_AT_RECEIVE as u64);
 
-/// Makes a [`Lease::lease_ms`].
+/// Combines a length and two flags into a [`Lease::lease_ms`].
 pub(super) fn pack_lease_ms(lease_ms: u64, is_auto_ack: bool, is_suspect: bool) -> u32 {
     let lease_ms = u32::try_from(lease_ms).unwrap_or(SUSPECT - 1);
     lease_ms | if is_auto_ack { AUTO_ACK } else { 0 } | if is_suspect { SUSPECT } else { 0 }
 }
 
-/// When and why a lease ends whose message stays.
+/// When and why a lease ends, for a message that stays in the queue.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::queue) struct LeaseEnd {
     pub(in crate::queue) reason: ReturnReason,
@@ -52,38 +54,40 @@ pub(in crate::queue) struct LeaseEnd {
 }
 
 impl Lease {
-    /// Length of the lease, ms; an extension without a length grants it again.
+    /// The length of the lease, ms. An extension that names no length grants this much again.
     pub(in crate::queue) fn granted_ms(&self) -> u64 {
-        // All bits from the lowest flag on are flags.
+        // The remainder strips all flags, because this is the lowest one.
         u64::from(self.lease_ms % LeaseItem::DEAD_LETTER_AT_RECEIVE)
     }
 
-    /// The message is not delivered again, unless its holder returns it.
+    /// Whether the message is delivered at most once, unless its holder returns it.
     pub(in crate::queue) fn is_auto_ack(&self) -> bool {
         self.lease_ms & AUTO_ACK != 0
     }
 
-    /// If this is the last attempt, the next receive makes the message a dead letter.
+    /// Whether, after the last attempt, the next receive dead-letters the message instead of the end of this
+    /// lease.
     pub(in crate::queue) fn leaves_dead_letter_to_receive(&self) -> bool {
         self.lease_ms & LeaseItem::DEAD_LETTER_AT_RECEIVE != 0
     }
 
-    /// The message was a suspect when it was delivered: see `delivery::suspects`.
+    /// Whether the message was a suspected poison message when it was delivered: see `delivery::suspects`.
     pub(in crate::queue) fn is_suspect(&self) -> bool {
         self.lease_ms & SUSPECT != 0
     }
 
-    /// The message is deferred again when it comes back.
+    /// Whether the message is deferred again if it is returned.
     pub(in crate::queue) fn keeps_deferred(&self) -> bool {
         self.lease_ms & LeaseItem::KEEPS_DEFERRED != 0
     }
 
-    /// It does not hold the group of its message: see `loose_groups`.
+    /// Whether the lease is *apart*, and so does not hold its message's ordering group: see `loose_groups`.
     pub(in crate::queue) fn is_apart(&self) -> bool {
         self.lease_ms & LeaseItem::APART != 0
     }
 
-    /// Its ack waits for the earlier messages of the group: see `delivery::ordered_acks`.
+    /// Whether the lease was acknowledged, but waits for the earlier messages of its group: see
+    /// `delivery::ordered_acks`.
     pub(in crate::queue) fn has_waiting_ack(&self) -> bool {
         self.lease_ms & LeaseItem::ACK_WAITS != 0
     }
@@ -95,23 +99,23 @@ impl Lease {
     }
 }
 
-/// Leases that can end together: neighbours in their holder's chain, with one deadline. A suspect is always
-/// alone, since its end may also end a trial.
+/// Leases that can end in one step: they are adjacent in their holder's chain, and have the same deadline.
+/// The lease of a suspect is always alone, because its end may also end a trial.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::queue) struct LeaseRun {
     pub(in crate::queue) tokens: Run,
-    /// Their messages, in the same order.
+    /// The sequences of the leased messages, in the order of `tokens`.
     pub(in crate::queue) sequences: Run,
     pub(in crate::queue) first: Lease,
-    /// The lease behind the last one in the holder's chain; 0 = none.
+    /// The token after the run in the holder's chain; 0 = none.
     pub(in crate::queue) next: Token,
-    /// Of all its messages.
+    /// Total payload bytes of the leased messages.
     pub(in crate::queue) payload_bytes: u64,
     hash_sum: u64,
 }
 
 impl LeaseRun {
-    /// A run of one.
+    /// A run of a single lease.
     pub(in crate::queue) fn of(token: Token, lease: &Lease) -> Self {
         Self {
             tokens: Run::of(token),
@@ -124,18 +128,18 @@ impl LeaseRun {
     }
 }
 
-/// What the queue keeps for each chunk of leases.
+/// The checkpoint status of a chunk of 64 tokens.
 #[derive(Debug, Default)]
 pub(super) struct LeaseMeta {
-    /// In `Leases::dirty_chunks`.
+    /// Whether the chunk is listed in `Leases::dirty_chunks`.
     pub(super) in_dirty_chunks: bool,
-    /// The checkpoint has a row of it.
+    /// Whether the checkpoint has a row for the chunk.
     pub(super) written: bool,
 }
 
 #[derive(Debug, Default)]
 pub(in crate::queue) struct Leases {
-    /// Of the next delivery.
+    /// The token of the next delivery.
     pub(super) next_token: Token,
     pub(super) by_token: SeqMap<Lease, LeaseMeta>,
     pub(super) deadlines: DueSet,
@@ -143,14 +147,14 @@ pub(in crate::queue) struct Leases {
     pub(super) waiting_acks: u32,
     /// Sum of the hashes of all leases.
     pub(super) hash_sum: u64,
-    /// Chunks that changed, each once. Some may be gone already.
+    /// Chunks that changed since the last checkpoint, each once. Some may be gone already.
     pub(super) dirty_chunks: Vec<u64>,
-    /// Chunks that are gone and have a row.
+    /// Chunks that are gone, and whose rows the next checkpoint must delete.
     pub(super) removed_rows: Vec<u64>,
 }
 
 impl Leases {
-    /// No leases yet; the first one gets the token `next_token`.
+    /// Creates an empty table whose first lease gets the token `next_token`.
     pub(super) fn starting_at(next_token: Token) -> Self {
         Self { next_token, ..Self::default() }
     }
@@ -163,7 +167,7 @@ impl Leases {
         self.by_token.get(token)
     }
 
-    /// The leases of a chain from one on, by rising token; `first` 0: it is empty.
+    /// Walks a consumer's chain from the token `first`, in token order. Empty if `first` is 0.
     pub(in crate::queue) fn chain(&self, first: Token) -> impl Iterator<Item = (Token, &Lease)> {
         let mut token = first;
         std::iter::from_fn(move || {
@@ -172,7 +176,8 @@ impl Leases {
         })
     }
 
-    /// Takes tokens from the front of `tokens` into a run, as long as their leases continue it.
+    /// Extends a run with tokens from the front of `tokens`, as long as their leases can end together with
+    /// it.
     pub(in crate::queue) fn grow_run(
         &self,
         run: &mut LeaseRun,
@@ -189,7 +194,8 @@ impl Leases {
             && lease.is_apart() == run.first.is_apart()
             && let Some(more_sequences) = run.sequences.followed_by(lease.sequence)
         {
-            (run.tokens, run.sequences) = (more_tokens, more_sequences);
+            run.tokens = more_tokens;
+            run.sequences = more_sequences;
             run.payload_bytes += u64::from(lease.payload_bytes);
             run.hash_sum = run.hash_sum.wrapping_add(lease.hash(run.next));
             run.next = lease.next;
@@ -207,7 +213,7 @@ impl Leases {
         self.by_token.iter().map(|(_, lease)| lease.sequence)
     }
 
-    /// The first lease whose deadline comes.
+    /// The earliest deadline, with the token of its lease.
     pub(in crate::queue) fn first_deadline(&self) -> Option<(TimestampMs, Token)> {
         self.deadlines.first()
     }
@@ -217,9 +223,11 @@ impl Leases {
         self.next_token
     }
 
-    /// Adds leases with the tokens from `first` on, each behind the one that its `prev` names.
+    /// Adds leases with consecutive tokens from `first`. Each is linked after the lease that its `prev`
+    /// names.
     pub(super) fn insert(&mut self, first: Token, leases: &mut [Lease]) {
         for (index, token) in (0..leases.len()).zip(first..) {
+            // The predecessor is either among the new leases or already in the table.
             let before = match leases[index].prev.checked_sub(first) {
                 Some(before) => leases.get_mut(before as usize),
                 None => self.neighbour(leases[index].prev),
@@ -244,7 +252,7 @@ impl Leases {
         }
     }
 
-    /// Removes leases, and links their neighbours in the holder's chain.
+    /// Removes a run of leases, and joins its neighbours in the holder's chain.
     pub(super) fn remove(&mut self, run: &LeaseRun) {
         let number = run.tokens.chunk;
         if self.by_token.remove_run(run.tokens).is_some_and(|emptied| emptied.written) {
@@ -295,7 +303,7 @@ impl Leases {
         }
     }
 
-    /// Removes all leases at once. The caller tells their holders.
+    /// Removes all leases at once. The caller must update their holders.
     pub(super) fn clear(&mut self) {
         let written = self.by_token.chunks_from(0).filter(|(_, chunk)| chunk.meta.written);
         self.removed_rows.extend(written.map(|(number, _)| number));
@@ -305,7 +313,7 @@ impl Leases {
         self.hash_sum = 0;
     }
 
-    /// Frees a few; `false` if there was none.
+    /// Frees a few leases during teardown. Returns `false` if none was left.
     pub(super) fn free_some(&mut self) -> bool {
         let left = self.by_token.drop_first_chunk();
         (0..CHUNK).fold(left, |left, _| self.deadlines.pop() | left)

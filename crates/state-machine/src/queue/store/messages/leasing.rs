@@ -1,7 +1,8 @@
-//! How leases end, and what becomes of their messages.
+//! Ends and changes leases, and moves their messages to the next state.
 //!
-//! A consumer holds its leases in order, and a group has one holder. So all changes of leases are here and in
-//! `granting`: each also changes the holder, and the chain of the message's group.
+//! A lease is recorded in three places: the lease table, its consumer's list of leases, and the *chain*
+//! (linked list of messages) of its ordering group. To keep them consistent, all changes to leases are here
+//! and in `granting`.
 
 use phalanx_canary::Canary;
 
@@ -18,18 +19,19 @@ use crate::rows::LeaseItem;
 pub(in crate::queue) struct LaterLease {
     pub(in crate::queue) token: Token,
     pub(in crate::queue) lease: Lease,
-    /// The message was removed for good, since it was acknowledged with its delivery.
+    /// Whether the message was removed permanently, because it was auto-acknowledged.
     pub(in crate::queue) is_removed: bool,
 }
 
 impl Messages {
-    /// Leaves out the rest of this epoch of tokens, and the whole next one.
+    /// Skips the rest of the current epoch of tokens and the whole next one, after the promotion of a
+    /// standby.
     pub(in crate::queue) fn skip_token_epoch(&mut self) {
         use crate::promotion::TOKENS_PER_EPOCH;
         self.leases.next_token = (self.leases.next_token / TOKENS_PER_EPOCH + 2) * TOKENS_PER_EPOCH;
     }
 
-    /// Ends a lease. The caller says what becomes of the message.
+    /// Removes a lease from the table and from its consumer. The caller must change the message's state.
     fn take_lease(&mut self, consumers: &mut Consumers, token: Token) -> Option<Lease> {
         let run = LeaseRun::of(token, self.leases.get(token)?);
         self.take_leases(consumers, &run);
@@ -46,17 +48,17 @@ impl Messages {
         self.leases.extend(token, deadline_ms);
     }
 
-    /// The message of this lease is deferred again when it comes back.
+    /// Flags a lease so that its message is deferred again if it is returned.
     pub(in crate::queue) fn keep_deferred(&mut self, token: Token) {
         self.leases.set_flag(token, LeaseItem::KEEPS_DEFERRED);
     }
 
-    /// The end of this lease makes no dead letter.
+    /// Flags a lease so that its end does not dead-letter the message. The next receive does that.
     pub(in crate::queue) fn leave_dead_letter_to_receive(&mut self, token: Token) {
         self.leases.set_flag(token, LeaseItem::DEAD_LETTER_AT_RECEIVE);
     }
 
-    /// The attempts of a message that have ended no longer count.
+    /// Resets the attempt count of a message. Unproven attempts and the current delivery still count.
     pub(in crate::queue) fn reset_attempts(&mut self, sequence: Sequence) {
         self.table.change(sequence, |slot| {
             let open = slot.losses.unproven() + u32::from(slot.state == SlotState::Leased);
@@ -64,31 +66,33 @@ impl Messages {
         });
     }
 
-    /// Notes an ack that waits for the earlier messages of its group, at most until `deadline_ms`.
+    /// Records an ack that waits for the earlier messages of its group, at most until `deadline_ms`.
     pub(in crate::queue) fn let_ack_wait(&mut self, token: Token, deadline_ms: TimestampMs) {
         self.leases.set_flag(token, LeaseItem::ACK_WAITS);
         self.leases.extend(token, deadline_ms);
     }
 
-    /// Whether an earlier message is in the chain of this one.
+    /// Whether an earlier message is still in this message's chain.
     pub(in crate::queue) fn has_earlier_in_group(&self, sequence: Sequence) -> bool {
         self.table.get(sequence).is_some_and(|slot| slot.prev != 0)
     }
 
-    /// Counts a delivery as an attempt that has just ended with its group. `end` is that of the first one.
+    /// Counts a delivery as an attempt although it ended only because an earlier message of its group was
+    /// returned. `end` describes that return.
     pub(in crate::queue) fn count_delivery(&mut self, consumers: &Consumers, lease: &Lease, end: LeaseEnd) {
         self.record_past_delivery(consumers, lease, end);
         self.table.change(lease.sequence, |slot| slot.attempts = slot.attempts.saturating_add(1));
     }
 
-    /// Counts a lease less in its chain, unless it was apart.
+    /// Decrements the lease count of a chain, unless the lease was *apart* and so was not counted.
     fn drop_counted_lease(&mut self, chain_id: u32, lease: &Lease) {
         if !lease.is_apart() {
             self.drop_chain_lease(chain_id);
         }
     }
 
-    /// Records that a consumer was lost or let a lease expire, which is about to end.
+    /// Records that the consumer of a lease was lost, or let the lease expire. Call this before ending the
+    /// lease.
     pub(in crate::queue) fn record_loss(
         &mut self,
         consumers: &mut Consumers,
@@ -96,7 +100,8 @@ impl Messages {
         reason: ReturnReason,
     ) {
         let Some(&Lease { sequence, consumer, prev, next, .. }) = self.leases.get(token) else { return };
-        // A message whose ack waits has not brought its consumer down. The first lease is never such a one.
+        // Messages whose acks wait were already processed, so they cannot have crashed the consumer, and do
+        // not count as in flight. The consumer's first lease never has a waiting ack.
         let is_only = prev == 0 && self.leases.chain(next).all(|(_, later)| later.has_waiting_ack());
         let is_alone = consumers.record_loss(consumer, token, is_only);
         let slot = self.table.change(sequence, |slot| slot.losses = slot.losses.lost(reason, is_alone));
@@ -105,13 +110,14 @@ impl Messages {
         }
     }
 
-    /// Ends leases and removes their messages for good.
+    /// Ends leases and removes their messages permanently.
     pub(in crate::queue) fn remove_leased(&mut self, consumers: &mut Consumers, run: &LeaseRun) {
         self.take_leases(consumers, run);
+        // Fast path: without any chains, the whole run is removed at once.
         if self.order != MessageOrder::Strict && self.groups.count() == 0 {
             return self.table.remove_leased_run(run.sequences);
         }
-        // A chain closes one gap at a time, and needs the neighbours for that.
+        // Remove the messages one at a time, because unlinking each one needs its current neighbours.
         for sequence in run.sequences.iter() {
             let slot = self.table.remove(sequence).expect("a lease always names a live message");
             if let Some(chain_id) = self.chain_of(slot.group) {
@@ -122,7 +128,7 @@ impl Messages {
         }
     }
 
-    /// Ends a lease and parks its message. The group goes on.
+    /// Ends a lease and parks its message. Its group is not blocked.
     pub(in crate::queue) fn park_leased(
         &mut self,
         consumers: &mut Consumers,
@@ -135,8 +141,8 @@ impl Messages {
         Some(lease)
     }
 
-    /// Ends a lease and takes its message out of the chain of its group, which goes on. The caller then parks
-    /// it or sends it away.
+    /// Ends a lease and marks its message as overtaken, so that it does not block its group. The caller then
+    /// parks it or moves it to the outbox.
     pub(super) fn unlink_leased(
         &mut self,
         consumers: &mut Consumers,
@@ -145,7 +151,9 @@ impl Messages {
     ) -> Option<Lease> {
         let lease = self.take_lease(consumers, token)?;
         let slot = self.end_delivery(consumers, &lease, end, None);
-        let (group, links, is_overtaken) = (slot.group, (slot.prev, slot.next), slot.is_overtaken());
+        let group = slot.group;
+        let links = (slot.prev, slot.next);
+        let is_overtaken = slot.is_overtaken();
         if let Some(chain_id) = self.chain_of(group) {
             self.drop_counted_lease(chain_id, &lease);
             if is_overtaken {
@@ -158,11 +166,11 @@ impl Messages {
         Some(lease)
     }
 
-    /// Ends a lease and puts its message back to its position in the queue, where it waits until `due_ms` if
-    /// that is set. `by_holder`: its consumer returns it.
+    /// Ends a lease and returns its message to its position in the queue, delayed until `due_ms` if that is
+    /// set. `by_holder` says that the consumer itself returns it.
     ///
-    /// All later leases of its group end with it, unless the group is held or the consumer's mode keeps
-    /// them. Returns them, in order.
+    /// The later leases of its group end too, unless the group is held or the consumer's mode keeps them.
+    /// Returns those leases, in order.
     pub(in crate::queue) fn return_leased(
         &mut self,
         consumers: &mut Consumers,
@@ -174,7 +182,9 @@ impl Messages {
         let Some(lease) = self.take_lease(consumers, token) else { return Vec::new() };
         let sequence = lease.sequence;
         let slot = self.end_delivery(consumers, &lease, end, due_ms);
-        let (group, next, is_overtaken) = (slot.group, slot.next, slot.is_overtaken());
+        let group = slot.group;
+        let next = slot.next;
+        let is_overtaken = slot.is_overtaken();
         let keeps_later = consumers.group_mode(lease.consumer).keeps_leases();
         let mut later = Vec::new();
         match self.chain_of(group) {
@@ -192,6 +202,7 @@ impl Messages {
                 self.return_to_held_chain(consumers, chain_id, sequence);
             }
             Some(chain_id) => {
+                // The canary is a deliberate bug that only test builds can switch on.
                 if !by_holder || !Canary::GroupOrderOnNack.is_planted() {
                     let closes = !by_holder && end.reason == ReturnReason::ConsumerClosed;
                     later = self.end_later_leases(consumers, chain_id, next, end.now_ms, closes);
@@ -207,9 +218,9 @@ impl Messages {
         later
     }
 
-    /// Ends the leases of a group from `next` on, because a message before them was returned. They do not
-    /// count as attempts. `closes`: their consumer has closed, so also messages that were acknowledged with
-    /// their delivery stay.
+    /// Ends the leases of a group from the message `next` on, because an earlier message was returned. They
+    /// do not count as attempts. Auto-acknowledged messages are removed, unless `closes` says that their
+    /// consumer has closed cleanly.
     fn end_later_leases(
         &mut self,
         consumers: &mut Consumers,
@@ -223,7 +234,8 @@ impl Messages {
             let token = slot.state_value;
             next = slot.next;
             let lease = *self.leases.get(token).expect("a leased message has a lease");
-            let (run, is_removed) = (LeaseRun::of(token, &lease), !closes && lease.is_auto_ack());
+            let run = LeaseRun::of(token, &lease);
+            let is_removed = !closes && lease.is_auto_ack();
             if is_removed {
                 self.remove_leased(consumers, &run);
             } else {
@@ -237,7 +249,7 @@ impl Messages {
         ended
     }
 
-    /// Makes a message ready or delayed again whose lease was taken.
+    /// Makes a message ready, or delayed until `due_ms`, after its lease was removed.
     fn end_delivery(
         &mut self,
         consumers: &Consumers,
@@ -256,6 +268,7 @@ impl Messages {
         let change = |slot: &mut Slot| {
             slot.state = if due_ms.is_some() { SlotState::Delayed } else { SlotState::Ready };
             slot.state_value = due_ms.unwrap_or(0);
+            // Every delivery is counted when it starts, so undo that if this one was not an attempt.
             slot.attempts -= u32::from(!end.reason.is_attempt() && slot.attempts > 0);
             slot.losses = slot.losses.ended(end.reason);
         };

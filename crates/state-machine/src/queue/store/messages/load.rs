@@ -1,4 +1,8 @@
-//! Loads messages and leases from the rows of a checkpoint, and builds chains and indexes again.
+//! Loads a queue's messages and leases from the rows of a checkpoint.
+//!
+//! The rows come in this order: *pages* with the messages as they were sent, *state rows* with what has
+//! happened to each page's messages since, and leases. Chains and indexes are not stored, so `finish`
+//! rebuilds them. Every number in a row is validated before it is used.
 
 mod page_index;
 
@@ -29,26 +33,26 @@ use crate::queue::store::consumers::Consumers;
 use crate::reply::ReturnReason;
 use crate::rows::{LeaseRow, MessageStateRow, PageRow, PageStateRow, QueueRow, RoundRow};
 
-/// No token reaches it: the first is at most [`FIRST_TOKEN_MAX`], and fewer than [`COUNTER_END`] follow.
+/// An upper bound on tokens: the first is at most [`FIRST_TOKEN_MAX`], and fewer than [`COUNTER_END`] follow.
 const TOKEN_END: u64 = FIRST_TOKEN_MAX + COUNTER_END;
 
 /// Messages that are being loaded.
 pub(in crate::queue) struct MessagesLoader {
     messages: Messages,
-    /// Only a queue has rounds, and neither a topic nor a subscription.
+    /// Whether fair-queue rounds are valid here. Topics and subscriptions have none.
     may_have_rounds: bool,
     last_sequence: Sequence,
-    /// Messages of a subscription that its topic does not have. State rows must still say that they are
+    /// Messages of a subscription that its topic does not have. The state rows that follow must mark them as
     /// settled.
     missing_in_topic: BTreeSet<Sequence>,
     has_garbage: bool,
-    /// The chunk of the last page or state row.
+    /// The chunk of the last page or state row that was loaded.
     open_chunk: u64,
     chains: ChainProgress,
 }
 
 impl MessagesLoader {
-    /// Begins with the queue's row.
+    /// Starts with the counters in the queue's row.
     pub(in crate::queue) fn new(
         row: &QueueRow,
         order: MessageOrder,
@@ -69,7 +73,7 @@ impl MessagesLoader {
             next_sequence: row.next_sequence,
             start_sequence: row.start_sequence,
             leases: Leases::starting_at(row.next_token),
-            outbox: Outbox::behind(row.last_outbox_number),
+            outbox: Outbox::continuing_after(row.last_outbox_number),
             ..Messages::default()
         };
         row.rounds.iter().for_each(|row| messages.table.rounds.put_reached(*row));
@@ -94,7 +98,7 @@ impl MessagesLoader {
         self.messages.leases.next_token
     }
 
-    /// Reads a page; `None` if its messages were purged.
+    /// Decodes a page; `None` if its messages were purged.
     fn read_page(&mut self, first: Sequence, value: &Bytes) -> Result<Option<PageRow>, LoadError> {
         if self.is_garbage(first) {
             return Ok(None);
@@ -106,7 +110,8 @@ impl MessagesLoader {
         Ok(Some(page))
     }
 
-    /// Packs the chunk of the rows before, so that a backlog never takes its unpacked size.
+    /// Moves on to the chunk of `first`, and packs the previous one, so that a backlog is never unpacked as a
+    /// whole.
     fn open_chunk_of(&mut self, first: Sequence) {
         let before = std::mem::replace(&mut self.open_chunk, chunk_of(first));
         if before != self.open_chunk {
@@ -120,7 +125,7 @@ impl MessagesLoader {
         is_garbage
     }
 
-    /// The sequence of the next message of a page.
+    /// Computes and validates the sequence of the next message of a page.
     fn sequence_of(&mut self, first: Sequence, offset: u32) -> Result<Sequence, LoadError> {
         let at = first % CHUNK + u64::from(offset);
         ensure(at < CHUNK, "a page beyond its chunk")?;
@@ -142,7 +147,8 @@ impl MessagesLoader {
         }
     }
 
-    /// Loads a page. Payloads beyond `resident_left` stay in the checkpoint.
+    /// Loads a page. Payloads are kept in memory while the budget `resident_left` lasts. The others stay in
+    /// the checkpoint.
     pub(in crate::queue) fn load_page(
         &mut self,
         first: Sequence,
@@ -184,7 +190,7 @@ impl MessagesLoader {
                 continue;
             }
             let is_resident = u64::from(payload_bytes) <= *resident_left;
-            // Its own allocation: it must not pin the whole row.
+            // Copy the payload, because a slice would keep the whole row in memory.
             let payload =
                 if is_resident { Bytes::copy_from_slice(&message.payload) } else { message.payload };
             self.append(first, sequence, slot, Some(payload));
@@ -197,9 +203,9 @@ impl MessagesLoader {
         Ok(())
     }
 
-    /// Loads a page of a subscription. It only has sequences: the rest is with the topic. A message that was
-    /// settled after the page was written may be gone there; the page's state row then says that it is
-    /// settled.
+    /// Loads a page of a subscription, which has only sequences: everything else is in the topic. A message
+    /// that was settled after the page was written may be gone from the topic. The page's state row then
+    /// marks it as settled.
     pub(in crate::queue) fn load_references(
         &mut self,
         first: Sequence,
@@ -228,7 +234,7 @@ impl MessagesLoader {
         Ok(())
     }
 
-    /// Loads what has happened to the messages of a page.
+    /// Loads the state row of a page: removes its settled messages, and sets the states of the others.
     pub(in crate::queue) fn load_page_state(
         &mut self,
         first: Sequence,
@@ -281,17 +287,21 @@ impl MessagesLoader {
             slot.losses = losses;
             slot.delay(until);
             if message.parked {
-                (slot.state, slot.state_value) = (SlotState::Parked, message.park_reason() as u64);
+                slot.state = SlotState::Parked;
+                slot.state_value = message.park_reason() as u64;
             }
             if let Some(leaving) = &message.outbox_entry {
-                (slot.state, slot.state_value) = (SlotState::Leaving, leaving.number);
+                slot.state = SlotState::Leaving;
+                slot.state_value = leaving.number;
             }
             if message.overtaken {
                 slot.flags = slot.flags.with_overtaken();
             }
         };
         let slot = messages.table.change(sequence, change).ok_or("a state for a settled message")?;
-        let (state, group, payload_bytes) = (slot.state, slot.group, slot.payload_bytes);
+        let state = slot.state;
+        let group = slot.group;
+        let payload_bytes = slot.payload_bytes;
         let is_grouped = messages.chain_of(group).is_some();
         let waits_here = messages.offers();
         ensure(!message.overtaken || is_grouped || !waits_here, "an overtaken message without a group")?;
@@ -339,7 +349,7 @@ impl MessagesLoader {
         Ok(())
     }
 
-    /// Loads a chunk of leases. Their consumers are there already.
+    /// Loads a chunk of leases. Their consumers must be loaded already.
     pub(in crate::queue) fn load_leases(
         &mut self,
         chunk: u64,
@@ -359,7 +369,8 @@ impl MessagesLoader {
             let mut was = None;
             let slot = table.change(item.sequence, |slot| {
                 was = Some((slot.state, slot.attempts));
-                (slot.state, slot.state_value) = (SlotState::Leased, token);
+                slot.state = SlotState::Leased;
+                slot.state_value = token;
             });
             let payload_bytes = slot.ok_or("a lease without its message")?.payload_bytes;
             table.expiries.pause(item.sequence);
@@ -382,12 +393,13 @@ impl MessagesLoader {
         Ok(())
     }
 
-    /// Does a part of [`Self::finish`], for about so many messages. No row may follow.
+    /// Does the work of [`Self::finish`] for about `messages` messages in advance. No row may follow.
     pub(in crate::queue) fn prepare_some(&mut self, consumers: &mut Consumers, messages: usize) {
         self.messages.link_chunks(consumers, &mut self.chains, messages.div_ceil(CHUNK as usize));
     }
 
-    /// Called after the last row. Returns the messages, and whether the checkpoint has rows of purged ones.
+    /// Completes the load after the last row. Returns the messages, and whether the checkpoint has rows of
+    /// purged ones.
     pub(in crate::queue) fn finish(
         mut self,
         consumers: &mut Consumers,
@@ -396,16 +408,21 @@ impl MessagesLoader {
         ensure(!lost, "a message that its topic does not have")?;
         self.messages.pack_chunk(self.open_chunk);
         self.messages.build_chains(consumers, self.chains)?;
+        // Loading has marked everything as changed, but the checkpoint already has it all.
         let Messages { table, leases, .. } = &mut self.messages;
         for (_, chunk) in table.slots.chunks_from_mut(0) {
-            (chunk.meta.in_dirty_chunks, chunk.meta.dirty) = (false, 0);
+            chunk.meta.in_dirty_chunks = false;
+            chunk.meta.dirty = 0;
         }
-        (table.dirty_chunks, table.removed_pages) = (Vec::new(), Vec::new());
+        table.dirty_chunks = Vec::new();
+        table.removed_pages = Vec::new();
         table.unwritten_bytes = 0;
         for (_, chunk) in leases.by_token.chunks_from_mut(0) {
-            (chunk.meta.in_dirty_chunks, chunk.meta.written) = (false, true);
+            chunk.meta.in_dirty_chunks = false;
+            chunk.meta.written = true;
         }
         leases.dirty_chunks.clear();
+        // A deliberate bug that test builds can switch on, to prove that the checkers detect it.
         if Canary::TokenReused.is_planted() {
             leases.next_token = leases.deadlines.last_number().map_or(1, |token| token + 1);
         }

@@ -1,4 +1,5 @@
-//! Builds the chains of groups and the indexes of ready messages again, after a load.
+//! Rebuilds what a checkpoint does not store: the *chain* (linked list of messages) of each ordering group,
+//! and the indexes of ready messages. It also rejects leases that contradict the order of their group.
 
 use super::Messages;
 use super::groups::NO_GROUP;
@@ -9,20 +10,22 @@ use crate::machine::LoadError;
 use crate::queue::collections::seq_map::{CHUNK, bits};
 use crate::queue::store::consumers::Consumers;
 
-/// With so many chunks that were unpacked for their links, they are packed again.
+/// Linking unpacks chunks. When this many are unpacked they are packed again, to bound the memory of a load.
 const RELINKED_CHUNKS_MAX: usize = 256;
 
-/// How far the chains are built.
+/// The progress of building the chains, which can be done in several steps.
 #[derive(Default)]
 pub(super) struct ChainProgress {
     next_chunk: u64,
-    /// Each with its chain.
+    /// Overtaken messages that are leased, as (chain, sequence, token). They are added after all chains are
+    /// linked.
     leased_overtaken: Vec<(u32, Sequence, Token)>,
     failure: Option<LoadError>,
 }
 
 impl Messages {
-    /// Does a part of [`Self::build_chains`].
+    /// Links the next `count` chunks: one step of [`Self::build_chains`]. An error is kept in `progress`
+    /// until the end.
     pub(super) fn link_chunks(
         &mut self,
         consumers: &mut Consumers,
@@ -52,7 +55,8 @@ impl Messages {
         let is_strict = self.chain_of(NO_GROUP).is_some();
         let Some(chunk) = self.table.slots.chunk_mut(number) else { return Ok(()) };
         let live = chunk.live();
-        // Rounds and changed headers would be in a state row.
+        // Fast path: all messages of the chunk are fresh, so it need not be unpacked. Any rounds or changed
+        // headers would be in a state row.
         if !is_strict && chunk.meta.state_rows == 0 && chunk.columns().is_some_and(Slot::are_plain) {
             chunk.meta.fresh = live;
             self.table.fresh_count += u64::from(live.count_ones());
@@ -77,7 +81,7 @@ impl Messages {
         Ok(())
     }
 
-    /// Links the chains and finds the messages that are ready.
+    /// Links all remaining chunks, and registers the next message of every group.
     pub(super) fn build_chains(
         &mut self,
         consumers: &mut Consumers,
@@ -100,17 +104,19 @@ impl Messages {
         Ok(())
     }
 
-    /// Who must have all leases of a chain, if those of `holder` may be anywhere in it.
+    /// The consumer that must have all leases of a chain, if a hold or `holder`'s group mode lets leases be
+    /// anywhere in it. `None` for an ordinary chain.
     fn only_holder(&self, consumers: &Consumers, chain_id: u32, holder: u64) -> Option<u64> {
         let chain = self.groups.chain(chain_id);
         let first = if chain.leased == 0 { holder } else { chain.holder };
         self.held_by(consumers, chain_id).or(consumers.group_mode(holder).keeps_leases().then_some(first))
     }
 
-    /// Offers a loaded message without a group.
+    /// Offers a loaded ready message that has no group.
     fn offer_loaded(&mut self, sequence: Sequence, slot: &Slot) {
         match self.table.rounds.rank(sequence, slot) {
-            // Changed headers count in the bytes of a receive, which looks only at the first of a run.
+            // A message with changed headers must not be part of a run: a receive counts those bytes only for
+            // a run's first message.
             rank if rank.is_plain() && self.header_changes(sequence).is_none() => {
                 self.table.set_fresh(sequence)
             }
@@ -118,7 +124,7 @@ impl Messages {
         }
     }
 
-    /// Puts a loaded message at the end of the chain of its group.
+    /// Appends a loaded message to the chain of its group, and counts its lease if it has one.
     fn link_loaded(
         &mut self,
         consumers: &mut Consumers,

@@ -1,8 +1,11 @@
-//! The chains of groups whose consumer has a [`GroupMode`] that keeps leases.
+//! *Loose* chains: the message lists of ordering groups whose consumer has a [`GroupMode`] that keeps its
+//! leases when an earlier message is returned.
 //!
-//! While such a consumer has leases in a chain, the rules of `held_groups` apply to it: leased messages need
-//! not be a prefix, and overtaken ones need not be leased alone. A lease that is *apart* does not count in
-//! its chain at all. Invariant: the message of such a lease is overtaken.
+//! While such a consumer has leases in a chain, the relaxed rules of `held_groups` apply: leased messages
+//! need not be a prefix, and an overtaken message need not be the group's only lease.
+//!
+//! A lease that is *apart* is not counted in its chain at all, so other consumers can get the group's next
+//! message. Invariant: the message of such a lease is marked as overtaken.
 
 use super::Messages;
 use super::groups::GroupOffer;
@@ -14,7 +17,8 @@ use crate::queue::store::consumers::Consumers;
 use crate::rows::LeaseItem;
 
 impl Messages {
-    /// The consumer that gets the next message of a chain by its group mode.
+    /// The consumer for which a group mode reserves a chain: the holder of its leases, or else its sticky
+    /// owner.
     #[inline]
     pub(super) fn loose_holder(&self, consumers: &Consumers, chain_id: u32) -> Option<u64> {
         let group = self.groups.get(chain_id);
@@ -24,6 +28,7 @@ impl Messages {
         consumers.group_mode(group.chain.holder).keeps_leases().then_some(group.chain.holder)
     }
 
+    /// The next message of a loose chain for its holder. If the mode allows it, a higher priority goes first.
     pub(super) fn next_loose_offer(
         &mut self,
         consumers: &Consumers,
@@ -40,7 +45,7 @@ impl Messages {
         }
     }
 
-    /// Counts the new lease of a message, wherever in its group that is.
+    /// Records a new lease in its group, wherever in the chain its message is.
     pub(super) fn lease_in_group(
         &mut self,
         consumers: &mut Consumers,
@@ -53,7 +58,7 @@ impl Messages {
         let first_unleased = self.groups.chain(chain_id).first_unleased;
         if consumers.group_mode(holder) == GroupMode::Labels {
             self.leases.set_flag(slot.state_value, LeaseItem::APART);
-            self.step_aside(consumers, sequence);
+            self.let_group_overtake(consumers, sequence);
         } else if slot.is_overtaken() {
             self.lease_overtaken(consumers, chain_id, sequence, holder);
         } else if sequence == first_unleased {
@@ -64,8 +69,9 @@ impl Messages {
         }
     }
 
-    /// Lets the later messages of its group overtake a leased message. Its holder's mode must keep leases.
-    pub(in crate::queue) fn step_aside(&mut self, consumers: &mut Consumers, sequence: Sequence) {
+    /// Takes a leased message out of its chain, so that later messages of the group can overtake it. The
+    /// holder's mode must keep leases.
+    pub(in crate::queue) fn let_group_overtake(&mut self, consumers: &mut Consumers, sequence: Sequence) {
         let Some(slot) = self.table.get(sequence) else { return };
         let Some(chain_id) = self.chain_of(slot.group) else { return };
         if slot.is_overtaken() {
@@ -76,7 +82,8 @@ impl Messages {
         self.unlink_from_chain(consumers, chain_id, (slot.prev, slot.next), sequence);
     }
 
-    /// Makes the leases of a consumer hold their groups no longer. Its mode must keep leases.
+    /// Sets all leases of a consumer apart, so that they no longer hold their groups. Its mode must keep
+    /// leases.
     pub(in crate::queue) fn set_all_apart(&mut self, consumers: &mut Consumers, number: u64) {
         let leases = self.leases.chain(consumers.get(number).map_or(0, |consumer| consumer.first_lease));
         let tokens: Vec<Token> = leases.map(|(token, _)| token).collect();
@@ -90,7 +97,7 @@ impl Messages {
         let Some(sequence) = lease.map(|lease| lease.sequence) else { return };
         let Some(chain_id) = self.chain_of_message(sequence) else { return };
         self.leases.set_flag(token, LeaseItem::APART);
-        self.step_aside(consumers, sequence);
+        self.let_group_overtake(consumers, sequence);
         self.drop_chain_lease(chain_id);
         self.refresh_offer(consumers, chain_id);
     }
@@ -100,7 +107,8 @@ impl Messages {
             && self.leases.get(slot.state_value).is_some_and(super::Lease::is_apart)
     }
 
-    /// Keeps the group of a message with a consumer, unless it has an owner.
+    /// Makes a consumer the sticky owner of a message's group, unless the group has an owner. Beyond the
+    /// limit, the consumer loses its oldest group.
     pub(in crate::queue) fn own_group(&mut self, consumers: &mut Consumers, number: u64, sequence: Sequence) {
         let Some(chain_id) = self.chain_of_message(sequence) else { return };
         let key_hash = self.groups.key_hash(chain_id);
@@ -111,7 +119,7 @@ impl Messages {
         }
     }
 
-    /// Offers the groups of a consumer to all again, except the `kept` newest.
+    /// Releases the groups that a consumer owns to all consumers, except the `kept` newest.
     pub(in crate::queue) fn disown_groups(&mut self, consumers: &mut Consumers, number: u64, kept: usize) {
         while let Some(key_hash) = consumers.pop_owned(number, kept) {
             self.refresh_offers_of_hash(consumers, key_hash);

@@ -1,15 +1,18 @@
-//! The messages of a queue, and where each of them is.
+//! The messages of a queue, and the state of each.
 //!
-//! Invariant: a live message is in exactly one state, and is found where that state says:
+//! Every live message has a `Slot` in `table`. Invariant: it is in exactly one state, and in the index for
+//! that state:
 //!
-//! - ready, without a group: `fresh` in the table, or `ungrouped_ready` if it waited or was leased before, or
-//!   has a priority or a round;
-//! - ready, and the next one of its group: `group_heads`, or `reserved` of the consumer that holds the group;
-//! - leased, delayed, parked or leaving: `leases`, `delayed`, `parked` or `outbox`.
+//! - Ready without an ordering group: a `fresh` bit in the table. It is in `ungrouped_ready` instead if it
+//!   was delayed or leased before, or has a priority or a fair-queue round.
+//! - Ready and next in its group: `group_heads`, or `reserved` of the consumer that holds the group.
+//! - Leased, delayed, parked or leaving for another queue: `leases`, `delayed`, `parked` or `outbox`.
 //!
-//! A message with a group is also in the chain of its group, or in `overtaken`. Each way from one state to
-//! another is a method. Consumers hold leases and groups, so most of these methods change [`Consumers`], too:
-//! what a consumer holds changes nowhere else.
+//! A message with a group is also in its group's *chain* (a linked list) or, if later messages need not wait
+//! for it, in `overtaken`.
+//!
+//! Each state transition is a method. Consumers hold leases and groups, so most of these methods also change
+//! [`Consumers`]. What a consumer holds changes nowhere else.
 
 mod check;
 mod delayed;
@@ -76,23 +79,24 @@ pub(crate) use sparse_pages::{SPARSE_DIVISOR, SearchStep};
 /// Which messages are delivered in order. Fixed when the queue is created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::queue) enum MessageOrder {
-    /// Those of one group.
+    /// Messages with the same ordering key are delivered in order.
     #[default]
     ByGroup,
-    /// All of a `strict` queue.
+    /// All messages are delivered in order, as in a `strict` queue.
     Strict,
-    /// None: the queue ignores groups.
+    /// No order is kept, because the queue ignores groups.
     Unordered,
-    /// None are delivered: a topic only keeps them.
+    /// Nothing is delivered, because a topic only stores its messages.
     Log,
 }
 
 #[derive(Debug, Default)]
 pub(in crate::queue) struct Messages {
     order: MessageOrder,
-    /// The next message gets it. A subscription pulls waiting messages of its topic from here on.
+    /// The sequence of the next message. In a subscription this is the cursor: it pulls from its topic from
+    /// here on.
     next_sequence: Sequence,
-    /// Messages below were purged. Their rows are garbage.
+    /// Messages below this sequence were purged, and their rows are garbage.
     start_sequence: Sequence,
     table: MessageTable,
     groups: Groups,
@@ -104,12 +108,12 @@ pub(in crate::queue) struct Messages {
     overtaken: Lazy<Overtaken>,
     parked: Lazy<Parked>,
     outbox: Lazy<Outbox>,
-    /// Only of a topic.
+    /// The offsets and record counts of messages. Empty unless this is a topic.
     spans: Lazy<RecordSpans>,
 }
 
 impl Messages {
-    /// Of a new queue.
+    /// Creates the empty store of a new queue.
     pub(in crate::queue) fn new(order: MessageOrder, first_sequence: Sequence, first_token: Token) -> Self {
         Self {
             order,
@@ -120,7 +124,7 @@ impl Messages {
         }
     }
 
-    /// Whether messages are offered here. A topic's are offered by its subscriptions.
+    /// Whether messages are delivered from here. `false` for a topic, whose subscriptions deliver them.
     fn offers(&self) -> bool {
         self.order != MessageOrder::Log
     }
@@ -129,12 +133,12 @@ impl Messages {
         self.table.len()
     }
 
-    /// Payload bytes of all.
+    /// Total payload bytes.
     pub(in crate::queue) fn bytes(&self) -> u64 {
         self.table.bytes
     }
 
-    /// Bytes of the bodies of the ready ones.
+    /// Total body bytes of the ready messages.
     pub(in crate::queue) fn ready_bytes(&self) -> u64 {
         self.table.ready_bytes
     }
@@ -148,7 +152,7 @@ impl Messages {
         self.next_sequence
     }
 
-    /// Messages below were purged.
+    /// The sequence below which all messages were purged.
     pub(in crate::queue) fn start_sequence(&self) -> Sequence {
         self.start_sequence
     }
@@ -193,7 +197,8 @@ impl Messages {
         self.table.slots.iter_from(from)
     }
 
-    /// Each chunk from that of `from` on: its number, its messages from there on, and their payload bytes.
+    /// For each chunk from that of `from`: its number, a bit mask of its messages from `from` on, and their
+    /// payload bytes.
     pub(in crate::queue) fn chunk_sizes_from(&self, from: Sequence) -> impl Iterator<Item = (u64, u64, u64)> {
         self.table.slots.chunks_from(chunk_of(from)).map(move |(number, chunk)| {
             let skipped = from.saturating_sub(first_in_chunk(number));
@@ -214,7 +219,7 @@ impl Messages {
         })
     }
 
-    /// All messages up to `from`, falling.
+    /// All messages up to `from`, in descending order.
     pub(in crate::queue) fn iter_down_from(&self, from: Sequence) -> impl Iterator<Item = (Sequence, Slot)> {
         self.table.slots.iter_down_from(from)
     }
@@ -249,7 +254,7 @@ impl Messages {
         self.table.expiries.first()
     }
 
-    /// The same among those with this stored time or a later one.
+    /// Like [`Self::first_expiry`], among the messages whose stored expiry is `from_ms` or later.
     pub(in crate::queue) fn first_expiry_from(
         &self,
         from_ms: TimestampMs,
@@ -257,17 +262,17 @@ impl Messages {
         self.table.expiries.first_from(from_ms)
     }
 
-    /// The rounds that a fair queue has reached. Part of the queue's row.
+    /// The highest round that a fair queue has delivered from, for each priority. Stored in the queue's row.
     pub(in crate::queue) fn reached_rounds(&self) -> Vec<RoundRow> {
         self.table.rounds.reached_rows()
     }
 
-    /// Moves the cursor of a subscription. Returns where it was.
+    /// Moves the cursor of a subscription, and returns its previous position.
     pub(in crate::queue) fn move_cursor(&mut self, to: Sequence) -> Sequence {
         std::mem::replace(&mut self.next_sequence, to)
     }
 
-    /// The first message that may be evicted, by its state.
+    /// The oldest message whose state allows evicting it. The next search resumes there.
     pub(in crate::queue) fn first_evictable(
         &mut self,
         is_evictable: impl Fn(SlotState) -> bool,
@@ -279,13 +284,14 @@ impl Messages {
         Some(first)
     }
 
-    /// Messages in other states than before may be evicted from now on.
+    /// Makes the next search for a message to evict start at the beginning, because other states may be
+    /// evictable now.
     pub(in crate::queue) fn reset_evictable(&mut self) {
         self.table.evictable_from = 0;
     }
 
-    /// Takes all messages out, with their leases. `may_come_again`: later messages may have the same
-    /// sequences, since a subscription can move back.
+    /// Takes all messages out in constant time, and removes their leases. `may_come_again` says that their
+    /// sequences may be used again, because a subscription can seek back.
     pub(in crate::queue) fn take_all(&mut self, consumers: &mut Consumers, may_come_again: bool) -> Self {
         consumers.clear_leases();
         self.leases.clear();
@@ -294,9 +300,11 @@ impl Messages {
             next_sequence: self.next_sequence,
             start_sequence: self.start_sequence,
             leases: std::mem::take(&mut self.leases),
-            outbox: Outbox::behind(self.outbox.last_number()),
+            outbox: Outbox::continuing_after(self.outbox.last_number()),
             ..Self::default()
         };
+        // If sequences can be reused, each page must be deleted. Otherwise raising the start makes them all
+        // garbage.
         if may_come_again {
             rest.table.removed_pages = self.table.all_pages();
         } else {
@@ -305,24 +313,33 @@ impl Messages {
         std::mem::replace(self, rest)
     }
 
-    /// Frees the indexes if there is no message. What the next checkpoint must write stays.
+    /// Frees the indexes if the queue is empty. Keeps what the next checkpoint must write.
     pub(in crate::queue) fn shrink(&mut self) {
         if self.len() > 0 {
             return;
         }
         let Self { table, leases, .. } = self;
-        (table.slots, table.expiries, table.delivery_history, table.notes) = Default::default();
-        (leases.by_token, leases.deadlines) = Default::default();
-        (self.ungrouped_ready, self.group_heads, self.spans) = Default::default();
-        (self.delayed, self.overtaken, self.parked) = Default::default();
-        self.outbox = Outbox::behind(self.outbox.last_number());
-        // Others know the groups of a topic by their index.
+        table.slots = Default::default();
+        table.expiries = Default::default();
+        table.delivery_history = Default::default();
+        table.notes = Default::default();
+        leases.by_token = Default::default();
+        leases.deadlines = Default::default();
+        self.ungrouped_ready = Default::default();
+        self.group_heads = Default::default();
+        self.spans = Default::default();
+        self.delayed = Default::default();
+        self.overtaken = Default::default();
+        self.parked = Default::default();
+        self.outbox = Outbox::continuing_after(self.outbox.last_number());
+        // A topic keeps its group table, because compaction and subscriptions refer to its groups by index.
         if self.offers() {
             self.groups = Groups::default();
         }
     }
 
-    /// Frees a small part of the memory, whatever it holds; `false` if nothing is left.
+    /// Frees a small part of the memory during teardown, ignoring all invariants. Returns `false` if nothing
+    /// is left.
     pub(in crate::queue) fn free_some(&mut self) -> bool {
         let mut left = self.table.slots.drop_first_chunk()
             | self.groups.free_some()
@@ -343,7 +360,7 @@ impl Messages {
         left
     }
 
-    /// Hash of all messages, leases and times.
+    /// The contribution of all messages, leases and their side tables to the digest.
     pub(in crate::queue) fn hash_sum(&self) -> u64 {
         let MessageTable { hash_sum, expiries, rounds, .. } = &self.table;
         let sums = [

@@ -1,4 +1,7 @@
-//! What only few messages have: changed headers, or the mark of a scheduled message.
+//! *Notes*: a side table for data that few messages have, and that would otherwise enlarge every slot.
+//!
+//! A note holds either the header changes that consumers have made, or the mark of a scheduled message. The
+//! table also holds the positions of yielding messages.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,7 +44,7 @@ pub(super) struct Notes {
     by_message: BTreeMap<Sequence, Note>,
     pub(super) yields: Yields,
     header_bytes: u64,
-    /// Sum of the hashes of all.
+    /// Sum of the hashes of all notes.
     pub(super) hash_sum: u64,
 }
 
@@ -75,7 +78,7 @@ impl Notes {
         }
     }
 
-    /// Frees one; `false` if there was none.
+    /// Frees one entry during teardown. Returns `false` if none was left.
     pub(super) fn pop(&mut self) -> bool {
         self.by_message.pop_first().is_some() | self.yields.pop()
     }
@@ -87,12 +90,12 @@ impl Messages {
         self.table.notes.if_allocated()?.header_changes(sequence).cloned()
     }
 
-    /// Of all messages: see [`HeaderChanges::bytes`].
+    /// The size of the header changes of all messages, counted by [`HeaderChanges::bytes`].
     pub(in crate::queue) fn header_changes_bytes(&self) -> u64 {
         self.table.notes.header_bytes
     }
 
-    /// A hash of the changes of all messages, and those changes.
+    /// A hash that changes whenever any header changes do, and the header changes of all messages.
     pub(in crate::queue) fn all_header_changes(
         &self,
     ) -> (u64, impl Iterator<Item = (Sequence, &Arc<HeaderChanges>)>) {
@@ -100,7 +103,7 @@ impl Messages {
         (notes.hash_sum, notes.by_message.keys().filter_map(|at| Some((*at, notes.header_changes(*at)?))))
     }
 
-    /// Adds changes to those that a message has.
+    /// Merges `changes` into the header changes that a message already has.
     pub(in crate::queue) fn change_headers(&mut self, sequence: Sequence, changes: &HeaderChanges) {
         if !changes.changes.is_empty() && self.table.change(sequence, |_| {}).is_some() {
             let all = changes.after(self.header_changes(sequence).as_deref());
@@ -118,10 +121,11 @@ impl Messages {
         self.table.notes.if_allocated().map_or(ScheduleMark::Unmarked, |notes| notes.schedule_mark(sequence))
     }
 
-    /// Marks a message; `false` if it has no delay. Of a topic, exactly the held ones are in `delayed`.
+    /// Sets the schedule mark of a delayed message; `false` if the message is not delayed. In a topic,
+    /// `delayed` has exactly the messages whose mark makes the topic hold them.
     pub(in crate::queue) fn set_schedule_mark(&mut self, sequence: Sequence, mark: ScheduleMark) -> bool {
         let Some(until) = self.get(sequence).and_then(|slot| slot.until()) else { return false };
-        // Its row has the mark, and must be written again.
+        // The empty change marks the message's checkpoint row as dirty, because that row stores the mark.
         self.table.change(sequence, |_| {});
         self.delayed.remove(&(until.ms(), sequence));
         if mark.is_held() {
@@ -134,7 +138,7 @@ impl Messages {
         true
     }
 
-    /// Gives a scheduled message another machine time and mark.
+    /// Sets the due time (machine time) and the mark of a scheduled message.
     pub(in crate::queue) fn set_schedule(
         &mut self,
         sequence: Sequence,
@@ -160,10 +164,11 @@ impl Messages {
         ensure(fits, "a scheduled message that is not delayed, or has the mark of a topic")
     }
 
-    /// See [`crate::invariants::check`].
+    /// Checks that every note has a message, and recomputes the sums: see [`crate::invariants::check`].
     pub(super) fn check_notes(&self) -> Result<(), String> {
         let notes = &*self.table.notes;
-        let (mut hash_sum, mut header_bytes) = (0_u64, 0);
+        let mut hash_sum = 0_u64;
+        let mut header_bytes = 0;
         for (sequence, note) in &notes.by_message {
             ensure(self.get(*sequence).is_some(), "a note on a message that is gone")?;
             hash_sum = hash_sum.wrapping_add(note.hash(*sequence));

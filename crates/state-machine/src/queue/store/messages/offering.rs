@@ -1,4 +1,10 @@
-//! Messages that come in, and those that are offered: to any consumer, or to the one that holds their group.
+//! Appends new messages, and maintains which ready messages are *offered*: to any consumer, or only to the
+//! one that holds their ordering group.
+//!
+//! A message that any consumer may get is in one of three indexes. It is *fresh* (a bit in the table) if it
+//! has no group, priority or round, and was never delayed or returned. Other ungrouped ones are in
+//! `ungrouped_ready`, and the next message of each free group is in `group_heads`. The lowest *rank* of the
+//! three is delivered next.
 
 use bytes::Bytes;
 
@@ -11,45 +17,46 @@ use super::slot::{Slot, SlotFlags, SlotState, base_hash, body_bytes};
 use crate::ids::{Sequence, TimestampMs};
 use crate::queue::store::consumers::Consumers;
 
-/// With `batch_by_group`: how far each failed attempt sets a group back, and among how many the next is
-/// chosen. Replicas must agree on both.
+/// With `batch_by_group`, each failed attempt sets a group back by this many sequences. Replicas must agree
+/// on it.
 const PASSING_MESSAGES_PER_ATTEMPT: u64 = 1_024;
+/// With `batch_by_group`, the next group is chosen among this many. Replicas must agree on it.
 const GROUPS_COMPARED_MAX: usize = 64;
 
-/// A message that was sent, or that a subscription takes from its topic, without its content. All messages of
-/// a run have it in common.
+/// The attributes of a message that was sent, or that a subscription pulls from its topic. All messages of a
+/// run share them.
 #[derive(Debug)]
 pub(in crate::queue) struct IncomingMessage<'a> {
-    /// Its ordering key; empty = none.
+    /// The ordering key; empty = none.
     pub(in crate::queue) group: &'a [u8],
     pub(in crate::queue) enqueued_ms: TimestampMs,
-    /// It is not offered before; `None`: it may be offered at once.
+    /// The time until which the message is delayed; `None` if it is ready at once.
     pub(in crate::queue) until: Option<DueTime>,
     pub(in crate::queue) expires_ms: Option<TimestampMs>,
     pub(in crate::queue) priority: u32,
-    /// In a compacted topic: it deletes its key.
+    /// Whether the message deletes its key. Only in a compacted topic.
     pub(in crate::queue) is_tombstone: bool,
-    /// While it waits for its time, later messages of its group may overtake it.
+    /// Whether later messages of its group may overtake the message while it is delayed.
     pub(in crate::queue) may_be_overtaken: bool,
-    /// In a fair queue: see [`Queue::tenant_of`](crate::queue::Queue::tenant_of).
+    /// The tenant, in a fair queue: see [`Queue::tenant_of`](crate::queue::Queue::tenant_of).
     pub(in crate::queue) tenant: Option<u64>,
 }
 
-/// The payload of a message, or what is known of it.
+/// The payload of a message, or a description of it if it is stored elsewhere.
 #[derive(Debug)]
 pub(in crate::queue) enum MessageContent {
     Payload(Bytes),
-    /// A topic keeps the message.
+    /// The payload is stored in the subscription's topic.
     InTopic {
-        /// The same as in the topic.
+        /// The hash that the message has in the topic.
         base_hash: u64,
         payload_bytes: u32,
     },
 }
 
 impl Messages {
-    /// Appends a message for each of `contents`, with sequences from `first` on, which must be higher than
-    /// all before. A message with a group must come alone.
+    /// Appends a message for each of `contents`, with consecutive sequences from `first`, which must be
+    /// higher than all earlier ones. A message with a group must be appended alone.
     pub(in crate::queue) fn append(
         &mut self,
         consumers: &mut Consumers,
@@ -60,7 +67,8 @@ impl Messages {
         let sequences = first..first + contents.len() as u64;
         self.next_sequence = sequences.end;
         let group = self.groups.acquire(new.group);
-        let (chain_id, key_hash) = (self.chain_of(group), self.groups.key_hash(group));
+        let chain_id = self.chain_of(group);
+        let key_hash = self.groups.key_hash(group);
         let is_overtaken =
             new.may_be_overtaken && new.until.is_some() && (chain_id.is_some() || !self.offers());
         let flags = SlotFlags::new(new.priority, new.is_tombstone, is_overtaken);
@@ -89,7 +97,7 @@ impl Messages {
         }
     }
 
-    /// Puts a new message that is not fresh where it will be found.
+    /// Adds a new message that is not fresh to the indexes for its tenant, delay and group.
     fn register(
         &mut self,
         consumers: &mut Consumers,
@@ -119,20 +127,24 @@ impl Messages {
         }
     }
 
-    /// Offers a message without a group, at its own rank.
+    /// Offers an ungrouped message at its rank.
     pub(super) fn offer_ungrouped(&mut self, sequence: Sequence) {
         if let Some(rank) = self.table.rank_of(sequence) {
             self.ungrouped_ready.insert(rank);
         }
     }
 
-    /// Offers a message that waited for a time or was parked.
+    /// Makes a delayed or parked message ready, and offers it.
     pub(super) fn offer_again(&mut self, consumers: &mut Consumers, sequence: Sequence) {
         self.end_yield(sequence);
         self.table.allow_eviction_of(sequence);
-        let slot = self.table.change(sequence, |slot| (slot.state, slot.state_value) = (SlotState::Ready, 0));
+        let slot = self.table.change(sequence, |slot| {
+            slot.state = SlotState::Ready;
+            slot.state_value = 0;
+        });
         let slot = slot.expect("a message that waits is live");
-        let (group, is_overtaken) = (slot.group, slot.is_overtaken());
+        let group = slot.group;
+        let is_overtaken = slot.is_overtaken();
         match self.chain_of(group) {
             None => self.offer_ungrouped(sequence),
             Some(chain_id) if is_overtaken => self.offer_overtaken(consumers, chain_id, sequence),
@@ -140,7 +152,7 @@ impl Messages {
         }
     }
 
-    /// Offers a message whose time has come. `is_fair`: it gets a round.
+    /// Offers a delayed message that is due. If `is_fair`, it gets a round.
     pub(in crate::queue) fn end_delay(
         &mut self,
         consumers: &mut Consumers,
@@ -153,7 +165,8 @@ impl Messages {
         self.offer_again(consumers, sequence);
     }
 
-    /// Sets until when a returned message waits, which must be ready or delayed; `None`: it is offered now.
+    /// Delays a returned message until `due_ms`, or offers it now if that is `None`. It must be ready or
+    /// delayed.
     pub(in crate::queue) fn reschedule(
         &mut self,
         consumers: &mut Consumers,
@@ -165,7 +178,7 @@ impl Messages {
             self.delayed.remove(&(before_ms, sequence));
         }
         self.end_yield(sequence);
-        // After a load, a returned message may be among the fresh ones.
+        // After a load, even a returned message may be marked as fresh.
         self.table.clear_fresh(sequence);
         let Some(due_ms) = due_ms else { return self.offer_again(consumers, sequence) };
         self.delayed.insert(DueTime::Machine(due_ms), sequence);
@@ -180,7 +193,8 @@ impl Messages {
         }
     }
 
-    /// Starts the time to live of a message that waited for a time of day.
+    /// Starts the time to live of a message that waited for a wall-clock time. `begun` maps the stored time
+    /// to the expiry.
     pub(in crate::queue) fn start_expiry(
         &mut self,
         sequence: Sequence,
@@ -189,7 +203,7 @@ impl Messages {
         self.table.expiries.start(sequence, begun);
     }
 
-    /// The first message that is reserved for no consumer.
+    /// The first message that any consumer may get.
     pub(in crate::queue) fn first_unreserved(&mut self) -> Option<Rank> {
         let fresh = self.table.first_fresh().map(Rank::plain);
         if self.ungrouped_ready.is_empty() && self.group_heads.is_empty() {
@@ -198,20 +212,21 @@ impl Messages {
         [fresh, self.ungrouped_ready.first(), self.group_heads.first()].into_iter().flatten().min()
     }
 
-    /// The same, of one priority.
+    /// The first message with this priority that any consumer may get.
     pub(in crate::queue) fn first_unreserved_of(&self, priority: u32) -> Option<Rank> {
         let fresh = if priority == 0 { self.table.peek_first_fresh().map(Rank::plain) } else { None };
         let others = [self.ungrouped_ready.first_of(priority), self.group_heads.first_of(priority)];
         others.into_iter().chain([fresh]).flatten().min()
     }
 
-    /// The same as [`Self::first_unreserved`], without remembering where to go on.
+    /// Like [`Self::first_unreserved`], but does not cache the search position, and so needs no `&mut`.
     pub(in crate::queue) fn peek_first_unreserved(&self) -> Option<Rank> {
         self.first_unreserved_of(self.highest_priority())
     }
 
-    /// The message `first`, but a group whose next message has failed lets later groups pass. So it cannot
-    /// keep a single receiver from them, and still gets its turn.
+    /// The next message with `batch_by_group`: normally `first`, but a group whose next message has failed
+    /// lets later groups pass. So a failing group cannot keep a single receiver from the others, and still
+    /// gets its turn.
     pub(in crate::queue) fn first_by_attempts(&self, first: Rank) -> Option<Sequence> {
         let attempts = |sequence| self.table.get(sequence).map_or(0, |slot| u64::from(slot.attempts));
         if attempts(first.sequence()) == 0 || !first.is_plain() || self.group_heads.first() != Some(first) {
@@ -257,7 +272,7 @@ impl Messages {
         self.table.has_fresh() || !self.ungrouped_ready.is_empty() || !self.group_heads.is_empty()
     }
 
-    /// Removes a message that is not leased. Its group goes on.
+    /// Removes a message that is not leased. The next message of its group moves up.
     pub(in crate::queue) fn remove(&mut self, consumers: &mut Consumers, sequence: Sequence) -> Option<Slot> {
         let rank = self.table.rank_of(sequence)?;
         let slot = self.table.remove(sequence)?;
@@ -277,7 +292,7 @@ impl Messages {
         Some(slot)
     }
 
-    /// Removes a message of a topic. Returns its group, [`NO_GROUP`] without one.
+    /// Removes a message from a topic. Returns its group, or [`NO_GROUP`].
     pub(in crate::queue) fn discard(&mut self, sequence: Sequence) -> u32 {
         let group = self.table.remove(sequence).map_or(NO_GROUP, |slot| slot.group);
         self.groups.release(group);

@@ -1,4 +1,9 @@
-//! Messages on their way to other queues: see `queue::outbox`.
+//! The storage of a queue's outbox: messages on their way to another queue, such as dead letters.
+//! `queue::outbox` has the rules.
+//!
+//! Such a message stays in this queue in the state `Leaving`, and does not block its ordering group, until
+//! the leader has transferred it. It gets a strictly increasing number, by which the target recognises a
+//! retried transfer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,29 +50,29 @@ fn holder_hash(number: u64, name: &str) -> u64 {
     digest::words(192, &[number, digest::bytes(name.as_bytes())])
 }
 
-/// Messages that have left and have not arrived.
+/// The messages that wait to be transferred, or whose transfer is not confirmed yet.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(in crate::queue) struct Outbox {
     by_number: BTreeMap<u64, OutboxEntry>,
     /// (target, number) of each entry.
     by_target: BTreeSet<(QueueUid, u64)>,
-    /// What consumers said when they rejected messages, by number. Most entries have none.
+    /// The details that consumers gave when they rejected messages, by number. Most entries have none.
     reject_details: BTreeMap<u64, Bytes>,
-    /// Names of the consumers whose leases ended in a dead letter, by number.
+    /// The name of the last consumer that had each dead letter, by number.
     last_holders: BTreeMap<u64, String>,
-    /// Number of the last message that was put into it.
+    /// The number of the newest entry, even if that is gone. Numbers are never reused.
     last_number: u64,
-    /// Payload bytes of all.
+    /// Total payload bytes.
     bytes: u64,
-    /// Sum of the hashes of all.
+    /// Sum of the hashes of all entries, details and names.
     pub(super) hash_sum: u64,
 }
 
 shared_default!(Outbox);
 
 impl Outbox {
-    /// An empty one that goes on counting behind `last_number`.
-    pub(super) fn behind(last_number: u64) -> Lazy<Self> {
+    /// Creates an empty outbox whose numbers continue after `last_number`.
+    pub(super) fn continuing_after(last_number: u64) -> Lazy<Self> {
         if last_number == 0 { Lazy::default() } else { Self { last_number, ..Self::default() }.into() }
     }
 
@@ -75,12 +80,12 @@ impl Outbox {
         self.by_number.len() as u64
     }
 
-    /// Payload bytes of all.
+    /// Total payload bytes.
     pub(in crate::queue) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Number of the last message that was put into it.
+    /// The number of the newest entry, even if that is gone.
     pub(in crate::queue) fn last_number(&self) -> u64 {
         self.last_number
     }
@@ -94,7 +99,7 @@ impl Outbox {
         numbers.filter_map(|number| Some((number, self.by_number.get(&number)?)))
     }
 
-    /// All targets, rising.
+    /// All targets, in ascending order.
     pub(in crate::queue) fn targets(&self) -> Vec<QueueUid> {
         let next = |after: &QueueUid| {
             let later = after.checked_add(1)?;
@@ -116,12 +121,12 @@ impl Outbox {
         })
     }
 
-    /// Empty if the entry has none.
+    /// The reject details of an entry; empty if it has none.
     pub(in crate::queue) fn reject_details(&self, number: u64) -> Bytes {
         self.reject_details.get(&number).cloned().unwrap_or_default()
     }
 
-    /// Copies the details, which would otherwise keep their whole log entry or row in memory.
+    /// Stores a copy of the details, because a slice would keep its whole log entry or row in memory.
     fn insert_details(&mut self, number: u64, details: &[u8]) {
         if !details.is_empty() {
             self.hash_sum = self.hash_sum.wrapping_add(details_hash(number, details));
@@ -129,7 +134,7 @@ impl Outbox {
         }
     }
 
-    /// Empty if the entry has none.
+    /// The name of the last consumer that had an entry's message; empty if unknown.
     pub(in crate::queue) fn last_holder(&self, number: u64) -> String {
         self.last_holders.get(&number).cloned().unwrap_or_default()
     }
@@ -141,7 +146,7 @@ impl Outbox {
         }
     }
 
-    /// `false` if the number is taken.
+    /// Adds an entry. Returns `false` if the number was already taken.
     fn insert(&mut self, number: u64, entry: OutboxEntry) -> bool {
         self.by_target.insert((entry.transfer.target, number));
         self.hash_sum = self.hash_sum.wrapping_add(entry.hash(number));
@@ -163,7 +168,7 @@ impl Outbox {
         }
     }
 
-    /// Frees one; `false` if there was none.
+    /// Frees one entry during teardown. Returns `false` if none was left.
     pub(super) fn pop(&mut self) -> bool {
         self.reject_details.pop_first();
         self.last_holders.pop_first();
@@ -172,8 +177,8 @@ impl Outbox {
 }
 
 impl Messages {
-    /// Puts a message that is not leased into the outbox. `false` if there is no such message, or it is in
-    /// the outbox already.
+    /// Moves a message that is not leased to the outbox. Returns `false` if there is no such message, or if
+    /// it is leased or already there.
     pub(in crate::queue) fn move_to_outbox(
         &mut self,
         consumers: &mut Consumers,
@@ -185,8 +190,11 @@ impl Messages {
         if matches!(slot.state, SlotState::Leased | SlotState::Leaving) {
             return false;
         }
-        let (due_ms, group, payload_bytes) = (slot.due_ms(), slot.group, slot.payload_bytes);
-        let (is_overtaken, links) = (slot.is_overtaken(), (slot.prev, slot.next));
+        let due_ms = slot.due_ms();
+        let group = slot.group;
+        let payload_bytes = slot.payload_bytes;
+        let is_overtaken = slot.is_overtaken();
+        let links = (slot.prev, slot.next);
         let rank = self.table.rounds.rank(sequence, &slot);
         if let Some(due_ms) = due_ms {
             self.delayed.remove(&(due_ms, sequence));
@@ -209,7 +217,7 @@ impl Messages {
         true
     }
 
-    /// Ends a lease and puts its message into the outbox. The group goes on.
+    /// Ends a lease and moves its message to the outbox. Its group is not blocked.
     pub(in crate::queue) fn move_leased_to_outbox(
         &mut self,
         consumers: &mut Consumers,
@@ -223,7 +231,8 @@ impl Messages {
         Some(lease)
     }
 
-    /// Adds a message to the outbox. It must not be offered at the moment, and be out of its group's chain.
+    /// Adds a message to the outbox. The caller must have withdrawn its offer, and unlinked it from its
+    /// group's chain.
     fn add_to_outbox(
         &mut self,
         consumers: &mut Consumers,
@@ -235,7 +244,8 @@ impl Messages {
         self.outbox.last_number += 1;
         let number = self.outbox.last_number;
         let change = |slot: &mut Slot| {
-            (slot.state, slot.state_value) = (SlotState::Leaving, number);
+            slot.state = SlotState::Leaving;
+            slot.state_value = number;
             slot.mark_overtaken(is_grouped);
         };
         let slot = self.table.change(sequence, change).expect("a message that leaves is live");
@@ -247,20 +257,21 @@ impl Messages {
         self.close_round_gap(consumers, vacancy);
     }
 
-    /// Adds the details to a message that the same command has rejected, unless that has dropped it.
+    /// Attaches reject details to a message that the same command has rejected. Does nothing if the message
+    /// was dropped instead of dead-lettered.
     pub(in crate::queue) fn set_reject_details(&mut self, sequence: Sequence, details: &[u8]) {
         if let Some(slot) = self.table.get(sequence).filter(|slot| slot.state == SlotState::Leaving) {
             self.outbox.insert_details(slot.state_value, details);
         }
     }
 
-    /// Names the consumer of the lease with which the newest entry of the outbox has just ended.
+    /// Records the consumer whose lease has just ended with the newest entry of the outbox.
     pub(in crate::queue) fn set_last_holder(&mut self, name: &str) {
         let number = self.outbox.last_number;
         self.outbox.insert_last_holder(number, name);
     }
 
-    /// Parks a message of the outbox, since its target cannot take it.
+    /// Takes a message out of the outbox and parks it, because its target cannot accept it.
     pub(in crate::queue) fn park_undeliverable(&mut self, number: u64, why: ParkReason) {
         let Some(sequence) = self.outbox.by_number.get(&number).map(|entry| entry.sequence) else { return };
         self.outbox.remove(number);
@@ -283,9 +294,9 @@ impl Messages {
         if is_new { Ok(()) } else { Err("a message leaves under a number that is not its own".into()) }
     }
 
-    /// See [`crate::invariants::check`].
+    /// Rebuilds the outbox from the slots and compares it: see [`crate::invariants::check`].
     pub(super) fn check_outbox(&self) -> Result<(), String> {
-        let mut expected = Outbox::behind(self.outbox.last_number);
+        let mut expected = Outbox::continuing_after(self.outbox.last_number);
         for (sequence, slot) in self.table.slots.iter().filter(|(_, slot)| slot.state == SlotState::Leaving) {
             let number = slot.state_value;
             let entry = self.outbox.by_number.get(&number).filter(|entry| entry.sequence == sequence);

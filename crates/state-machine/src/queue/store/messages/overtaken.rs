@@ -1,11 +1,12 @@
-//! Overtaken messages: the later ones of their group do not wait for them. They were delayed
-//! (`group_delay_skip`), parked or put into the outbox.
+//! *Overtaken* messages: those that the later messages of their ordering group do not wait for. They were
+//! delayed (`group_delay_skip`), parked or moved to the outbox, and are kept outside the group's chain.
 //!
-//! When an overtaken message may be offered, it is the next one of its group, before all later ones that are
-//! not leased. It cannot go back into the chain, whose leased messages must be a prefix. So it is offered
-//! only while no message of the group is leased, and while it is leased itself, nothing else of the group is
-//! offered. Invariant: the holder of an overtaken message holds no other of its group, unless it has a
-//! hold on it, or a group mode that keeps leases.
+//! When an overtaken message is ready again, it is the next one of its group, before all later unleased ones.
+//! It cannot go back into the chain, whose leased messages must be a prefix. So it is offered only while the
+//! group has no leases, and while it is leased nothing else of the group is offered.
+//!
+//! Invariant: the holder of an overtaken message has no other lease in its group, unless it has a hold on the
+//! group, or a group mode that keeps leases.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +15,7 @@ use crate::ids::Sequence;
 use crate::queue::collections::lazy::shared_default;
 use crate::queue::store::consumers::Consumers;
 
-/// All overtaken messages and those that may be offered, by chain and sequence.
+/// All overtaken messages, and the ready ones among them, as (chain, sequence).
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Overtaken {
     all: BTreeSet<(u32, Sequence)>,
@@ -24,7 +25,7 @@ pub(super) struct Overtaken {
 shared_default!(Overtaken);
 
 impl Overtaken {
-    /// The first of a chain that may be offered.
+    /// The first ready overtaken message of a chain.
     pub(super) fn first_ready(&self, chain_id: u32) -> Option<Sequence> {
         self.ready.range((chain_id, 0)..=(chain_id, Sequence::MAX)).next().map(|(_, sequence)| *sequence)
     }
@@ -34,7 +35,7 @@ impl Overtaken {
         self.all.range((chain_id, from)..=(chain_id, Sequence::MAX)).map(|(_, sequence)| *sequence)
     }
 
-    /// The overtaken messages of a chain up to `from`, falling.
+    /// The overtaken messages of a chain up to `from`, in descending order.
     pub(super) fn of_chain_down(&self, chain_id: u32, from: Sequence) -> impl Iterator<Item = Sequence> + '_ {
         self.all.range((chain_id, 0)..=(chain_id, from)).rev().map(|(_, sequence)| *sequence)
     }
@@ -56,14 +57,14 @@ impl Overtaken {
         self.ready.remove(&(chain_id, sequence));
     }
 
-    /// Frees one; `false` if there was none.
+    /// Frees one entry during teardown. Returns `false` if none was left.
     pub(super) fn pop(&mut self) -> bool {
         self.all.pop_first().is_some() | self.ready.pop_first().is_some()
     }
 }
 
 impl Messages {
-    /// An overtaken message was leased.
+    /// Records that an overtaken message was leased to `holder`.
     pub(super) fn lease_overtaken(
         &mut self,
         consumers: &mut Consumers,
@@ -76,11 +77,12 @@ impl Messages {
             self.held_by(consumers, chain_id).is_none() && !consumers.group_mode(holder).keeps_leases();
         let chain = self.groups.chain_mut(chain_id);
         chain.leased += 1;
-        (chain.holder, chain.holds_overtaken) = (holder, is_alone);
+        chain.holder = holder;
+        chain.holds_overtaken = is_alone;
         self.refresh_offer(consumers, chain_id);
     }
 
-    /// An overtaken message may be offered: its time has come, or it was returned.
+    /// Offers an overtaken message that is due, or was returned or unparked.
     pub(super) fn offer_overtaken(&mut self, consumers: &mut Consumers, chain_id: u32, sequence: Sequence) {
         self.overtaken.ready.insert((chain_id, sequence));
         if let Some(slot) = self.table.get(sequence) {
@@ -89,7 +91,7 @@ impl Messages {
         self.refresh_offer(consumers, chain_id);
     }
 
-    /// An overtaken message is offered no more. The caller changes its state.
+    /// Stops offering an overtaken message. The caller changes its state.
     pub(super) fn withhold_overtaken(
         &mut self,
         consumers: &mut Consumers,
@@ -101,7 +103,7 @@ impl Messages {
         self.refresh_offer(consumers, chain_id);
     }
 
-    /// An overtaken message was removed. Its lease must have ended.
+    /// Drops an overtaken message that was removed from the queue. Its lease must have ended.
     pub(super) fn remove_overtaken(&mut self, consumers: &mut Consumers, chain_id: u32, sequence: Sequence) {
         self.overtaken.remove(chain_id, sequence);
         self.refresh_offer(consumers, chain_id);

@@ -1,7 +1,8 @@
-//! The index of a range of pages: all that they say of their messages, with hashes in place of payloads.
+//! Builds a *page index*: a summary of a range of pages (checkpoint rows of messages) with hashes instead of
+//! payloads. A node that starts reads the index instead of the pages.
 //!
-//! It has the packed columns that memory has, so a load only copies and checks them. State rows are loaded on
-//! top of it, as on top of pages, so deliveries leave it valid.
+//! The index has the same packed columns as memory, so a load only copies and validates them. State rows are
+//! loaded on top of it, as they are on top of pages, so deliveries do not invalidate it.
 
 use std::collections::BTreeMap;
 
@@ -17,48 +18,50 @@ use crate::ids::Sequence;
 use crate::queue::collections::columns::{Columns, Row};
 use crate::queue::collections::seq_map::{CHUNK, Pack as _, PackedChunk, bits, chunk_of, first_in_chunk};
 
-/// Raise it when the packed form of slots or spans changes. A start then reads the pages once.
+/// The format version. Raise it when the packed form of slots or spans changes: the next start then reads the
+/// pages instead.
 pub(super) const INDEX_FORMAT: u32 = 1;
-/// No index crosses a multiple of so many chunks, so that one that is made again has its old neighbours.
+/// No index crosses a multiple of this many chunks, so that a rebuilt index fits between its old neighbours.
 const INDEX_CHUNKS_MAX: u64 = 64;
-/// An index ends early with about so many bytes of payload: a start reads them if one of its pages changed.
+/// An index ends early after about this many payload bytes, because a start must read them all if one of its
+/// pages changed.
 const COVERED_BYTES_MAX: u64 = 8 * 1024 * 1024;
-/// With fewer pages and fewer bytes, an index saves no time.
+/// An index saves no time if it covers fewer pages than this, and also fewer bytes than `COVERED_BYTES_MIN`.
 const COVERED_PAGES_MIN: u64 = 4;
 const COVERED_BYTES_MIN: u64 = 64 * 1024;
 
-/// Stored.
+/// The index of a range of pages. Stored.
 #[derive(prost::Message)]
 pub(super) struct PageIndex {
-    /// [`INDEX_FORMAT`].
+    /// The format version: [`INDEX_FORMAT`].
     #[prost(uint32, tag = "1")]
     pub(super) format: u32,
-    /// Rising.
+    /// The chunks, in ascending order.
     #[prost(message, repeated, tag = "2")]
     pub(super) chunks: Vec<IndexedChunk>,
-    /// Ordering keys. The group of a slot is a position here.
+    /// The ordering keys. The group of an indexed slot is a position in this list.
     #[prost(bytes = "bytes", repeated, tag = "3")]
     pub(super) keys: Vec<Bytes>,
 }
 
-/// The pages of 64 sequences. Stored.
+/// The index of the pages in one chunk of 64 sequences. Stored.
 #[derive(prost::Message)]
 pub(super) struct IndexedChunk {
     #[prost(uint64, tag = "1")]
     pub(super) number: u64,
-    /// See [`PageMeta::written`].
+    /// A bit for each message in a page: see [`PageMeta::written`].
     #[prost(fixed64, tag = "2")]
     pub(super) written: u64,
-    /// See [`PageMeta::page_starts`].
+    /// A bit for each message that starts a page: see [`PageMeta::page_starts`].
     #[prost(fixed64, tag = "3")]
     pub(super) page_starts: u64,
-    /// [`Columns`] with a slot for each bit of `written`.
+    /// Encoded [`Columns`] with a slot for each bit of `written`.
     #[prost(bytes = "bytes", tag = "4")]
     pub(super) slots: Bytes,
-    /// The messages that have a span of records.
+    /// A bit for each message that has a span of records.
     #[prost(fixed64, tag = "5")]
     pub(super) with_span: u64,
-    /// [`Columns`] with those spans.
+    /// Encoded [`Columns`] with a span for each bit of `with_span`.
     #[prost(bytes = "bytes", tag = "6")]
     pub(super) spans: Bytes,
 }
@@ -66,20 +69,21 @@ pub(super) struct IndexedChunk {
 /// The sequences that one index would cover, and their pages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct IndexSpan {
-    /// The first page.
+    /// The first sequence of the first page.
     pub(crate) first: Sequence,
-    /// Exclusive; the beginning of a chunk.
+    /// The exclusive end, which is the start of a chunk.
     pub(crate) end: Sequence,
     pub(crate) page_count: u64,
     pub(crate) message_count: u64,
     pub(crate) is_worth_an_index: bool,
-    /// Hash of where the pages begin and which messages they have.
+    /// Hash of the page boundaries and their messages. It shows whether the pages have changed.
     layout_hash: u64,
 }
 
 impl IndexSpan {
+    /// Whether every sequence of the span is in a page.
     pub(crate) fn is_full(&self) -> bool {
-        // Sequences begin with 1.
+        // There is no sequence 0, so the first chunk has one message less.
         self.message_count == self.end - first_in_chunk(chunk_of(self.first)).max(1)
     }
 }
@@ -87,12 +91,13 @@ impl IndexSpan {
 impl Messages {
     /// The first page from the chunk of `from` on.
     pub(in crate::queue) fn first_page_from(&self, from: Sequence) -> Option<Sequence> {
-        // If this chunk has none, no later one has.
+        // Each checkpoint writes all messages, so if this chunk has no page, no later one has.
         let (number, chunk) = self.table.slots.chunks_from(chunk_of(from)).next()?;
         bits(chunk.meta.page_starts).next().map(|at| first_in_chunk(number) + at)
     }
 
-    /// What an index would cover that begins with the page `first`. It has at least the chunk of that page.
+    /// The span of an index that starts with the page `first`, and ends by `end_max`. It always includes the
+    /// chunk of that page.
     pub(in crate::queue) fn index_span(&self, first: Sequence, end_max: Sequence) -> IndexSpan {
         let next_chunk = chunk_of(first) + 1;
         let end_chunk = chunk_of(end_max).clamp(next_chunk, next_chunk.next_multiple_of(INDEX_CHUNKS_MAX));
@@ -103,7 +108,7 @@ impl Messages {
             span.page_count += u64::from(page_starts.count_ones());
             span.message_count += u64::from(written.count_ones());
             span.layout_hash = digest::words(span.layout_hash, &[number, written, page_starts]);
-            // One message stands for its chunk, so that a search need not unpack all.
+            // Estimate the chunk's size from one message, so that a search need not unpack them all.
             let sample = chunk.at(chunk.live().ilog2().into()).map_or(0, |slot| slot.payload_bytes);
             bytes += u64::from(sample) * u64::from(written.count_ones());
             if bytes >= COVERED_BYTES_MAX {
@@ -124,7 +129,8 @@ impl Messages {
         chunks.take_while(move |(number, chunk)| *number < chunk_of(end) && chunk.meta.written != 0)
     }
 
-    /// `None` if the pages are others by now, or a message is gone that the checkpoint still needs.
+    /// Encodes the index of a span. `None` if its pages have changed, or if a message is gone from memory but
+    /// not yet from the checkpoint.
     pub(in crate::queue) fn page_index(&self, span: &IndexSpan) -> Option<Bytes> {
         if self.index_span(span.first, span.end) != *span {
             return None;
@@ -136,7 +142,7 @@ impl Messages {
             if written != durable || dirty & !chunk.live() != 0 {
                 return None;
             }
-            // A settled message only holds its place, until its state row is loaded.
+            // A settled message gets an empty slot as a placeholder. Loading its state row removes it again.
             let mut slots = [Slot::default(); CHUNK as usize];
             chunk.for_each(|at, slot| slots[at as usize] = slot.as_in_page());
             let to_row = |at: u64| {
@@ -157,7 +163,7 @@ impl Messages {
         Some(index.encode_to_vec().into())
     }
 
-    /// See [`IndexedChunk::with_span`] and [`IndexedChunk::spans`].
+    /// Computes [`IndexedChunk::with_span`] and [`IndexedChunk::spans`] for a chunk.
     fn index_records(&self, chunk: u64, written: u64) -> (u64, Bytes) {
         if self.spans.is_empty() {
             return (0, Bytes::new());

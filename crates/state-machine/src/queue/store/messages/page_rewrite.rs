@@ -1,7 +1,10 @@
-//! Builds a page row again, from what is in memory of its messages and from their payloads.
+//! Rebuilds a page (a checkpoint row of messages) from the slots in memory and from given payloads. This
+//! repairs a damaged page, or compacts one that is mostly settled.
 //!
-//! The new row has the key and the positions of the old one, so its state row stays valid. A settled message
-//! leaves only its position. Invariant: a payload gets into a row only if it has its message's hash.
+//! The new row has the same key and positions as the old one, so its state row stays valid. A settled message
+//! leaves only a placeholder.
+//!
+//! Invariant: a payload is written only if it matches its message's hash.
 
 use std::collections::BTreeMap;
 
@@ -15,16 +18,16 @@ use crate::limits::PAGE_BYTES_MAX;
 use crate::queue::collections::seq_map::{CHUNK, bit_of, bits, chunk_of, first_in_chunk};
 use crate::rows::{LostBody, PageMessage, PageRow};
 
-/// A payload that has a page of its own begins within this many bytes of the row: only tags and lengths come
-/// before it.
+/// A payload that has a page of its own starts within this many bytes of the row, because only tags and
+/// lengths precede it.
 const LARGE_BODY_START_MAX: usize = 32;
 
-/// Tells whether some bytes are the payload of one message.
+/// Verifies bytes against the hash of one message's payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BodyCheck {
-    /// The message.
+    /// The sequence of the message.
     pub sequence: Sequence,
-    /// Length of its payload, bytes.
+    /// The length of the payload, bytes.
     pub bytes: u32,
     enqueued_ms: TimestampMs,
     group_hash: u64,
@@ -32,15 +35,16 @@ pub struct BodyCheck {
 }
 
 impl BodyCheck {
-    /// Whether this is the payload.
+    /// Whether these bytes are the message's payload.
     #[must_use]
     pub fn matches(&self, payload: &[u8]) -> bool {
         payload.len() == self.bytes as usize
             && base_hash(self.sequence, self.enqueued_ms, payload, self.group_hash) == self.base_hash
     }
 
-    /// The payload, if it is intact in what is left of a damaged page. The page is not parsed, because the
-    /// damage may be in a tag or a length. This hashes the payload's length for each byte of a page.
+    /// Searches the bytes of a damaged page for an intact copy of the payload. The page is not parsed,
+    /// because the damage may be in a tag or a length. This is slow: it hashes a candidate at every possible
+    /// offset.
     #[must_use]
     pub fn find_in(&self, remains: &Bytes) -> Option<Bytes> {
         let bytes = self.bytes as usize;
@@ -64,7 +68,7 @@ impl Messages {
         })
     }
 
-    /// The sequences that the durable page at `first` has, live or settled; `None` if there is no such page.
+    /// The sequences in the durable page at `first`, live or settled; `None` if there is no such page.
     pub(in crate::queue) fn page_sequences(&self, first: Sequence) -> Option<impl Iterator<Item = Sequence>> {
         let number = chunk_of(first);
         let meta = &self.table.slots.chunk(number)?.meta;
@@ -75,8 +79,8 @@ impl Messages {
         Some(bits(mask).map(move |at| first_in_chunk(number) + at))
     }
 
-    /// The page at `first` with these payloads; `None` if it is gone. A live message without a payload is
-    /// written as lost.
+    /// Builds the page at `first` with these payloads; `None` if the page is gone. A live message without a
+    /// payload is marked as lost.
     pub(in crate::queue) fn rebuild_page(
         &self,
         first: Sequence,

@@ -1,5 +1,8 @@
-//! Parked messages: they stay in the queue, and are offered to nobody until somebody redrives them or asks
-//! for them.
+//! *Parked* messages stay in the queue, but are not delivered until they are redriven or requested by
+//! sequence.
+//!
+//! A message is parked when a consumer defers it, when it has used up its attempts and is not dead-lettered,
+//! when its body is lost, or when its target cannot accept it.
 
 use std::collections::BTreeSet;
 
@@ -13,13 +16,13 @@ use crate::reply::ParkReason;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(in crate::queue) struct Parked {
     all: BTreeSet<Sequence>,
-    /// Those that are not deferred, and so wait for an operator.
+    /// The parked messages that are not deferred, and so wait for an operator.
     failures: BTreeSet<Sequence>,
-    /// Those that were deferred below feature level 10. They may be failures, too.
+    /// The messages that were deferred below feature level 10. They may be failures too.
     old_deferrals: BTreeSet<Sequence>,
-    /// Those whose target was deleted.
+    /// The messages that were parked because their target was deleted.
     stranded: BTreeSet<Sequence>,
-    /// Payload bytes of all.
+    /// Total payload bytes.
     bytes: u64,
 }
 
@@ -30,12 +33,12 @@ impl Parked {
         self.all.len() as u64
     }
 
-    /// Payload bytes of all.
+    /// Total payload bytes.
     pub(in crate::queue) fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// The messages that are not deferred.
+    /// The parked messages that are not deferred.
     pub(in crate::queue) fn failures(&self) -> &BTreeSet<Sequence> {
         &self.failures
     }
@@ -64,7 +67,7 @@ impl Parked {
         }
     }
 
-    /// `false` if it was not parked.
+    /// Removes a message. Returns `false` if it was not parked.
     pub(super) fn remove(&mut self, sequence: Sequence, payload_bytes: u32) -> bool {
         let was_there = self.all.remove(&sequence);
         if was_there {
@@ -76,17 +79,17 @@ impl Parked {
         was_there
     }
 
-    /// The parked messages from `first` on, rising.
+    /// The parked messages from `first` on, in ascending order.
     pub(in crate::queue) fn iter_from(&self, first: Sequence) -> impl Iterator<Item = Sequence> + '_ {
         self.all.range(first..).copied()
     }
 
-    /// The parked messages up to `last`, falling.
+    /// The parked messages up to `last`, in descending order.
     pub(in crate::queue) fn iter_down_from(&self, last: Sequence) -> impl Iterator<Item = Sequence> + '_ {
         self.all.range(..=last).rev().copied()
     }
 
-    /// Frees one; `false` if there was none.
+    /// Frees one entry during teardown. Returns `false` if none was left.
     pub(super) fn pop(&mut self) -> bool {
         self.stranded.pop_first();
         self.failures.pop_first();
@@ -96,13 +99,13 @@ impl Parked {
 }
 
 impl Messages {
-    /// Parks a message that is in no chain.
+    /// Parks a message that is not linked in a chain, so that it does not block its ordering group.
     pub(super) fn park(&mut self, sequence: Sequence, why: ParkReason) {
         let is_overtaken = self.chain_of_message(sequence).is_some();
         self.set_parked(sequence, is_overtaken, why);
     }
 
-    /// Parks a returned message in the chain of its group, which then waits for it.
+    /// Parks a returned message inside its group's chain, so that the group waits for it (`exhausted_block`).
     pub(in crate::queue) fn park_in_chain(&mut self, consumers: &mut Consumers, sequence: Sequence) {
         self.set_parked(sequence, false, ParkReason::MaxDeliveries);
         if let Some(chain_id) = self.chain_of_message(sequence) {
@@ -112,13 +115,15 @@ impl Messages {
 
     fn set_parked(&mut self, sequence: Sequence, is_overtaken: bool, why: ParkReason) {
         let change = |slot: &mut Slot| {
-            (slot.state, slot.state_value) = (SlotState::Parked, why as u64);
+            slot.state = SlotState::Parked;
+            slot.state_value = why as u64;
             slot.mark_overtaken(is_overtaken);
         };
         let slot = self.table.change(sequence, change).expect("a message that is parked is live");
         self.parked.insert(sequence, slot.payload_bytes, why);
         if matches!(why, ParkReason::Deferred | ParkReason::Awaited) {
-            // The receive that asks for it decides whether its expiry still counts.
+            // Keep the expiry of a deferred message: the receive that asks for it decides whether it still
+            // applies.
             self.table.expiries.pause(sequence);
         } else {
             self.table.expiries.forget(sequence, true);
@@ -126,13 +131,13 @@ impl Messages {
         self.table.rounds.suspend(sequence);
     }
 
-    /// `false` if the message is not parked. The caller changes its state.
+    /// Removes a message from the parked set; `false` if it is not parked. The caller changes its state.
     fn unlist_parked(&mut self, sequence: Sequence) -> bool {
         let payload_bytes = self.bytes_of(sequence);
         self.parked.allocated().is_some_and(|parked| parked.remove(sequence, payload_bytes))
     }
 
-    /// Offers a parked message again, at its own rank; `false` if it is not parked.
+    /// Offers a parked message again with its attempts and expiry unchanged; `false` if it is not parked.
     pub(in crate::queue) fn unpark(&mut self, consumers: &mut Consumers, sequence: Sequence) -> bool {
         let was_parked = self.unlist_parked(sequence);
         if was_parked {
@@ -142,7 +147,7 @@ impl Messages {
         was_parked
     }
 
-    /// As [`Self::unpark`], for a message that will wait. `is_fair`: it gets a round.
+    /// Like [`Self::unpark`], for a message that will wait for its turn. If `is_fair`, it gets a round.
     pub(in crate::queue) fn unpark_into_round(
         &mut self,
         consumers: &mut Consumers,
@@ -155,8 +160,8 @@ impl Messages {
         }
     }
 
-    /// Offers a parked message as if it had never been delivered; `false` if it is not parked.
-    /// `marks_redriven`: it remembers that. `is_fair`: it gets a round.
+    /// Offers a parked message again with its attempts reset and without an expiry; `false` if it is not
+    /// parked. With `marks_redriven` it is flagged as redriven. If `is_fair`, it gets a round.
     pub(in crate::queue) fn redrive(
         &mut self,
         consumers: &mut Consumers,

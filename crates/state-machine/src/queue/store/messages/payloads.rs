@@ -1,7 +1,9 @@
-//! Payloads that are in memory, for a chunk of messages.
+//! The in-memory payloads of one chunk of 64 messages.
 //!
-//! They are kept apart from the messages, since most of a backlog have no payload in memory. Invariant:
-//! `bytes` has a payload for each bit of `present`, in the same order.
+//! They are kept outside the slots, because most messages of a backlog have no payload in memory. A message
+//! is addressed by its bit in the chunk, and its payload's index is the number of lower bits in `present`.
+//!
+//! Invariant: `bytes` has a payload for each bit of `present`, in the same order.
 
 use std::collections::VecDeque;
 
@@ -17,7 +19,7 @@ pub(super) struct Payloads {
 }
 
 impl Payloads {
-    /// Which messages have their payload here.
+    /// A bit for each message whose payload is here.
     pub(super) fn present(&self) -> u64 {
         self.present
     }
@@ -33,6 +35,7 @@ impl Payloads {
             return;
         }
         let len = self.bytes.len();
+        // A chunk with this many payloads is likely to fill up, so grow to the full size in one step.
         if len == self.bytes.capacity() && len >= 16 {
             self.bytes.reserve_exact(CHUNK as usize - len);
         }
@@ -45,6 +48,7 @@ impl Payloads {
         self.bytes.get(self.index(bit)?)
     }
 
+    /// Drops the payload of a message, if it is here.
     pub(super) fn take(&mut self, bit: u64) {
         let Some(index) = self.index(bit) else { return };
         self.present &= !bit;
@@ -55,7 +59,8 @@ impl Payloads {
         }
     }
 
-    /// Moves the payloads of these messages into allocations of their own.
+    /// Copies the payloads of the messages in this bit mask, so that they no longer keep their log entries in
+    /// memory.
     pub(super) fn reallocate(&mut self, messages: u64) {
         for (position, payload) in bits(self.present).zip(&mut self.bytes) {
             if messages & (1 << position) != 0 {

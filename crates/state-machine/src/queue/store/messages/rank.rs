@@ -1,9 +1,9 @@
-//! The order in which messages are offered: a higher priority first, then the earlier round, then the earlier
-//! message.
+//! The delivery order of messages: the higher priority first, then the earlier round, then the lower
+//! sequence.
 //!
-//! Only messages that may be offered next have a rank: those without a group, and the next one of each group.
-//! So neither a priority nor a round changes the order inside a group. Rounds are those of `fair_queue`: 0 in
-//! a queue that is not fair.
+//! Only messages that could be delivered next are ranked: ungrouped ones, and the next message of each
+//! ordering group. So neither a priority nor a round changes the order inside a group. Rounds are the turns
+//! of tenants in a fair queue (`fair_queue`), and are 0 in any other queue.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -13,15 +13,17 @@ use crate::limits::{PRIORITY_MAX, SEQUENCE_END};
 use crate::queue::collections::seq_map::first_in_chunk;
 use crate::queue::collections::sequence_set::SequenceSet;
 
-/// A round shares a word with the priority. Each message begins at most one, so no queue reaches their end.
+/// The bits of a round, which shares a word with the priority. Each message starts at most one round, so no
+/// queue runs out.
 const ROUND_BITS: u32 = 56;
 const ROUND_END: u64 = 1 << ROUND_BITS;
 const _: () = assert!(PRIORITY_MAX < 1 << (u64::BITS - ROUND_BITS));
 
-/// Lower ones are offered first.
+/// The sort key of a message. Lower ranks are delivered first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::queue) struct Rank {
-    /// [`PRIORITY_MAX`] minus the priority, in the high bits, and the round.
+    /// The inverted priority ([`PRIORITY_MAX`] minus the priority) in the high bits, and the round in the low
+    /// bits.
     order: u64,
     sequence: Sequence,
 }
@@ -36,7 +38,7 @@ impl Rank {
         Self::new(0, 0, sequence)
     }
 
-    /// All ranks of a priority that have a round.
+    /// The range of all ranks with this priority that have a round.
     fn in_rounds_of(priority: u32) -> RangeInclusive<Self> {
         Self::new(priority, 1, 0)..=Self::new(priority, ROUND_END - 1, SEQUENCE_END - 1)
     }
@@ -53,16 +55,16 @@ impl Rank {
         !self.order.is_multiple_of(ROUND_END)
     }
 
-    /// It has neither a priority nor a round.
+    /// Whether the rank has neither a priority nor a round.
     pub(super) fn is_plain(self) -> bool {
         self.order == Self::plain(0).order
     }
 }
 
-/// A sorted set of ranks.
+/// A sorted set of ranks. Those without a round, the common case, take one bit each.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct RankSet {
-    /// Ranks without a round, by [`PRIORITY_MAX`] minus their priority. No set is empty.
+    /// Ranks without a round, keyed by [`PRIORITY_MAX`] minus their priority. No set is empty.
     by_priority: BTreeMap<u32, SequenceSet>,
     in_rounds: BTreeSet<Rank>,
 }
@@ -81,7 +83,7 @@ impl RankSet {
         }
     }
 
-    /// `false` if it was not there.
+    /// Removes a rank. Returns `false` if it was not in the set.
     pub(super) fn remove(&mut self, rank: Rank) -> bool {
         if rank.has_round() {
             return self.in_rounds.remove(&rank);
@@ -105,7 +107,7 @@ impl RankSet {
         Some(in_rounds.map_or(without_round, |first| first.min(without_round)))
     }
 
-    /// The first of a priority.
+    /// The first rank with this priority.
     pub(super) fn first_of(&self, priority: u32) -> Option<Rank> {
         let inverse_priority = PRIORITY_MAX - priority;
         let sequences = self.by_priority.get(&inverse_priority);
@@ -113,17 +115,17 @@ impl RankSet {
         without_round.or_else(|| self.in_rounds.range(Rank::in_rounds_of(priority)).next().copied())
     }
 
-    /// The sequences of those without a priority and a round, ascending.
+    /// The sequences of the ranks that have neither a priority nor a round, in ascending order.
     pub(super) fn plain(&self) -> impl Iterator<Item = Sequence> {
         self.by_priority.get(&PRIORITY_MAX).into_iter().flat_map(SequenceSet::iter)
     }
 
-    /// A bit for each message of a chunk that is here with that priority and without a round.
+    /// A bit for each message of a chunk that is in the set with this priority and without a round.
     pub(super) fn mask_of(&self, priority: u32, chunk: u64) -> u64 {
         self.by_priority.get(&(PRIORITY_MAX - priority)).map_or(0, |set| set.word_of(first_in_chunk(chunk)))
     }
 
-    /// Frees a few; `false` if there was none.
+    /// Frees a few ranks during teardown. Returns `false` if none was left.
     pub(super) fn pop(&mut self) -> bool {
         let Some(mut entry) = self.by_priority.first_entry() else {
             return self.in_rounds.pop_first().is_some();
@@ -136,7 +138,7 @@ impl RankSet {
     }
 }
 
-/// The first rank of a priority, [`PRIORITY_MAX`] minus `inverse_priority`, among those without a round.
+/// The first rank in `sequences`, the set for the priority [`PRIORITY_MAX`] minus `inverse_priority`.
 fn first_without_round(inverse_priority: u32, sequences: &SequenceSet) -> Option<Rank> {
     Some(Rank::new(PRIORITY_MAX - inverse_priority, 0, sequences.first()?))
 }

@@ -1,7 +1,9 @@
-//! Which records each message of a topic holds.
+//! Maps a topic's messages to Kafka-style offsets. One message can hold a batch of records, and its *span*
+//! says which offsets those have.
 //!
-//! A span is stored in the page of its message and does not depend on any other message. So an offset stays
-//! right whatever is removed around it. Topics that only take ordinary sends have no spans.
+//! A span is stored in the page of its message, and does not depend on any other message. So offsets stay
+//! correct whatever is removed around them. A message without a span is one record at the offset
+//! `sequence - 1`, so topics that only get ordinary sends store none.
 
 use super::Messages;
 use crate::command::Marker;
@@ -14,36 +16,37 @@ use crate::queue::collections::seq_map::{Pack, PackedMap, bit_of, chunk_of};
 use crate::rows::RecordSpan;
 use crate::wall_clock::WallClock;
 
-/// A packed span has its marker in the lowest bits of the column of the epoch.
+/// In a packed span, the transaction marker takes this many low bits of the epoch's column.
 const MARKER_BITS: u32 = 2;
 
 #[derive(Debug, Default)]
 pub(super) struct RecordSpans {
     by_sequence: PackedMap<RecordSpan, ChunkTimes>,
     pub(super) hash_sum: u64,
-    /// The records that all these messages have beyond one each.
+    /// The number of records in all these messages, minus one for each message.
     extra_sum: u64,
     marker_count: u64,
 }
 
 shared_default!(RecordSpans);
 
-/// Lets a search by time skip a chunk. Removals do not lower it, so it is no part of the logical state.
+/// Lets a search by time skip a chunk. Removals do not lower the bound, so it is not part of the replicated
+/// state.
 #[derive(Clone, Copy, Debug, Default)]
 struct ChunkTimes {
-    /// The messages that have a time of their sender.
+    /// A bit for each message that has a timestamp from its sender.
     timed: u64,
-    /// None of these times is higher.
+    /// An upper bound on those timestamps.
     highest_ms: TimestampMs,
 }
 
 impl RecordSpan {
-    /// The offset of the first record, if this is the span of that message.
+    /// The offset of the first record. `sequence` is that of the span's message.
     pub(in crate::queue) fn offset(self, sequence: Sequence) -> Offset {
         sequence - 1 + self.extra_before
     }
 
-    /// The offset behind the last record.
+    /// The offset after the last record.
     pub(in crate::queue) fn end_offset(self, sequence: Sequence) -> Offset {
         self.offset(sequence) + u64::from(self.extra) + 1
     }
@@ -51,6 +54,8 @@ impl RecordSpan {
     fn hash(self, sequence: Sequence) -> u64 {
         let [extra_before, extra, has_time, time_ms, of_level_10 @ ..] = self.to_row();
         let hash = digest::words(100, &[sequence, extra_before, extra, has_time, time_ms]);
+        // Fields added at feature level 10 count only if they are used, so that older checkpoints keep their
+        // digest.
         if of_level_10 == [0; 4] { hash } else { digest::words(hash, &of_level_10) }
     }
 }
@@ -113,40 +118,42 @@ impl RecordSpans {
         }
     }
 
-    /// Packs the spans of a chunk of messages.
+    /// Compresses the spans of one chunk of messages.
     pub(super) fn pack(&mut self, chunk: u64) {
         self.by_sequence.pack(chunk);
     }
 
-    /// Frees a few; `false` if there was none.
+    /// Frees a few spans during teardown. Returns `false` if none was left.
     pub(super) fn free_some(&mut self) -> bool {
         self.by_sequence.drop_first_chunk()
     }
 }
 
 impl Messages {
-    /// The records of all live messages. The marker of a transaction is none.
+    /// The number of records in all live messages, not counting transaction markers.
     pub(in crate::queue) fn record_count(&self) -> u64 {
         (self.len() + self.spans.extra_sum).saturating_sub(self.spans.marker_count)
     }
 
-    /// The records of a live message.
+    /// The span of a live message. The default is a single record.
     pub(in crate::queue) fn span_of(&self, sequence: Sequence) -> RecordSpan {
         self.spans.get(sequence).unwrap_or_default()
     }
 
-    /// Sets the records of a message that is appended in this command, unless they are set.
+    /// Sets the span of a message that this command appends, unless it already has one.
     pub(in crate::queue) fn ensure_span(&mut self, sequence: Sequence, span: RecordSpan) {
         if self.spans.get(sequence).is_none() {
             self.spans.push(sequence, span);
         }
     }
 
-    /// The message that holds a record, or the first one behind it; the next sequence if there is none.
+    /// Finds the message that holds the record at `offset`, or else the first later one, by binary search.
+    /// Returns the next sequence if there is none.
     pub(in crate::queue) fn sequence_at(&self, offset: Offset) -> Sequence {
         let first_from = |from| self.iter_from(from).next().map(|(sequence, _)| sequence);
         // Each message has at least one record, so the offset of a message is at least `sequence - 1`.
-        let (mut low, mut high) = (1, offset.saturating_add(1).min(self.next_sequence));
+        let mut low = 1;
+        let mut high = offset.saturating_add(1).min(self.next_sequence);
         while low < high {
             let middle = low + (high - low) / 2;
             match first_from(middle) {
@@ -157,7 +164,8 @@ impl Messages {
         first_from(low).unwrap_or(self.next_sequence)
     }
 
-    /// The chunks from that of `from` on, each with a time of day that none of its messages is later than.
+    /// For each chunk from that of `from`: an upper bound on the wall-clock times of its messages, and its
+    /// number.
     pub(in crate::queue) fn chunk_times(
         &self,
         from: Sequence,
@@ -172,20 +180,23 @@ impl Messages {
         })
     }
 
-    /// Checks that offsets rise with the sequences and end within `extra_records`, which is `None` unless
-    /// these are the messages of a log of records.
+    /// Checks that offsets increase with the sequences, and end within `extra_records`. That is `None` unless
+    /// the topic is used as a log of records.
     pub(in crate::queue) fn check_spans(&self, extra_records: Option<u64>) -> Result<(), String> {
         let Some(extra_records) = extra_records else {
             return ensure(self.spans.is_empty(), "records outside of a log");
         };
         self.spans.by_sequence.check()?;
-        let (mut extra, mut count, mut hash_sum) = (0, 0, 0_u64);
+        let mut extra = 0;
+        let mut count = 0;
+        let mut hash_sum = 0_u64;
         for (sequence, _) in self.iter() {
             let span = self.span_of(sequence);
             ensure(span.extra_before >= extra, "the records of two messages overlap")?;
             extra = span.extra_before.saturating_add(u64::from(span.extra));
             if self.spans.get(sequence).is_some() {
-                (count, hash_sum) = (count + 1, hash_sum.wrapping_add(span.hash(sequence)));
+                count += 1;
+                hash_sum = hash_sum.wrapping_add(span.hash(sequence));
             }
         }
         ensure(extra <= extra_records, "records behind the end of the log")?;

@@ -1,8 +1,9 @@
-//! Writes the rows of messages and leases that changed since the last checkpoint.
+//! Writes the checkpoint rows of the messages and leases that changed since the last checkpoint.
 //!
-//! A message that was settled before its first checkpoint never becomes a row; a page row is written once
-//! (but see `page_rewrite`) and deleted when its last message is settled; what happens in between goes to the
-//! page's state row.
+//! A *page* row holds the immutable part of neighbouring messages. It is written once (except by
+//! `page_rewrite`), and deleted when its last message is settled. Everything that happens in between goes to
+//! the page's small *state row*, so payloads are not written again. A message that is settled before its
+//! first checkpoint is never written at all.
 
 use bytes::Bytes;
 
@@ -23,7 +24,7 @@ use crate::queue::collections::seq_map::{CHUNK, PackedChunk, bits};
 use crate::queue::persist::rows::RowWriter;
 use crate::rows::{LeaseItem, LeaseRow, MessageStateRow, PageMessage, PageRow, PageStateRow, Table};
 
-/// Bytes that a message's encoding adds to its payload and key, at most, unless it has a span.
+/// An upper bound on the bytes that the encoding adds to a message's payload and key, unless it has a span.
 const MESSAGE_OVERHEAD_BYTES: usize = 40;
 
 impl Messages {
@@ -36,7 +37,8 @@ impl Messages {
                 rows.delete_numbered(Table::PageStates, first);
             }
         }
-        let (expiries, rounds) = (&table.expiries, &table.rounds);
+        let expiries = &table.expiries;
+        let rounds = &table.rounds;
         let states = StateRows {
             expiries,
             rounds,
@@ -57,19 +59,21 @@ impl Messages {
         self.leases.take_rows(rows);
     }
 
-    /// About how many rows changed, and how many bytes of payload no row has yet.
+    /// Estimates how many rows changed, and how many payload bytes are not in a page yet.
     pub(in crate::queue) fn dirty_estimate(&self) -> (usize, u64) {
         let pages = self.table.dirty_chunks.len() * 2 + self.table.removed_pages.len();
         let leases = self.leases.dirty_chunks.len() + self.leases.removed_rows.len();
         (pages + leases, self.table.unwritten_bytes)
     }
 
-    /// The rows last taken are durable: their payloads may be spilled. `will_spill`: they are about to be.
+    /// Records that the rows last taken are durable, so that their payloads can be dropped from memory.
+    /// `will_spill` says that the caller is about to do so.
     pub(in crate::queue) fn checkpoint_done(&mut self, will_spill: bool) {
         for number in std::mem::take(&mut self.table.unconfirmed_chunks) {
             if let Some(chunk) = self.table.slots.chunk_mut(number) {
                 if !will_spill {
-                    // A message that stays long must not pin the batch it came with.
+                    // Copy the payloads that stay in memory, so that one long-lived message does not keep its
+                    // whole batch allocated.
                     chunk.meta.payloads.reallocate(chunk.meta.written & !chunk.meta.durable);
                 }
                 chunk.meta.durable = chunk.meta.written;
@@ -79,7 +83,7 @@ impl Messages {
         self.pack_relinked();
     }
 
-    /// First sequence of the durable page that has a live message; `None` if there is none.
+    /// The first sequence of the durable page that holds a live message; `None` if there is no such page.
     pub(in crate::queue) fn page_of(&self, sequence: Sequence) -> Option<Sequence> {
         let number = sequence / CHUNK;
         let chunk = self.table.slots.chunk(number)?;
@@ -115,7 +119,7 @@ impl Lease {
     }
 }
 
-/// What is kept of messages beside their slots.
+/// The side tables that a state row is built from, in addition to the slots.
 struct StateRows<'a> {
     expiries: &'a Expiries,
     rounds: &'a Rounds,
@@ -125,7 +129,8 @@ struct StateRows<'a> {
 }
 
 impl StateRows<'_> {
-    /// What a state row says of a message; `None`: nothing has happened to it.
+    /// A message's entry in its page's state row; `None` if it needs none, because nothing has happened to
+    /// it.
     fn row(&self, offset: u32, sequence: Sequence, slot: &Slot) -> Option<MessageStateRow> {
         let expires_ms = self.expiries.of(sequence).unwrap_or(0);
         let share = self.rounds.share_of(sequence);
@@ -149,7 +154,7 @@ impl StateRows<'_> {
             park_reason: slot.park_reason().into(),
             tenant: share.map_or(0, |share| share.tenant),
             round: share.map_or(0, |share| share.round),
-            // A message with a note was returned or is delayed, so it always has a row.
+            // A message with a note was returned or is delayed, so it never takes the early return above.
             header_changes: self.notes.header_changes(sequence).map(|changes| Box::new((**changes).clone())),
             schedule_mark: self.notes.schedule_mark(sequence).into(),
             yielded: self.notes.yields.of(sequence),
@@ -159,7 +164,7 @@ impl StateRows<'_> {
     }
 }
 
-/// Writes the messages of a chunk that no page has yet. Returns their payload bytes.
+/// Writes new pages for the messages of a chunk that are in no page yet. Returns their payload bytes.
 fn write_pages(
     number: u64,
     chunk: &mut PackedChunk<Slot, PageMeta>,
@@ -175,8 +180,8 @@ fn write_pages(
         let mut bytes = 0;
         for at in bits(left) {
             let slot = chunk.at(at).expect("a live position");
-            // A payload that is spilled before it is written is with the topic, and so are the message's key
-            // and time.
+            // An unwritten message without a payload in memory is a subscription's reference. Its topic
+            // stores the payload, key and time.
             let is_reference = slot.spilled;
             let group = if is_reference { Bytes::new() } else { groups.key(slot.group) };
             let payload_bytes = if is_reference { 0 } else { slot.payload_bytes as usize };
@@ -186,7 +191,9 @@ fn write_pages(
             }
             bytes += size;
             written += payload_bytes as u64;
-            let (enqueued_ms, deletes, priority) = (slot.enqueued_ms, slot.is_tombstone(), slot.priority());
+            let enqueued_ms = slot.enqueued_ms;
+            let deletes = slot.is_tombstone();
+            let priority = slot.priority();
             page.messages.push(PageMessage {
                 offset: (at - start) as u32,
                 payload: chunk.meta.payloads.get(1 << at).cloned().unwrap_or_default(),
@@ -211,14 +218,14 @@ fn write_pages(
     written
 }
 
-/// The bits of a page: from `start` to where the next one begins.
+/// The bit mask of the page that starts at `start`, up to the next start in `pages`.
 pub(super) fn page_mask(pages: u64, start: u64) -> u64 {
     let above = u64::MAX << start;
     let next = pages & above & !(1 << start);
     if next == 0 { above } else { above & !(u64::MAX << next.trailing_zeros()) }
 }
 
-/// Brings the state rows of a chunk's changed pages up to date, and deletes pages that are empty.
+/// Updates the state rows of a chunk's changed pages, and deletes the pages that have no live message.
 fn write_states(
     number: u64,
     chunk: &mut PackedChunk<Slot, PageMeta>,

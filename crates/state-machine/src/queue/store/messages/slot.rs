@@ -1,7 +1,8 @@
-//! One message without its payload, and its state.
+//! The `Slot`: the metadata and state of one message, without its payload.
 //!
-//! It has a small fixed size, and takes even less while it waits on disk (see `packing`).
-//! `tests/it/memory.rs` limits the memory per waiting message.
+//! Every message of a backlog has a slot in memory, so it has a small fixed size. It shrinks further while
+//! the payload is only on disk (see `packing`). `tests/it/memory.rs` enforces a limit on the memory per
+//! waiting message.
 
 use super::delayed::DueTime;
 use super::groups::NO_GROUP;
@@ -17,18 +18,18 @@ use crate::reply::ParkReason;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(u8)]
 pub(in crate::queue) enum SlotState {
-    /// It may be delivered, after the earlier messages of its group.
+    /// Deliverable, after the earlier messages of its group.
     #[default]
     Ready,
-    /// `state_value` is the token.
+    /// Leased to a consumer. `state_value` is the token.
     Leased,
-    /// `state_value` is the machine time until which it waits.
+    /// Delayed. `state_value` is the machine time at which it is due.
     Delayed,
-    /// `state_value` is the time of day until which it waits.
+    /// Delayed. `state_value` is the wall-clock time at which it is due.
     DelayedByWallClock,
-    /// It is offered to nobody; `state_value` says why, see [`Slot::park_reason`].
+    /// Delivered to nobody. `state_value` says why: see [`Slot::park_reason`].
     Parked,
-    /// It is on its way to another queue; `state_value` is its number in the outbox.
+    /// On its way to another queue. `state_value` is its number in the outbox.
     Leaving,
 }
 
@@ -39,23 +40,24 @@ impl SlotState {
         others.into_iter().find(|state| *state as u8 == byte).unwrap_or(Self::Ready)
     }
 
-    /// Whether the time to live runs in this state.
+    /// Whether a message can expire in this state.
     pub(in crate::queue) fn ttl_runs(self) -> bool {
         !matches!(self, Self::Leased | Self::DelayedByWallClock | Self::Parked)
     }
 }
 
-/// The priority and rare properties of a message, in two bytes since there are many messages. The
-/// second has only the high bits of the priority. In a packed slot, they share the byte of the state.
+/// The priority and two flags of a message. The first byte has the flags and the low five bits of the
+/// priority. The second has only the high three bits, which share a byte with the state in a packed slot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct SlotFlags(u8, u8);
 
 impl SlotFlags {
     const PRIORITY: u8 = 0x1f;
     const HIGH_PRIORITY: u8 = !Self::PRIORITY;
-    /// Later messages of its group may overtake it, see `overtaken`. In a topic: in each subscription.
+    /// Later messages of the group may overtake this one: see `overtaken`. In a topic, this applies in each
+    /// subscription.
     const OVERTAKEN: u8 = 1 << 6;
-    /// In a compacted topic: it deletes its key.
+    /// The message deletes its key. Only in a compacted topic.
     const TOMBSTONE: u8 = 1 << 7;
 
     pub(super) fn new(priority: u32, is_tombstone: bool, is_overtaken: bool) -> Self {
@@ -78,27 +80,27 @@ impl SlotFlags {
     }
 }
 
-/// Only [`Messages`](super::Messages) changes it.
+/// The metadata and state of one message. Only [`Messages`](super::Messages) changes it.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::queue) struct Slot {
-    /// Hash of what never changes: sequence, payload, group, time.
+    /// Hash of the immutable part: sequence, payload, group and enqueue time.
     pub(in crate::queue) base_hash: u64,
     pub(in crate::queue) enqueued_ms: TimestampMs,
-    /// Token, time, number or reason, depending on `state`.
+    /// A token, due time, outbox number or park reason, depending on `state`.
     pub(in crate::queue) state_value: u64,
-    /// Neighbours in the group's chain; 0 = none.
+    /// The next and the previous message in the group's chain; 0 = none.
     pub(in crate::queue) next: Sequence,
     pub(super) prev: Sequence,
     pub(in crate::queue) payload_bytes: u32,
-    /// Of those, the body. 0 in a subscription, which has no limit on them.
+    /// The part of `payload_bytes` that is the body. 0 in a subscription, which has no limit on body bytes.
     pub(in crate::queue) body_bytes: u32,
-    /// Interned key, [`NO_GROUP`] without one.
+    /// The index of the interned ordering key, or [`NO_GROUP`].
     pub(in crate::queue) group: u32,
     /// Deliveries that were attempts, or may have been: see [`Slot::proven_attempts`].
     pub(in crate::queue) attempts: u32,
     pub(in crate::queue) state: SlotState,
     pub(in crate::queue) losses: LossRecord,
-    /// The payload is not in memory here, but in the checkpoint or with the topic.
+    /// Whether the payload is only in the checkpoint or in the topic, and not in memory here.
     pub(super) spilled: bool,
     pub(super) flags: SlotFlags,
 }
@@ -124,8 +126,8 @@ impl Default for Slot {
 }
 
 impl Pack for Slot {
-    /// What is usual for a message that waits on disk becomes 0, which takes no room. Page indexes store this
-    /// layout.
+    /// Encodes the slot so that the usual values of a message on disk become 0, which takes no space. Page
+    /// indexes store this layout.
     fn to_row(&self) -> Row {
         let Self {
             base_hash,
@@ -144,11 +146,14 @@ impl Pack for Slot {
         } = *self;
         let small = u32::from_le_bytes([flags.0, u8::from(!spilled), state as u8 | flags.1, losses.byte()]);
         let small = u64::from(attempts) << u32::BITS | u64::from(small);
+        // `NO_GROUP` becomes 0, and every other group its index plus 1.
         let group = group.wrapping_sub(NO_GROUP);
-        // What surrounds a body varies less than the body. One more, so that 0 can stand for no body.
+        // Store the envelope (payload minus body), which varies less than the body. Add 1, so that 0 means no
+        // body.
         let envelope = if body_bytes == 0 { 0 } else { u64::from(payload_bytes - body_bytes) + 1 };
         let mut sizes = u64::from(payload_bytes);
-        // A ready message has no `state_value`. In that column the envelope takes only the bits that vary.
+        // A ready message has no `state_value`, so the envelope can use that column, where it takes only the
+        // bits that vary.
         let mut last = envelope;
         if state != SlotState::Ready {
             sizes |= envelope << u32::BITS;
@@ -182,7 +187,7 @@ impl Pack for Slot {
     }
 }
 
-/// Hash of what never changes in a message.
+/// Hash of the immutable part of a message.
 pub(super) fn base_hash(
     sequence: Sequence,
     enqueued_ms: TimestampMs,
@@ -193,19 +198,19 @@ pub(super) fn base_hash(
 }
 
 /// The length of the body in a payload, which is an encoded `phalanx.v1.Message`. Encoders write fields in
-/// the order of their numbers, so the body is the first, unless it is empty.
+/// the order of their numbers, so the body comes first unless it is empty, and nothing else needs decoding.
 #[inline]
 pub(crate) fn body_bytes(payload: &[u8]) -> u32 {
-    /// Field 1, with a length.
+    /// The protobuf key of field 1, length-delimited.
     const BODY_KEY: u8 = 0x0a;
     let Some(mut rest) = payload.strip_prefix(&[BODY_KEY]) else { return 0 };
     prost::encoding::decode_varint(&mut rest).map_or(0, |length| length.min(rest.len() as u64) as u32)
 }
 
 impl Slot {
-    /// The column of a packed slot with its flags, its state and its attempts.
+    /// The column of a packed slot that holds its flags, state and attempts.
     const SMALL_COLUMN: usize = 3;
-    /// The column with its group plus 1; 0 = none.
+    /// The column of a packed slot that holds its group plus 1; 0 = none.
     pub(super) const GROUP_COLUMN: usize = 4;
 
     /// Whether all these packed slots are ready for their first delivery, without a group or a priority.
@@ -213,7 +218,7 @@ impl Slot {
         columns.is_zero(Self::SMALL_COLUMN) && columns.is_zero(Self::GROUP_COLUMN)
     }
 
-    /// The slot as its page alone describes it, with the payload left there.
+    /// The slot as it would be loaded from its page alone: ready, and with the payload on disk.
     #[inline]
     pub(super) fn as_in_page(&self) -> Self {
         Self {
@@ -238,13 +243,13 @@ impl Slot {
             && envelope <= sizes
     }
 
-    /// What it counts in `ready_bytes_max`.
+    /// The bytes that this message counts towards `ready_bytes_max`.
     #[inline]
     pub(in crate::queue) fn ready_bytes(&self) -> u64 {
         if self.state == SlotState::Ready { self.body_bytes.into() } else { 0 }
     }
 
-    /// Hash of the message as an item of the logical state. The lease is an item of its own.
+    /// The message's contribution to the digest. Its lease is hashed separately.
     #[inline]
     pub(super) fn hash(&self) -> u64 {
         let state_bit: u64 = match self.state {
@@ -261,7 +266,7 @@ impl Slot {
         if self.due_ms().is_some() { digest::mix(hash, self.state_value) } else { hash }
     }
 
-    /// Whether the state row of its page must have an entry for it.
+    /// Whether the message needs an entry in the state row of its page.
     pub(super) fn needs_state_row(&self) -> bool {
         let has_own_state =
             !matches!(self.state, SlotState::Ready | SlotState::Leased) || self.is_overtaken();
@@ -280,25 +285,28 @@ impl Slot {
         self.flags.priority()
     }
 
-    /// Marks a message that has left the chain of its group as overtaken; does nothing without a group.
+    /// Marks a message that has left its group's chain as overtaken. Does nothing unless `is_grouped`.
     pub(super) fn mark_overtaken(&mut self, is_grouped: bool) {
         if is_grouped {
-            (self.flags, self.prev, self.next) = (self.flags.with_overtaken(), 0, 0);
+            self.flags = self.flags.with_overtaken();
+            self.prev = 0;
+            self.next = 0;
         }
     }
 
-    /// Deliveries that are known to have been attempts.
+    /// The number of deliveries that are known to have been attempts. The others ended when a consumer was
+    /// lost with several messages in flight.
     pub(in crate::queue) fn proven_attempts(&self) -> u32 {
         self.attempts.saturating_sub(self.losses.unproven())
     }
 
-    /// Why it is parked; `Unspecified` if it is not.
+    /// Why the message is parked; `Unspecified` if it is not.
     pub(in crate::queue) fn park_reason(&self) -> ParkReason {
         let why = i32::try_from(self.state_value).ok().filter(|_| self.state == SlotState::Parked);
         why.and_then(|why| ParkReason::try_from(why).ok()).unwrap_or(ParkReason::Unspecified)
     }
 
-    /// Until when it waits, if it does.
+    /// When the message is due, if it is delayed.
     pub(in crate::queue) fn until(&self) -> Option<DueTime> {
         match self.state {
             SlotState::Delayed => Some(DueTime::Machine(self.state_value)),
@@ -307,7 +315,7 @@ impl Slot {
         }
     }
 
-    /// The same time, whichever clock measures it.
+    /// The timestamp of [`Self::until`], on whichever clock it uses.
     pub(in crate::queue) fn due_ms(&self) -> Option<TimestampMs> {
         self.until().map(DueTime::ms)
     }
@@ -315,7 +323,8 @@ impl Slot {
     /// Delays the message, if a time is given.
     pub(super) fn delay(&mut self, until: Option<DueTime>) {
         if let Some(until) = until {
-            (self.state, self.state_value) = (until.state(), until.ms());
+            self.state = until.state();
+            self.state_value = until.ms();
         }
     }
 }

@@ -1,7 +1,8 @@
-//! Finds the pages whose rows may hold many settled messages.
+//! Finds *sparse* pages: checkpoint rows in which settled messages may waste much space.
 //!
-//! Sending and settling note nothing for this. A search compares each chunk with what the search before saw
-//! of it, and names its pages once it has stopped changing: most pages that lose messages soon lose all.
+//! Sends and settles do no extra work for this. Instead, a background search compares each chunk of 64
+//! messages with what the previous search saw. It reports a chunk's pages only once the chunk has stopped
+//! changing, because most pages that lose some messages soon lose all, and are then deleted anyway.
 
 use super::Messages;
 use super::rows::page_mask;
@@ -11,33 +12,33 @@ use crate::ids::Sequence;
 use crate::limits::PAGE_BYTES_MAX;
 use crate::queue::collections::seq_map::{PackedChunk, bits, first_in_chunk};
 
-/// A page is sparse if settled messages take one part in this many of its row.
+/// A page is sparse if settled messages take at least `1 / SPARSE_DIVISOR` of its row.
 pub(crate) const SPARSE_DIVISOR: usize = 4;
 
-/// What the last search saw of a chunk. Not part of the state.
+/// What the previous search saw of a chunk. Local to the replica.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct SearchMark {
-    /// Its live, durable messages, folded into the room that [`PageMeta`] has left.
+    /// The bit mask of live, durable messages, folded to 32 bits to fit the spare space in [`PageMeta`].
     live: [u8; 4],
-    /// Its pages were named since those last changed.
+    /// Whether the chunk's pages were reported since `live` last changed.
     is_named: bool,
 }
 
-/// One step of a search, which may go through several queues.
+/// The state of one step of a search, which may span several queues.
 #[derive(Debug, Default)]
 pub(crate) struct SearchStep {
-    /// Chunks that it may still look at. Each page that it names counts, too.
+    /// How many more chunks the step may examine. Each reported page costs extra.
     pub(crate) budget: usize,
-    /// Some chunk has changed since the search before.
+    /// Whether some chunk has changed since the previous search.
     pub(crate) has_seen_change: bool,
 }
 
-/// What a named page costs of [`SearchStep::budget`]: its row has to be read.
+/// What a reported page costs of [`SearchStep::budget`], because its row has to be read.
 const PAGE_COST: usize = 8;
 
 impl Messages {
-    /// Goes on with a search at the chunk `from`, and calls `name` with the first sequence of each page that
-    /// may be sparse. Returns the chunk at which the budget was used up.
+    /// Continues a search at the chunk `from`, and calls `name` with the first sequence of each page that may
+    /// be sparse. Returns the chunk at which the budget ran out, or `None` at the end of the queue.
     pub(in crate::queue) fn search_sparse_pages(
         &mut self,
         from: u64,
@@ -72,7 +73,8 @@ impl Messages {
     }
 }
 
-/// The sizes of settled messages are only in the row, so this goes by the most that a page may have.
+/// Whether a page could be sparse. The sizes of settled messages are only in its row, so this assumes that
+/// the page was full.
 fn may_be_sparse(chunk: &PackedChunk<Slot, PageMeta>, start: u64, is_first_chunk: bool) -> bool {
     let page = page_mask(chunk.meta.page_starts, start) & chunk.meta.durable;
     let live = page & chunk.live();
@@ -80,7 +82,8 @@ fn may_be_sparse(chunk: &PackedChunk<Slot, PageMeta>, start: u64, is_first_chunk
     if live == 0 || settled == 0 {
         return false;
     }
-    // A slow consumer would otherwise have its page written again after every few messages.
+    // Skip the page that is being consumed in order. With a slow consumer it would be rewritten every few
+    // messages.
     let is_first_page = is_first_chunk && chunk.live().trailing_zeros() == live.trailing_zeros();
     if is_first_page && settled.ilog2() < live.trailing_zeros() {
         return false;

@@ -1,8 +1,10 @@
-//! The messages by sequence, with their payloads, and what the checkpoint has of them.
+//! The message table: slots and payloads by sequence, and which of them the checkpoint has.
 //!
-//! A few bit masks say which messages of a chunk of 64 are in a page row, where pages begin, and which have
-//! changed since. Invariant: `written` messages come before unwritten ones in every chunk, because each
-//! checkpoint writes all.
+//! Messages are stored in chunks of 64. Each chunk has bit masks that say which of its messages are in a
+//! *page* (a checkpoint row), where the pages start, and which messages have changed since.
+//!
+//! Invariant: in every chunk, `written` messages come before unwritten ones, because each checkpoint writes
+//! all.
 
 mod runs;
 
@@ -24,22 +26,23 @@ use crate::queue::collections::seq_map::{
 };
 use crate::reply::Payload;
 
-/// What the queue keeps for each chunk of messages. Each message has a bit in the masks.
+/// The metadata of one chunk of 64 messages. Each message has a bit in each mask.
 #[derive(Debug, Default)]
 pub(super) struct PageMeta {
-    /// Ready, without a group, a priority and a round, and never returned: found by scanning forward.
+    /// *Fresh* messages: ready, never returned, and without a group, priority or round. They need no other
+    /// index, and are found by scanning forward.
     pub(super) fresh: u64,
-    /// In a page row (settled ones included, while the page exists).
+    /// Messages that are in a page, including settled ones while their page exists.
     pub(super) written: u64,
-    /// Of those, known to be durable.
+    /// The `written` messages whose page is known to be durable.
     pub(super) durable: u64,
-    /// A page row begins here.
+    /// Messages at which a page starts.
     pub(super) page_starts: u64,
-    /// That page has a state row.
+    /// The `page_starts` whose page has a state row.
     pub(super) state_rows: u64,
-    /// Written, and changed since.
+    /// The `written` messages that have changed since the last checkpoint.
     pub(super) dirty: u64,
-    /// In `MessageTable::dirty_chunks`.
+    /// Whether the chunk is listed in `MessageTable::dirty_chunks`.
     pub(super) in_dirty_chunks: bool,
     pub(super) search_mark: SearchMark,
     pub(super) payloads: Payloads,
@@ -50,28 +53,29 @@ pub(super) struct MessageTable {
     pub(super) slots: PackedMap<Slot, PageMeta>,
     /// Payload bytes of all live messages.
     pub(super) bytes: u64,
-    /// Of those, in memory.
+    /// The part of `bytes` that is in memory.
     pub(super) resident_bytes: u64,
-    /// Bytes of the bodies of the ready messages.
+    /// Total body bytes of the ready messages.
     pub(super) ready_bytes: u64,
     /// Sum of the hashes of all live messages.
     pub(super) hash_sum: u64,
-    /// Chunks that the next checkpoint must look at, each once. Some may be gone already.
+    /// Chunks that changed since the last checkpoint, each once. Some may be gone already.
     pub(super) dirty_chunks: Vec<u64>,
-    /// Page rows whose chunk is gone: their first sequence, and whether they have a state row.
+    /// Pages to delete because their chunk is gone: the first sequence of each, and whether it has a state
+    /// row.
     pub(super) removed_pages: Vec<(Sequence, bool)>,
     /// Chunks whose pages are in a checkpoint that is not known to be durable yet.
     pub(super) unconfirmed_chunks: Vec<u64>,
-    /// Chunks that were unpacked to change a link. No checkpoint looks at them for that.
+    /// Chunks that were unpacked only to update a link. Links are not stored, so these chunks are not dirty.
     pub(super) relinked_chunks: Vec<u64>,
     /// Payload bytes that no page row holds yet.
     pub(super) unwritten_bytes: u64,
-    /// No fresh message is in a chunk before this one.
+    /// The chunk at which the search for a fresh message starts. No earlier chunk has one.
     fresh_from: u64,
     pub(super) fresh_count: u64,
-    /// No resident payload that could be spilled is in a chunk before this one.
+    /// The chunk at which spilling starts. No earlier chunk has a payload in memory that could be spilled.
     spill_from: u64,
-    /// No message before this one can be evicted.
+    /// The sequence at which the search for a message to evict starts.
     pub(super) evictable_from: Sequence,
     pub(super) expiries: Expiries,
     pub(super) rounds: Rounds,
@@ -89,12 +93,12 @@ impl MessageTable {
         self.slots.get(sequence)
     }
 
-    /// Its rank among the messages that may be offered.
+    /// The position of a message in the delivery order.
     pub(super) fn rank_of(&self, sequence: Sequence) -> Option<Rank> {
         self.slots.read(sequence, |slot| self.rounds.rank(sequence, slot))
     }
 
-    /// Appends a message; without a payload if a topic keeps that. `is_fresh`: see [`PageMeta::fresh`].
+    /// Appends a message. `payload` is `None` if a topic stores it. For `is_fresh`, see [`PageMeta::fresh`].
     #[inline(always)]
     pub(super) fn append(&mut self, sequence: Sequence, slot: Slot, payload: Option<Bytes>, is_fresh: bool) {
         let bytes = u64::from(slot.payload_bytes);
@@ -138,7 +142,8 @@ impl MessageTable {
         meta
     }
 
-    /// Changes a message, and brings the digest and the dirty marks up to date. `None` if it is not there.
+    /// Changes a message, and updates the hash sum, the totals and the dirty marks. `None` if there is no
+    /// such message.
     pub(super) fn change(&mut self, sequence: Sequence, change: impl FnOnce(&mut Slot)) -> Option<&Slot> {
         let (slot, meta) = self.slots.get_with_meta(sequence)?;
         self.hash_sum = self.hash_sum.wrapping_sub(slot.hash());
@@ -157,7 +162,8 @@ impl MessageTable {
         Some(slot)
     }
 
-    /// For changing the links of a chain, which are not part of the logical state.
+    /// Borrows a slot to change its chain links only. Links are neither hashed nor stored, so nothing is
+    /// marked dirty.
     pub(super) fn links(&mut self, sequence: Sequence) -> &mut Slot {
         let chunk = self.slots.chunk_mut(chunk_of(sequence)).expect("a chain names live messages only");
         if chunk.is_packed() {
@@ -166,16 +172,18 @@ impl MessageTable {
         chunk.at_mut(sequence % CHUNK).expect("a chain names live messages only")
     }
 
-    /// A message may be evicted from now on, if its state allows it.
+    /// Makes the next search for a message to evict start no later than this one, whose state has changed.
     pub(super) fn allow_eviction_of(&mut self, sequence: Sequence) {
         self.evictable_from = self.evictable_from.min(sequence);
     }
 
-    /// Removes a message for good.
+    /// Removes a message permanently.
     pub(super) fn remove(&mut self, sequence: Sequence) -> Option<Slot> {
         let bit = bit_of(sequence);
         let chunk = chunk_of(sequence);
-        let (mut was_fresh, mut was_written, mut was_queued) = (false, false, true);
+        let mut was_fresh = false;
+        let mut was_written = false;
+        let mut was_queued = true;
         let removed = self.slots.remove(sequence, |meta| {
             was_fresh = meta.fresh & bit != 0;
             was_written = meta.written & bit != 0;
@@ -217,7 +225,7 @@ impl MessageTable {
         Some(slot)
     }
 
-    /// All page rows that the checkpoint has or may have: their first sequence, and whether they have a state
+    /// All pages that the checkpoint has or may have: the first sequence of each, and whether it has a state
     /// row.
     pub(super) fn all_pages(&self) -> Vec<(Sequence, bool)> {
         let mut pages = self.removed_pages.clone();
@@ -228,14 +236,14 @@ impl MessageTable {
         pages
     }
 
-    /// The first fresh message.
+    /// The first fresh message. The next search resumes at its chunk.
     pub(super) fn first_fresh(&mut self) -> Option<Sequence> {
         let first = self.peek_first_fresh()?;
         self.fresh_from = chunk_of(first);
         Some(first)
     }
 
-    /// The same as [`Self::first_fresh`], without moving `fresh_from`.
+    /// Like [`Self::first_fresh`], but does not advance `fresh_from`.
     pub(super) fn peek_first_fresh(&self) -> Option<Sequence> {
         if self.fresh_count == 0 {
             return None;
@@ -260,12 +268,12 @@ impl MessageTable {
         }
     }
 
-    /// Marks a message as not fresh any more; `false` if it was not fresh.
+    /// Clears a message's fresh bit. Returns `false` if it was not set.
     pub(super) fn clear_fresh(&mut self, sequence: Sequence) -> bool {
         self.clear_fresh_run(Run::of(sequence))
     }
 
-    /// Drops the payload of a message that a checkpoint holds.
+    /// Drops one payload from memory. The checkpoint must have it.
     pub(super) fn spill_one(&mut self, sequence: Sequence) {
         let Some((slot, meta)) = self.slots.get_with_meta(sequence) else { return };
         slot.spilled = true;
@@ -273,8 +281,8 @@ impl MessageTable {
         meta.payloads.take(bit_of(sequence));
     }
 
-    /// Drops payloads up to `through` that are durable, and adds their chunks to `spilled_chunks`.
-    /// Returns the bytes freed.
+    /// Drops the durable payloads up to the sequence `through` from memory, and adds their chunks to
+    /// `spilled_chunks`. Returns the bytes freed.
     pub(super) fn spill(&mut self, through: Sequence, spilled_chunks: &mut Vec<u64>) -> u64 {
         let mut freed = 0;
         let mut clean_so_far = true;
@@ -292,6 +300,7 @@ impl MessageTable {
                 chunk.meta.payloads.take(1 << position);
             }
             spilled_chunks.extend((resident != 0).then_some(number));
+            // Later calls can skip a chunk only if it, and every chunk before it, has nothing left to spill.
             clean_so_far &= chunk.live() & !may_spill == 0;
             if clean_so_far {
                 self.spill_from = number + 1;

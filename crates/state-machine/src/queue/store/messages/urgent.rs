@@ -1,10 +1,12 @@
-//! Urgent messages: those that pass earlier ones of their group by priority, for consumers whose group mode
-//! allows it.
+//! *Urgent* messages: those with a higher priority than an earlier message of their ordering group. A
+//! consumer whose group mode allows it gets them first.
 //!
-//! A group whose messages all have one priority takes no memory here. Invariant: an unleased message of a
-//! chain is listed if an earlier one has a lower priority, and so is a ready overtaken one with a priority.
-//! Which other unleased ones are listed depends on when the replica was loaded. They never come before the
-//! first unleased message, so all replicas find the same.
+//! A group whose messages all have the same priority takes no memory here.
+//!
+//! Invariant: an unleased message of a chain is listed if an earlier one has a lower priority, and so is a
+//! ready overtaken message with a priority. Whether other unleased messages are listed depends on when the
+//! replica was loaded. Those never rank before the first unleased message, so all replicas still choose the
+//! same one.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,18 +21,18 @@ use crate::queue::collections::lazy::shared_default;
 
 #[derive(Debug, Default)]
 pub(super) struct Urgent {
-    /// By chain, priority and sequence.
+    /// The candidates, as (chain, priority, sequence), the highest priority first.
     listed: BTreeSet<(u32, Reverse<u32>, Sequence)>,
-    /// By chain, for those that any consumer may get: the message that would pass the one in `group_heads`.
+    /// For each chain that any consumer may take, the message that would overtake its entry in `group_heads`.
     by_chain: BTreeMap<u32, Rank>,
-    /// The values of `by_chain`.
+    /// The values of `by_chain`, in delivery order.
     offered: BTreeSet<Rank>,
 }
 
 shared_default!(Urgent);
 
 impl Urgent {
-    /// Frees one; `false` if there was none.
+    /// Frees one entry during teardown. Returns `false` if none was left.
     pub(super) fn pop(&mut self) -> bool {
         self.by_chain.pop_first();
         self.offered.pop_first().is_some() | self.listed.pop_first().is_some()
@@ -44,7 +46,8 @@ impl Messages {
         self.groups.urgent.if_allocated()?.offered.first().copied()
     }
 
-    /// Lists a message that begins to wait, if it may be urgent. The caller then refreshes the offer.
+    /// Lists a message that starts to wait, if it may be urgent, and returns whether it was added. The caller
+    /// must then refresh the chain's offer.
     pub(super) fn list_urgent(&mut self, chain_id: u32, sequence: Sequence, slot: &Slot) -> bool {
         let lowest = if slot.is_overtaken() { 0 } else { self.groups.chain(chain_id).priority_min };
         slot.priority() > u32::from(lowest)
@@ -58,7 +61,7 @@ impl Messages {
         }
     }
 
-    /// As [`Self::unlist_urgent`], for a message that may still be in the table.
+    /// Like [`Self::unlist_urgent`], but looks up the slot, if the message is still in the table.
     #[inline]
     pub(super) fn unlist_live(&mut self, chain_id: u32, sequence: Sequence) {
         if self.groups.urgent.if_allocated().is_some()
@@ -68,7 +71,7 @@ impl Messages {
         }
     }
 
-    /// The message of a chain that passes `next`, which is the next one in order.
+    /// The message of a chain that overtakes `next`, the next message in sequence order.
     pub(super) fn urgent_before(&self, chain_id: u32, next: Rank) -> Option<Rank> {
         let of_chain = (chain_id, Reverse(u32::MAX), 0)..=(chain_id, Reverse(0), Sequence::MAX);
         let listed =
@@ -81,7 +84,7 @@ impl Messages {
         self.most_urgent(candidates.filter_map(|at| Some((at, self.table.get(at)?))), next)
     }
 
-    /// Brings the urgent message of a chain in line with its offer.
+    /// Updates the urgent message of a chain after its offer has changed.
     #[inline]
     pub(super) fn refresh_urgent(&mut self, chain_id: u32, offer: GroupOffer) {
         if let Some(urgent) = self.groups.urgent.allocated()
@@ -104,12 +107,12 @@ impl Messages {
         passes.then(|| self.table.rounds.rank(sequence, &slot))
     }
 
-    /// As [`Self::urgent_before`], from all messages of the group. For tests.
+    /// Computes [`Self::urgent_before`] from all messages of the group, without the index. For tests.
     pub(super) fn expected_urgent(&self, all: &[(Sequence, Slot)], next: Rank) -> Option<Rank> {
         self.most_urgent(all.iter().copied().filter(|(_, slot)| may_be_listed(slot)), next)
     }
 
-    /// See [`crate::invariants::check`].
+    /// Recomputes the urgent messages and compares them: see [`crate::invariants::check`].
     pub(super) fn check_urgent(&self, chains: &BTreeMap<u32, Vec<(Sequence, Slot)>>) -> Result<(), String> {
         let mut by_chain = BTreeMap::new();
         for (chain_id, all) in chains {

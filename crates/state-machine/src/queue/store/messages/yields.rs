@@ -1,4 +1,5 @@
-//! The messages that are delayed only to let others pass: see `delivery::yields`.
+//! The index of *yielding* messages: failed ones that are delayed only until the messages that were waiting
+//! behind them have been delivered (`returns_last`). `delivery::yields` has the rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +14,7 @@ use crate::rows::YieldRow;
 pub(super) struct Yields {
     by_message: BTreeMap<Sequence, YieldRow>,
     in_order: BTreeSet<(YieldRow, Sequence)>,
-    /// Sum of the hashes of all.
+    /// Sum of the hashes of all entries.
     pub(super) hash_sum: u64,
 }
 
@@ -39,7 +40,7 @@ impl Yields {
         }
     }
 
-    /// Frees one; `false` if there was none.
+    /// Frees one entry during teardown. Returns `false` if none was left.
     pub(super) fn pop(&mut self) -> bool {
         self.by_message.pop_first().is_some() | self.in_order.pop_first().is_some()
     }
@@ -55,8 +56,8 @@ impl Messages {
         self.table.notes.yields.by_message.len()
     }
 
-    /// Marks a message that the same command has delayed, so its row is dirty already. `false` if it is not
-    /// delayed.
+    /// Marks a delayed message as yielding; `false` if it is not delayed. The same command must have delayed
+    /// it, which has already marked its row as dirty.
     pub(in crate::queue) fn begin_yield(&mut self, sequence: Sequence, place: YieldRow) -> bool {
         let is_delayed =
             self.offers() && self.get(sequence).is_some_and(|slot| slot.state == SlotState::Delayed);
@@ -66,14 +67,15 @@ impl Messages {
         is_delayed
     }
 
-    /// To be called whenever the delay of a message that stays is changed or ended.
+    /// Ends a message's yield. Call this whenever the delay of a message that stays in the queue changes or
+    /// ends.
     pub(super) fn end_yield(&mut self, sequence: Sequence) {
         if let Some(notes) = self.table.notes.allocated() {
             notes.yields.forget(sequence);
         }
     }
 
-    /// See [`crate::invariants::check`].
+    /// Checks that only delayed messages are listed: see [`crate::invariants::check`].
     pub(super) fn check_yields(&self) -> Result<(), String> {
         let mut expected = Yields::default();
         for (sequence, place) in &self.table.notes.yields.by_message {

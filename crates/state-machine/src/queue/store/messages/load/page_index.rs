@@ -1,6 +1,7 @@
-//! Loads messages from the index of their pages, a chunk at a time.
+//! Loads messages from a *page index* instead of their pages, one chunk of 64 at a time. The index has the
+//! slots in packed form and no payloads, which makes a start with a large backlog fast.
 //!
-//! Sizes and hashes are added up from the slots, so the digest checks an index as it checks pages.
+//! Sizes and hashes are summed from the slots, so the digest verifies an index just as it verifies pages.
 
 use bytes::Bytes;
 
@@ -18,7 +19,7 @@ use crate::queue::store::messages::slot::Slot;
 use crate::queue::store::messages::table::PageMeta;
 use crate::rows::RecordSpan;
 
-/// An ordering key of an index, and its group; [`NO_GROUP`] before its first message.
+/// An ordering key of an index, and its interned group; [`NO_GROUP`] until its first message is loaded.
 type IndexedKey = (Bytes, u32);
 
 impl MessagesLoader {
@@ -28,7 +29,8 @@ impl MessagesLoader {
         first: Sequence,
         value: &Bytes,
     ) -> Result<(), LoadError> {
-        // A purge takes all messages, and a later page in the range would have ended the index.
+        // The whole index is garbage: a purge removes all messages, and a page written into this range
+        // afterwards would have invalidated the index.
         if self.is_garbage(first) {
             return Ok(());
         }
@@ -40,7 +42,7 @@ impl MessagesLoader {
         let mut keys: Vec<IndexedKey> = index.keys.into_iter().map(|key| (key, NO_GROUP)).collect();
         let mut rows = [[0; COLUMNS]; CHUNK as usize];
         for chunk in &index.chunks {
-            self.check_place(first, chunk)?;
+            self.check_chunk_position(first, chunk)?;
             self.load_slots(chunk, &mut keys, &mut rows[..chunk.written.count_ones() as usize])?;
             if chunk.with_span != 0 {
                 self.load_spans(chunk, &mut rows[..chunk.with_span.count_ones() as usize])?;
@@ -49,7 +51,8 @@ impl MessagesLoader {
         Ok(())
     }
 
-    fn check_place(&mut self, first: Sequence, chunk: &IndexedChunk) -> Result<(), LoadError> {
+    /// Validates a chunk's bit masks, and that it comes after the chunks loaded so far.
+    fn check_chunk_position(&mut self, first: Sequence, chunk: &IndexedChunk) -> Result<(), LoadError> {
         let IndexedChunk { number, written, page_starts, with_span, .. } = *chunk;
         ensure(written != 0 && (page_starts | with_span) & !written == 0, "a page without its first")?;
         ensure(written.trailing_zeros() == page_starts.trailing_zeros(), "a message without a page")?;
@@ -76,6 +79,8 @@ impl MessagesLoader {
             table.bytes += u64::from(slot.payload_bytes);
             table.ready_bytes += slot.ready_bytes();
         }
+        // The index refers to groups by their position in its own list of keys. Translate them to interned
+        // groups.
         if !columns.is_zero(Slot::GROUP_COLUMN) {
             for column in
                 rows.iter_mut().map(|row| &mut row[Slot::GROUP_COLUMN]).filter(|column| **column != 0)

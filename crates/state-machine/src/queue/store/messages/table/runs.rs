@@ -1,4 +1,5 @@
-//! Operations on a [`Run`] of messages, which look their chunk up and mark it once.
+//! Operations on a [`Run`]: several messages of one chunk of 64, given as a bit mask. Each operation looks
+//! the chunk up and marks it dirty only once, which is what makes batches cheap.
 
 use bytes::Bytes;
 
@@ -9,7 +10,7 @@ use crate::queue::collections::seq_map::{bit_of, bits, chunk_of, first_in_chunk}
 use crate::queue::store::messages::slot::Slot;
 
 impl PageMeta {
-    /// Marks those messages of a run as changed that a page row has.
+    /// Marks the messages of a run as changed, if they are already in a checkpoint page.
     fn mark_dirty(&mut self, run: Run, dirty_chunks: &mut Vec<u64>) {
         let changed = self.written & run.mask;
         self.dirty |= changed;
@@ -20,14 +21,15 @@ impl PageMeta {
 }
 
 impl MessageTable {
-    /// The fresh messages of a chunk from `first` on; `None` if that one is not fresh.
+    /// The fresh messages (see `PageMeta::fresh`) of a chunk from `first` on; `None` if `first` is not fresh.
     pub(in crate::queue::store::messages) fn fresh_run(&self, first: Sequence) -> Option<Run> {
-        let (chunk, bit) = (chunk_of(first), bit_of(first));
+        let chunk = chunk_of(first);
+        let bit = bit_of(first);
         let fresh = self.slots.chunk(chunk)?.meta.fresh;
         (fresh & bit != 0).then_some(Run { chunk, mask: fresh & !(bit - 1) })
     }
 
-    /// Marks messages as not fresh any more; `false` if none of them was.
+    /// Clears the fresh bits of a run. Returns `false` if none was set.
     pub(in crate::queue::store::messages) fn clear_fresh_run(&mut self, run: Run) -> bool {
         let Some(chunk) = self.slots.chunk_mut(run.chunk) else { return false };
         let cleared = chunk.meta.fresh & run.mask;
@@ -36,8 +38,9 @@ impl MessageTable {
         cleared != 0
     }
 
-    /// Changes the messages of a run in order, until `change` leaves one as it is and returns `false`. It
-    /// also gets the payload, if that is in memory and not empty. Returns the messages that were changed.
+    /// Calls `change` for each message of a run in order, and stops when it returns `false`, in which case it
+    /// must not have changed that message. It also gets the payload, if that is in memory and not empty.
+    /// Returns the messages that were changed.
     pub(in crate::queue::store::messages) fn change_run(
         &mut self,
         run: Run,
@@ -60,20 +63,22 @@ impl MessageTable {
         changed
     }
 
-    /// Removes leased messages for good. They are not fresh, and their time to live does not run.
+    /// Removes leased messages permanently. It skips steps of the general `remove`, because leased messages
+    /// are never fresh and have no expiry timer.
     pub(in crate::queue::store::messages) fn remove_leased_run(&mut self, run: Run) {
         let Some(chunk) = self.slots.chunk_mut(run.chunk) else { return };
         let is_emptied = chunk.live() == run.mask;
         for sequence in run.iter() {
             let (slot, meta) = chunk.entry_with_meta(sequence).expect("a lease always names a live message");
-            let (bit, bytes) = (bit_of(sequence), u64::from(slot.payload_bytes));
+            let bit = bit_of(sequence);
+            let bytes = u64::from(slot.payload_bytes);
             self.hash_sum = self.hash_sum.wrapping_sub(slot.hash());
             self.bytes -= bytes;
             if !slot.spilled {
                 self.resident_bytes -= bytes;
                 self.unwritten_bytes -= if meta.written & bit == 0 { bytes } else { 0 };
             }
-            // The last payloads of a chunk are dropped with it.
+            // If the chunk becomes empty, its payloads are dropped with it.
             if !is_emptied {
                 meta.payloads.take(bit);
             }
