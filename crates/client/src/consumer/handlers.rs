@@ -47,8 +47,10 @@ impl Outcome {
     fn as_metric(&self) -> HandlerOutcome {
         match self {
             Self::Finished(Ok(())) => HandlerOutcome::Done,
-            Self::Finished(Err(nack)) if nack.action == NackAction::Reject => HandlerOutcome::Rejected,
-            Self::Finished(Err(_)) => HandlerOutcome::Returned,
+            Self::Finished(Err(nack)) => match nack.action {
+                NackAction::Reject | NackAction::RejectWithCause => HandlerOutcome::Rejected,
+                NackAction::Retry(_) | NackAction::Release | NackAction::Defer => HandlerOutcome::Returned,
+            },
             Self::Lost(_) => HandlerOutcome::LeaseLost,
             Self::Panicked(_) => HandlerOutcome::Panicked,
         }
@@ -302,4 +304,16 @@ fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
     text.or_else(|| panic.downcast_ref::<String>().cloned())
         .unwrap_or_else(|| String::from("the panic payload is not a string"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn both_ways_to_reject_count_as_rejected() {
+        for nack in [Nack::reject("malformed"), Nack::reject_with_cause("malformed")] {
+            assert_eq!(Outcome::Finished(Err(nack)).as_metric(), HandlerOutcome::Rejected);
+        }
+    }
 }
