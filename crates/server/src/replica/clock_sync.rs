@@ -1,15 +1,17 @@
-//! How a replica that has just started learns the machine time of its group.
+//! Clock synchronization: how a replica that has just started learns the machine time of its group.
 //!
-//! Its log has the time of the last entry, but not how long ago that was, and its wall clock may be wrong. So
-//! it asks replicas that were running all the time.
+//! Machine time is the clock that the leader stamps on each entry. The log has the time of the last entry,
+//! but not how long ago that was, and the node's wall clock may be wrong. So the replica asks peers that have
+//! kept running. A clock that knows the current machine time is called *in step*.
 //!
-//! Invariant: machine time jumps only after a start of the whole cluster. That is when a majority of the
-//! replicas have just started, and after several attempts no other replica has answered. Machine time then
-//! goes on by the time that has passed on the median of their wall clocks. Of an even number, the median is
-//! the lower of the two in the middle: a clock that is ahead must not decide.
+//! Invariant: machine time jumps only after a restart of the whole cluster. Such a restart is assumed when a
+//! majority of the replicas have just started, and no other replica has responded after several attempts.
+//! Machine time then advances by the downtime, measured on the median of their wall clocks. With an even
+//! number of clocks the lower median is used, so that a clock that runs ahead cannot decide.
 //!
-//! Every time that was read goes with the monotonic time at which it was true. Waiting for a peer or for the
-//! log must not count as a difference between clocks: that would move the time of day of all stored messages.
+//! Each clock reading is paired with the monotonic time at which it was taken. Otherwise the time spent
+//! waiting for a peer or for the log would count as clock skew, and shift the wall-clock timestamps of all
+//! stored messages.
 
 #[cfg(test)]
 mod tests;
@@ -25,80 +27,81 @@ use phalanx_state_machine::ids::{NodeId, RaftGroupId, TimestampMs};
 use crate::net::peers::Peers;
 use crate::platform::clock::MachineClock;
 
-/// Pause before a leader asks again when no replica knew the time.
-const LEADER_ASK_PAUSE: Duration = Duration::from_millis(500);
+/// Delay before a leader retries when no replica knew the time.
+const LEADER_RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// The same pause for a follower. It is shorter, since a follower may have to take over soon after its leader
-/// is in step.
-const FOLLOWER_ASK_PAUSE: Duration = Duration::from_millis(100);
-/// Pause between two checks of how far the log is applied.
+/// Delay before a follower retries. It is shorter than the leader's, because a follower may have to take over
+/// soon after its leader is in step.
+const FOLLOWER_RETRY_DELAY: Duration = Duration::from_millis(100);
+/// Interval at which the applied index is polled.
 const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// Number of rounds in which missing replicas are asked. After that, a majority that has just started goes on
-/// without them.
+/// Number of rounds in which unresponsive replicas are queried. After that, a majority that has just started
+/// proceeds without them.
 const MISSING_PEER_ROUNDS: u32 = 4;
-/// Unsuccessful rounds between two log lines about them.
+/// Number of failed rounds between two warnings in the node's log.
 const ROUNDS_PER_LOG_LINE: u32 = 10;
 
-/// Puts the clock of one replica in step with its group.
+/// Synchronizes the machine clock of one replica with its group.
 pub struct ClockSync {
     clock: Arc<MachineClock>,
     peers: Arc<Peers>,
-    /// Names the other voters.
+    /// The Raft group, whose membership lists the peers to query.
     raft_group: Arc<Group>,
 }
 
-/// What a replica has to wait for while it learns the time.
+/// The peers and the log that synchronization waits for. It is a trait so that tests can delay both.
 trait TimeSources {
     /// The nodes of the other voters. Empty for a replica that has not heard from its group yet.
     fn other_voters(&self) -> Vec<NodeId>;
-    /// `None`: the node did not answer.
+    /// Queries the clocks of a peer. Returns `None` if the peer did not respond.
     async fn ask_time(&self, node: NodeId) -> Option<TimeResponse>;
-    /// Waits until everything in the log is applied. The last entry tells the distance between machine time
-    /// and the time of day.
+    /// Waits until the whole log is applied. The last entry holds the offset between machine time and
+    /// wall-clock time.
     async fn wait_applied(&self);
 }
 
-/// The clocks of a peer, which it has read between two monotonic times of this node.
+/// A peer's clock reading, with the local monotonic times between which the peer took it.
 #[derive(Clone, Copy, Debug)]
-struct ClockAnswer {
+struct PeerClockReading {
     time: TimeResponse,
     asked_at: Duration,
     received_at: Duration,
 }
 
-/// What the answers of one round say about the moment at which the round ended.
+/// The result of one round of queries, extrapolated to the end of that round.
 #[derive(Debug, PartialEq, Eq)]
 enum GroupTime {
     /// Another replica is in step: machine time is at least this, ms.
     Known(TimestampMs),
     /// All replicas, or a majority of them, have just started. `wall_ms` is the median of their wall clocks.
-    ClusterStart { wall_ms: TimestampMs, all_answered: bool },
-    /// Too few replicas have answered.
+    ClusterStart { wall_ms: TimestampMs, all_responded: bool },
+    /// Too few replicas have responded.
     Undecided,
 }
 
 impl ClockSync {
-    /// For this node's replica of a group.
+    /// Creates the synchronizer for this node's replica of a group.
     #[must_use]
     pub fn new(raft_group: Arc<Group>, clock: Arc<MachineClock>, peers: Arc<Peers>) -> Self {
         Self { clock, peers, raft_group }
     }
 
-    /// Asks until another replica tells the time, or until the clock is in step anyway.
+    /// Queries the peers until one of them knows the time, or until the clock is in step by other means.
+    /// Every replica runs this after its start.
     pub async fn sync_from_peers(&self) {
         while !self.clock.is_in_step() {
             if let (GroupTime::Known(time_ms), at) = ask_peers(&self.clock, self).await {
                 self.clock.adopt(time_ms, at);
                 return;
             }
-            tokio::time::sleep(FOLLOWER_ASK_PAUSE).await;
+            tokio::time::sleep(FOLLOWER_RETRY_DELAY).await;
         }
     }
 
-    /// Puts the clock in step, so that this replica may lead. Returns at once unless it has just started. The
-    /// caller stops waiting when it no longer leads.
+    /// Synchronizes the clock, which a leader must do before it writes entries. Returns immediately unless
+    /// the replica has just started. The caller cancels it when it loses leadership.
     pub async fn prepare_to_lead(&self) {
-        put_in_step(self.raft_group.id(), &self.clock, self).await;
+        synchronize(self.raft_group.id(), &self.clock, self).await;
     }
 }
 
@@ -121,7 +124,9 @@ impl TimeSources for ClockSync {
     }
 }
 
-async fn put_in_step(group_id: RaftGroupId, clock: &MachineClock, sources: &impl TimeSources) {
+/// Retries until the clock is in step. Unlike [`ClockSync::sync_from_peers`], this falls back to the wall
+/// clocks after a restart of the whole cluster.
+async fn synchronize(group_id: RaftGroupId, clock: &MachineClock, sources: &impl TimeSources) {
     for round in 1_u32.. {
         if clock.is_in_step() {
             return;
@@ -129,14 +134,14 @@ async fn put_in_step(group_id: RaftGroupId, clock: &MachineClock, sources: &impl
         let (group_time, at) = ask_peers(clock, sources).await;
         match group_time {
             GroupTime::Known(time_ms) => clock.adopt(time_ms, at),
-            GroupTime::ClusterStart { wall_ms, all_answered }
-                if all_answered || round >= MISSING_PEER_ROUNDS =>
+            GroupTime::ClusterStart { wall_ms, all_responded }
+                if all_responded || round >= MISSING_PEER_ROUNDS =>
             {
                 sources.wait_applied().await;
                 tracing::info!(
                     group_id,
                     wall_ms,
-                    "the whole cluster starts: machine time goes on at its wall clocks"
+                    "the whole cluster starts: machine time resumes from its wall clocks"
                 );
                 clock.adopt_wall(wall_ms, at);
             }
@@ -144,49 +149,52 @@ async fn put_in_step(group_id: RaftGroupId, clock: &MachineClock, sources: &impl
                 if round.is_multiple_of(ROUNDS_PER_LOG_LINE) {
                     tracing::warn!(
                         group_id,
-                        "leads, and does not serve yet: too few of its peers say what time the group has"
+                        "leader does not serve yet: too few peers have responded to synchronize its clock"
                     );
                 }
-                tokio::time::sleep(LEADER_ASK_PAUSE).await;
+                tokio::time::sleep(LEADER_RETRY_DELAY).await;
             }
         }
     }
 }
 
-/// The time of the group, and the monotonic time at which it was so.
+/// Queries all other voters concurrently. Returns the group's time, and the monotonic time to which it
+/// refers.
 async fn ask_peers(clock: &MachineClock, sources: &impl TimeSources) -> (GroupTime, Duration) {
     let others = sources.other_voters();
     let asked = others.iter().map(|node| async move {
         let asked_at = clock.monotonic();
         let time = sources.ask_time(*node).await?;
-        Some(ClockAnswer { time, asked_at, received_at: clock.monotonic() })
+        Some(PeerClockReading { time, asked_at, received_at: clock.monotonic() })
     });
-    let answers = join_all(asked).await.into_iter().flatten();
+    let responses = join_all(asked).await.into_iter().flatten();
     let own_wall_ms = clock.wall_ms();
     let now = clock.monotonic();
-    (evaluate_answers(answers, own_wall_ms, now, others.len() + 1), now)
+    (evaluate_responses(responses, own_wall_ms, now, others.len() + 1), now)
 }
 
-/// Evaluates the answers to a replica that is not in step, in a group of `replicas`. `own_wall_ms` is this
-/// node's wall clock at the monotonic time `now`.
-fn evaluate_answers(
-    answers: impl Iterator<Item = ClockAnswer>,
+/// Derives the group's time from the peers' responses. `replicas` is the size of the group, including this
+/// replica, and `own_wall_ms` is this node's wall clock at the monotonic time `now`.
+fn evaluate_responses(
+    responses: impl Iterator<Item = PeerClockReading>,
     own_wall_ms: u64,
     now: Duration,
     replicas: usize,
 ) -> GroupTime {
-    let advanced =
+    let extrapolate =
         |time_ms: u64, since: Duration| time_ms.saturating_add(now.saturating_sub(since).as_millis() as u64);
     let mut wall_clocks_ms = vec![own_wall_ms];
     let mut known = None;
-    for ClockAnswer { time, asked_at, received_at } in answers {
+    for PeerClockReading { time, asked_at, received_at } in responses {
         if time.in_step {
-            // The lower bound: a time that is ahead would end leases early.
-            known = known.max(Some(advanced(time.machine_time_ms, received_at)));
+            // Extrapolating from `received_at` gives a lower bound. A time that is ahead would end leases
+            // early.
+            known = known.max(Some(extrapolate(time.machine_time_ms, received_at)));
         } else {
-            // Within these bounds the peer's clock cannot be told from this node's.
-            let (earliest_ms, latest_ms) =
-                (advanced(time.wall_ms, received_at), advanced(time.wall_ms, asked_at));
+            // The peer read its clock somewhere within the round trip. Assume the value in that interval that
+            // is closest to the local clock, so that network latency does not count as skew.
+            let earliest_ms = extrapolate(time.wall_ms, received_at);
+            let latest_ms = extrapolate(time.wall_ms, asked_at);
             wall_clocks_ms.push(own_wall_ms.max(earliest_ms).min(latest_ms));
         }
     }
@@ -196,7 +204,7 @@ fn evaluate_answers(
     wall_clocks_ms.sort_unstable();
     let median = wall_clocks_ms.get((wall_clocks_ms.len() - 1) / 2).copied();
     match median.filter(|_| wall_clocks_ms.len() * 2 > replicas) {
-        Some(wall_ms) => GroupTime::ClusterStart { wall_ms, all_answered: wall_clocks_ms.len() == replicas },
+        Some(wall_ms) => GroupTime::ClusterStart { wall_ms, all_responded: wall_clocks_ms.len() == replicas },
         None => GroupTime::Undecided,
     }
 }

@@ -1,6 +1,11 @@
-//! Passes on what a committed entry causes on this node: machine time, due times, deliveries.
+//! Publishes the results of each applied entry to the rest of the node.
 //!
-//! It is called on the apply path of every replica, leader or not. Invariant: nothing here blocks or waits.
+//! The Raft layer calls [`EffectRouter`] after every entry. The router updates the group's machine clock,
+//! wakes background tasks through watch channels, and passes the state machine's effects, such as deliveries,
+//! to the dispatcher.
+//!
+//! This code runs on the apply path of every replica, leader or follower. Invariant: nothing here blocks or
+//! waits.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,10 +24,11 @@ use crate::platform::time_of_day::TimeOfDay;
 use crate::replica::dispatch::Dispatcher;
 use crate::replica::reported_conditions::ReportedConditions;
 
-/// Holds the signals of each group. It is made before the groups are opened, since they apply entries while
-/// they open.
+/// Routes the results of applied entries to each group's watch channels and to the dispatcher. It is created
+/// before the groups are opened, because they already apply entries while they open.
 pub struct EffectRouter {
-    /// Damage and the like, which may be found before a replica is open.
+    /// Reported problems of replicas, such as damage. They are kept here because they may be found before the
+    /// replica is open.
     pub reported: Arc<ReportedConditions>,
     clock: Arc<dyn Clock>,
     level: Arc<FeatureLevel>,
@@ -31,6 +37,7 @@ pub struct EffectRouter {
     signals: Mutex<BTreeMap<RaftGroupId, Arc<GroupSignals>>>,
 }
 
+/// The sending ends of one group's watch channels. The fields of `Replica` hold and describe the receivers.
 struct GroupSignals {
     clock: Arc<MachineClock>,
     next_due_ms: watch::Sender<Option<TimestampMs>>,
@@ -38,16 +45,17 @@ struct GroupSignals {
     has_leader_tasks: watch::Sender<bool>,
     has_due_messages: watch::Sender<bool>,
     outgoing_count: watch::Sender<u64>,
-    /// Index of the entry at which this replica's state last differed from its leader's; 0: it agreed at the
-    /// last comparison, or none was made since the start.
+    /// Log index at which this replica's state digest last differed from its leader's. It is 0 if they
+    /// matched at the last comparison, or if there was none since the start.
     diverged_index: Arc<AtomicU64>,
 }
 
 impl EffectRouter {
-    /// A router for a node that hosts no group yet.
+    /// Creates a router for a node that hosts no group yet.
     #[must_use]
     pub fn new(clock: Arc<dyn Clock>, dispatcher: Arc<Dispatcher>) -> Arc<Self> {
-        let (level, time_of_day) = (Arc::default(), Arc::default());
+        let level = Arc::default();
+        let time_of_day = Arc::default();
         let reported = Arc::default();
         Arc::new(Self {
             reported,
@@ -59,6 +67,7 @@ impl EffectRouter {
         })
     }
 
+    /// Returns the signals of a group, and creates them on first use.
     fn signals_of(&self, group: RaftGroupId) -> Arc<GroupSignals> {
         let mut signals = self.signals.lock();
         let group_signals = signals.entry(group).or_insert_with(|| {
@@ -79,7 +88,7 @@ impl EffectRouter {
         Arc::clone(group_signals)
     }
 
-    /// Removes a group that has no replica here any more. Its receivers see that the channels are closed.
+    /// Removes a group that has no replica on this node any more. This closes the group's watch channels.
     pub fn forget(&self, group: RaftGroupId) {
         self.signals.lock().remove(&group);
         self.reported.forget(group);
@@ -91,37 +100,38 @@ impl EffectRouter {
         Arc::clone(&self.signals_of(group).clock)
     }
 
-    /// Machine time at which a `Tick` of a group would do something.
+    /// Subscribes to the machine time at which a group's next timer is due.
     #[must_use]
     pub fn next_due_of(&self, group: RaftGroupId) -> watch::Receiver<Option<TimestampMs>> {
         self.signals_of(group).next_due_ms.subscribe()
     }
 
-    /// Whether the leader of a group has work besides ticks.
+    /// Subscribes to whether a group's leader has background work other than ticks.
     #[must_use]
     pub fn has_leader_tasks_of(&self, group: RaftGroupId) -> watch::Receiver<bool> {
         self.signals_of(group).has_leader_tasks.subscribe()
     }
 
-    /// Whether scheduled messages of a group wait for its leader to enqueue them.
+    /// Subscribes to whether a group has scheduled messages that its leader must enqueue.
     #[must_use]
     pub fn has_due_messages_of(&self, group: RaftGroupId) -> watch::Receiver<bool> {
         self.signals_of(group).has_due_messages.subscribe()
     }
 
-    /// Changes when a binding of a group gets messages that have to go to another queue.
+    /// Subscribes to a counter that rises when messages of a group start waiting for a transfer to another
+    /// queue.
     #[must_use]
     pub fn outgoing_count_of(&self, group: RaftGroupId) -> watch::Receiver<u64> {
         self.signals_of(group).outgoing_count.subscribe()
     }
 
-    /// Index at which a group's replica last differed from its leader; 0 while they agree.
+    /// The log index at which a group's replica last differed from its leader, or 0 while they match.
     #[must_use]
     pub fn diverged_index_of(&self, group: RaftGroupId) -> Arc<AtomicU64> {
         Arc::clone(&self.signals_of(group).diverged_index)
     }
 
-    /// Index of the entry that a group applied last. Changes with every entry.
+    /// Subscribes to the index of a group's last applied entry, which changes with every entry.
     #[must_use]
     pub fn applied_index_of(&self, group: RaftGroupId) -> watch::Receiver<u64> {
         self.signals_of(group).applied_index.subscribe()
@@ -130,7 +140,8 @@ impl EffectRouter {
 
 impl EffectSink for EffectRouter {
     fn takes_effects(&self, group: RaftGroupId) -> bool {
-        // A stream that registers right after this misses nothing: its attach comes in a later entry.
+        // Only the leader has streams. A stream that registers right after this check misses nothing, because
+        // its attach is in a later entry.
         self.dispatcher.is_leading(group)
     }
 
@@ -142,6 +153,7 @@ impl EffectSink for EffectRouter {
         if let Some(catalog) = machine.catalog_state() {
             self.level.raise_to(catalog.level());
         }
+        // Notify these channels only of changed values, so that their tasks do not wake up for every entry.
         let due = machine.next_due_ms();
         signals.next_due_ms.send_if_modified(|old| std::mem::replace(old, due) != due);
         let has_leader_tasks = machine.has_leader_tasks();

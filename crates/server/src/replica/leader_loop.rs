@@ -1,8 +1,14 @@
-//! What a leader does by itself: it opens its term once it knows the time, ticks, and compares digests.
+//! The task that follows a replica's leadership, and runs the leader's periodic work.
 //!
-//! Each hosted group has one task. Invariants: `TermStart` is the first batch of a term, before anything that
-//! a client asked for; if Raft refuses it, the term is opened again. The batcher is open only while this
-//! replica leads the term.
+//! When the replica is elected, the task synchronizes its clock, proposes `TermStart`, and opens the batcher
+//! and the dispatcher for clients. During the term it proposes a `Tick` whenever a timer of the state machine
+//! is due, and has the replicas compare their state digests. When the term ends, it closes the batcher and
+//! the consumers' streams.
+//!
+//! Each hosted group has one such task. Invariants:
+//! - `TermStart` is the first batch of a term, before any client's command. If Raft rejects it, the term is
+//!   opened again.
+//! - The batcher is open only while this replica is the leader of the term.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,20 +22,20 @@ use tokio_util::sync::CancellationToken;
 use crate::replica::Replica;
 use crate::replica::dispatch::Dispatcher;
 
-/// Shortest time between two ticks of a group, so that many deadlines close together cost one entry.
+/// Minimum interval between two ticks of a group, so that many deadlines close together cost one entry.
 pub const TICK_INTERVAL_MIN: Duration = Duration::from_millis(10);
-/// Longest sleep before the due time is checked again. The computer may have slept meanwhile, and timers with
-/// it.
+/// Maximum sleep before the due time is checked again. The computer may have been suspended meanwhile, which
+/// also stops timers.
 pub const TICK_SLEEP_MAX: Duration = Duration::from_secs(5);
-/// A leader without a quorum for this long ends its consumers' streams, so that they look for another leader.
-/// If the quorum comes back later, it transfers its leadership.
+/// A leader that has no quorum for this long closes its consumers' streams, so that they look for another
+/// leader. If the quorum comes back later, it transfers its leadership.
 const QUORUM_LOSS_TIMEOUT: Duration = Duration::from_secs(2);
-/// Pause after a refused `TermStart`.
-const TERM_RETRY_PAUSE: Duration = Duration::from_millis(20);
-/// Time between two comparisons of the replicas' digests, while entries are applied.
+/// Delay before a rejected `TermStart` or a failed leadership transfer is retried.
+const TERM_RETRY_DELAY: Duration = Duration::from_millis(20);
+/// Interval at which the replicas compare their digests, as long as entries are applied.
 const DIGEST_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Keeps the replica's time and follows its leadership until `stop`.
+/// Synchronizes the replica's clock, and reacts to its changes of leadership until `stop` is cancelled.
 pub async fn run(replica: Arc<Replica>, dispatcher: Arc<Dispatcher>, stop: CancellationToken) {
     let time = replica.stop.run_until_cancelled(replica.clock_sync.sync_from_peers());
     tokio::join!(time, follow_leadership(&replica, &dispatcher, &stop));
@@ -37,6 +43,8 @@ pub async fn run(replica: Arc<Replica>, dispatcher: Arc<Dispatcher>, stop: Cance
 
 async fn follow_leadership(replica: &Replica, dispatcher: &Dispatcher, stop: &CancellationToken) {
     let mut leadership = replica.group.leadership();
+    // The last term for which this task opened the batcher. Being leader in that term again means that the
+    // quorum has come back after the term was closed here.
     let mut opened_term = 0;
     loop {
         let current = leadership.borrow_and_update().clone();
@@ -55,7 +63,8 @@ async fn follow_leadership(replica: &Replica, dispatcher: &Dispatcher, stop: &Ca
     }
 }
 
-/// Leads one term. Returns when the leadership has changed; `false`: the group has stopped.
+/// Serves one term as leader, and records it in `opened_term`. Returns `true` when the term has ended or must
+/// be opened again, and `false` if the group has stopped.
 async fn lead_term(
     replica: &Replica,
     dispatcher: &Dispatcher,
@@ -82,8 +91,9 @@ async fn lead_term(
     replica.batcher.open(current.term);
     let is_running = tokio::select! {
         alive = wait_term_end(current, leadership) => alive,
-        // Raft refuses a queued entry while the leader's lease has lapsed. Without this one, the consumers
-        // of earlier terms would stay attached, and be given messages that nobody receives.
+        // Raft rejects a queued entry while the leader's lease has lapsed, so open the term again. Without
+        // `TermStart`, the consumers of earlier terms would stay attached, and be assigned messages that
+        // nobody receives.
         Err(ProposeError::NotLeader { .. }) = term_start => {
             *opened_term = 0;
             true
@@ -92,7 +102,8 @@ async fn lead_term(
         () = check_digests(replica) => true,
     };
     replica.batcher.close();
-    // No later leader sends an auto-acknowledged message that the last entries have given to a stream here.
+    // The last entries may assign auto-acknowledged messages to streams on this node. No later leader sends
+    // those, so apply the entries before the streams are closed.
     if is_running
         && dispatcher.directory.has_auto_ack_streams(replica.id())
         && !Canary::StreamEndsAtOnce.is_planted()
@@ -103,37 +114,40 @@ async fn lead_term(
     replica.clock.end_term();
     tracing::info!(group_id = replica.id(), term = current.term, "leads no more");
     if *opened_term != current.term {
-        tokio::time::sleep(TERM_RETRY_PAUSE).await;
+        tokio::time::sleep(TERM_RETRY_DELAY).await;
     }
     is_running
 }
 
-/// Transfers the leadership of a term that was ended here for lack of a quorum. Such a term cannot go on: its
-/// consumers were sent away, but the machine still has them as attached. The next `TermStart` detaches them.
+/// Transfers leadership to another voter, after this term was closed here for lack of a quorum. Such a term
+/// cannot be resumed: its consumers' streams were closed, but the state machine still has the consumers as
+/// attached. The next leader's `TermStart` detaches them.
+///
+/// Always returns `true`, so that the caller checks the leadership again and retries if necessary.
 async fn transfer_leadership(own_replica: &Replica) -> bool {
     let status = own_replica.group.status();
     for voter in status.voters.into_keys().filter(|replica| *replica != status.replica) {
         match own_replica.group.transfer_leader(voter).await {
             Ok(()) => return true,
             Err(error) => {
-                tracing::debug!(group_id = own_replica.id(), %error, "an ended term was not given away yet")
+                tracing::debug!(group_id = own_replica.id(), %error, "leadership transfer failed; retrying")
             }
         }
     }
-    tokio::time::sleep(TERM_RETRY_PAUSE).await;
+    tokio::time::sleep(TERM_RETRY_DELAY).await;
     true
 }
 
-/// Waits until this replica has lost its term, or its quorum for longer than [`QUORUM_LOSS_TIMEOUT`]. `false`
-/// when the group has stopped.
+/// Waits until this replica has lost its term, or has had no quorum for [`QUORUM_LOSS_TIMEOUT`]. Returns
+/// `false` if the group has stopped.
 async fn wait_term_end(current: &Leadership, leadership: &mut watch::Receiver<Leadership>) -> bool {
     let is_same_term = |next: &Leadership| next.term == current.term && next.leader == current.leader;
     loop {
         if leadership.wait_for(|next| !next.is_leader || !is_same_term(next)).await.is_err() {
             return false;
         }
-        // Until another term begins, this leader is the only replica that could serve, with or without a
-        // quorum. So a short loss of the quorum must not end every stream.
+        // Until another term begins, no other replica can serve the group, with or without a quorum. So a
+        // brief loss of the quorum must not close every stream.
         let quorum_back = leadership.wait_for(|next| next.is_leader || !is_same_term(next));
         match tokio::time::timeout(QUORUM_LOSS_TIMEOUT, quorum_back).await {
             Ok(Ok(next)) if next.is_leader && is_same_term(&next) => {}
@@ -143,13 +157,15 @@ async fn wait_term_end(current: &Leadership, leadership: &mut watch::Receiver<Le
     }
 }
 
+/// Why a term could not be opened: the leadership changed, or the group stopped.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum TermEnd {
     Changed,
     Stopped,
 }
 
-/// Queues `TermStart` without waiting for its reply: the log keeps the order of what is queued after it.
+/// Proposes `TermStart`, and retries until Raft has queued it. There is no need to wait for the commit,
+/// because the log keeps later proposals behind it.
 async fn open_term(
     replica: &Replica,
     term: u64,
@@ -160,8 +176,10 @@ async fn open_term(
         let batch = replica.clock.batch(vec![Command::from(CommandKind::TermStart(start))]);
         match replica.group.propose(batch, term).await {
             Ok(handle) => return Ok(handle),
-            Err(ProposeError::Overloaded { .. }) => tokio::time::sleep(TERM_RETRY_PAUSE).await,
-            Err(error) => tracing::debug!(group_id = replica.id(), term, %error, "term not opened"),
+            Err(ProposeError::Overloaded { .. }) => tokio::time::sleep(TERM_RETRY_DELAY).await,
+            Err(error) => {
+                tracing::debug!(group_id = replica.id(), term, %error, "proposing TermStart failed")
+            }
         }
         let next = leadership.borrow().clone();
         if !(next.is_leader && next.term == term) {
@@ -170,12 +188,12 @@ async fn open_term(
         if leadership.has_changed().is_err() {
             return Err(TermEnd::Stopped);
         }
-        tokio::time::sleep(TERM_RETRY_PAUSE).await;
+        tokio::time::sleep(TERM_RETRY_DELAY).await;
     }
 }
 
-/// Makes every replica compare its state with this one from time to time, if other entries were applied
-/// meanwhile. A replica that differs reports it. Never returns.
+/// Periodically proposes the leader's state digest, so that each replica compares it with its own and reports
+/// a divergence. An idle group is skipped. Never returns.
 async fn check_digests(replica: &Replica) {
     let mut checked_index = 0;
     loop {
@@ -184,8 +202,8 @@ async fn check_digests(replica: &Replica) {
         if index <= checked_index {
             continue;
         }
-        // A refused comparison is made up for in the next round. Replicas that differ report it themselves,
-        // so the reply is not needed.
+        // A failed proposal is retried in the next round. Diverged replicas report themselves, so the reply
+        // is not needed. The check's own entry counts as checked, or an idle group would be checked forever.
         match replica
             .batcher
             .submit(Command::from(CommandKind::CheckDigest(CheckDigest { index, digest })))
@@ -197,10 +215,14 @@ async fn check_digests(replica: &Replica) {
     }
 }
 
-/// Ticks when something is due, and when the clocks were set, since that changes what is due. Never returns:
-/// the caller drops it when the term ends.
+/// Proposes a `Tick` whenever a timer is due. The state machine has no clock, so on an idle group only such
+/// an entry ends leases and delays. A step of the wall clock also causes a tick, because it changes what is
+/// due.
+///
+/// Never returns: the caller cancels it when the term ends.
 async fn tick_when_due(replica: &Replica) {
-    let (mut due, mut clock_changes) = (replica.next_due_ms.clone(), replica.clock.time_of_day().changes());
+    let mut due = replica.next_due_ms.clone();
+    let mut clock_changes = replica.clock.time_of_day().changes();
     loop {
         clock_changes.mark_unchanged();
         let due_ms = *due.borrow_and_update();
@@ -220,16 +242,18 @@ async fn tick_when_due(replica: &Replica) {
             continue;
         }
         if next.is_some() {
-            // The reply has no content. After a refusal (overload, a new leader) the next round tries again.
+            // The reply has no content. After a rejection (overload, a new leader) the next iteration
+            // retries.
             if let Err(error) = replica.batcher.submit(Command::from(CommandKind::Tick(Tick {}))).await {
-                tracing::debug!(group_id = replica.id(), %error, "tick refused");
+                tracing::debug!(group_id = replica.id(), %error, "tick rejected");
             }
         }
         tokio::time::sleep(TICK_INTERVAL_MIN).await;
     }
 }
 
-/// Waits exactly for what is due soon. Otherwise all groups look again together, a little early.
+/// Sleeps precisely if a timer is due soon. Otherwise the sleep is coarse, so that the node's groups wake up
+/// together, slightly before [`TICK_SLEEP_MAX`].
 async fn wait_for_due(wait: Duration) {
     if wait < TICK_SLEEP_MAX {
         tokio::time::sleep(wait).await;

@@ -1,18 +1,18 @@
-//! Tells whether a node's log is busy, so that work which can wait yields to the clients that write.
+//! Measures the write rate of a node's log, so that background work can yield to clients that write.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// A node is busy while its log takes more than this, as a leader or a follower.
+/// The write rate above which a node counts as busy, whether it is a leader or a follower.
 pub(crate) const BUSY_BYTES_PER_SECOND: u128 = 512 * 1024;
-/// The log's rate is measured over at least this time.
+/// Minimum duration of one measurement.
 pub(crate) const WINDOW: Duration = Duration::from_millis(100);
 
-/// The rate of a node's log, measured between the calls of one observer.
+/// The write rate of a node's log, measured between the calls of one observer.
 pub(crate) struct LogLoad {
     window_start: Instant,
-    /// What the log had taken when the window began, bytes.
+    /// Total bytes that had been written to the log when the window began.
     logged_bytes: u64,
     bytes_per_second: u128,
 }
@@ -22,7 +22,8 @@ impl LogLoad {
         Self { window_start: Instant::now(), logged_bytes, bytes_per_second: 0 }
     }
 
-    /// The log's rate in the last complete window, if it has taken `logged_bytes` by now.
+    /// Returns the write rate in the last complete window. `logged_bytes` is the current total of bytes
+    /// written to the log.
     pub(crate) fn bytes_per_second(&mut self, logged_bytes: u64) -> u128 {
         let window = self.window_start.elapsed();
         if window >= WINDOW {

@@ -1,4 +1,11 @@
-//! One replica of a Raft group on this node: the group's log and machine, its clock, and its batcher.
+//! One replica of a Raft group on this node: the group's log and state machine, its clock, and its batcher.
+//!
+//! A write enters the log through the [`batcher`], is replicated by Raft, and is applied to the state
+//! machine. [`effects`] then passes the resulting deliveries to [`dispatch`], which hands them to the
+//! consumers' streams. [`leader_loop`] opens and closes both ends as this node gains and loses leadership.
+//!
+//! "Machine time" is the group's own clock. The leader stamps it on each entry, so that all replicas compute
+//! the same deadlines.
 
 pub mod batcher;
 pub mod clock_sync;
@@ -35,43 +42,45 @@ use batcher::Batcher;
 use clock_sync::ClockSync;
 use traces::Traces;
 
-/// Longest wait for the entries that a former leader has written last.
+/// Timeout for applying the last entries that this replica has logged as leader.
 const LOGGED_ENTRIES_WAIT: Duration = Duration::from_millis(500);
 
 pub use crate::identity::CATALOG;
 
-/// A replica with everything that the node keeps for it.
+/// A Raft replica, together with the per-group state that the node keeps for it.
 pub struct Replica(Opaque<ReplicaFields>);
 
-/// The fields of [`Replica`]. [`Opaque`] says why they are apart.
+/// The fields of [`Replica`]. They are wrapped in [`Opaque`] to reduce compile time.
 pub struct ReplicaFields {
-    /// Its Raft group.
+    /// The Raft group, which owns the log and the state machine.
     pub group: Arc<Group>,
-    /// Machine time, as this node would write it into an entry.
+    /// The source of the machine time that this node stamps on new entries.
     pub clock: Arc<MachineClock>,
-    /// Learns the group's machine time after a start.
+    /// Synchronizes `clock` with the other replicas after a restart.
     pub clock_sync: ClockSync,
-    /// Writes commands to the log while this node leads.
+    /// Writes commands to the log while this node is the leader.
     pub batcher: Arc<Batcher>,
-    /// Machine time at which a `Tick` would do something, as of the entry applied last.
+    /// Machine time at which the state machine's next timer is due, as of the last applied entry. The leader
+    /// then proposes a `Tick`.
     pub next_due_ms: watch::Receiver<Option<TimestampMs>>,
-    /// Whether the leader has work besides ticks: see [`crate::leader_tasks::queue_tasks`].
+    /// Whether the leader has background work for [`crate::leader_tasks::queue_tasks`].
     pub has_leader_tasks: watch::Receiver<bool>,
     /// Whether scheduled messages wait for the leader to enqueue them.
     pub has_due_messages: watch::Receiver<bool>,
-    /// Changes when a binding gets messages that have to go to another queue: see
+    /// A counter that rises when messages start waiting for a transfer to another queue. It wakes
     /// [`crate::leader_tasks::outbox`].
     pub outgoing_count: watch::Receiver<u64>,
-    /// Index of the entry at which this replica's state last differed from its leader's; 0: it agreed at the
-    /// last comparison.
+    /// Log index at which this replica's state digest last differed from its leader's, or 0 if they matched
+    /// at the last comparison.
     pub diverged_index: Arc<AtomicU64>,
-    /// Of the catalog: no gateway takes a topic with this uid or a lower one for absent any more.
+    /// The highest topic uid for which no gateway can still have a cached "not found". Only the catalog's
+    /// replica uses it.
     pub known_uid_max: AtomicU64,
-    /// Cancelled when this replica ends, with the node or because it is moved to another one.
+    /// Cancelled when this replica shuts down, because the node stops or the replica moves to another node.
     pub stop: CancellationToken,
-    /// Records the spans of traced messages; `None`: no traces are made.
+    /// Records the spans of traced messages. `None` if tracing is disabled.
     pub traces: Option<Arc<Traces>>,
-    /// Index of the entry applied last. Look at the machine after each change.
+    /// Index of the last applied entry. Watch it to read the state machine again after each change.
     pub applied_index: watch::Receiver<u64>,
 }
 
@@ -90,7 +99,7 @@ impl Deref for Replica {
 }
 
 impl Replica {
-    /// Its clocks, as other nodes and shards compare them with their own.
+    /// Reads this replica's clocks, for comparison with those of other nodes and shards.
     pub(crate) fn time(&self) -> TimeResponse {
         TimeResponse {
             in_step: self.clock.is_in_step(),
@@ -100,17 +109,19 @@ impl Replica {
         }
     }
 
-    /// The id of its group.
+    /// The id of the replica's Raft group.
     #[must_use]
     pub fn id(&self) -> RaftGroupId {
         self.group.id()
     }
 
-    /// Waits until `find` returns something in the machine, trying again after every applied entry. `None`
-    /// when the group has stopped. The caller sets the deadline.
+    /// Waits until `find` returns a value from the state machine, retrying after each applied entry. Returns
+    /// `None` if the group has stopped. There is no timeout: the caller must set one.
     pub async fn wait_until<R>(&self, mut find: impl FnMut(&Machine) -> Option<R>) -> Option<R> {
         let mut applied = self.applied_index.clone();
         loop {
+            // Mark the index as seen before the read, so that an entry applied during the read wakes this
+            // loop.
             applied.borrow_and_update();
             if let Some(found) = self.group.read(&mut find) {
                 return Some(found);
@@ -119,16 +130,17 @@ impl Replica {
         }
     }
 
-    /// Waits a moment until the entries that are in the log now have been applied. After a hand-over, the
-    /// new leader says which of them are committed.
+    /// Waits, for at most `LOGGED_ENTRIES_WAIT`, until the entries that are currently in the log have been
+    /// applied. A former leader calls this after a leadership transfer: it learns from the new leader which
+    /// of its last entries are committed.
     pub async fn wait_for_logged_entries(&self) {
         let last_index = self.group.status().last_index;
         let applied = self.wait_until(|machine| (machine.applied_index() >= last_index).then_some(()));
         let _ = tokio::time::timeout(LOGGED_ENTRIES_WAIT, applied).await;
     }
 
-    /// Runs `work` whenever this node leads the group, and drops it when that term ends. Returns when `work`
-    /// does, or when the group has stopped.
+    /// Starts `work` whenever this node becomes the group's leader, and cancels it when that term ends.
+    /// Returns when `work` completes or the group stops.
     pub async fn while_leading<F: Future<Output = ()>>(&self, work: impl Fn() -> F) {
         let mut leadership = self.group.leadership();
         while let Ok(term) = leadership.wait_for(|now| now.is_leader).await.map(|now| now.term) {
@@ -143,7 +155,8 @@ impl Replica {
         }
     }
 
-    /// The error for a caller that needs the group's leader: it looks for the leader again.
+    /// Builds a `NOT_LEADER` error with a hint of the current leader, which makes the client look for the
+    /// leader again.
     #[must_use]
     pub fn not_leader(&self) -> Status {
         let leader = self.group.leadership().borrow().leader.map(|(_, node)| node);

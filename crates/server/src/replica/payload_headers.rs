@@ -1,4 +1,8 @@
-//! Changes the headers in a stored payload, and keeps all its other fields byte for byte.
+//! Edits the headers of a stored payload, which is an encoded `phalanx.v1.Message`.
+//!
+//! Consumers can change headers when they settle a message, and dead letters get extra headers. The edits
+//! work on the protobuf encoding and keep all other fields byte for byte, including fields of a newer
+//! version.
 
 use std::collections::BTreeSet;
 
@@ -11,18 +15,20 @@ use prost::encoding::{DecodeContext, WireType, decode_key, skip_field};
 /// Field number of `phalanx.v1.Message.headers`.
 const HEADERS_TAG: u32 = 2;
 
-/// An entry of the headers, without its value.
+/// An entry of the `headers` map. Only its name is decoded.
 #[derive(prost::Message)]
 struct HeaderName {
     #[prost(string, tag = "1")]
     name: String,
 }
 
-/// The payload with the changes that consumers have made. The state machine keeps one for each name.
+/// Returns the payload with the consumers' header changes applied. The state machine keeps at most one change
+/// for each name.
 pub(crate) fn changed(payload: &Bytes, changes: &HeaderChanges) -> Bytes {
     let names: BTreeSet<&str> = changes.changes.iter().map(|change| change.name.as_str()).collect();
     let mut changed = without(payload, None, &|name| names.contains(name), changes.bytes() as usize);
-    // One by one, so that the bytes do not depend on the order of a hash map.
+    // Protobuf merges appended map entries. Encode them one by one, so that the bytes do not depend on the
+    // order of a hash map.
     for HeaderChange { name, value } in &changes.changes {
         let headers = value.iter().map(|value| (name.clone(), Bytes::copy_from_slice(value))).collect();
         v1::Message { headers, ..v1::Message::default() }.encode_raw(&mut changed);
@@ -30,7 +36,7 @@ pub(crate) fn changed(payload: &Bytes, changes: &HeaderChanges) -> Bytes {
     changed.into()
 }
 
-/// Makes the same changes to a decoded message.
+/// Applies header changes to a decoded message.
 pub(crate) fn change(message: &mut v1::Message, changes: Option<&HeaderChanges>) {
     if let Some(changes) = changes {
         let mut headers = message.headers.drain().collect();
@@ -39,7 +45,8 @@ pub(crate) fn change(message: &mut v1::Message, changes: Option<&HeaderChanges>)
     }
 }
 
-/// The payload without the field `dropped_tag` and some of its headers, with room for `spare_bytes` more.
+/// Copies the payload without the field `dropped_tag` and without the headers that `drops_header` selects.
+/// The copy has capacity for `spare_bytes` more. A malformed payload is copied unchanged.
 pub(crate) fn without(
     payload: &Bytes,
     dropped_tag: Option<u32>,

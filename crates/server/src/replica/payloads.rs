@@ -1,4 +1,8 @@
-//! Reads stored messages, from memory, from the checkpoint, or from another replica.
+//! Reads the payloads of stored messages: from memory, from the checkpoint, or from another replica.
+//!
+//! A payload is *resident* while it is in memory, and *spilled* once only the checkpoint on disk has it. If
+//! the local copy is damaged, it is fetched from a peer. If no replica can read it, the reader may get an
+//! empty placeholder message instead, depending on its [`ReadPurpose`].
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -15,38 +19,41 @@ use tonic::Status;
 use crate::net::listener::response_budget::reserve_response;
 use crate::status;
 
-/// The header of the message that stands in for one whose body no replica can read.
+/// The header that marks the placeholder for a message whose body no replica can read.
 pub(crate) const DAMAGED_HEADER: &str = "phalanx-damaged";
 
-/// An empty message with [`DAMAGED_HEADER`].
-static STAND_IN: LazyLock<Bytes> = LazyLock::new(|| {
+/// The placeholder for an unreadable message: an empty message with [`DAMAGED_HEADER`].
+static PLACEHOLDER: LazyLock<Bytes> = LazyLock::new(|| {
     let header = (DAMAGED_HEADER.to_owned(), Bytes::from_static(b"no replica can read this message"));
     v1::Message { headers: [header].into_iter().collect(), ..v1::Message::default() }.encode_to_vec().into()
 });
 
-/// Whether a payload stands in for a damaged one. No sender can make one for which this is true.
+/// Whether a payload is the placeholder for a damaged message. It compares addresses, so no sender can forge
+/// one.
 #[must_use]
-pub fn is_stand_in(payload: &Bytes) -> bool {
-    payload.as_ptr() == STAND_IN.as_ptr()
+pub fn is_placeholder(payload: &Bytes) -> bool {
+    payload.as_ptr() == PLACEHOLDER.as_ptr()
 }
 
-/// What a reader does with the messages, which decides when a stand-in will do for a damaged one.
+/// What a reader does with the messages. It decides when a placeholder may replace a damaged message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadPurpose {
-    /// It shows or selects them. A stand-in will do whenever no replica can read the body.
+    /// The reader displays or filters the messages. It gets a placeholder whenever no replica can read the
+    /// body.
     Look,
-    /// It passes them on, or moves past them. A stand-in will do only for a body that was given up: a disk
-    /// that fails to read may recover.
+    /// The reader forwards the messages, or moves past them. It gets a placeholder only for a body that was
+    /// declared lost, because a disk that fails to read may recover.
     Consume,
-    /// As `Consume`, for a reader that goes through a log: see [`Group::payloads_in_bulk`].
+    /// Like `Consume`, for sequential reads of a topic's log. See [`Group::payloads_in_bulk`].
     Fetch,
 }
 
-/// Reads messages, in order, and returns each with the value that came with it. Spilled payloads are read
-/// back, from another replica if need be; messages that are gone meanwhile are left out.
+/// Reads and decodes messages, in order. Each is returned with the caller's value of type `T` that came with
+/// it. Spilled payloads are read from disk, or from another replica if necessary. Messages that were removed
+/// meanwhile are omitted.
 ///
 /// # Errors
-/// `UNAVAILABLE` when a payload cannot be read now, and no stand-in will do.
+/// `UNAVAILABLE` if a payload cannot be read now, and `purpose` allows no placeholder.
 pub async fn read_messages<T>(
     group: &Group,
     uid: QueueUid,
@@ -54,14 +61,15 @@ pub async fn read_messages<T>(
     purpose: ReadPurpose,
 ) -> Result<Vec<(v1::Message, T)>, Status> {
     let found = read_payloads(group, uid, wanted, purpose).await?;
-    let there = found.into_iter().filter_map(|(sequence, payload, of)| Some((sequence, payload?, of)));
-    there.map(|(sequence, payload, of)| Ok((decode(sequence, payload)?, of))).collect()
+    let present =
+        found.into_iter().filter_map(|(sequence, payload, context)| Some((sequence, payload?, context)));
+    present.map(|(sequence, payload, context)| Ok((decode(sequence, payload)?, context))).collect()
 }
 
-/// As [`read_messages`], but returns them as they are stored, and `None` for those that are gone.
+/// Like [`read_messages`], but returns the encoded payloads, and `None` for messages that were removed.
 ///
 /// # Errors
-/// As [`read_messages`].
+/// The same as for [`read_messages`].
 pub async fn read_payloads<T>(
     group: &Group,
     uid: QueueUid,
@@ -82,17 +90,18 @@ pub async fn read_payloads<T>(
         if loss < loss_min {
             return Err(status::unavailable(format!("no replica can read message {sequence} now")));
         }
-        read.0.found.insert(sequence, STAND_IN.clone());
+        read.0.found.insert(sequence, PLACEHOLDER.clone());
     }
-    let with_payload = |(sequence, payload, of)| (sequence, read.bytes_of(sequence, payload), of);
+    let with_payload = |(sequence, payload, context)| (sequence, read.bytes_of(sequence, payload), context);
     Ok(wanted.into_iter().map(with_payload).collect())
 }
 
-/// Payloads that were read back from the checkpoint.
+/// Payloads that were read from the checkpoint, and the sequences for which that failed.
 pub struct SpilledPayloads(ReadBack);
 
 impl SpilledPayloads {
-    /// Reads the payloads of these messages from this replica's checkpoint. Does not wait if there are none.
+    /// Reads the payloads of these messages from this replica's checkpoint. Returns immediately if `spilled`
+    /// is empty.
     pub async fn read(group: &Group, uid: QueueUid, spilled: Vec<Sequence>) -> Self {
         if spilled.is_empty() {
             return Self(ReadBack::default());
@@ -100,16 +109,17 @@ impl SpilledPayloads {
         Self(group.payloads(uid, spilled).await)
     }
 
-    /// Whether some could not be read.
+    /// Whether any payload could not be read.
     #[must_use]
     pub fn is_incomplete(&self) -> bool {
         !self.0.failed.is_empty()
     }
 
-    /// Looks elsewhere for those that could not be read. Returns the ones that are still missing.
+    /// Tries to recover the unreadable payloads, from other replicas if necessary. Returns those that are
+    /// still missing, each with the certainty of its loss.
     ///
     /// # Errors
-    /// `UNAVAILABLE` when the checkpoint fails for another reason than damage.
+    /// `UNAVAILABLE` if the checkpoint fails for a reason other than damage.
     pub async fn recover(
         &mut self,
         group: &Group,
@@ -127,12 +137,13 @@ impl SpilledPayloads {
         Ok(recovered.missing)
     }
 
-    /// The bytes of a payload, spilled or not; `None` if its message is gone, or it could not be read.
+    /// Returns the bytes of a resident or spilled payload, or `None` if its message was removed or could not
+    /// be read.
     #[must_use]
     pub fn bytes_of(&self, sequence: Sequence, payload: Payload) -> Option<Bytes> {
         match payload {
             Payload::Resident(bytes) => Some(bytes),
-            // A message may come twice, if its lease ended in between.
+            // Clone instead of removing: a batch may have a message twice, if its lease ended in between.
             Payload::Spilled(_) => self.0.found.get(&sequence).cloned(),
         }
     }

@@ -1,12 +1,18 @@
-//! Throttles readers that are far behind while they would delay the node's writers (docs/adr/0093).
+//! Throttles readers that are far behind while their disk reads would delay the node's writers
+//! (docs/adr/0093).
 //!
-//! A throttle can cause what it must not: retention may overtake the reader. These rules guard against that:
+//! While writers queue, such readers share one rate limit, [`SHARED_BYTES_PER_SECOND`]. A fetch gets its
+//! whole page, only the first message, or nothing.
 //!
-//! - A reader is held back only while it has *slack* (`LogView::retention_slack_ms`). That depends on its
-//!   position alone, so it also protects readers that are slow, pause, restart or follow a new leader.
+//! The risk of throttling is that retention deletes messages before the reader gets to them. These rules
+//! guard against that:
+//!
+//! - A reader is throttled only while it has *slack*, the time that it can safely lose
+//!   (`LogView::retention_slack_ms`). Slack depends on the position alone, so it also protects readers that
+//!   are slow, pause, restart or follow a new leader.
 //! - A reader may always advance [`CATCH_UP_FACTOR`] times as fast as its topic grows.
-//! - A program may have other topics to read afterwards, which the node cannot know. So the node holds readers
-//!   back for only one part in [`DELAY_SHARE`] of the time, apart from a first burst of that part of the slack.
+//! - An application may have other topics to read afterwards, which the node cannot know. So the node delays
+//!   readers for at most 1/[`DELAY_SHARE`] of the time, after an initial burst of that fraction of the slack.
 
 use std::num::NonZeroUsize;
 use std::time::Duration;
@@ -20,40 +26,42 @@ use super::log_load::{BUSY_BYTES_PER_SECOND, LogLoad};
 
 /// A reader is far behind if its next message is at least this old, ms.
 const FAR_BEHIND_MS: u64 = 5_000;
-/// What the throttled readers of a node share. It is a small part of a cloud volume's 125 MB/s.
+/// The rate that all throttled readers of a node share. It is a small part of a cloud volume's 125 MB/s.
 const SHARED_BYTES_PER_SECOND: u32 = 8 * 1024 * 1024;
-/// The shared rate can be saved up for this long, because throttled readers ask again only now and then.
+/// Unused rate accumulates for up to this long, because throttled readers retry only occasionally.
 const BURST: Duration = Duration::from_millis(250);
-/// A reader that was held back for this long gets one message. Many programs take a silence of one second for
-/// the end of the topic.
+/// A reader that got nothing for this long gets one message. Many applications treat one second without
+/// messages as the end of the topic.
 const SILENCE_MAX: Duration = Duration::from_millis(350);
-/// Those messages can exceed the shared rate. Later readers pay for no more of that excess than this.
+/// Limit on the debt that later readers repay, since those single messages can exceed the shared rate.
 const DEBT_MAX: Duration = Duration::from_secs(1);
-/// A node that only follows cannot see whether writers wait. It assumes so if its log takes more than this.
+/// A node that leads no busy shard cannot see whether writers queue. It assumes that they do if its log is
+/// written faster than this.
 const FOLLOWER_BUSY_BYTES_PER_SECOND: u128 = 8 * 1024 * 1024;
-/// How long the throttle stays on after writers were last seen to wait. The throttle itself ends their
-/// waiting, so without this it would switch off at once.
+/// How long the throttle stays on after writers were last seen to queue. The throttle itself ends their
+/// queueing, so without this it would switch off immediately.
 const LINGER: Duration = Duration::from_secs(5);
 /// A reader may always read this many records for each one that is appended to its topic.
 const CATCH_UP_FACTOR: u64 = 2;
-/// In the long run, readers are held back for at most one part in this many of the time.
+/// In the long run, readers are delayed for at most 1/`DELAY_SHARE` of the time.
 const DELAY_SHARE: u32 = 20;
-/// Longest slack, also for topics that keep their messages for ever: half of Kafka's default retention.
+/// Maximum slack, also for topics with unlimited retention: half of Kafka's default retention.
 const SLACK_MAX: Duration = Duration::from_secs(84 * 60 * 60);
-/// Most positions of readers that are remembered.
+/// Maximum number of reader positions that are remembered.
 const READERS_MAX: NonZeroUsize = NonZeroUsize::new(16 * 1024).expect("it is not zero");
-/// A reader that returns after this time gets one page, and no further credit: it may be another one.
+/// A reader that returns after this time gets credit for one page and no more, because it may be a different
+/// reader at the same offset.
 const READER_IDLE_MAX: Duration = Duration::from_secs(60);
 
-/// A fetch of messages that only the disk has.
+/// A fetch whose first message must be read from disk.
 #[derive(Clone, Copy)]
 pub(crate) struct DiskFetch {
     pub(crate) topic: QueueUid,
-    /// The offset that the reader asked for.
+    /// The offset that the reader requested.
     pub(crate) offset: Offset,
-    /// The offset behind the first message.
+    /// The offset after the first message.
     pub(crate) second_offset: Offset,
-    /// The offset behind the page.
+    /// The offset after the last message of the page.
     pub(crate) next_offset: Offset,
     /// The end of the topic.
     pub(crate) end_offset: Offset,
@@ -63,16 +71,17 @@ pub(crate) struct DiskFetch {
     pub(crate) bytes: u64,
     /// The age of the first message, ms.
     pub(crate) age_ms: u64,
-    /// The time for which the reader may be kept waiting at the first message, ms.
+    /// How long the reader can safely be delayed at the first message, ms.
     pub(crate) slack_ms: u64,
 }
 
-/// What a node's writers are doing.
+/// The current write load of a node.
 #[derive(Clone, Copy)]
 pub(crate) struct WriterLoad {
-    /// The size of all entries that the node has logged, bytes.
+    /// The total size of all entries that the node has logged, bytes.
     pub(crate) logged_bytes: u64,
-    /// Whether the entries of the shards that the node leads are queueing. `None`: there were none lately.
+    /// Whether the entries of the shards that the node leads are queueing. `None` if there were no recent
+    /// entries.
     pub(crate) is_queueing: Option<bool>,
 }
 
@@ -91,14 +100,15 @@ struct State {
     log: LogLoad,
     /// When the throttle switches off.
     active_until: Instant,
-    /// When the shared rate has paid for the pages so far.
+    /// The time at which the shared rate will have paid for all pages served so far. It runs ahead of the
+    /// present while readers are in debt.
     paid_at: Instant,
-    /// The end of the last span of time in which a reader was held back.
+    /// The end of the last interval in which a reader was delayed.
     delayed_until: Instant,
-    /// When all such spans will have shrunk to their share of the time.
+    /// The time at which all delays so far will amount to 1/[`DELAY_SHARE`] of the elapsed time.
     delays_paid_at: Instant,
     throttled_total: u64,
-    /// Readers have no identity, so each is known by the offset at which it will continue.
+    /// Readers have no identity, so each is keyed by its topic and the offset at which it will continue.
     readers: LruCache<(QueueUid, Offset), ReaderProgress>,
 }
 
@@ -108,7 +118,7 @@ struct ReaderProgress {
     end_offset: Offset,
     /// Records that the reader may read because its topic has grown.
     credit: u64,
-    /// When the reader came to this offset.
+    /// When the reader reached this offset.
     arrived_at: Instant,
 }
 
@@ -134,6 +144,8 @@ impl ReadThrottle {
         let now = Instant::now();
         let mut state = self.0.lock();
         let slack = Duration::from_millis(fetch.slack_ms).min(SLACK_MAX);
+        // `delays_paid_at` is ahead by `DELAY_SHARE` times the outstanding delay, so the second condition
+        // holds once readers have lost that fraction of this reader's slack.
         if !state.is_active(writers, now) || state.delays_paid_at >= now + slack {
             return ReadGrant::WholePage;
         }
@@ -146,11 +158,11 @@ impl ReadThrottle {
             (ReadGrant::WholePage, fetch.next_offset)
         } else if now >= reader.arrived_at + SILENCE_MAX {
             state.charge(fetch.first_bytes, now);
-            state.note_delay(now);
+            state.record_delay(now);
             (ReadGrant::FirstMessage, fetch.second_offset)
         } else {
             state.throttled_total += 1;
-            state.note_delay(now);
+            state.record_delay(now);
             return ReadGrant::Nothing;
         };
         let credit = reader.credit.saturating_sub(next_offset.saturating_sub(fetch.offset));
@@ -158,13 +170,14 @@ impl ReadThrottle {
         grant
     }
 
-    /// The number of fetches that have got nothing so far.
+    /// The number of fetches that were throttled to an empty page.
     pub(crate) fn throttled_total(&self) -> u64 {
         self.0.lock().throttled_total
     }
 }
 
 impl State {
+    /// Whether the throttle is on: the log is busy, and writers have queued within the last [`LINGER`].
     fn is_active(&mut self, writers: WriterLoad, now: Instant) -> bool {
         let bytes_per_second = self.log.bytes_per_second(writers.logged_bytes);
         let is_log_busy = bytes_per_second > BUSY_BYTES_PER_SECOND;
@@ -176,8 +189,9 @@ impl State {
         is_log_busy && now < self.active_until
     }
 
-    /// The reader of a fetch, with its credit for what was appended since it last asked. Its entry outlasts
-    /// the fetch, because a gateway drops a page that does not fit into its response, and asks again.
+    /// Looks up the reader of a fetch, and credits it for the records appended since its last fetch. The
+    /// entry is kept after the fetch, because a gateway drops a page that does not fit into its response, and
+    /// retries.
     fn reader_at(&mut self, fetch: DiskFetch, now: Instant) -> ReaderProgress {
         let new = ReaderProgress { end_offset: fetch.end_offset, credit: 0, arrived_at: now };
         let reader = self.readers.get_or_insert_mut((fetch.topic, fetch.offset), || new);
@@ -190,16 +204,16 @@ impl State {
         *reader
     }
 
-    /// Counts the time until a reader that is held back now gets its next message. Spans that overlap count
-    /// once, because a program that waits for several partitions loses that time only once.
-    fn note_delay(&mut self, now: Instant) {
+    /// Accounts for the time until a reader that is throttled now gets its next message. Overlapping delays
+    /// count once, because an application that waits for several partitions loses that time only once.
+    fn record_delay(&mut self, now: Instant) {
         let until = now + SILENCE_MAX;
         let delay = until - self.delayed_until.max(now);
         self.delayed_until = self.delayed_until.max(until);
         self.delays_paid_at = self.delays_paid_at.max(now) + delay * DELAY_SHARE;
     }
 
-    /// Takes `bytes` of the shared rate.
+    /// Charges `bytes` to the shared rate.
     fn charge(&mut self, bytes: u64, now: Instant) {
         let paid_at = self.paid_at.max(now) + Duration::from_secs(bytes) / SHARED_BYTES_PER_SECOND;
         self.paid_at = paid_at.min(now + DEBT_MAX);
@@ -220,7 +234,7 @@ mod tests {
     const FETCH_TIME: Duration = Duration::from_millis(10);
     const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-    /// Readers of one topic, beside writers with constant rates.
+    /// Readers of one topic that compete with writers at constant rates.
     struct Scenario {
         readers: u64,
         /// The readers begin this many records apart.
@@ -247,7 +261,7 @@ mod tests {
     };
 
     impl Scenario {
-        /// What each reader gets, pages a second.
+        /// The throughput of each reader, in pages per second.
         async fn rates(&self) -> Vec<f64> {
             let throttle = ReadThrottle::new(0);
             // The throttle knows the log's rate only after a while.

@@ -1,4 +1,5 @@
-//! Keeps the bytes of pages whose bodies are given up, since a person may still make sense of them.
+//! Saves the raw bytes of damaged pages before their bodies are declared lost, so that an operator can still
+//! try to salvage them.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -8,10 +9,10 @@ use phalanx_state_machine::ids::{QueueUid, RaftGroupId, Sequence};
 use phalanx_storage::Error;
 use phalanx_storage::disk::Disk;
 
-/// The directory in `node.data_dir`.
+/// The subdirectory of `node.data_dir` that holds the saved pages.
 pub(crate) const REMAINS_DIR: &str = "damaged";
 
-/// See the module.
+/// The directory in which a node saves damaged pages.
 #[derive(Clone)]
 pub struct RemainsFolder {
     disk: Arc<dyn Disk>,
@@ -23,7 +24,8 @@ impl RemainsFolder {
         Self { disk, dir: data_dir.join(REMAINS_DIR) }
     }
 
-    /// Blocks until the file is durable, and returns its path within the data directory.
+    /// Writes one page to a file, and blocks until the file is durable. `first` is the page's first sequence.
+    /// Returns the file's path relative to the data directory.
     pub(crate) fn save(
         &self,
         shard: RaftGroupId,
@@ -40,6 +42,7 @@ impl RemainsFolder {
         Ok(format!("{REMAINS_DIR}/{name}"))
     }
 
+    /// Returns the callback through which the Raft layer saves the damaged pages of `shard`.
     pub(crate) fn keeper(self, shard: RaftGroupId) -> KeepRemains {
         Box::new(move |uid, first, remains| self.save(shard, uid, first, remains).map(drop))
     }

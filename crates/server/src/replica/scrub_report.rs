@@ -1,4 +1,7 @@
-//! How far the scrubber of a node is, and what damage was found and repaired. In memory only.
+//! The progress of a node's scrubber, and the damage that was found and repaired. It is kept in memory only.
+//!
+//! The scrubber reads all stored data in the background, in *passes*, to find damage early. It and the repair
+//! task write to this report, and operators read it as `ScrubStatus`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,12 +13,12 @@ use tokio::sync::Notify;
 
 use crate::platform::clock::Clock;
 
-/// Findings that are kept. The node's log has all of them.
+/// Maximum number of findings that are kept. The node's log has all of them.
 const FINDINGS_MAX: usize = 32;
-/// Unreadable messages that a status names.
+/// Maximum number of unreadable messages that a status lists.
 pub const UNREADABLE_NAMED_MAX: usize = 100;
 
-/// See the module.
+/// The status of a node's scrubber, and the means to request a pass.
 pub struct ScrubReport {
     clock: Arc<dyn Clock>,
     state: Mutex<ScrubState>,
@@ -30,34 +33,35 @@ struct ScrubState {
 }
 
 impl ScrubReport {
-    /// Of a node that has just started.
+    /// Creates the empty report of a node that has just started.
     #[must_use]
     pub fn new(clock: Arc<dyn Clock>) -> Self {
         Self { clock, state: Mutex::default(), request_made: Notify::new() }
     }
 
-    /// All that is known now.
+    /// A snapshot of the current status.
     #[must_use]
     pub fn status(&self) -> v1::ScrubStatus {
         self.state.lock().status.clone()
     }
 
-    /// What all passes have read, bytes.
+    /// Total bytes that all passes have read.
     #[must_use]
     pub fn read_bytes_total(&self) -> u64 {
         self.state.lock().read_bytes_total
     }
 
-    /// Asks for a pass that begins after this call. Returns its number.
+    /// Requests a pass that begins after this call. Returns the number of that pass.
     pub fn request_pass(&self) -> u64 {
         let mut state = self.state.lock();
         state.is_requested = true;
         self.request_made.notify_one();
+        // A running pass may already be past the damage, so it does not satisfy the request.
         state.status.passes + u64::from(state.status.is_running) + 1
     }
 
-    /// Waits for a request, or until the pause is over, and marks a pass as running. Returns whether it was
-    /// requested.
+    /// Waits until a pass is requested or `pause` has elapsed, and marks a pass as running. Without `pause`
+    /// it waits only for a request. Returns whether the pass was requested.
     pub async fn begin_pass(&self, pause: Option<Duration>) -> bool {
         let requested = async {
             while !self.state.lock().is_requested {
@@ -75,12 +79,12 @@ impl ScrubReport {
         std::mem::take(&mut state.is_requested)
     }
 
-    /// Sets how much the running pass has to read, bytes.
+    /// Sets the number of bytes that the running pass has to read.
     pub fn set_total_bytes(&self, bytes: u64) {
         self.state.lock().status.total_bytes = bytes;
     }
 
-    /// Counts what the running pass has read, bytes.
+    /// Adds to the number of bytes that the running pass has read.
     pub fn count_read(&self, bytes: u64) {
         let mut state = self.state.lock();
         state.status.read_bytes += bytes;
@@ -95,7 +99,8 @@ impl ScrubReport {
         status.finished_ms = self.clock.wall_ms();
     }
 
-    /// Counts damaged rows or files. Damage is seldom alone, so a pass begins unless one is running.
+    /// Counts damaged rows or files. Damage often comes in clusters, so this requests a pass unless one is
+    /// running.
     pub fn count_found(&self, count: u64) {
         let is_running = {
             let status = &mut self.state.lock().status;
@@ -107,7 +112,7 @@ impl ScrubReport {
         }
     }
 
-    /// Counts rows or files that are repaired, and tells of it.
+    /// Counts repaired rows or files, and adds `text` as a finding.
     pub fn repaired(&self, group: Option<RaftGroupId>, count: u64, text: String) {
         self.state.lock().status.repaired += count;
         self.tell(group, text);
@@ -123,7 +128,7 @@ impl ScrubReport {
         findings.push(v1::ScrubFinding { time_ms: self.clock.wall_ms(), group, text });
     }
 
-    /// Sets what is not repaired now.
+    /// Sets the damage that is currently unrepaired.
     pub fn set_unrepaired(
         &self,
         pending: u64,

@@ -1,6 +1,9 @@
-//! Admission of commands to a batcher: one budget for all, and a reserve for those that free memory.
+//! Admission control for a batcher: bounds the memory of waiting commands.
 //!
-//! Invariant: a command holds its [`AdmissionPermit`] until it is proposed or given up.
+//! All commands share one budget of bytes. Commands that free memory, and other small commands, each have a
+//! reserve in addition, so that a flood of sends cannot block acknowledgements or attaches.
+//!
+//! Invariant: a command holds its [`AdmissionPermit`] until it leaves the batcher's queue.
 
 use std::sync::Arc;
 
@@ -14,11 +17,11 @@ use super::limits::{COMMAND_BYTES_MIN, TOKENS_PER_BYTE, WAITING_BYTES_MAX, WAITI
 /// Which budget a command may use, and in which order it is proposed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AdmissionClass {
-    /// Frees something, or is needed for that. May use the reserve, and goes before sends.
+    /// Frees resources, or is needed to do so. Has a reserve, and goes before sends.
     Reclaiming,
     /// Small, but causes more work. Has a reserve of its own, and goes before sends.
     Small,
-    /// Appends messages.
+    /// Appends messages. Uses only the common budget.
     Bulk,
 }
 
@@ -61,7 +64,7 @@ impl AdmissionClass {
                 | CommandKind::OpenShard(_)
                 | CommandKind::Balance(_),
             ) => AdmissionClass::Reclaiming,
-            // Like an extension: a hold must not be lost because others send too much.
+            // Treated like a lease extension: a consumer must not lose its hold because others send too much.
             Some(CommandKind::Hold(hold)) if hold.action() != HoldAction::Acquire => {
                 AdmissionClass::Reclaiming
             }
@@ -70,28 +73,31 @@ impl AdmissionClass {
     }
 }
 
-/// Largest append of markers, or of batches that ignore limits, that a full disk still takes, bytes.
-const PROMISED_BYTES_MAX: usize = 256 * 1024;
+/// Largest append of transaction markers, or of batches that ignore limits, that is still accepted on a
+/// nearly full disk, bytes.
+const FULL_DISK_APPEND_BYTES_MAX: usize = 256 * 1024;
 
-/// Whether a command adds messages to what the nodes store. Messages that move within a shard, or that a
-/// schedule creates, do not pass through here.
+/// Whether a command increases the stored messages, and must be rejected on a nearly full disk. Messages that
+/// move within a shard, or that a schedule creates, are not covered.
 pub(super) fn adds_messages(command: &Command) -> bool {
     match &command.kind {
         Some(CommandKind::Send(_) | CommandKind::Transfer(_)) => true,
-        // Without its decision and its markers, a transaction would keep consumers from draining a full disk.
+        // An open transaction blocks consumers, so its decision and markers must get through for them to
+        // drain a full disk.
         Some(CommandKind::Append(append)) => {
             append.batches.iter().any(|batch| batch.marker == 0 && !batch.ignores_limits)
-                || append.encoded_len() > PROMISED_BYTES_MAX
+                || append.encoded_len() > FULL_DISK_APPEND_BYTES_MAX
         }
         Some(CommandKind::Transaction(transaction)) => !transaction.sends.is_empty(),
-        // A restore without rows ends or cancels it.
+        // A command without rows only finishes or cancels the restore.
         Some(CommandKind::Restore(restore)) => !restore.rows.is_empty(),
         Some(CommandKind::CatchUp(step)) => !step.entries.is_empty(),
         _ => false,
     }
 }
 
-/// Bytes that a command counts for: its own, and for a settle those that applying it may take.
+/// The bytes that a command is charged: its encoded size, plus for a settle a surcharge for the tokens that
+/// applying it may touch.
 pub(super) fn cost(command: &Command) -> usize {
     let token_count = match &command.kind {
         Some(CommandKind::Settle(settle)) => settle.items.iter().map(tokens_max).sum(),
@@ -100,7 +106,7 @@ pub(super) fn cost(command: &Command) -> usize {
     command.encoded_len().saturating_add(token_count / TOKENS_PER_BYTE).max(COMMAND_BYTES_MIN)
 }
 
-/// What a command takes of its client's window: one operation for each message that it sends or settles.
+/// How much of its client's window a command takes: one operation for each message that it sends or settles.
 /// Any other command is one operation, and so is a cumulative settle, whose messages are not known yet.
 pub(super) fn operation_count(command: &Command) -> usize {
     let of_item = |item: &SettleItem| if item.up_to > 0 { 1 } else { tokens_max(item) };
@@ -111,7 +117,7 @@ pub(super) fn operation_count(command: &Command) -> usize {
     }
 }
 
-/// Most tokens that an item of a settle can refer to.
+/// Upper bound on the number of tokens that an item of a settle refers to.
 fn tokens_max(item: &SettleItem) -> usize {
     if item.up_to > 0 {
         return WINDOW_MESSAGES_MAX as usize;
@@ -126,17 +132,20 @@ pub(super) struct AdmissionPermit {
     _permit: OwnedSemaphorePermit,
 }
 
+/// The budgets of one batcher. Each permit of a semaphore stands for one byte.
 pub(super) struct Admission {
     common: Arc<Semaphore>,
-    /// The reserves of the two small classes.
+    /// The reserve of [`AdmissionClass::Reclaiming`].
     reclaiming: Arc<Semaphore>,
+    /// The reserve of [`AdmissionClass::Small`].
     small: Arc<Semaphore>,
 }
 
 impl Admission {
     pub(super) fn new() -> Self {
         let budget = |bytes| Arc::new(Semaphore::new(bytes));
-        let (reclaiming, small) = (budget(WAITING_BYTES_RESERVED), budget(WAITING_BYTES_RESERVED));
+        let reclaiming = budget(WAITING_BYTES_RESERVED);
+        let small = budget(WAITING_BYTES_RESERVED);
         Self { common: budget(WAITING_BYTES_MAX), reclaiming, small }
     }
 
@@ -148,7 +157,8 @@ impl Admission {
         }
     }
 
-    /// A permit, if there is space now.
+    /// Takes a permit without waiting: from the class's reserve if possible, otherwise from the common
+    /// budget.
     pub(super) fn try_acquire(&self, class: AdmissionClass, bytes: usize) -> Option<AdmissionPermit> {
         let reserved =
             self.reserve_of(class).and_then(|reserve| try_take(reserve, bytes, WAITING_BYTES_RESERVED));
@@ -169,8 +179,8 @@ impl Admission {
     }
 }
 
-/// Tries to take `bytes` from a budget. A larger command takes the whole budget, so it waits until nothing
-/// else does.
+/// Tries to take `bytes` from a budget of size `total`. A command that exceeds `total` takes the whole
+/// budget, so it is admitted only when no other command holds a part of it.
 fn try_take(budget: &Arc<Semaphore>, bytes: usize, total: usize) -> Option<AdmissionPermit> {
     let permits = bytes.min(total) as u32;
     let permit = Arc::clone(budget).try_acquire_many_owned(permits).ok()?;

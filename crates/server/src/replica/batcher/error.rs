@@ -1,4 +1,4 @@
-//! Errors of writes, and whether anything was written.
+//! The errors of a write through the batcher. Each tells the caller whether anything may have been written.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use tonic::Status;
 
 use crate::status;
 
-/// A command was not carried out, or its outcome is unknown.
+/// Why a command got no reply. Only after `OutcomeUnknown` may the command still take effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WriteError {
     /// Nothing was written: send the command to the leader. `leader` is a hint and may be stale.
@@ -18,12 +18,12 @@ pub enum WriteError {
         /// The node that probably leads it.
         leader: Option<NodeId>,
     },
-    /// Nothing was written: too many commands wait already.
-    #[error("group {group} has too much waiting; nothing was written")]
+    /// Nothing was written: too many commands are already waiting.
+    #[error("group {group} has too many commands waiting; nothing was written")]
     Overloaded {
         /// The group.
         group: RaftGroupId,
-        /// Time after which to try again.
+        /// Delay after which to retry.
         retry_after: Duration,
     },
     /// Nothing was written: there is no disk space for more messages.
@@ -36,7 +36,7 @@ pub enum WriteError {
         group: RaftGroupId,
     },
     /// Nothing was written: the command was still waiting at its deadline.
-    #[error("group {group} did not get to the command before its deadline; nothing was written")]
+    #[error("group {group} did not propose the command before its deadline; nothing was written")]
     NotInTime {
         /// The group.
         group: RaftGroupId,
@@ -54,8 +54,8 @@ pub enum WriteError {
         /// Largest size of an entry, bytes.
         bytes_max: usize,
     },
-    /// The command was proposed, but no answer came: it may still commit. It may only be repeated with the
-    /// same ids.
+    /// The command was proposed, but no reply came, so it may still commit. Retry it only with the same ids,
+    /// which let the state machine detect a duplicate.
     #[error("the outcome of a write to group {group} is unknown")]
     OutcomeUnknown {
         /// The group.

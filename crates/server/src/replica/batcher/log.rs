@@ -1,4 +1,5 @@
-//! The log as the batcher sees it. It is a trait, so that batching can be tested without Raft.
+//! The batcher's interface to the Raft log. It is a trait, so that batching can be tested without Raft, and
+//! so that tracing can wrap the log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,21 +12,21 @@ use phalanx_state_machine::reply::Reply;
 
 use super::WriteError;
 
-/// A proposed entry. Resolves with its replies when it has been applied.
+/// A proposed entry. It resolves with one reply for each command once the entry has been applied.
 pub type Proposal = BoxFuture<'static, Result<Vec<Reply>, WriteError>>;
 
-/// What a queue has for its consumers.
+/// The messages of a queue that are ready or leased. The batcher uses it to detect starving consumers.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Backlog {
     /// Messages that wait for a consumer.
     pub ready: u64,
     /// Messages that consumers hold.
     pub leased: u64,
-    /// The size of both together.
+    /// Estimated size of the ready and leased messages together.
     pub bytes: u64,
 }
 
-/// Takes entries, in order.
+/// An ordered log to which the batcher proposes entries.
 pub trait Log: Send + Sync + 'static {
     /// The group that the log belongs to.
     fn group(&self) -> RaftGroupId;
@@ -35,12 +36,12 @@ pub trait Log: Send + Sync + 'static {
 
     /// Queues an entry that may only be written in `term`. Entries keep the order of the calls.
     ///
-    /// Errors of this call and of the proposal say whether anything was written. Only
-    /// [`WriteError::OutcomeUnknown`] leaves it open.
+    /// The errors of this call and of the returned proposal mean that nothing was written, except for
+    /// [`WriteError::OutcomeUnknown`].
     fn propose(&self, batch: Batch, term: u64) -> BoxFuture<'_, Result<Proposal, WriteError>>;
 
-    /// How long the next messages should be held back after messages of so many bytes, so that checkpoints
-    /// keep up.
+    /// How long to delay further messages after `bytes` of messages were proposed, so that checkpoints keep
+    /// up.
     fn wait_after(&self, bytes: usize) -> Duration;
 
     /// The backlog of a queue, as of the last applied entry.
@@ -62,9 +63,11 @@ impl Log for Group {
 
     fn backlog(&self, uid: QueueUid) -> Option<Backlog> {
         self.read(|machine| {
+            // `queue_numbers` lists the queues after a given uid.
             let queue = machine.queue_numbers(uid.checked_sub(1)?).next().filter(|queue| queue.uid == uid)?;
             let offered = queue.ready_count + queue.leased_count;
             let all = offered + queue.delayed_count + queue.parked_count + queue.leaving_count;
+            // Only the size of all messages is known, so use the mean size.
             let bytes = queue.bytes.checked_div(all)? * offered;
             Some(Backlog { ready: queue.ready_count, leased: queue.leased_count, bytes })
         })
@@ -82,7 +85,7 @@ impl Log for Group {
     }
 }
 
-/// Shared handles are logs too.
+/// Delegates to the shared log.
 impl<L: Log> Log for Arc<L> {
     fn group(&self) -> RaftGroupId {
         (**self).group()
@@ -105,19 +108,19 @@ impl<L: Log> Log for Arc<L> {
     }
 }
 
-/// Translates Raft's error.
+/// Converts a Raft error, and keeps whether anything may have been written.
 fn write_error(group: RaftGroupId, error: ProposeError) -> WriteError {
     match error {
         ProposeError::NotLeader { leader, .. } => WriteError::NotLeader { group, leader },
         ProposeError::Overloaded { retry_after, .. } => WriteError::Overloaded { group, retry_after },
         ProposeError::TooLarge { bytes, bytes_max } => WriteError::TooLarge { group, bytes, bytes_max },
         ProposeError::Stopped { .. } => WriteError::Stopped { group },
-        // Only reads meet a deadline of Raft's own. If a write did, its outcome would be unknown.
+        // Raft applies its own deadline only to reads. If a write did time out, its outcome would be unknown.
         ProposeError::OutcomeUnknown { .. } | ProposeError::Deadline { .. } => {
             WriteError::OutcomeUnknown { group }
         }
         ProposeError::Storage { why, .. } => {
-            tracing::error!(group_id = group, why, "a write met damaged storage");
+            tracing::error!(group_id = group, why, "a write failed on damaged storage");
             WriteError::OutcomeUnknown { group }
         }
     }

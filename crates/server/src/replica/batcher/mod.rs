@@ -1,18 +1,21 @@
-//! Batching: all commands that wait go into the log as one entry.
+//! The batcher: group commit for one Raft group. All waiting commands go into the log as one entry.
 //!
-//! Each group that this node may lead has a batcher. Commands gather while earlier entries are being written.
-//! As soon as the log has room, the next entry takes them, without any delay of its own: an idle log gets a
-//! command at once, unless the command may linger (see [`Urgency`]) or the node is so busy that its
-//! groups cut small entries together (see [`Pacer`]). Small commands go before sends, and sends yield to
-//! consumers that starve. Commands of one client stream keep their order.
+//! Each group that this node may lead has a batcher. Commands accumulate while earlier entries are being
+//! written. As soon as the log has room, the next entry takes them. There is no fixed batching delay: an idle
+//! log gets a command immediately, unless the command may linger (see [`Urgency`]) or the node is so busy
+//! that its groups cut their entries together (see [`Pacer`]). Small commands go before sends, and sends
+//! yield to starving consumers. Commands of one client stream keep their order.
+//!
+//! This file is the submitters' side: a command reserves memory (`admission`), waits in the inbox (`queue`),
+//! and gets its reply through a [`PendingReply`]. The task in `run` builds the entries and proposes them.
 //!
 //! Invariants:
-//! - Nothing is proposed outside the term that [`Batcher::open`] named.
-//! - When the term ends, commands that were not proposed are answered `NotLeader`. The log answers the
-//!   others, or they get [`WriteError::OutcomeUnknown`].
-//! - Every command is answered or given up by its deadline.
-//! - Memory is bounded by [`limits`]. Commands beyond it are refused at once; settles, deletes and ticks have
-//!   a reserve.
+//! - Nothing is proposed outside the term that was passed to [`Batcher::open`].
+//! - When the term ends, commands that were not proposed fail with `NotLeader`. The others get their reply
+//!   from the log, or fail with [`WriteError::OutcomeUnknown`].
+//! - Every command gets a reply or times out by its deadline.
+//! - Memory is bounded by [`limits`]. Commands beyond the limit are rejected immediately; settles, deletes
+//!   and ticks have a reserve.
 
 pub mod limits;
 
@@ -55,14 +58,14 @@ pub use log::{Backlog, Log, Proposal};
 pub use pacer::Pacer;
 pub use traffic::Traffic;
 
-/// Whether a command may wait for others that share its entry.
+/// Whether a command may be delayed so that it shares a log entry with others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Urgency {
-    /// It is proposed as soon as the log has room.
+    /// The command is proposed as soon as the log has room.
     Now,
-    /// It may wait for [`limits::LINGER`] to share an entry with other commands. For commands whose submitter
-    /// gains nothing from an earlier answer: an entry costs every node a write, a sync and several messages,
-    /// whatever its size.
+    /// The command may wait for [`limits::LINGER`] to share an entry with other commands. Use this if the
+    /// submitter gains nothing from an earlier reply: an entry costs every node a write, a sync and several
+    /// messages, whatever its size.
     Linger,
 }
 
@@ -71,20 +74,23 @@ pub struct Batcher {
     shared: Arc<Shared>,
 }
 
+/// The state that the submitters share with the batcher's task.
 struct Shared {
     log: Arc<dyn Log>,
     pacer: Arc<Pacer>,
     admission: Admission,
     inbox: Mutex<Inbox>,
+    /// Wakes the task when a command is queued.
     wake: Notify,
     traffic: Traffic,
     open_receives: Arc<OpenReceives>,
-    /// The disks have no space for more messages.
-    refuses_messages: AtomicBool,
-    /// The largest entry that the logs of all replicas take, bytes.
+    /// Whether commands that add messages are rejected, because the disks are nearly full.
+    rejects_messages: AtomicBool,
+    /// The largest entry that the logs of all replicas accept, bytes.
     entry_bytes_max: AtomicUsize,
 }
 
+/// The waiting commands. One lock covers them and the state, so that no command is queued after a close.
 struct Inbox {
     state: State,
     queues: SubmitQueues,
@@ -92,13 +98,17 @@ struct Inbox {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
+    /// This replica is not the leader. The batcher may be opened later.
     Closed,
+    /// This replica is the leader of `term`, and accepts commands.
     Open { term: u64 },
+    /// The task has ended. This state is final.
     Stopped,
 }
 
 impl Batcher {
-    /// Starts a closed batcher in front of `log`, with its task. `stop` ends both.
+    /// Creates a closed batcher in front of `log`, and spawns its task. Cancelling `stop` stops the batcher
+    /// permanently.
     #[must_use]
     pub fn spawn(
         log: Arc<dyn Log>,
@@ -114,14 +124,15 @@ impl Batcher {
             wake: Notify::new(),
             traffic: Traffic::default(),
             open_receives: Arc::default(),
-            refuses_messages: AtomicBool::new(false),
+            rejects_messages: AtomicBool::new(false),
             entry_bytes_max: AtomicUsize::new(usize::MAX),
         });
         platform::spawn(run::run(Arc::clone(&shared), clock, stop));
         Arc::new(Self { shared })
     }
 
-    /// Accepts commands. Call it when this replica leads `term` and has queued the term's first entry.
+    /// Starts accepting commands. Call it once this replica is the leader of `term` and has queued the term's
+    /// first entry.
     pub fn open(&self, term: u64) {
         let mut inbox = self.shared.inbox.lock();
         if inbox.state != State::Stopped {
@@ -129,40 +140,42 @@ impl Batcher {
         }
     }
 
-    /// Ends the term: commands that wait are answered `NotLeader`.
+    /// Stops accepting commands at the end of a term. Waiting commands fail with `NotLeader`.
     pub fn close(&self) {
         self.shared.close(State::Closed);
     }
 
-    /// Sets whether commands that add messages are refused for lack of disk space. All others go on.
-    pub fn refuse_messages(&self, refuses: bool) {
-        self.shared.refuses_messages.store(refuses, Ordering::Relaxed);
+    /// Sets whether commands that add messages are rejected for lack of disk space. Other commands are not
+    /// affected.
+    pub fn refuse_messages(&self, rejects: bool) {
+        self.shared.rejects_messages.store(rejects, Ordering::Relaxed);
     }
 
-    /// Refuses commands that an entry of this size does not hold: some replica could not store them.
+    /// Sets the maximum size of an entry. Larger commands are rejected, because some replica could not store
+    /// them.
     pub fn limit_entries(&self, bytes_max: usize) {
         self.shared.entry_bytes_max.store(bytes_max, Ordering::Relaxed);
     }
 
-    /// Bytes of the commands that wait.
+    /// Total size of the waiting commands, bytes.
     #[must_use]
     pub fn waiting_bytes(&self) -> usize {
         self.shared.inbox.lock().queues.bytes()
     }
 
-    /// Whether a receive with this request id waits, or is in the log and not yet applied.
+    /// Whether a receive with this request id is queued, or is in the log and not yet applied.
     #[must_use]
     pub fn has_open_receive(&self, request: Id128) -> bool {
         self.shared.open_receives.contains(request)
     }
 
-    /// Counts of what went through the batcher.
+    /// The batcher's message counters and commit latencies.
     #[must_use]
     pub fn traffic(&self) -> &Traffic {
         &self.shared.traffic
     }
 
-    /// Submits a command and waits for its reply, at most [`limits::COMMAND_DEADLINE`].
+    /// Submits a command and waits for its reply, with a timeout of [`limits::COMMAND_DEADLINE`].
     ///
     /// # Errors
     /// See [`WriteError`].
@@ -170,7 +183,7 @@ impl Batcher {
         self.submit_within(command, limits::COMMAND_DEADLINE).await
     }
 
-    /// Submits a command and waits for its reply, at most `timeout`.
+    /// Submits a command and waits for its reply, with the given timeout.
     ///
     /// # Errors
     /// See [`WriteError`].
@@ -178,8 +191,9 @@ impl Batcher {
         self.enqueue(command, Instant::now() + timeout)?.await
     }
 
-    /// Queues a command, or refuses it at once when too much waits. Commands of one caller keep the order of
-    /// the calls if all of them are sends, or none is.
+    /// Queues a command, or rejects it immediately if too many are waiting. Sends and other commands have
+    /// separate queues, so the commands of one caller keep their order only if all of them are sends, or none
+    /// is.
     ///
     /// # Errors
     /// `NotLeader`, `Overloaded`, `NoSpace`, `TooLarge`, `Stopped`: nothing was written.
@@ -189,25 +203,28 @@ impl Batcher {
         self.shared.push(command, Urgency::Now, reservation, deadline)
     }
 
-    /// Reserves space for `command`, if there is any now.
+    /// Reserves space for `command` without waiting. Returns `None` if the budget is exhausted.
     #[must_use]
     pub fn try_reserve(&self, command: &Command) -> Option<Reservation> {
-        let (class, bytes) = (AdmissionClass::of(command), admission::cost(command));
+        let class = AdmissionClass::of(command);
+        let bytes = admission::cost(command);
         let permit = self.shared.admission.try_acquire(class, bytes)?;
         Some(Reservation { class, bytes, permit })
     }
 
-    /// Like [`Batcher::try_reserve`], but waits for space until `deadline`, first come, first served. For
-    /// streams: a stream does not read on meanwhile, so its client is slowed down instead of refused.
+    /// Like [`Batcher::try_reserve`], but waits for space until `deadline`, first come, first served. Streams
+    /// use this for back-pressure: a stream is not read meanwhile, so its client is slowed down instead of
+    /// rejected.
     ///
     /// # Errors
-    /// `Overloaded`.
+    /// `Overloaded` if no space became free before the deadline.
     pub fn reserve(
         &self,
         command: &Command,
         deadline: Instant,
     ) -> impl Future<Output = Result<Reservation, WriteError>> + Send + use<> {
-        let (class, bytes) = (AdmissionClass::of(command), admission::cost(command));
+        let class = AdmissionClass::of(command);
+        let bytes = admission::cost(command);
         let shared = Arc::clone(&self.shared);
         async move {
             let permit = tokio::time::timeout_at(deadline, shared.admission.acquire(class, bytes)).await;
@@ -231,7 +248,7 @@ impl Batcher {
     }
 }
 
-/// Space for one command among those that wait. Dropping it frees the space.
+/// Space for one command in the batcher's memory budget. Dropping it frees the space.
 pub struct Reservation {
     class: AdmissionClass,
     bytes: usize,
@@ -247,7 +264,7 @@ impl Shared {
         let state = self.inbox.lock().state;
         match state {
             State::Open { .. } => Ok(()),
-            State::Closed | State::Stopped => Err(self.refusal(state)),
+            State::Closed | State::Stopped => Err(self.closed_error(state)),
         }
     }
 
@@ -258,21 +275,20 @@ impl Shared {
         reservation: Reservation,
         deadline: Instant,
     ) -> Result<PendingReply, WriteError> {
-        if self.refuses_messages.load(Ordering::Relaxed) && admission::adds_messages(&command) {
+        if self.rejects_messages.load(Ordering::Relaxed) && admission::adds_messages(&command) {
             return Err(WriteError::NoSpace { group: self.group() });
         }
         let Reservation { class, bytes, permit } = reservation;
         let bytes_max =
             self.entry_bytes_max.load(Ordering::Relaxed).saturating_sub(limits::ENTRY_FRAME_BYTES);
-        // A settle counts for more than its size.
+        // The cost of a settle is higher than its size, so the encoded length decides.
         if bytes > bytes_max && command.encoded_len() > bytes_max {
             return Err(WriteError::TooLarge { group: self.group(), bytes, bytes_max });
         }
-        let (answer, receiver) = oneshot::channel();
+        let (reply_sender, reply_receiver) = oneshot::channel();
         let submit_state = Arc::new(SubmitState::default());
         let queued_at = Instant::now();
         let linger_until = (urgency == Urgency::Linger).then(|| queued_at + limits::LINGER);
-        let fate_here = Arc::clone(&submit_state);
         let item = QueuedCommand {
             open_receive: self.open_receives.open(&command),
             command,
@@ -280,8 +296,8 @@ impl Shared {
             bytes,
             queued_at,
             linger_until,
-            answer,
-            submit_state: fate_here,
+            reply_sender,
+            submit_state: Arc::clone(&submit_state),
             _permit: permit,
         };
         {
@@ -290,15 +306,15 @@ impl Shared {
                 State::Open { .. } => inbox.queues.push(item),
                 state @ (State::Closed | State::Stopped) => {
                     drop(inbox);
-                    return Err(self.refusal(state));
+                    return Err(self.closed_error(state));
                 }
             }
         }
         self.wake.notify_one();
-        Ok(PendingReply { group: self.group(), answer: receiver, submit_state, deadline, timer: None })
+        Ok(PendingReply { group: self.group(), reply_receiver, submit_state, deadline, timer: None })
     }
 
-    /// Ends the term, or the batcher, and answers the commands that wait.
+    /// Moves to `Closed` or `Stopped`, and fails all waiting commands.
     fn close(&self, state: State) {
         let waiting = {
             let mut inbox = self.inbox.lock();
@@ -307,14 +323,15 @@ impl Shared {
             }
             inbox.queues.drain()
         };
-        let refusal = self.refusal(state);
+        let error = self.closed_error(state);
         for item in waiting {
             // Sending fails if the submitter no longer waits.
-            let _ = item.answer.send(Err(refusal.clone()));
+            let _ = item.reply_sender.send(Err(error.clone()));
         }
     }
 
-    fn refusal(&self, state: State) -> WriteError {
+    /// The error for a command that arrives or still waits when the batcher is not open.
+    fn closed_error(&self, state: State) -> WriteError {
         match state {
             State::Stopped => WriteError::Stopped { group: self.group() },
             State::Closed | State::Open { .. } => {
@@ -328,30 +345,32 @@ impl Shared {
     }
 }
 
-/// A submitted command. Resolves with its answer, at the latest at its deadline. Dropping it does not take
-/// the command back.
+/// The future reply to a submitted command. It resolves by the command's deadline. Dropping it does not
+/// cancel the command.
 pub struct PendingReply {
     group: RaftGroupId,
-    answer: oneshot::Receiver<CommandResult>,
+    reply_receiver: oneshot::Receiver<CommandResult>,
     submit_state: Arc<SubmitState>,
     deadline: Instant,
-    /// Created when the reply is first polled in vain. Most replies of a stream are there before that.
+    /// The deadline's timer. It is created lazily, because most replies of a stream are ready at their first
+    /// poll.
     timer: Option<Pin<Box<tokio::time::Sleep>>>,
 }
 
 impl PendingReply {
-    /// The answer, if it has come already.
+    /// Returns the result without waiting, if it has arrived.
     pub fn try_take(&mut self) -> Option<CommandResult> {
-        match self.answer.try_recv() {
-            Ok(answer) => Some(answer),
+        match self.reply_receiver.try_recv() {
+            Ok(result) => Some(result),
             Err(oneshot::error::TryRecvError::Empty) => None,
-            Err(oneshot::error::TryRecvError::Closed) => Some(Err(self.unanswered_error())),
+            Err(oneshot::error::TryRecvError::Closed) => Some(Err(self.no_reply_error())),
         }
     }
 
-    /// The error when the deadline has passed, or the batcher went away without an answer.
-    fn unanswered_error(&self) -> WriteError {
-        if self.submit_state.give_up() {
+    /// Cancels the command if it is still queued, and returns the error for a missing reply: the deadline has
+    /// passed, or the batcher has stopped. A command that was already proposed may still commit.
+    fn no_reply_error(&self) -> WriteError {
+        if self.submit_state.cancel() {
             WriteError::NotInTime { group: self.group }
         } else {
             WriteError::OutcomeUnknown { group: self.group }
@@ -363,13 +382,13 @@ impl Future for PendingReply {
     type Output = CommandResult;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<CommandResult> {
-        if let Poll::Ready(answer) = Pin::new(&mut self.answer).poll(cx) {
-            return Poll::Ready(answer.unwrap_or_else(|_| Err(self.unanswered_error())));
+        if let Poll::Ready(result) = Pin::new(&mut self.reply_receiver).poll(cx) {
+            return Poll::Ready(result.unwrap_or_else(|_| Err(self.no_reply_error())));
         }
         let deadline = self.deadline;
         let timer = self.timer.get_or_insert_with(|| Box::pin(tokio::time::sleep_until(deadline)));
         if timer.as_mut().poll(cx).is_ready() {
-            return Poll::Ready(Err(self.unanswered_error()));
+            return Poll::Ready(Err(self.no_reply_error()));
         }
         Poll::Pending
     }

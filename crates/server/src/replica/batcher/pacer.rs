@@ -5,7 +5,7 @@
 //! entries queue, the groups cut them in rounds: the entries are larger, and share a sync and a message to
 //! each peer. The interval of a round follows the queueing delay, not the time of a commit, so that distant
 //! nodes or a slow disk alone cause no wait. A round ends early once the clients have replaced what was
-//! answered during it: clients with a window have nothing more to submit then (docs/adr/0044).
+//! completed during it: clients with a window have nothing more to submit then (docs/adr/0044).
 //!
 //! Invariant: no command waits for its round for longer than [`PACE_INTERVAL_MAX`].
 
@@ -20,7 +20,7 @@ use super::limits::PACE_INTERVAL_MAX;
 
 /// The interval is this multiple of the queueing delay.
 const INTERVAL_PER_DELAY: u32 = 2;
-/// A shorter interval is none: timers have no finer resolution.
+/// A shorter interval is treated as zero, because timers have no finer resolution.
 const INTERVAL_MIN: Duration = Duration::from_millis(1);
 /// Each entry moves the mean queueing delay by this part of the difference.
 const DELAY_SMOOTHING: u32 = 16;
@@ -32,11 +32,11 @@ const ALONE_AFTER: Duration = Duration::from_millis(20);
 /// A node on which no group joined a round for this long is idle. It is well above the time from one round to
 /// the next on an overloaded node.
 const IDLE_AFTER: Duration = Duration::from_millis(100);
-/// A round may end while this part of the answered operations is not replaced: a busy node also answers
-/// ticks and single calls, which nobody replaces.
+/// A round may end while this fraction of the completed operations is not replaced: a busy node also
+/// completes ticks and single calls, which nobody replaces.
 const STRAGGLER_DIVISOR: usize = 32;
 
-/// See the module. The batchers of a node share one.
+/// Aligns the entries of all groups that a node leads into rounds. The batchers of a node share one pacer.
 #[derive(Default)]
 pub struct Pacer {
     state: Mutex<State>,
@@ -62,9 +62,9 @@ struct PaceRound {
     number: u64,
     /// Set by the first group that waits.
     deadline: Option<Instant>,
-    /// Operations that were answered during this round.
-    answered: usize,
-    /// How many of these were followed by a new one.
+    /// Operations whose entries were applied during this round.
+    completed: usize,
+    /// How many completed operations were followed by a new one.
     replaced: usize,
 }
 
@@ -98,11 +98,11 @@ impl Pacer {
         self.round_ends.subscribe()
     }
 
-    /// Until when a group's next entry waits at most; `None`: it may be cut now. `submitted` is the number of
-    /// operations that the group got since it last asked.
+    /// Returns the latest time until which a group's next entry waits, or `None` if it may be cut now.
+    /// `submitted` is the number of operations that the group has received since its last call.
     pub(super) fn wait_until(&self, pace: &mut GroupPace, submitted: usize, now: Instant) -> Option<Instant> {
         let mut state = self.state.lock();
-        state.round.replaced = state.round.answered.min(state.round.replaced + submitted);
+        state.round.replaced = state.round.completed.min(state.round.replaced + submitted);
         let joined = *pace.round.get_or_insert_with(|| state.join_round(pace.group, now));
         // Even a group that is left over from an earlier round may have filled this one.
         if state.round.is_full() {
@@ -119,7 +119,8 @@ impl Pacer {
         None
     }
 
-    /// Whether the entries of the groups that this node leads are queueing. `None`: there were none lately.
+    /// Whether the entries of the groups that this node leads are queueing. `None` if there were no recent
+    /// entries.
     pub(crate) fn is_queueing(&self, now: Instant) -> Option<bool> {
         let state = self.state.lock();
         let is_committing = state.last_applied.is_some_and(|at| now < at + IDLE_AFTER);
@@ -133,7 +134,7 @@ impl Pacer {
         *round = PaceRound { number: round.number + 1, ..PaceRound::default() };
     }
 
-    /// Takes the number of operations in an entry that was applied, and the time since its proposal.
+    /// Records an applied entry: the number of its operations, and the time since its proposal.
     pub(super) fn record(&self, pace: &mut GroupPace, operations: usize, took: Duration) {
         let before = pace.base_time.map_or(took, |base| base.min(took));
         // One stall must not set the pace for long.
@@ -141,7 +142,7 @@ impl Pacer {
         pace.base_time = Some(before + delay / BASE_DRIFT);
         let mut state = self.state.lock();
         state.queueing_delay = (state.queueing_delay * (DELAY_SMOOTHING - 1) + delay) / DELAY_SMOOTHING;
-        state.round.answered += operations;
+        state.round.completed += operations;
         state.last_applied = Some(Instant::now());
     }
 }
@@ -165,10 +166,10 @@ impl State {
 }
 
 impl PaceRound {
-    /// Whether waiting longer is unlikely to bring more. Without any answer, the entries of the round before
-    /// are still in flight.
+    /// Whether waiting longer is unlikely to bring more commands. If nothing has completed yet, the entries
+    /// of the previous round are still in flight.
     fn is_full(&self) -> bool {
-        self.answered > 0 && self.answered - self.replaced <= self.answered / STRAGGLER_DIVISOR
+        self.completed > 0 && self.completed - self.replaced <= self.completed / STRAGGLER_DIVISOR
     }
 }
 

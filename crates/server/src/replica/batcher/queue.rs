@@ -1,8 +1,8 @@
-//! The commands that wait for a log, and how entries are made from them.
+//! The queues of commands that wait for a group's log, and the rules for packing them into entries.
 //!
-//! There are two queues, each first in, first out: small commands, and sends. Small commands overtake sends.
-//! One client stream uses only one of the queues (a consumer attaches, settles and detaches; a producer
-//! sends), so its commands keep their order.
+//! There are two FIFO queues: one for small commands and one for sends (*bulk*). Small commands overtake
+//! sends, so that acknowledgements stay fast under heavy sending. One client stream uses only one of the
+//! queues (a consumer attaches, settles and detaches; a producer sends), so its commands keep their order.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -25,22 +25,23 @@ use super::yielding::YieldingSends;
 
 const WAITING: u8 = 0;
 const PROPOSED: u8 = 1;
-const GIVEN_UP: u8 = 2;
+const CANCELLED: u8 = 2;
 
-/// Whether a command was proposed or given up. Its deadline and its entry may race for it; the first one
-/// decides.
+/// Whether a command is waiting, proposed or cancelled. The submitter's timeout and the batcher's task race
+/// for a waiting command, and the first one wins. So a command that is reported as not written is never
+/// proposed.
 #[derive(Default)]
 pub(super) struct SubmitState(AtomicU8);
 
 impl SubmitState {
-    /// Marks the command as proposed; `false`: its submitter has given it up.
+    /// Marks the command as proposed. Returns `false` if its submitter has cancelled it.
     fn propose(&self) -> bool {
         self.0.compare_exchange(WAITING, PROPOSED, Ordering::AcqRel, Ordering::Acquire).is_ok()
     }
 
-    /// Gives the command up; `false`: it was proposed already.
-    pub(super) fn give_up(&self) -> bool {
-        self.0.compare_exchange(WAITING, GIVEN_UP, Ordering::AcqRel, Ordering::Acquire).is_ok()
+    /// Cancels the command. Returns `false` if it is not waiting any more.
+    pub(super) fn cancel(&self) -> bool {
+        self.0.compare_exchange(WAITING, CANCELLED, Ordering::AcqRel, Ordering::Acquire).is_ok()
     }
 }
 
@@ -50,28 +51,31 @@ pub(super) type CommandResult = Result<Reply, WriteError>;
 pub(super) struct QueuedCommand {
     pub(super) command: Command,
     pub(super) class: AdmissionClass,
+    /// The command's cost: see `admission::cost`.
     pub(super) bytes: usize,
     pub(super) queued_at: Instant,
-    /// Until when it waits for others to share an entry with; `None`: it does not wait.
+    /// Until when the command may wait to share an entry with others. `None` for an urgent command.
     pub(super) linger_until: Option<Instant>,
-    pub(super) answer: oneshot::Sender<CommandResult>,
+    pub(super) reply_sender: oneshot::Sender<CommandResult>,
     pub(super) submit_state: Arc<SubmitState>,
     pub(super) open_receive: Option<OpenReceive>,
     pub(super) _permit: AdmissionPermit,
 }
 
-/// A settle among the commands of an entry.
+/// A settle in a proposed entry. It is kept to measure how long acknowledgements wait for the log.
 pub(super) struct ProposedSettle {
+    /// Index of the command in its entry.
     pub(super) position: usize,
     pub(super) uid: QueueUid,
     pub(super) queued_at: Instant,
 }
 
-/// The content of one entry.
+/// The commands of one entry, and what the batcher needs to complete them.
 #[derive(Default)]
 pub(super) struct EntryBatch {
     pub(super) commands: Vec<Command>,
-    pub(super) answers: Vec<oneshot::Sender<CommandResult>>,
+    /// One sender for each command, in the same order.
+    pub(super) reply_senders: Vec<oneshot::Sender<CommandResult>>,
     pub(super) open_receives: Vec<OpenReceive>,
     pub(super) settles: Vec<ProposedSettle>,
     pub(super) bytes: usize,
@@ -80,8 +84,8 @@ pub(super) struct EntryBatch {
 }
 
 impl EntryBatch {
-    /// The operations whose replacements the pacer waits for. Those of a large entry will not wait for a
-    /// round either.
+    /// The number of operations that the pacer expects clients to replace once this entry is applied. It is 0
+    /// for a large entry, because its replacements will be large too, and will not wait for a round.
     pub(super) fn paced_operations(&self) -> usize {
         if self.bytes < ENTRY_BYTES_WORTHWHILE { self.commands.iter().map(operation_count).sum() } else { 0 }
     }
@@ -94,25 +98,27 @@ pub(super) struct InFlight {
     pub(super) bytes: usize,
 }
 
-/// Commands of one kind, first in, first out.
+/// A FIFO queue of commands of one class.
 #[derive(Default)]
 struct SubmitQueue {
     items: VecDeque<QueuedCommand>,
     bytes: usize,
-    /// Number of commands that do not wait for others.
+    /// Number of commands that must not linger.
     urgent_count: usize,
 }
 
+/// All commands that wait for one group's log.
 #[derive(Default)]
 pub(super) struct SubmitQueues {
     small: SubmitQueue,
     bulk: SubmitQueue,
+    /// Sends that are held back in favour of starving consumers.
     pub(super) yielding: YieldingSends,
-    /// Commands that append messages are held back for now.
+    /// Whether the bulk queue is paused, so that checkpoints can keep up.
     pub(super) is_bulk_held: bool,
-    /// When the first lingering command has waited long enough. Too early if that one has left already.
+    /// The earliest linger deadline. It may be too early if its command has already left the queue.
     linger_until: Option<Instant>,
-    /// Operations that the pacer has not been told of.
+    /// Operations that were queued since the last call to the pacer.
     pub(super) new_operations: usize,
 }
 
@@ -129,7 +135,7 @@ impl SubmitQueues {
         }
     }
 
-    /// Lets the sends that have yielded enough join the others.
+    /// Moves the sends that have yielded long enough to the bulk queue.
     pub(super) fn release_yielding(&mut self, now: Instant) {
         self.yielding.release(now, |item| {
             self.new_operations += operation_count(&item.command);
@@ -137,7 +143,7 @@ impl SubmitQueues {
         });
     }
 
-    /// Bytes of all commands that wait.
+    /// Total size of all waiting commands, bytes.
     pub(super) fn bytes(&self) -> usize {
         self.small.bytes + self.bulk.bytes + self.yielding.bytes
     }
@@ -151,33 +157,35 @@ impl SubmitQueues {
         self.available().all(|queue| queue.items.is_empty())
     }
 
+    /// Whether enough is waiting to justify an entry even on a busy log.
     fn is_worthwhile(&self) -> bool {
         self.available().map(|queue| queue.bytes).sum::<usize>() >= ENTRY_BYTES_WORTHWHILE
     }
 
-    /// Whether the next entry belongs into a round of the pacer. A large one does not.
+    /// Whether the next entry must wait for a round of the pacer. A large entry does not.
     pub(super) fn is_paced(&self) -> bool {
         !self.is_empty() && !self.is_worthwhile()
     }
 
-    /// Whether commands wait only because they are held back.
+    /// Whether the bulk queue is paused and not empty.
     pub(super) fn has_held_commands(&self) -> bool {
         self.is_bulk_held && !self.bulk.items.is_empty()
     }
 
-    /// Takes out all commands, to answer them without the log.
+    /// Removes all commands, so that they can be failed without going through the log.
     pub(super) fn drain(&mut self) -> impl Iterator<Item = QueuedCommand> + use<> {
         let Self { small, bulk, yielding, .. } = std::mem::take(self);
         small.items.into_iter().chain(bulk.items).chain(yielding.into_commands())
     }
 
-    /// If all available commands may linger: until when they do.
+    /// The time until which the next entry may linger. `None` if a command is urgent or enough is waiting.
     pub(super) fn linger_until(&self) -> Option<Instant> {
         let may_all_linger = self.available().all(|queue| queue.urgent_count == 0) && !self.is_worthwhile();
         self.linger_until.filter(|_| may_all_linger)
     }
 
-    /// Whether the log has room for an entry of what waits, and not all commands may linger.
+    /// Whether an entry should be cut now: commands are waiting, the log has room, and the linger time is
+    /// over.
     fn is_due(&self, in_flight: InFlight, now: Instant) -> bool {
         !self.is_empty()
             && self.has_log_room(in_flight)
@@ -188,11 +196,14 @@ impl SubmitQueues {
     pub(super) fn take_entry(&mut self, in_flight: InFlight, now: Instant) -> Option<EntryBatch> {
         while self.is_due(in_flight, now) {
             let left = IN_FLIGHT_BYTES_MAX.saturating_sub(in_flight.bytes);
+            // With nothing in flight any size is allowed, or an oversized command could never be proposed.
             let entry_bytes_max = if in_flight.entries == 0 { usize::MAX } else { left };
             let entry = self.fill(entry_bytes_max);
             if !entry.commands.is_empty() {
                 return Some(entry);
             }
+            // The entry is empty. Stop if the next command does not fit; if only cancelled commands were
+            // removed, try again.
             if self.next_command_bytes().is_none_or(|head| head > entry_bytes_max) {
                 return None;
             }
@@ -211,8 +222,8 @@ impl SubmitQueues {
         self.available().find_map(|queue| queue.items.front()).map(|item| item.bytes)
     }
 
-    /// Fills one entry of at most `bytes_max`. It is empty if the next command does not fit, or if all were
-    /// given up.
+    /// Fills one entry of at most `bytes_max`. The entry is empty if the next command does not fit, or if all
+    /// commands were cancelled.
     fn fill(&mut self, bytes_max: usize) -> EntryBatch {
         let mut entry = EntryBatch::default();
         let takes_bulk = !self.is_bulk_held && !self.bulk.items.is_empty();
@@ -240,7 +251,8 @@ impl SubmitQueue {
         self.items.push_back(item);
     }
 
-    /// Moves commands from the front until the entry holds `target` bytes.
+    /// Moves commands from the front of the queue into `entry` until it holds `target` bytes. Cancelled
+    /// commands are dropped.
     fn fill(&mut self, entry: &mut EntryBatch, target: usize, bytes_max: usize) {
         let target = target.min(bytes_max);
         while let Some(front) = self.items.front() {
@@ -264,7 +276,7 @@ impl SubmitQueue {
                 }
                 entry.bytes += item.bytes;
                 entry.commands.push(item.command);
-                entry.answers.push(item.answer);
+                entry.reply_senders.push(item.reply_sender);
                 entry.open_receives.extend(item.open_receive);
             }
         }

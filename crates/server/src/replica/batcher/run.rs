@@ -1,4 +1,7 @@
-//! The batcher's task: makes entries, proposes them in order, and passes on the replies.
+//! The batcher's task: builds entries, proposes them in order, and returns the replies to the submitters.
+//!
+//! Each iteration waits for one event (an applied entry, a new command, the end of a pacer round, or a
+//! timer), and then proposes as many entries as the limits allow.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,34 +15,35 @@ use tokio_util::sync::CancellationToken;
 
 use super::pacer::GroupPace;
 use super::queue::{CommandResult, EntryBatch, InFlight, ProposedSettle};
-use super::starvation::Period;
+use super::starvation::StarvationPeriod;
 use super::{Shared, State, WriteError};
 use crate::platform::clock::MachineClock;
 use crate::platform::slow_log::SlowLog;
 
-/// Shorter delays of messages are left out: timers have no finer resolution.
+/// Minimum pause of the bulk queue. Shorter pauses are skipped, because timers have no finer resolution.
 const HOLD_MIN: Duration = Duration::from_millis(1);
 
 /// An entry that was applied, or failed.
 struct CompletedEntry {
-    answers: Vec<oneshot::Sender<CommandResult>>,
+    reply_senders: Vec<oneshot::Sender<CommandResult>>,
     settles: Vec<ProposedSettle>,
     bytes: usize,
     operations: usize,
-    /// Time since it was proposed.
+    /// Time from the proposal to the result.
     took: Duration,
     outcome: Result<Vec<Reply>, WriteError>,
 }
 
-/// Runs until `stop`. Then commands in flight are answered `OutcomeUnknown` by their tickets, and commands
-/// that wait `Stopped`.
+/// Runs until `stop` is cancelled. Commands in flight then fail with `OutcomeUnknown`, because their reply
+/// channels are dropped, and waiting commands fail with `Stopped`.
 pub(super) async fn run(shared: Arc<Shared>, clock: Arc<MachineClock>, stop: CancellationToken) {
     let mut in_flight = InFlight::default();
     let mut proposals: FuturesUnordered<BoxFuture<'static, CompletedEntry>> = FuturesUnordered::new();
     let mut waits = WakeTimes::default();
-    let (mut pace, mut round_ends) = (GroupPace::new(shared.group()), shared.pacer.round_ends());
+    let mut pace = GroupPace::new(shared.group());
+    let mut round_ends = shared.pacer.round_ends();
     let slow = SlowLog::default();
-    let mut period = Period::new(Instant::now());
+    let mut period = StarvationPeriod::new(Instant::now());
     loop {
         tokio::select! {
             biased;
@@ -53,23 +57,27 @@ pub(super) async fn run(shared: Arc<Shared>, clock: Arc<MachineClock>, stop: Can
                     count_acks(&shared, &mut period, &completed.settles, replies);
                     end_period_if_due(&shared, &mut period);
                 }
-                if let Some(silent) = slow.record(completed.took) {
-                    let (group_id, commands, bytes) = (shared.group(), completed.answers.len(), completed.bytes);
+                if let Some(suppressed) = slow.record(completed.took) {
+                    let group_id = shared.group();
+                    let commands = completed.reply_senders.len();
+                    let bytes = completed.bytes;
                     let took_ms = completed.took.as_millis() as u64;
-                    tracing::warn!(group_id, commands, bytes, took_ms, silent, "slow: an entry took more than a second to be committed and applied");
+                    tracing::warn!(group_id, commands, bytes, took_ms, silent = suppressed, "slow: an entry took more than a second to be committed and applied");
                 }
-                answer_submitters(&shared, completed);
+                send_replies(&shared, completed);
             }
             () = shared.wake.notified() => {}
             Ok(()) = round_ends.changed(), if waits.retry_at.is_some() => {}
             Some(()) = OptionFuture::from(waits.retry_at.map(tokio::time::sleep_until)) => {}
-            // If the consumers stop, no entry ends the period.
+            // Periods normally end when an entry completes. If the consumers stop, none does, and yielding
+            // sends would never be released.
             () = tokio::time::sleep_until(period.ends_at()), if waits.is_yielding && in_flight.entries == 0 => {
                 end_period_if_due(&shared, &mut period);
             }
         }
         while let Some((term, entry)) = next_entry(&shared, in_flight, &mut waits, &mut pace) {
-            let (bytes, operations) = (entry.bytes, entry.paced_operations());
+            let bytes = entry.bytes;
+            let operations = entry.paced_operations();
             shared.traffic.proposed(&entry.commands);
             let batch = clock.batch(entry.commands);
             let since = Instant::now();
@@ -82,22 +90,25 @@ pub(super) async fn run(shared: Arc<Shared>, clock: Arc<MachineClock>, stop: Can
                 Ok(proposal) => {
                     in_flight.entries += 1;
                     in_flight.bytes += bytes;
-                    let EntryBatch { answers, settles, open_receives, .. } = entry;
+                    let EntryBatch { reply_senders, settles, open_receives, .. } = entry;
                     proposals.push(Box::pin(async move {
                         let outcome = proposal.await;
+                        // From here on, a read of the state machine sees what these receives have leased.
                         drop(open_receives);
-                        CompletedEntry { answers, settles, bytes, operations, took: since.elapsed(), outcome }
+                        let took = since.elapsed();
+                        CompletedEntry { reply_senders, settles, bytes, operations, took, outcome }
                     }));
                 }
-                Err(error) => fail_all(entry.answers, &error),
+                Err(error) => fail_all(entry.reply_senders, &error),
             }
         }
     }
     shared.close(State::Stopped);
 }
 
-/// Only acks count: a consumer that returns its messages would not catch up, however fast the log were.
-fn count_acks(shared: &Shared, period: &mut Period, settles: &[ProposedSettle], replies: &[Reply]) {
+/// Records an entry's acks for starvation detection, and credits them to yielding sends. Only acks count: a
+/// consumer that returns its messages would not catch up, however fast the log were.
+fn count_acks(shared: &Shared, period: &mut StarvationPeriod, settles: &[ProposedSettle], replies: &[Reply]) {
     let now = Instant::now();
     for settle in settles {
         let Some(Reply::Settled { outcomes }) = replies.get(settle.position) else { continue };
@@ -107,30 +118,32 @@ fn count_acks(shared: &Shared, period: &mut Period, settles: &[ProposedSettle], 
     }
 }
 
-fn end_period_if_due(shared: &Shared, period: &mut Period) {
+/// At the end of a period, decides which queues are starved and begins the next period.
+fn end_period_if_due(shared: &Shared, period: &mut StarvationPeriod) {
     let now = Instant::now();
     if now < period.ends_at() {
         return;
     }
-    // Submitters must not wait for the machine's lock, so the inbox is free in between.
+    // `starved` takes the state machine's lock. Release the inbox meanwhile, so that submitters never wait
+    // for that lock.
     let before = shared.inbox.lock().queues.yielding.starved();
-    let starved = std::mem::replace(period, Period::new(now)).starved(&*shared.log, &before, now);
+    let starved = std::mem::replace(period, StarvationPeriod::new(now)).starved(&*shared.log, &before, now);
     shared.inbox.lock().queues.yielding.set_starved(starved);
 }
 
-/// What the next entry waits for, besides the log.
+/// What the next entry waits for, other than room in the log.
 #[derive(Default)]
 struct WakeTimes {
-    /// When to try again.
+    /// When to try again to build an entry.
     retry_at: Option<Instant>,
     /// Commands that append messages are held back until then.
     bulk_until: Option<Instant>,
-    /// Sends wait for acks.
+    /// Whether any sends are yielding to starving consumers.
     is_yielding: bool,
 }
 
-/// Takes the next entry. If there is none because commands linger, are held back or wait for the node's pace,
-/// `waits` says until when.
+/// Takes the next entry, with the term in which to propose it. If there is none because commands linger, are
+/// held back or wait for the pacer, this sets `waits` to the time of the next attempt.
 fn next_entry(
     shared: &Shared,
     in_flight: InFlight,
@@ -154,13 +167,14 @@ fn next_entry(
         return None;
     }
     let Some(entry) = inbox.queues.take_entry(in_flight, now) else {
-        // Commands that have lingered long enough wait for the log. It wakes this task when an entry is
-        // applied.
+        // Commands whose linger time is over wait for room in the log. They need no timer, because an applied
+        // entry wakes this task.
         let linger_until = inbox.queues.linger_until().filter(|until| *until > now);
         waits.retry_at = linger_until.into_iter().chain(bulk_until).min();
         return None;
     };
     pace.leave_round();
+    // Back-pressure from the checkpoint store: pause the sends if checkpoints are falling behind.
     let wait = shared.log.wait_after(entry.bulk_bytes);
     if wait >= HOLD_MIN {
         waits.bulk_until = Some(now + wait);
@@ -168,31 +182,31 @@ fn next_entry(
     Some((term, entry))
 }
 
-/// Answers each submitter. Sending fails if the submitter no longer waits.
-fn answer_submitters(shared: &Shared, completed: CompletedEntry) {
+/// Sends each submitter its reply. A failed send is ignored: it means that the submitter has stopped waiting.
+fn send_replies(shared: &Shared, completed: CompletedEntry) {
     match completed.outcome {
-        Ok(replies) if replies.len() == completed.answers.len() => {
+        Ok(replies) if replies.len() == completed.reply_senders.len() => {
             shared.traffic.commit_times.observe(completed.took);
             shared.traffic.applied(&replies);
-            for (answer, reply) in completed.answers.into_iter().zip(replies) {
-                let _ = answer.send(Ok(reply));
+            for (reply_sender, reply) in completed.reply_senders.into_iter().zip(replies) {
+                let _ = reply_sender.send(Ok(reply));
             }
         }
         Ok(replies) => {
             tracing::error!(
                 group_id = shared.group(),
-                commands = completed.answers.len(),
+                commands = completed.reply_senders.len(),
                 replies = replies.len(),
-                "an entry came back with another number of replies than it had commands"
+                "the number of an entry's replies differs from that of its commands"
             );
-            fail_all(completed.answers, &WriteError::OutcomeUnknown { group: shared.group() });
+            fail_all(completed.reply_senders, &WriteError::OutcomeUnknown { group: shared.group() });
         }
-        Err(error) => fail_all(completed.answers, &error),
+        Err(error) => fail_all(completed.reply_senders, &error),
     }
 }
 
-fn fail_all(answers: Vec<oneshot::Sender<CommandResult>>, error: &WriteError) {
-    for answer in answers {
-        let _ = answer.send(Err(error.clone()));
+fn fail_all(reply_senders: Vec<oneshot::Sender<CommandResult>>, error: &WriteError) {
+    for reply_sender in reply_senders {
+        let _ = reply_sender.send(Err(error.clone()));
     }
 }

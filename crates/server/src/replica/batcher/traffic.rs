@@ -1,4 +1,4 @@
-//! Counts of what this node wrote to a group's log, updated once for each entry.
+//! Metrics of the writes that this node made as a group's leader. They are updated once for each entry.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -7,14 +7,15 @@ use phalanx_state_machine::reply::{Reply, SettleResult};
 
 use crate::platform::histogram::Histogram;
 
-/// Totals since the node started. A repeated call counts once, if it is known to be repeated.
+/// Totals since the node started. A retry that the state machine recognises is not confirmed or delivered a
+/// second time.
 #[derive(Debug, Default)]
 pub struct Traffic {
     /// Messages that were proposed.
     pub received: AtomicU64,
     /// Messages whose senders got a confirmation.
     pub confirmed: AtomicU64,
-    /// Messages that calls of `Receive` got. The dispatcher counts those of streams.
+    /// Messages that unary `Receive` calls returned. The dispatcher counts the deliveries to streams.
     pub delivered: AtomicU64,
     /// The part of `delivered` that had been delivered before.
     pub redelivered: AtomicU64,
@@ -38,7 +39,10 @@ impl Traffic {
 
     /// Counts the replies of an entry that was applied.
     pub(super) fn applied(&self, replies: &[Reply]) {
-        let (mut confirmed, mut delivered, mut redelivered, mut acknowledged) = (0, 0, 0, 0);
+        let mut confirmed = 0;
+        let mut delivered = 0;
+        let mut redelivered = 0;
+        let mut acknowledged = 0;
         for reply in replies {
             match reply {
                 Reply::Sent(sent) if !sent.repeated => confirmed += sent.count as usize,

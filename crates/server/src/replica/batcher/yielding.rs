@@ -1,7 +1,11 @@
-//! Sends to a [starved](super::starvation) queue wait in a line of their own, and enter the log as fast as
-//! its consumers acknowledge. Other queues of the shard pass them.
+//! Back-pressure on the producers of a [starved](super::starvation) queue.
 //!
-//! Invariant: the sends of a queue leave in the order in which they came.
+//! Sends to such a queue *yield*: they wait in a separate FIFO queue, and enter the log at the rate at which
+//! its consumers acknowledge. Each ack is credit for one message. Sends to other queues of the shard overtake
+//! them. A send yields for at most [`YIELD_TIME_MAX`], and only while the total stays within
+//! [`YIELDING_BYTES_MAX`].
+//!
+//! Invariant: the sends to one queue leave in the order in which they arrived.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -13,68 +17,74 @@ use super::admission::operation_count;
 use super::limits::{YIELD_TIME_MAX, YIELDING_BYTES_MAX};
 use super::queue::QueuedCommand;
 
+/// The sends that are held back, for each starved queue.
 #[derive(Default)]
 pub(super) struct YieldingSends {
-    lines: BTreeMap<QueueUid, Line>,
+    by_queue: BTreeMap<QueueUid, HeldSends>,
+    /// Total size of the held sends.
     pub(super) bytes: usize,
 }
 
+/// The held sends of one starved queue.
 #[derive(Default)]
-struct Line {
+struct HeldSends {
     sends: VecDeque<QueuedCommand>,
-    /// Messages that may go. It is negative after a batch that had more, since batches are not split.
+    /// Number of messages that may be released. It is negative after a larger batch, since batches are not
+    /// split.
     credit: i64,
-    /// The consumers' windows together, so that a pause of the producers does not buy them a flood. `None`:
-    /// the queue starves no longer.
+    /// Cap on the credit: the consumers' combined windows, so that producers cannot save up for a flood by
+    /// pausing. `None` once the queue has stopped starving.
     credit_max: Option<i64>,
 }
 
 impl YieldingSends {
     pub(super) fn starved(&self) -> BTreeSet<QueueUid> {
-        self.lines.keys().copied().collect()
+        self.by_queue.keys().copied().collect()
     }
 
-    /// Replaces the starved queues. Each comes with the number of its leases.
+    /// Replaces the set of starved queues. The values are their numbers of leases.
     pub(super) fn set_starved(&mut self, starved: BTreeMap<QueueUid, u64>) {
-        self.lines.values_mut().for_each(|line| line.credit_max = None);
+        self.by_queue.values_mut().for_each(|held| held.credit_max = None);
         for (uid, leased) in starved {
-            self.lines.entry(uid).or_default().credit_max = Some(leased as i64);
+            self.by_queue.entry(uid).or_default().credit_max = Some(leased as i64);
         }
     }
 
-    /// Keeps a send to a starved queue, and returns any other command.
+    /// Holds back a send to a starved queue. Returns any other command to the caller.
     pub(super) fn intercept(&mut self, item: QueuedCommand) -> Option<QueuedCommand> {
         let Some(CommandKind::Send(send)) = &item.command.kind else { return Some(item) };
-        let Some(line) = self.lines.get_mut(&send.uid) else { return Some(item) };
+        let Some(held) = self.by_queue.get_mut(&send.uid) else { return Some(item) };
         self.bytes += item.bytes;
-        line.sends.push_back(item);
+        held.sends.push_back(item);
         None
     }
 
+    /// Adds credit for `acked` acknowledged messages of a queue.
     pub(super) fn credit(&mut self, uid: QueueUid, acked: usize) {
-        if let Some(line) = self.lines.get_mut(&uid) {
-            line.credit = (line.credit + acked as i64).min(line.credit_max.unwrap_or_default());
+        if let Some(held) = self.by_queue.get_mut(&uid) {
+            held.credit = (held.credit + acked as i64).min(held.credit_max.unwrap_or_default());
         }
     }
 
-    /// Hands the sends that may go now to `pass`.
+    /// Passes each send that may proceed to `pass`, and forgets the queues that have stopped starving.
     pub(super) fn release(&mut self, now: Instant, mut pass: impl FnMut(QueuedCommand)) {
-        self.lines.retain(|_, line| {
-            while let Some(item) = line.sends.pop_front_if(|next| {
+        self.by_queue.retain(|_, held| {
+            while let Some(item) = held.sends.pop_front_if(|next| {
                 let is_overdue = self.bytes > YIELDING_BYTES_MAX || now >= next.queued_at + YIELD_TIME_MAX;
-                line.credit > 0 || line.credit_max.is_none() || is_overdue
+                held.credit > 0 || held.credit_max.is_none() || is_overdue
             }) {
-                if line.credit > 0 {
-                    line.credit -= operation_count(&item.command) as i64;
+                // An overdue send that leaves without credit adds no debt.
+                if held.credit > 0 {
+                    held.credit -= operation_count(&item.command) as i64;
                 }
                 self.bytes -= item.bytes;
                 pass(item);
             }
-            line.credit_max.is_some()
+            held.credit_max.is_some()
         });
     }
 
     pub(super) fn into_commands(self) -> impl Iterator<Item = QueuedCommand> {
-        self.lines.into_values().flat_map(|line| line.sends)
+        self.by_queue.into_values().flat_map(|held| held.sends)
     }
 }

@@ -1,4 +1,5 @@
-//! What the answers of peers say, and that waiting for them moves no time of day.
+//! Tests of how the peers' responses are evaluated, and that waiting for them does not shift wall-clock
+//! times.
 
 use phalanx_state_machine::feature_level::LEVEL_IN_BATCHES;
 use phalanx_state_machine::wall_clock::WallClock;
@@ -8,7 +9,7 @@ use super::*;
 use crate::platform::clock::{Clock, FeatureLevel, TokioClock};
 use crate::platform::time_of_day::TimeOfDay;
 
-/// The distance of the time of day from machine time in the last entry before the start, ms.
+/// The offset of wall-clock time from machine time in the last entry before the restart, ms.
 const STORED_OFFSET_MS: i64 = 3_600_000;
 const SLOW: Duration = Duration::from_millis(900);
 
@@ -16,13 +17,13 @@ fn fresh(wall_ms: u64) -> TimeResponse {
     TimeResponse { in_step: false, machine_time_ms: 1, wall_ms, wall_offset_ms: 0 }
 }
 
-fn verdict(answers: &[TimeResponse], own_wall_ms: u64, replicas: usize) -> GroupTime {
-    let at_once = |time: &TimeResponse| ClockAnswer {
+fn verdict(responses: &[TimeResponse], own_wall_ms: u64, replicas: usize) -> GroupTime {
+    let at_once = |time: &TimeResponse| PeerClockReading {
         time: *time,
         asked_at: Duration::ZERO,
         received_at: Duration::ZERO,
     };
-    evaluate_answers(answers.iter().map(at_once), own_wall_ms, Duration::ZERO, replicas)
+    evaluate_responses(responses.iter().map(at_once), own_wall_ms, Duration::ZERO, replicas)
 }
 
 #[test]
@@ -36,7 +37,7 @@ fn whoever_was_there_knows() {
 
 #[test]
 fn only_a_majority_that_has_just_started_moves_time_and_by_its_median() {
-    let start = |wall_ms, all| GroupTime::ClusterStart { wall_ms, all_answered: all };
+    let start = |wall_ms, all| GroupTime::ClusterStart { wall_ms, all_responded: all };
     assert_eq!(verdict(&[], 700, 1), start(700, true));
     assert_eq!(verdict(&[], 700, 3), GroupTime::Undecided);
     assert_eq!(verdict(&[fresh(100)], 700, 3), start(100, false));
@@ -46,9 +47,9 @@ fn only_a_majority_that_has_just_started_moves_time_and_by_its_median() {
 
 #[derive(Clone, Copy, Debug)]
 enum Peer {
-    /// It has just started. Its answer takes this long to arrive.
+    /// The peer has just started. Its response takes this long to arrive.
     Started(Duration),
-    /// It was running all the time, and answers at once.
+    /// The peer has kept running, and responds immediately.
     InStep,
     Silent,
 }
@@ -85,7 +86,7 @@ impl TimeSources for SlowGroup<'_> {
     }
 }
 
-/// By how much the first entry after a start moves the times of stored messages, ms.
+/// By how much the first entry after a restart shifts the timestamps of stored messages, ms.
 async fn moved_ms(peers: &[Peer], replay: Duration) -> i64 {
     let group = SlowGroup { clock: Arc::default(), peers, replay };
     let level = Arc::new(FeatureLevel::default());
@@ -95,7 +96,7 @@ async fn moved_ms(peers: &[Peer], replay: Duration) -> i64 {
     let clock = MachineClock::new(group.clock.clone(), level, day);
     clock.observe(1_000);
     clock.observe_wall(WallClock::new(STORED_OFFSET_MS, 1));
-    put_in_step(1, &clock, &group).await;
+    synchronize(1, &clock, &group).await;
     clock.begin_term();
     clock.batch(Vec::new()).wall_offset_ms - STORED_OFFSET_MS
 }

@@ -1,6 +1,7 @@
-//! Who is behind the consumers' streams, and who was last: for people who ask why a queue stands still.
+//! A directory of the consumers' open and recently ended streams, with names and addresses. Operators see it
+//! in listings of consumers, for example to find out why a queue is stalled.
 //!
-//! This is what a leader has seen in its present term. Nothing of it is replicated or stored.
+//! It holds only what this node has seen as leader. Nothing in it is replicated or stored.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -11,9 +12,11 @@ use phalanx_state_machine::ids::{Id128, QueueUid, RaftGroupId, TimestampMs};
 
 use crate::platform::clock::MachineClock;
 
-/// Ended streams that are remembered for one queue. Their consumers may still hold messages.
+/// Maximum number of ended streams that are remembered for one queue. Their consumers may still hold
+/// messages.
 const ENDED_PER_QUEUE_MAX: usize = 4;
-/// Queues for which ended streams are remembered. The one whose last stream ended first is forgotten.
+/// Maximum number of queues for which ended streams are remembered. Beyond it, the queue whose last stream
+/// ended longest ago is evicted.
 const ENDED_QUEUES_MAX: usize = 10_000;
 
 /// The streams of all queues that this node leads.
@@ -22,28 +25,28 @@ pub struct ConsumerDirectory {
     state: Mutex<DirectoryState>,
 }
 
-/// A consumer's stream.
+/// The directory's entry for one stream.
 #[derive(Debug)]
 pub struct StreamRecord {
-    /// The consumer.
+    /// The consumer's id.
     pub consumer: Id128,
-    /// Its name.
+    /// The name that the consumer gave at its attach.
     pub name: String,
-    /// The caller that opened the stream; empty: anonymous.
+    /// The user that opened the stream. Empty for an anonymous caller.
     pub user: String,
-    /// Where the caller is; empty: not known.
+    /// The caller's network address. Empty if it is unknown.
     pub address: String,
     /// The shard, and its Raft term when the consumer attached.
     pub term: (RaftGroupId, u64),
-    /// When it attached, machine time, ms.
+    /// When the consumer attached, in machine time, ms.
     pub since_ms: TimestampMs,
-    /// Acknowledgements on the stream.
+    /// Number of messages acknowledged on the stream.
     pub acked: AtomicU64,
-    /// It gets each message at most once.
+    /// Whether the stream uses auto-ack, and so gets each message at most once.
     pub is_auto_ack: bool,
 }
 
-/// What is known of the streams of one queue.
+/// The directory's view of the streams of one queue.
 #[derive(Default)]
 pub struct QueueStreams {
     /// The newest stream of each consumer, open or ended.
@@ -52,7 +55,7 @@ pub struct QueueStreams {
     pub last_ended: Option<(Arc<StreamRecord>, TimestampMs)>,
 }
 
-/// Keeps a stream listed as open. Dropping it ends the stream.
+/// A guard that keeps a stream listed as open. Dropping it records the stream as ended.
 pub struct ListedStream {
     directory: Arc<ConsumerDirectory>,
     clock: Arc<MachineClock>,
@@ -62,24 +65,24 @@ pub struct ListedStream {
 
 #[derive(Default)]
 struct DirectoryState {
-    /// Numbers the beginnings and ends of streams.
+    /// A logical clock that advances whenever a stream opens or ends.
     last_event: u64,
-    /// By queue and the event that began them.
+    /// The open streams, keyed by queue and the event at which they opened.
     open: BTreeMap<(QueueUid, u64), Arc<StreamRecord>>,
     ended: BTreeMap<QueueUid, EndedStreams>,
-    /// The queues of `ended`, by their last event.
+    /// The queues of `ended`, keyed by their last event, for eviction.
     ended_order: BTreeMap<u64, QueueUid>,
 }
 
 #[derive(Default)]
 struct EndedStreams {
     last_event: u64,
-    /// With the time of the end, oldest first.
+    /// The streams with the times at which they ended, oldest first.
     streams: VecDeque<(Arc<StreamRecord>, TimestampMs)>,
 }
 
 impl ConsumerDirectory {
-    /// Lists the stream of a consumer that has attached. `clock` is that of the queue's shard.
+    /// Adds the stream of a consumer that has attached. `clock` is the clock of the queue's shard.
     #[must_use]
     pub fn list(
         self: &Arc<Self>,
@@ -103,20 +106,21 @@ impl ConsumerDirectory {
             .any(|uid| state.open.range((*uid, 0)..=(*uid, u64::MAX)).any(|(_, record)| record.is_auto_ack))
     }
 
-    /// Whether a stream of that shard gets each message at most once.
+    /// Whether `shard` has an auto-acknowledging stream on this node.
     #[must_use]
     pub fn has_auto_ack_streams(&self, shard: RaftGroupId) -> bool {
         self.state.lock().open.values().any(|record| record.is_auto_ack && record.term.0 == shard)
     }
 
-    /// The streams that a queue has had in this term of its shard. Those of earlier terms are left out, since
-    /// another leader may have had later ones.
+    /// The streams that a queue has had in this term of its shard. Streams of earlier terms are omitted,
+    /// since another leader may have had newer ones.
     #[must_use]
     pub fn streams_of(&self, uid: QueueUid, term: (RaftGroupId, u64)) -> QueueStreams {
         let state = self.state.lock();
         let ended = state.ended.get(&uid).into_iter().flat_map(|ended| &ended.streams);
         let mut ended = ended.filter(|(record, _)| record.term == term);
         let open = state.open.range((uid, 0)..=(uid, u64::MAX)).map(|(_, record)| record);
+        // Later entries overwrite earlier ones in the map, so each consumer is left with its newest stream.
         let all = ended.clone().map(|(record, _)| record).chain(open.filter(|record| record.term == term));
         let mut by_consumer = BTreeMap::new();
         all.for_each(|record| _ = by_consumer.insert(record.consumer, Arc::clone(record)));

@@ -1,5 +1,7 @@
-//! Readers that wait at the end of a topic's log. They take nothing from each other, so all are woken.
-//! The task that serves a queue's selectors waits in the same way for messages to be offered.
+//! Readers that wait for new records at the end of a topic's log (long polling).
+//!
+//! Readers do not compete for records, so a publish wakes all of them. The task that serves a queue's
+//! selectors waits in the same way for messages to become available.
 
 use std::sync::Weak;
 
@@ -11,7 +13,7 @@ use super::{GroupRegistry, Wake};
 /// The waiting readers of one topic. Dropping it ends their waits.
 #[derive(Default)]
 pub(super) struct LogWaiters {
-    /// `None` until the first one comes: most queues never have any.
+    /// Created when the first reader registers, because most queues never have one.
     published: Option<watch::Sender<()>>,
 }
 
@@ -35,17 +37,19 @@ impl LogWaiters {
 /// One waiting reader. Dropping it unregisters it.
 pub struct LogWaiter {
     published: watch::Receiver<()>,
-    /// Comes after `published`, so that this reader does not count any more when it is dropped.
+    /// Must be declared after `published`. Fields are dropped in order, and the cleanup must not count this
+    /// reader any more.
     _registration: Registration,
 }
 
 impl LogWaiter {
-    /// Waits until something was published since the registration, or since the last call. Cancel safe.
+    /// Waits until something has been published since the registration, or since the last call. Cancel safe.
     pub async fn wait_published(&mut self) -> Wake {
         self.published.changed().await.map_or(Wake::Ended, |()| Wake::Ready)
     }
 }
 
+/// A guard that removes the queue from the dispatcher's registry if this was its last user.
 struct Registration {
     registry: Weak<GroupRegistry>,
     uid: QueueUid,

@@ -1,11 +1,19 @@
-//! Dispatch: passes the effects of `apply` on to consumers' streams and to waiting receives, on the leader.
+//! Dispatch: on the leader, passes the effects of applied entries to consumers' streams and to waiting
+//! receives.
 //!
-//! Effects are only hints: the leases in the machine say who has which message. A stream that cannot take an
-//! effect is ended, and so are all streams when this node stops leading. The consumer then attaches again,
-//! and the leader resends every live lease that the consumer does not have.
+//! An *effect* is a notification from the state machine, such as "this message was leased to that consumer"
+//! or "this queue has ready messages". The dispatcher keeps a registry of streams and waiters for each queue,
+//! and routes each effect to those that it concerns. A consumer raises its *incarnation* with each attach,
+//! which distinguishes its current stream from older ones.
 //!
-//! Invariants: [`Dispatcher::apply_effects`] never waits. A stream gets its events in the order of the
-//! effects. A stream is registered before its attach is proposed, so that it misses nothing.
+//! Effects are only hints: the leases in the state machine decide who has which message. A stream whose
+//! buffer is full is closed, and so are all streams when this node loses leadership. The consumer then
+//! attaches again, and the leader resends every live lease that the consumer does not have.
+//!
+//! Invariants:
+//! - [`Dispatcher::apply_effects`] never waits.
+//! - A stream gets its events in the order of the effects.
+//! - A stream is registered before its attach is proposed, so that it misses nothing.
 
 mod directory;
 mod log_waiters;
@@ -31,16 +39,17 @@ pub use log_waiters::LogWaiter;
 pub use stream::{EVENTS_MAX, StreamEnd, StreamEvent, StreamEvents};
 pub use waiters::{ReceiveWaiter, WaitKind, Wake};
 
-/// Most streams that one queue may have on its leader, most waiting receives, and most waiting readers.
+/// Maximum number of streams on one queue. The same limit applies separately to its waiting receives of each
+/// kind, and to its waiting log readers.
 pub const REGISTRATIONS_MAX: usize = 10_000;
 
 /// Why a stream or a waiting receive was not registered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RegisterError {
     /// This node does not lead the group.
-    #[error("the group is not led here")]
+    #[error("this node does not lead the group")]
     NotLeading,
-    /// The queue has [`REGISTRATIONS_MAX`] already.
+    /// The queue already has [`REGISTRATIONS_MAX`] registrations.
     #[error("too many streams or waiting calls on one queue")]
     TooMany,
 }
@@ -49,7 +58,7 @@ pub enum RegisterError {
 #[derive(Default)]
 pub struct Dispatcher {
     groups: RwLock<BTreeMap<RaftGroupId, Arc<GroupRegistry>>>,
-    /// Who is behind the streams.
+    /// The names and addresses of the streams' consumers, for listings.
     pub directory: Arc<ConsumerDirectory>,
     pub(super) selectors: SelectorTasks,
 }
@@ -57,9 +66,9 @@ pub struct Dispatcher {
 /// Messages that were passed to consumers' streams since the node started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DeliveryTotals {
-    /// All of them.
+    /// Number of all deliveries.
     pub count: u64,
-    /// Those that had been delivered before.
+    /// Number of deliveries whose message had been delivered before.
     pub redelivered: u64,
 }
 
@@ -73,37 +82,39 @@ struct GroupRegistry {
 struct RegistryState {
     is_leader: bool,
     queues: BTreeMap<QueueUid, QueueRegistry>,
-    /// Number of the newest registration. Tells apart registrations of one consumer with the same
-    /// incarnation.
+    /// Id of the newest registration. The ids distinguish registrations of one consumer with the same
+    /// incarnation, and order the waiters.
     last_registration: u64,
     delivered: DeliveryTotals,
     #[cfg(phalanx_test)]
     trusted: trusted_deliveries::TrustedDeliveries,
 }
 
+/// The streams and waiters of one queue.
 #[derive(Default)]
 struct QueueRegistry {
+    /// The streams of each consumer. It has several while a new incarnation replaces an old one.
     streams: BTreeMap<Id128, Vec<StreamSender>>,
     stream_count: usize,
-    /// By [`WaitKind`].
+    /// The waiting receives, indexed by [`WaitKind`].
     waiters: [ReceiveWaiters; 3],
     log_waiters: LogWaiters,
 }
 
 impl Dispatcher {
-    /// A dispatcher for a node that leads no group.
+    /// Creates a dispatcher for a node that leads no group.
     #[must_use]
     pub fn new() -> Arc<Self> {
         Arc::new(Self::default())
     }
 
-    /// This node leads `group` now: streams and receives may register.
+    /// Allows streams and receives to register, when this node becomes the leader of `group`.
     pub fn start_leading(&self, group: RaftGroupId, term: u64) {
-        tracing::debug!(group_id = group, term, "dispatches");
+        tracing::debug!(group_id = group, term, "dispatch started");
         self.registry(group).state.lock().is_leader = true;
     }
 
-    /// This node no longer leads `group`: ends all streams and waiting receives.
+    /// Ends all streams and waiting receives of `group`, when this node loses its leadership.
     pub fn stop_leading(&self, group: RaftGroupId) {
         let registry = self.registry(group);
         let ended = {
@@ -149,7 +160,7 @@ impl Dispatcher {
             stream::open(Arc::downgrade(&registry), uid, consumer, incarnation, registration);
         let slots = queue.streams.entry(consumer).or_default();
         if let Some(replaced_index) = slots.iter().position(|slot| slot.incarnation() == incarnation) {
-            // The consumer repeats its attach, because the answer to the first one was lost.
+            // The consumer is retrying its attach, because the response to the first attempt was lost.
             std::mem::replace(&mut slots[replaced_index], slot).end(StreamEnd::Replaced);
             events = events.into_replacement();
         } else {
@@ -188,7 +199,8 @@ impl Dispatcher {
         Ok(queue.waiters(kind).open(Arc::downgrade(&registry), uid, kind, consumer, registration))
     }
 
-    /// Registers a reader that may wait at the end of a topic's log. Call it before looking at the log.
+    /// Registers a reader that may wait at the end of a topic's log. Call it before reading the log, so that
+    /// it misses no wake-up.
     ///
     /// # Errors
     /// See [`RegisterError`].
@@ -205,7 +217,7 @@ impl Dispatcher {
         Ok(topic.log_waiters.open(Arc::downgrade(&registry), uid))
     }
 
-    /// Takes the effects of one entry. Never waits.
+    /// Dispatches the effects of one entry. It runs on the apply path, and never waits.
     pub fn apply_effects(&self, group: RaftGroupId, effects: Vec<Effect>) {
         if effects.is_empty() {
             return;
@@ -222,7 +234,7 @@ impl Dispatcher {
         }
     }
 
-    /// Totals of all groups.
+    /// The delivery counters, summed over all groups.
     #[must_use]
     pub fn delivered(&self) -> DeliveryTotals {
         let registries: Vec<_> = self.groups.read().values().cloned().collect();
@@ -288,6 +300,7 @@ impl RegistryState {
                 }
             }
             Effect::QueueMoved { uid } => {
+                // The queue is on another shard, so its consumers must look for their leader again.
                 if let Some(queue) = self.queues.remove(&uid) {
                     queue.end(StreamEnd::LeaderChanged);
                 }
@@ -314,22 +327,24 @@ impl QueueRegistry {
     }
 
     fn is_unused(&self) -> bool {
-        self.stream_count + self.log_waiters.len() == 0 && self.waiters.iter().all(|line| line.len() == 0)
+        self.stream_count + self.log_waiters.len() == 0
+            && self.waiters.iter().all(|waiters_of_kind| waiters_of_kind.len() == 0)
     }
 
-    /// Ends the consumer's streams. Its waiting calls propose again, and learn that the hold is lost.
+    /// Ends the streams of a consumer that has lost its hold on an ordering group. Its waiting calls are
+    /// woken, propose again, and learn of the loss from the reply.
     fn end_hold(&mut self, consumer: Id128) {
         for slot in self.streams.remove(&consumer).unwrap_or_default() {
             self.stream_count -= 1;
             slot.end(StreamEnd::HoldEnded);
         }
-        for line in &mut self.waiters {
-            line.wake_first_of(consumer);
+        for waiters_of_kind in &mut self.waiters {
+            waiters_of_kind.wake_first_of(consumer);
         }
     }
 
-    /// Passes an event to the consumer's stream with that incarnation, or to its newest one. A stream whose
-    /// buffer is full ends.
+    /// Passes an event to the consumer's stream with that incarnation, or to its newest stream if
+    /// `incarnation` is `None`. A stream whose buffer is full is ended, because the apply path must not wait.
     fn offer(&mut self, consumer: Id128, incarnation: Option<u64>, event: StreamEvent) {
         let Some(slots) = self.streams.get_mut(&consumer) else { return };
         let position = match incarnation {
@@ -346,7 +361,7 @@ impl QueueRegistry {
         }
     }
 
-    /// Ends the consumer's streams up to `incarnation`.
+    /// Ends the consumer's streams up to and including `incarnation`.
     fn detach(&mut self, consumer: Id128, incarnation: u64) {
         let Some(slots) = self.streams.remove(&consumer) else { return };
         let (ended, newer): (Vec<_>, Vec<_>) =
@@ -361,6 +376,7 @@ impl QueueRegistry {
         }
     }
 
+    /// Ends all streams and waiters of the queue. Log readers are woken by the drop of their channel.
     fn end(self, reason: StreamEnd) {
         for slot in self.streams.into_values().flatten() {
             slot.end(reason);
@@ -384,7 +400,8 @@ impl GroupRegistry {
         state.remove_if_unused(uid);
     }
 
-    /// Calls `work` with the waiting receives of a queue, if there are any.
+    /// Calls `work` with a queue's waiting receives of one kind. Returns `None` if the queue has no
+    /// registrations.
     fn with_waiters<R>(
         &self,
         uid: QueueUid,

@@ -1,4 +1,7 @@
 //! The stream of one consumer: a bounded channel from the apply path to the task that writes to the client.
+//!
+//! The sender never waits. If the consumer reads too slowly, the dispatcher ends the stream instead. The end
+//! has a signal of its own, so that the task notices it even while it takes no events.
 
 use std::future::Future;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,9 +14,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::GroupRegistry;
 
-/// Most events that may wait for one stream, whatever its window.
+/// Maximum number of buffered events for one stream, whatever its window.
 pub const EVENTS_MAX: usize = 2 * 65_536 + SPARE_EVENTS;
-/// Room beyond two events for each message of the window: see [`event_limit`].
+/// Capacity beyond two events for each message of the window: see [`event_limit`].
 const SPARE_EVENTS: usize = 64;
 
 /// An event for a consumer.
@@ -21,14 +24,14 @@ const SPARE_EVENTS: usize = 64;
 pub enum StreamEvent {
     /// A message was leased to the consumer.
     Deliver(Delivery),
-    /// A lease ended without the consumer's doing.
+    /// A lease ended without a settle by the consumer, for example because it expired.
     LeaseEnded {
         /// The token of the lease.
         token: Token,
         /// Why it ended.
         reason: ReturnReason,
     },
-    /// All deliveries of a drain came before this.
+    /// A drain of the consumer's credit is complete. All its deliveries precede this event.
     Drained,
 }
 
@@ -37,7 +40,8 @@ pub enum StreamEvent {
 pub enum StreamEnd {
     /// A newer stream of the same consumer is attached.
     Replaced,
-    /// The machine detached the consumer, as at the start of a term. It should attach again.
+    /// The state machine detached the consumer, for example at the start of a term. The consumer should
+    /// attach again.
     Detached,
     /// The queue was deleted.
     QueueGone,
@@ -52,9 +56,13 @@ pub enum StreamEnd {
 
 /// The sending half of a stream, kept by the dispatcher.
 pub(super) struct StreamSender {
+    /// The number of the consumer's attach, which rises with each reconnect.
     incarnation: u64,
+    /// The dispatcher's id of this stream. Unlike the incarnation, it also differs for a retried attach.
     registration: u64,
     events: mpsc::Sender<StreamEvent>,
+    /// The current limit on buffered events. It follows the consumer's window, while the channel's capacity
+    /// is fixed.
     events_max: Arc<AtomicUsize>,
     end: Arc<EndSignal>,
 }
@@ -67,7 +75,7 @@ struct EndSignal {
 
 impl EndSignal {
     fn reason(&self) -> StreamEnd {
-        // A sender is dropped only when it is ended, or together with the whole dispatcher.
+        // A sender is dropped without a reason only together with the whole dispatcher.
         self.reason.get().copied().unwrap_or(StreamEnd::LeaderChanged)
     }
 }
@@ -84,6 +92,7 @@ impl StreamSender {
         self.registration
     }
 
+    /// Buffers an event without waiting.
     pub(super) fn offer(&self, event: StreamEvent) -> Result<(), BufferFull> {
         let waiting = self.events.max_capacity() - self.events.capacity();
         if waiting >= self.events_max.load(Ordering::Relaxed) {
@@ -111,6 +120,7 @@ pub struct StreamEvents {
     end: Arc<EndSignal>,
 }
 
+/// Creates both halves of a stream. Its limit is [`EVENTS_MAX`] until the consumer is attached.
 pub(super) fn open(
     registry: Weak<GroupRegistry>,
     uid: QueueUid,
@@ -141,8 +151,8 @@ pub(super) fn open(
     (slot, events)
 }
 
-/// Most events that may wait for a consumer with so many messages in flight. Each of these leases may end and
-/// be granted again before the consumer reads.
+/// Maximum number of buffered events for a consumer with `in_flight_count` messages in flight. Each of these
+/// leases may end and be granted again before the consumer reads, which makes two events.
 fn event_limit(in_flight_count: usize) -> usize {
     in_flight_count.saturating_mul(2).saturating_add(SPARE_EVENTS).min(EVENTS_MAX)
 }
@@ -156,7 +166,7 @@ impl StreamEvents {
         if self.events.recv_many(events, count_max).await > 0 { Ok(()) } else { Err(self.end.reason()) }
     }
 
-    /// Takes all events that wait now.
+    /// Takes all buffered events without waiting.
     pub fn take_waiting(&mut self, events: &mut Vec<StreamEvent>) {
         events.extend(std::iter::from_fn(|| self.events.try_recv().ok()));
     }
@@ -175,27 +185,27 @@ impl StreamEvents {
         self
     }
 
-    /// Whether this stream replaced one with the same incarnation. That one may be attached already, and the
-    /// machine does not tell them apart.
+    /// Whether this stream replaced one with the same incarnation. The replaced stream may already be
+    /// attached, and the state machine cannot distinguish the two.
     #[must_use]
     pub fn is_replacement(&self) -> bool {
         self.is_replacement
     }
 
-    /// Sets the limit of waiting events, once the consumer is attached with this window. Messages that it had
-    /// in flight before are waiting in the buffer by now, and may be more than the window.
+    /// Sets the limit on buffered events, once the consumer is attached with this window. Leases that are
+    /// resent after a reconnect are already in the buffer, and may exceed the window.
     pub fn set_attached(&self, window_messages: u32) {
         let in_flight_count = self.events.len().max(window_messages as usize);
         self.events_max.store(event_limit(in_flight_count), Ordering::Relaxed);
     }
 
     /// Adapts the limit to a new window. A smaller window does not lower it, since that could end a stream
-    /// that has kept its limits.
+    /// that has stayed within its earlier window.
     pub fn set_window(&self, window_messages: u32) {
         self.events_max.fetch_max(event_limit(window_messages as usize), Ordering::Relaxed);
     }
 
-    /// Why the dispatcher ended the stream; `None` while it has not.
+    /// Why the dispatcher ended the stream, or `None` while the stream is open.
     #[must_use]
     pub fn end_reason(&self) -> Option<StreamEnd> {
         self.end.reason.get().copied()

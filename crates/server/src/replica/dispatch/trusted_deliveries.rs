@@ -1,8 +1,9 @@
-//! The planted bug [`Canary::EffectsTrusted`]: a dispatcher that takes effects for the truth.
+//! A deliberate bug, [`Canary::EffectsTrusted`], with which test builds prove that the checkers detect such a
+//! fault: a dispatcher that treats effects as the source of truth.
 //!
-//! It remembers the messages that it delivered, removes those whose lease an effect ended, and sends the rest
-//! to a consumer that attaches again. That is wrong, since no effect reports a lease that its consumer has
-//! settled.
+//! It remembers the messages that it delivered, removes those whose lease an effect ended, and resends the
+//! rest to a consumer that attaches again. That is wrong, because no effect reports a lease that its consumer
+//! has settled.
 
 use std::collections::BTreeMap;
 
@@ -36,7 +37,7 @@ impl TrustedDeliveries {
         }
     }
 
-    /// The effects that deliver them once more; none while the bug is not in force.
+    /// Returns effects that deliver a consumer's remembered messages again. Empty unless the bug is enabled.
     pub(crate) fn resend_trusted(&self, uid: QueueUid, consumer: Id128, incarnation: u64) -> Vec<Effect> {
         let known = self.0.get(&(uid, consumer)).filter(|_| Canary::EffectsTrusted.is_planted());
         let deliver = |delivery: &Delivery| {

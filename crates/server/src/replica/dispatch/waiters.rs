@@ -1,10 +1,12 @@
-//! Receives that wait for messages: first come, first served.
+//! Unary receives that wait for messages (long polling), served first come, first served.
 //!
-//! The effect `Ready` says that messages are available, but not how many. So it wakes the first waiter, and a
-//! waiter that goes away after it was woken wakes the next one. Invariant: after a `Ready`, waiters go on
-//! proposing until a proposal came back empty, even if some of them go away.
+//! A waiter is not handed a message. It is woken, and then proposes a receive to the log. The effect `Ready`
+//! says that messages are available, but not how many. So it wakes only the first waiter, and a waiter that
+//! leaves after it was woken wakes the next one. Invariant: after a `Ready`, waiters keep proposing until a
+//! proposal comes back empty, even if some of them are cancelled.
 //!
-//! `GroupReady` does the same among the waiters of one consumer, because others would find nothing.
+//! `GroupReady` announces messages that only one consumer may get. It starts the same chain among that
+//! consumer's waiters, because others would find nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -14,21 +16,22 @@ use tokio::sync::Notify;
 
 use super::GroupRegistry;
 
-/// What a call waits for. Each kind has a line of its own, because a waiter that finds nothing wakes nobody,
-/// although one of another kind might have found something.
+/// What a call waits for. Each kind has its own FIFO queue, because a waiter that finds nothing ends the
+/// chain of wake-ups, although a waiter of another kind might have found something.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WaitKind {
     /// Any message.
     Message,
-    /// A message of the group that its consumer holds.
+    /// A message of the ordering group that the consumer holds.
     HeldMessage,
-    /// A group to hold.
+    /// An ordering group that is free to be held.
     FreeGroup,
 }
 
-/// The waiting receives of one queue, in the order in which they came.
+/// The waiting receives of one queue and kind, in order of arrival.
 #[derive(Default)]
 pub(super) struct ReceiveWaiters {
+    /// The waiters, keyed by their rising registration ids.
     entries: BTreeMap<u64, WaiterEntry>,
     by_consumer: BTreeSet<(Id128, u64)>,
 }
@@ -36,11 +39,12 @@ pub(super) struct ReceiveWaiters {
 struct WaiterEntry {
     consumer: Id128,
     wake: Arc<Notify>,
-    /// It was told to propose (again), and has not begun to.
+    /// The waiter was woken, and has not started its proposal yet.
     is_woken: bool,
-    /// It is proposing. If it goes away now, it may leave messages behind.
+    /// The waiter's proposal is in progress. If the waiter leaves now, ready messages may remain.
     is_proposing: bool,
-    /// It was told of messages that only its consumer may get, and has not looked for them yet.
+    /// The waiter was woken for messages that only its consumer may get, and no proposal has come back empty
+    /// since.
     has_group_wake: bool,
 }
 
@@ -49,6 +53,7 @@ impl ReceiveWaiters {
         self.entries.len()
     }
 
+    /// Registers a waiter. It starts as proposing, because its call looks for messages before it first waits.
     pub(super) fn open(
         &mut self,
         registry: Weak<GroupRegistry>,
@@ -77,12 +82,16 @@ impl ReceiveWaiters {
         }
     }
 
-    /// Wakes the first such waiter of one consumer.
+    /// Wakes the first waiter of `consumer` that is not woken yet.
     pub(super) fn wake_first_of(&mut self, consumer: Id128) {
-        let mine = || self.by_consumer.range((consumer, 0)..=(consumer, u64::MAX)).map(|(_, number)| *number);
-        let sleeps = |number: &u64| self.entries.get(number).is_some_and(|entry| !entry.is_woken);
-        // If all of them are woken already, one has to pass it on when it goes away.
-        let Some(registration) = mine().find(sleeps).or_else(|| mine().next()) else { return };
+        let of_consumer =
+            || self.by_consumer.range((consumer, 0)..=(consumer, u64::MAX)).map(|(_, number)| *number);
+        let is_asleep = |number: &u64| self.entries.get(number).is_some_and(|entry| !entry.is_woken);
+        // If all are already woken, mark the first one anyway, so that it passes the wake-up on when it
+        // leaves.
+        let Some(registration) = of_consumer().find(is_asleep).or_else(|| of_consumer().next()) else {
+            return;
+        };
         if let Some(entry) = self.entries.get_mut(&registration) {
             entry.has_group_wake = true;
             entry.wake();
@@ -96,13 +105,16 @@ impl ReceiveWaiters {
         }
     }
 
-    fn pause(&mut self, registration: u64) -> bool {
+    /// Records that a waiter's proposal came back empty. Returns `false` if the waiter is not registered any
+    /// more.
+    fn mark_idle(&mut self, registration: u64) -> bool {
         let Some(entry) = self.entries.get_mut(&registration) else { return false };
         entry.is_proposing = false;
         entry.has_group_wake &= entry.is_woken;
         true
     }
 
+    /// Consumes a pending wake-up, and marks the waiter as proposing. Returns whether there was one.
     fn take_wake(&mut self, registration: u64) -> bool {
         let Some(entry) = self.entries.get_mut(&registration) else { return false };
         let woken = std::mem::take(&mut entry.is_woken);
@@ -110,6 +122,7 @@ impl ReceiveWaiters {
         woken
     }
 
+    /// Unregisters a waiter, and passes on any wake-up that it has not used up.
     fn remove(&mut self, kind: WaitKind, registration: u64) {
         let Some(entry) = self.entries.remove(&registration) else { return };
         self.by_consumer.remove(&(entry.consumer, registration));
@@ -132,9 +145,9 @@ impl WaiterEntry {
 /// How a wait ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wake {
-    /// Propose again.
+    /// Messages may be available: check again.
     Ready,
-    /// The queue is gone, or this node no longer leads it. Look it up again.
+    /// The queue is gone, or this node has lost leadership. Look the queue up again.
     Ended,
 }
 
@@ -151,7 +164,7 @@ impl ReceiveWaiter {
     /// Waits until a proposal may find messages. Call it only after a proposal came back empty. Cancel safe.
     pub async fn wait_ready(&mut self) -> Wake {
         loop {
-            let is_registered = self.with(|waiters, number| waiters.pause(number));
+            let is_registered = self.with(|waiters, number| waiters.mark_idle(number));
             if is_registered != Some(true) {
                 return Wake::Ended;
             }
@@ -162,6 +175,7 @@ impl ReceiveWaiter {
         }
     }
 
+    /// Calls `work` under the registry's lock. Returns `None` if the queue's registrations were ended.
     fn with<R>(&self, work: impl FnOnce(&mut ReceiveWaiters, u64) -> R) -> Option<R> {
         let registration = self.registration;
         self.registry.upgrade()?.with_waiters(self.uid, self.kind, |waiters| work(waiters, registration))

@@ -1,7 +1,8 @@
-//! The messages of one queue by the hash of one kind of id.
+//! An index of one queue's messages by the hash of one kind of id, such as the correlation id. It lets a
+//! selector that names an id read only the candidates instead of the whole queue.
 //!
-//! Invariant: every live message below `end` that has such an id has an entry. Entries of gone messages and
-//! of other ids with the same hash do no harm, since each candidate is read and compared.
+//! Invariant: every live message below `end` that has such an id has an entry. Entries of removed messages
+//! and hash collisions do no harm, since each candidate is read and compared.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -12,20 +13,24 @@ use phalanx_state_machine::ids::Sequence;
 
 use super::page::PAGE_MESSAGES_MAX;
 
-/// Most entries of all indexes of a node, about 28 bytes each. Further messages are searched one by one.
+/// Maximum number of entries in all indexes of a node, about 28 bytes each. Further messages are scanned
+/// sequentially.
 const ENTRIES_PER_NODE_MAX: usize = 8_000_000;
 /// Entries that one step of pruning examines. It must outpace the page that is added between two steps.
 const PRUNE_STEP_ENTRIES: usize = 8 * PAGE_MESSAGES_MAX;
 
 pub(super) struct IdIndex {
+    /// Messages below this sequence are indexed.
     pub(super) end: Sequence,
+    /// Pairs of an id's hash and a message's sequence.
     entries: BTreeSet<(u64, Sequence)>,
-    /// Where the pruning that is under way goes on.
+    /// The entry at which the current pruning pass continues. `None` between passes.
     prune_from: Option<(u64, Sequence)>,
-    /// Entries after the last pruning.
+    /// Number of entries after the last pruning step.
     pruned_len: usize,
-    /// Most messages that the queue has had since.
+    /// The highest number of messages that the queue has had since that step.
     peak_live_count: usize,
+    /// Number of entries in all indexes of the node.
     node_entries: Arc<AtomicUsize>,
 }
 
@@ -51,13 +56,14 @@ impl IdIndex {
         }
     }
 
-    /// Rising.
+    /// The sequences within `range` whose id has this hash, in ascending order.
     pub(super) fn find(&self, hash: u64, range: Range<Sequence>) -> impl Iterator<Item = Sequence> {
         self.entries.range((hash, range.start)..(hash, range.end)).map(|(_, sequence)| *sequence)
     }
 
-    /// Removes some entries of gone messages. A pass begins when the index has grown or the queue has shrunk
-    /// by a good part, so each message pays for a few steps.
+    /// Runs one bounded step of removing the entries of messages that are gone. A pass begins only when the
+    /// index has grown or the queue has shrunk by about a quarter, so the amortized cost for each message is
+    /// constant.
     pub(super) fn prune(&mut self, live_count: usize, is_live: &dyn Fn(Sequence) -> bool) {
         let exceeds = |more: usize, less: usize| more > less + less / 4 + PAGE_MESSAGES_MAX;
         let len = self.entries.len();

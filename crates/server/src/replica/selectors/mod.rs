@@ -1,6 +1,9 @@
-//! Finds the messages of consumers with selectors, on the leader (ADR 0064).
+//! Message selectors: on the leader, finds the messages that match a consumer's filter (ADR 0064).
 //!
-//! A queue has a task only while selectors are used on it. All that the task knows is a cache: a new leader
+//! The state machine does not evaluate selectors. Instead, streams and calls submit *searches* to a task for
+//! their queue. The task reads the messages, remembers the matches, and has them leased by sequence.
+//!
+//! A queue has a task only while selectors are used on it. All of the task's state is a cache: a new leader
 //! reads the messages again. Invariant: nothing is proposed while no message can be delivered or pulled.
 
 mod id_index;
@@ -25,27 +28,30 @@ use super::Replica;
 use super::dispatch::{Dispatcher, REGISTRATIONS_MAX};
 use crate::{platform, status};
 
-/// Most searches of one queue: its streams, their drains, and as many calls.
+/// Maximum number of searches on one queue: enough for all its streams, their drains, and as many unary
+/// calls.
 const SEARCHES_MAX: usize = 3 * REGISTRATIONS_MAX;
 
-/// The tasks of this node.
+/// The selector tasks of this node.
 #[derive(Default)]
 pub(super) struct SelectorTasks {
+    /// The channel to the task of each queue that has one.
     inboxes: Mutex<BTreeMap<(RaftGroupId, QueueUid), mpsc::Sender<Search>>>,
-    /// Entries in the id indexes of all of them.
+    /// Total number of entries in the id indexes of all tasks.
     indexed_ids: Arc<AtomicUsize>,
 }
 
 /// What a search is for.
 #[derive(Clone, Copy)]
 pub(crate) enum SearchKind {
-    /// Has matches leased to an attached stream. Ends only with an error.
+    /// Keeps leasing matches to an attached stream. It ends only with an error.
     Stream { consumer: Id128, incarnation: u64 },
-    /// Ends when that stream has no room, or no match is ready for it.
+    /// Completes when the stream has no room, or no match is ready for it.
     Drain { consumer: Id128, incarnation: u64 },
-    /// Finds what a consumer may receive next. With `waits`, that is at least one message.
+    /// Finds the messages that a unary receive may lease next. With `waits`, it completes only when there is
+    /// at least one.
     Receive { consumer: Id128, mode: GroupMode, count_max: usize, waits: bool },
-    /// Finds matches in any state, by sequence.
+    /// Lists matches in any state, in order of sequence.
     List { from: Sequence, count_max: usize },
 }
 
@@ -53,35 +59,38 @@ pub(crate) enum SearchKind {
 #[derive(Default)]
 pub(crate) struct Found {
     pub(crate) sequences: Vec<Sequence>,
-    /// Keep it until the messages are leased: meanwhile no other search finds them.
+    /// Reserves the messages: no other search finds them while this is alive. Keep it until they are leased.
     _claim: Option<oneshot::Sender<()>>,
 }
 
-/// A search in progress. Dropping it calls it off.
+/// A search in progress. Dropping it cancels the search.
 pub(crate) type PendingSearch = BoxFuture<'static, Result<Found, Status>>;
 
+/// A search as the task holds it.
 struct Search {
     selector: Arc<Selector>,
     kind: SearchKind,
-    /// The end of the queue when it began. It is complete once the messages before that are examined.
+    /// The end of the queue when the search began. The search is complete once all earlier messages are
+    /// examined.
     goal: Option<Sequence>,
-    /// `None` once it is answered.
-    answer: Option<oneshot::Sender<Result<Found, Status>>>,
+    /// The channel for the result. `None` once the result is sent.
+    result_sender: Option<oneshot::Sender<Result<Found, Status>>>,
 }
 
 impl Search {
     fn is_open(&self) -> bool {
-        self.answer.as_ref().is_some_and(|answer| !answer.is_closed())
+        self.result_sender.as_ref().is_some_and(|result_sender| !result_sender.is_closed())
     }
 
     fn finish(&mut self, result: Result<Found, Status>) {
-        // This fails if the search was called off.
-        let _ = self.answer.take().map(|answer| answer.send(result));
+        // The send fails if the search was cancelled.
+        let _ = self.result_sender.take().map(|result_sender| result_sender.send(result));
     }
 }
 
 impl Dispatcher {
-    /// Begins a search at once. It fails with `NOT_LEADER` when this node stops serving the queue.
+    /// Starts a search immediately, and spawns the queue's task if it has none. The search fails with
+    /// `NOT_LEADER` when this node stops serving the queue.
     pub(crate) fn search(
         self: &Arc<Self>,
         replica: &Arc<Replica>,
@@ -89,8 +98,9 @@ impl Dispatcher {
         selector: &Arc<Selector>,
         kind: SearchKind,
     ) -> PendingSearch {
-        let (answer, result) = oneshot::channel();
-        let search = Search { selector: Arc::clone(selector), kind, goal: None, answer: Some(answer) };
+        let (result_sender, result) = oneshot::channel();
+        let search =
+            Search { selector: Arc::clone(selector), kind, goal: None, result_sender: Some(result_sender) };
         let mut inboxes = self.selectors.inboxes.lock();
         let mut new_inbox = None;
         let inbox = inboxes.entry((replica.id(), uid)).or_insert_with(|| {
@@ -98,8 +108,8 @@ impl Dispatcher {
             new_inbox = Some(receiver);
             sender
         });
-        if let Err(refused) = inbox.try_send(search) {
-            refused.into_inner().finish(Err(too_many()));
+        if let Err(send_error) = inbox.try_send(search) {
+            send_error.into_inner().finish(Err(too_many()));
         }
         drop(inboxes);
         if let Some(inbox) = new_inbox {
@@ -116,5 +126,5 @@ fn too_many() -> Status {
 
 /// The error for a selector on a fair queue.
 pub(crate) fn fair_queue() -> Status {
-    status::invalid("selector", "a fair queue gives no message out of turn")
+    status::invalid("selector", "is not supported on a fair queue, which delivers in turn")
 }

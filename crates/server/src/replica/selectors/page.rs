@@ -1,4 +1,4 @@
-//! Reads a queue, and pages of its messages, for selectors.
+//! The selector task's read access to its queue: the queue's state, and pages of decoded messages.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -8,33 +8,38 @@ use phalanx_state_machine::machine::{PeekQuery, PeekScope, PeekedMessage, Scanne
 use tonic::Status;
 
 use crate::replica::Replica;
-use crate::replica::payloads::{ReadPurpose, is_stand_in, read_payloads};
+use crate::replica::payloads::{ReadPurpose, is_placeholder, read_payloads};
 
-/// Most messages that are read at a time.
+/// Maximum number of messages in one page.
 pub(super) const PAGE_MESSAGES_MAX: usize = 2_048;
-/// Most bytes of them.
+/// Maximum payload bytes in one page.
 const PAGE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
+/// Reads one queue from the leader's replica.
 pub(super) struct QueueReader {
     pub(super) replica: Arc<Replica>,
     pub(super) uid: QueueUid,
 }
 
+/// Messages that were read together, in order of sequence.
 #[derive(Default)]
 pub(super) struct Page {
-    /// It has all wanted messages with these sequences, except those that no replica can read.
+    /// The sequences that the page covers. It has all requested messages in this range, except those that no
+    /// replica can read.
     pub(super) range: Range<Sequence>,
     pub(super) messages: Vec<ScannedMessage>,
 }
 
 impl QueueReader {
-    /// Fails if the queue is not here any more.
+    /// Calls `read` under the state machine's lock. Fails with `NOT_LEADER` if the queue is not on this shard
+    /// any more.
     pub(super) fn view<R>(&self, read: impl FnOnce(&SelectorView<'_>) -> R) -> Result<R, Status> {
         let result = self.replica.group.read(|machine| machine.selector_view(self.uid).as_ref().map(read));
         result.ok_or_else(|| self.replica.not_leader())
     }
 
-    /// The first messages of a range; only those with these rising `sequences`, unless there are none.
+    /// Reads the first page of messages in `range`. If `sequences` is not empty, only those messages are
+    /// read; they must be in ascending order.
     pub(super) async fn page(&self, range: Range<Sequence>, sequences: &[Sequence]) -> Result<Page, Status> {
         let query = PeekQuery {
             from: range.start,
@@ -55,7 +60,12 @@ impl QueueReader {
         let read = read_payloads(&self.replica.group, self.uid, wanted, ReadPurpose::Look).await?;
         let wall = self.replica.clock.wall_clock();
         let messages = read.into_iter().filter_map(|(_, payload, (seen, priority))| {
-            ScannedMessage::decode(&seen, priority, &payload.filter(|payload| !is_stand_in(payload))?, wall)
+            ScannedMessage::decode(
+                &seen,
+                priority,
+                &payload.filter(|payload| !is_placeholder(payload))?,
+                wall,
+            )
         });
         let end = next.map_or(range.end, |next| next.min(range.end));
         Ok(Page { range: range.start..end, messages: messages.collect() })

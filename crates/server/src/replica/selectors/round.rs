@@ -1,4 +1,7 @@
-//! Shares the known matches among the searches of a queue, in one read of its state.
+//! Distributes the known matches among the searches of a queue.
+//!
+//! A round runs within one read of the state machine, and does no I/O. Streams are served first, then drains,
+//! receives and listings. The result is a [`Plan`], which the task carries out.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,28 +14,29 @@ use tokio::sync::oneshot;
 use super::scans::Scans;
 use super::{Found, Search, SearchKind, fair_queue};
 
-/// What is left to do after a round.
+/// What the task must do after a round.
 #[derive(Default)]
 pub(super) struct Plan {
+    /// The messages to lease to each stream.
     pub(super) streams: Vec<SelectedMessages>,
-    /// Each ends when a receive has tried to lease what it was given.
+    /// Each channel closes when a receive has tried to lease the messages that it was given.
     pub(super) claims: Vec<oneshot::Receiver<()>>,
-    /// The machine has messages to deliver or to pull.
+    /// The state machine has messages to deliver, or to pull from a topic, so a command must be proposed.
     pub(super) needs_command: bool,
-    /// There are messages to examine, even if nothing changes.
+    /// Unexamined messages remain, so another round is needed even if the queue does not change.
     pub(super) is_behind: bool,
 }
 
 struct Round<'a> {
     view: &'a SelectorView<'a>,
     scans: &'a mut Scans,
-    /// Messages that no further search may get.
+    /// Messages that no further search may get: they are already assigned, or must be examined again.
     taken: BTreeSet<Sequence>,
     plan: Plan,
 }
 
-/// Answers the searches that can be answered, and plans the leases of streams.
-pub(super) fn share(view: &SelectorView<'_>, scans: &mut Scans, searches: &mut [Search]) -> Plan {
+/// Completes the searches that have a result, and plans the leases of streams.
+pub(super) fn distribute(view: &SelectorView<'_>, scans: &mut Scans, searches: &mut [Search]) -> Plan {
     scans.validate(view);
     let plan = Plan { is_behind: !scans.changed.is_empty(), ..Plan::default() };
     let mut round = Round { view, taken: scans.changed.clone(), scans, plan };
@@ -41,12 +45,13 @@ pub(super) fn share(view: &SelectorView<'_>, scans: &mut Scans, searches: &mut [
         leasing.for_each(|search| search.finish(Err(fair_queue())));
     }
     round.serve_streams(searches);
-    searches.iter_mut().filter(|search| search.is_open()).for_each(|search| round.answer(search));
+    searches.iter_mut().filter(|search| search.is_open()).for_each(|search| round.try_complete(search));
     round.plan.needs_command |= !round.plan.streams.is_empty() || view.others_wait();
     round.plan
 }
 
 impl Round<'_> {
+    /// Assigns matches to the streams that have room, within the limit of one command.
     fn serve_streams(&mut self, searches: &[Search]) {
         let mut open = Vec::new();
         for search in searches.iter().filter(|search| search.is_open()) {
@@ -56,6 +61,7 @@ impl Round<'_> {
                 open.push((room, search, consumer, incarnation));
             }
         }
+        // The order of `StreamRoom` puts the highest priority first, and then the fewest messages in flight.
         open.sort_by_key(|(room, ..)| *room);
         // Streams with the same selector and priority get equal shares.
         let mut unserved = BTreeMap::<_, usize>::new();
@@ -65,6 +71,7 @@ impl Round<'_> {
         let mut left = SELECTED_PER_COMMAND_MAX;
         for (room, search, consumer, incarnation) in open {
             let peers = unserved.entry((room.priority, search.selector.text())).or_insert(1);
+            // Pick enough for all unserved peers, then keep this stream's share, as far as its window allows.
             let mut sequences = self.pick(search, consumer, left.min(room.messages * *peers));
             sequences.truncate(sequences.len().div_ceil(*peers));
             sequences.truncate(self.view.fitting_count(room, &sequences));
@@ -77,7 +84,8 @@ impl Round<'_> {
         }
     }
 
-    fn answer(&mut self, search: &mut Search) {
+    /// Completes a drain, receive or listing if its result is known.
+    fn try_complete(&mut self, search: &mut Search) {
         let is_complete = self.is_complete(search);
         match search.kind {
             SearchKind::Stream { .. } => {}
@@ -117,13 +125,17 @@ impl Round<'_> {
         }
     }
 
+    /// Whether all messages up to the search's goal have been examined.
     fn is_complete(&mut self, search: &Search) -> bool {
         self.scans.of(&search.selector).end
             >= search.goal.unwrap_or(Sequence::MAX).min(self.view.waiting_end())
     }
 
+    /// Picks up to `count_max` matches that `consumer` may lease, and notes in the plan whether more work
+    /// remains.
     fn pick(&mut self, search: &Search, consumer: Id128, count_max: usize) -> Vec<Sequence> {
-        // A message that is not examined yet may have a higher priority.
+        // Until the scan is complete, take only the highest priority: an unexamined message might outrank any
+        // other match.
         let priority_min = if self.is_complete(search) { 0 } else { self.view.highest_priority() };
         let scan = self.scans.of(&search.selector);
         self.plan.is_behind |= scan.end < self.view.end();

@@ -1,5 +1,8 @@
-//! Which messages of one queue match which selector. A selector examines each message once, and again only if
-//! its headers change. Consumers with the same selector share that work.
+//! Caches which messages of one queue match which selector.
+//!
+//! Each distinct selector has a *scan*, which advances through the queue page by page. It examines each
+//! message once, and again only if the message's headers change. Consumers with the same selector share a
+//! scan. A selector that names ids uses an [`IdIndex`] to skip the other messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,29 +17,36 @@ use tonic::Status;
 use super::id_index::IdIndex;
 use super::page::{PAGE_MESSAGES_MAX, Page, QueueReader};
 
-/// Most selectors whose matches are kept while nobody uses them.
+/// Maximum number of unused scans whose matches are kept.
 const UNUSED_SCANS_MAX: usize = 64;
 
 type Indexes = BTreeMap<IdKind, IdIndex>;
 
+/// The scans and id indexes of one queue.
 #[derive(Default)]
 pub(super) struct Scans {
+    /// The scans, keyed by the selector's source string.
     by_text: BTreeMap<String, Scan>,
     indexes: Indexes,
+    /// Number of entries in all id indexes of the node.
     node_entries: Arc<AtomicUsize>,
+    /// The queue's epoch when the cache was started. While it stays the same, no message is added below the
+    /// queue's end.
     epoch: u32,
+    /// Number of the current round, to find the least recently used scans.
     round: u64,
     headers: HeaderWatch,
-    /// Messages that must be examined again before anybody gets them.
+    /// Messages whose headers have changed. They must be examined again before any search gets them.
     pub(super) changed: BTreeSet<Sequence>,
 }
 
+/// The progress and the matches of one selector.
 pub(super) struct Scan {
     selector: Arc<Selector>,
-    /// Messages below are examined.
+    /// Messages below this sequence have been examined.
     pub(super) end: Sequence,
     pub(super) matches: MatchSet,
-    /// Somebody waits for its matches in this round.
+    /// Whether a search needs the scan's matches in this round.
     pub(super) is_wanted: bool,
     used_round: u64,
 }
@@ -46,7 +56,8 @@ impl Scans {
         Self { node_entries, ..Self::default() }
     }
 
-    /// Forgets what is no longer true.
+    /// Invalidates stale results: everything if the queue's epoch has changed, and otherwise the messages
+    /// whose headers have changed.
     pub(super) fn validate(&mut self, view: &SelectorView<'_>) {
         if self.epoch != view.epoch() {
             *self = Self { epoch: view.epoch(), ..Self::new(Arc::clone(&self.node_entries)) };
@@ -54,7 +65,7 @@ impl Scans {
         self.headers.poll(view, &mut self.changed);
     }
 
-    /// Frees what the last round did not need.
+    /// Starts a round: prunes removed messages, and evicts unused scans beyond [`UNUSED_SCANS_MAX`].
     pub(super) fn begin_round(&mut self, view: &SelectorView<'_>) {
         self.validate(view);
         for index in self.indexes.values_mut() {
@@ -68,7 +79,8 @@ impl Scans {
                 unused.push((scan.used_round, Arc::clone(&scan.selector)));
             }
         }
-        // Those with ids go first: the index makes them again at little cost.
+        // Evict selectors with ids first, because the index rebuilds their scans cheaply. The sort puts the
+        // scans to keep at the end.
         unused.sort_by_key(|(round, selector)| (selector.ids().is_none(), *round));
         for (_, selector) in unused.iter().rev().skip(UNUSED_SCANS_MAX) {
             self.by_text.remove(selector.text());
@@ -76,6 +88,7 @@ impl Scans {
         self.round += 1;
     }
 
+    /// Returns the scan of a selector, creating it if necessary, and marks it as used in this round.
     pub(super) fn of(&mut self, selector: &Arc<Selector>) -> &mut Scan {
         if !self.by_text.contains_key(selector.text()) {
             let scan = Scan {
@@ -92,12 +105,12 @@ impl Scans {
         scan
     }
 
-    /// Brings each wanted selector one page closer to `end`.
+    /// Advances each wanted scan by up to one page towards `end`.
     pub(super) async fn advance(&mut self, queue: &QueueReader, end: Sequence) -> Result<(), Status> {
         self.examine_changed(queue).await?;
         let mut behind: Vec<_> =
             self.by_text.values_mut().filter(|scan| scan.is_wanted && scan.end < end).collect();
-        // So that neighbours share a page.
+        // Sort by position, so that scans which are close together share one page read.
         behind.sort_by_key(|scan| scan.end);
         let mut page = Page::default();
         let kinds: BTreeSet<IdKind> = behind.iter().flat_map(|scan| scan.id_kinds()).collect();
@@ -125,6 +138,7 @@ impl Scans {
         Ok(())
     }
 
+    /// Examines the messages with changed headers again, for all scans and indexes.
     async fn examine_changed(&mut self, queue: &QueueReader) -> Result<(), Status> {
         while !self.changed.is_empty() {
             let first: Vec<_> = self.changed.iter().copied().take(PAGE_MESSAGES_MAX).collect();
@@ -133,7 +147,8 @@ impl Scans {
                 add_ids(index, *kind, &page.messages);
             }
             for scan in self.by_text.values_mut() {
-                // A match behind its end would pass those that it has yet to find.
+                // Skip messages beyond the scan's end: such a match would overtake those that the scan has
+                // yet to find.
                 let count = page.messages.partition_point(|message| message.sequence < scan.end);
                 scan.examine(&page.messages[..count]).await;
             }
@@ -159,12 +174,14 @@ impl Scan {
 
     async fn examine(&mut self, messages: &[ScannedMessage]) {
         for message in messages {
+            // Yield now and then, so that a long page does not block the runtime's thread.
             self.matches.set(message.priority, message.sequence, self.selector.matches(message));
             tokio::task::coop::consume_budget().await;
         }
     }
 
-    /// Examines a page of the messages that have its ids. `false`: no index helps.
+    /// Advances the scan by examining only the messages that have the selector's ids, at most one page.
+    /// Returns `false` if no index helps, so that the caller must scan sequentially.
     async fn look_up(
         &mut self,
         queue: &QueueReader,
@@ -184,6 +201,7 @@ impl Scan {
                     candidates.extend(indexes[&kind].find(hash, range.clone()).take(PAGE_MESSAGES_MAX + 1));
                 }
             }
+            // Keep the lowest candidates, and end the range at the first one that does not fit into the page.
             while candidates.len() > PAGE_MESSAGES_MAX {
                 range.end = candidates.pop_last().unwrap_or(range.end);
             }

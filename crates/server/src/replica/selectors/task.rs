@@ -1,4 +1,7 @@
-//! The task that serves the selectors of one queue: examine new messages, share the matches, propose, wait.
+//! The task that serves the selectors of one queue.
+//!
+//! It works in rounds: examine new messages, distribute the matches among the searches, and propose the
+//! leases. When a round leaves nothing to do, it waits for new messages or a new search.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,21 +20,22 @@ use super::{SEARCHES_MAX, Search, SearchKind, round, too_many};
 use crate::replica::Replica;
 use crate::replica::dispatch::{Dispatcher, Wake};
 
-/// Matches and indexes are kept for so long after the last search.
+/// The task keeps its matches and indexes for this long after the last search, and then exits.
 const IDLE_MAX: Duration = Duration::from_secs(600);
-/// Longest wait for receives to lease what they were given.
+/// Timeout for receives to lease the messages that a round has given them.
 const CLAIM_WAIT_MAX: Duration = Duration::from_secs(1);
-/// Pause after a command that failed or did nothing.
-const RETRY_PAUSE: Duration = Duration::from_millis(10);
+/// Delay after a command that failed or made no progress, which prevents a busy loop.
+const RETRY_DELAY: Duration = Duration::from_millis(10);
 
 struct SelectorTask {
     queue: QueueReader,
     scans: Scans,
-    /// In the order in which they came.
+    /// The open searches, in order of arrival.
     searches: Vec<Search>,
 }
 
-/// Searches that are open when it ends fail with `NOT_LEADER`, so that their callers try again.
+/// Runs the task until it is idle, the queue is gone, or this node loses leadership. Searches that are still
+/// open then fail with `NOT_LEADER`, so that their callers retry.
 pub(super) async fn run(
     dispatcher: Arc<Dispatcher>,
     replica: Arc<Replica>,
@@ -53,7 +57,7 @@ impl SelectorTask {
             return;
         };
         let mut idle_until = Instant::now() + IDLE_MAX;
-        // The round sees what this wake-up would announce.
+        // Discard any pending wake-up: the round that follows sees what it would announce.
         while offers.wait_published().now_or_never() != Some(Wake::Ended) {
             self.searches.retain(Search::is_open);
             while let Ok(search) = inbox.try_recv() {
@@ -76,7 +80,7 @@ impl SelectorTask {
             }
             tokio::select! {
                 biased;
-                // An end shows again in the loop's condition.
+                // `Wake::Ended` is permanent, so the loop's condition sees it again.
                 _ = offers.wait_published() => {}
                 Some(search) = inbox.recv() => self.admit(search),
                 () = tokio::time::sleep_until(idle_until) => {}
@@ -92,13 +96,13 @@ impl SelectorTask {
         }
     }
 
-    /// Returns whether the next round may find more, even if nothing else happens.
+    /// Runs one round. Returns whether the next round may find more even if the queue does not change.
     async fn round(&mut self) -> Result<bool, Status> {
         let Self { queue, scans, searches } = self;
         let end = queue.view(|view| begin_round(view, scans, searches))?;
         scans.advance(queue, end).await?;
-        let (plan, before) = queue.view(|view| (round::share(view, scans, searches), progress(view)))?;
-        let goes_on = plan.needs_command || plan.is_behind || !plan.claims.is_empty();
+        let (plan, before) = queue.view(|view| (round::distribute(view, scans, searches), progress(view)))?;
+        let has_more_work = plan.needs_command || plan.is_behind || !plan.claims.is_empty();
         if plan.needs_command {
             let command = AssignSelected { uid: queue.uid, streams: plan.streams, unseen_from: end };
             if let Err(error) =
@@ -107,19 +111,20 @@ impl SelectorTask {
                 tracing::debug!(uid = queue.uid, %error, "selected messages were not assigned");
             }
             if before.0 == end && queue.view(progress)? == before {
-                tokio::time::sleep(RETRY_PAUSE).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
         }
         let deadline = Instant::now() + CLAIM_WAIT_MAX;
         for claim in plan.claims {
-            // If it takes longer, two may ask for the same message, and the machine gives it to one.
+            // After the timeout, two receives may request the same message. That is safe: the state machine
+            // leases it to only one.
             let _ = tokio::time::timeout_at(deadline, claim).await;
         }
-        Ok(goes_on)
+        Ok(has_more_work)
     }
 }
 
-/// Marks the selectors whose matches are wanted. Returns the end of the queue.
+/// Marks the scans that the searches need, and fixes the goal of each search. Returns the end of the queue.
 fn begin_round(view: &SelectorView<'_>, scans: &mut Scans, searches: &mut [Search]) -> Sequence {
     scans.begin_round(view);
     for search in searches {
@@ -135,7 +140,7 @@ fn begin_round(view: &SelectorView<'_>, scans: &mut Scans, searches: &mut [Searc
     view.end()
 }
 
-/// Changes when a message is added, pulled or leased.
+/// A value that changes whenever a message is added, pulled from the topic, or leased.
 fn progress(view: &SelectorView<'_>) -> (Sequence, u64) {
     (view.end(), view.delivered_total())
 }

@@ -1,4 +1,4 @@
-//! W3C trace contexts of messages.
+//! Extracts the W3C trace context from a stored message.
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -6,7 +6,7 @@ use prost::Message as _;
 /// The flag `sampled` of a trace context.
 const SAMPLED: u8 = 1;
 
-/// The sender's span, which the sender records.
+/// Identifies the sender's span in a sampled trace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TraceContext {
     /// Id of the whole trace, not 0.
@@ -23,7 +23,8 @@ struct Envelope {
 }
 
 impl TraceContext {
-    /// The context in an encoded `phalanx.v1.Message`, if its sender records the trace.
+    /// Extracts the context from an encoded `phalanx.v1.Message`. Returns `None` unless it has a valid
+    /// `traceparent` with the flag `sampled`.
     #[must_use]
     pub fn from_payload(payload: &Bytes) -> Option<Self> {
         let Envelope { traceparent } = Envelope::decode(payload.clone()).ok()?;
@@ -37,7 +38,9 @@ impl TraceContext {
             let part = parts.next().filter(|part| part.len() == length)?;
             u128::from_str_radix(part, 16).ok()
         };
-        let (trace_id, span_id, flags) = (digits(32)?, digits(16)? as u64, digits(2)? as u8);
+        let trace_id = digits(32)?;
+        let span_id = digits(16)? as u64;
+        let flags = digits(2)? as u8;
         let is_recorded = trace_id != 0 && span_id != 0 && flags & SAMPLED != 0;
         is_recorded.then_some(Self { trace_id, span_id })
     }

@@ -1,4 +1,7 @@
-//! A log that records spans of the entries that go through it.
+//! A decorator for the batcher's log that records spans for the traced messages in each entry.
+//!
+//! It finds the traced commands before the proposal, which consumes the batch, and emits their spans when the
+//! replies arrive. Entries without such commands pass straight through.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +13,7 @@ use phalanx_state_machine::ids::{NodeId, QueueUid, RaftGroupId};
 use super::Traces;
 use crate::replica::batcher::{Backlog, Log, Proposal, WriteError};
 
-/// Wraps a log: see the module.
+/// A [`Log`] that reports the commits and settles of traced messages.
 pub struct TracedLog<L> {
     log: L,
     traces: Arc<Traces>,
@@ -37,7 +40,8 @@ impl<L: Log> Log for TracedLog<L> {
         if seen.is_empty() {
             return self.log.propose(batch, term);
         }
-        let (traces, since) = (Arc::clone(&self.traces), self.traces.clock.monotonic());
+        let traces = Arc::clone(&self.traces);
+        let since = self.traces.clock.monotonic();
         Box::pin(async move {
             let proposal = self.log.propose(batch, term).await?;
             let traced: Proposal = Box::pin(async move {

@@ -1,11 +1,11 @@
-//! Spans of single messages whose sender records a trace.
+//! Distributed tracing of individual messages.
 //!
-//! A message whose `traceparent` is marked as sampled is followed by the leader of its queue: how long it
-//! took to be committed, how long it waited for a consumer, and how long the consumer had it. Each of these
-//! is a span under the sender's.
+//! If a message's `traceparent` is marked as sampled, the leader of its queue records three spans as children
+//! of the sender's span: how long the message took to commit, how long it waited for a consumer, and how long
+//! the consumer held it.
 //!
 //! Invariants: nothing waits for a span, memory is bounded, and without a [`SpanSink`] messages are not even
-//! looked at. Messages in flight are remembered on this node only, so after a change of leader their last
+//! inspected. Deliveries in flight are remembered on this node only, so after a change of leader their last
 //! span is missing.
 
 mod context;
@@ -28,7 +28,8 @@ pub use context::TraceContext;
 pub use log::TracedLog;
 pub use phalanx_state_machine::reply::SettleResult;
 
-/// Most deliveries that are remembered until they are settled. Beyond that, the oldest lose their last span.
+/// Maximum number of deliveries that are remembered until they are settled. Beyond that, the oldest lose
+/// their last span.
 const IN_FLIGHT_MAX: usize = 65_536;
 
 /// The part of a message's life that a span covers.
@@ -36,9 +37,9 @@ const IN_FLIGHT_MAX: usize = 65_536;
 pub enum SpanKind {
     /// From the proposal until the message was on disk on a majority, and applied.
     Commit,
-    /// From then until a consumer got it.
+    /// From the message's enqueue time until its delivery to a consumer.
     Wait,
-    /// From then until the consumer settled it, with the result.
+    /// From the delivery until the consumer settled the message, with the result.
     Process(SettleResult),
 }
 
@@ -49,15 +50,15 @@ pub struct Span {
     pub parent: TraceContext,
     /// What the span covers.
     pub kind: SpanKind,
-    /// Name of the queue or subscription; of a commit, also of a topic.
+    /// Name of the queue or subscription. For a commit it may also name a topic.
     pub queue: String,
     /// The message's sequence in that queue.
     pub sequence: Sequence,
     /// Number of the delivery, from 1; 0 for a commit.
     pub attempt: u32,
-    /// When it ended, ms since the Unix epoch, by this node's clock.
+    /// When the span ended, ms since the Unix epoch, by this node's clock.
     pub end_ms: u64,
-    /// How long it took.
+    /// The span's duration.
     pub duration: Duration,
 }
 
@@ -67,11 +68,11 @@ pub trait SpanSink: Send + Sync + 'static {
     fn span(&self, span: Span);
 }
 
-/// Follows the traced messages of all groups on this node.
+/// Records the spans of traced messages for all groups on this node.
 pub struct Traces {
     sink: Arc<dyn SpanSink>,
     clock: Arc<dyn Clock>,
-    /// Tells the names of queues.
+    /// The catalog, for looking up the names of queues.
     catalog: OnceLock<Arc<Group>>,
     in_flight: Mutex<InFlightDeliveries>,
 }
@@ -80,7 +81,8 @@ pub struct Traces {
 #[derive(Default)]
 struct InFlightDeliveries {
     by_token: BTreeMap<(QueueUid, Token), InFlightDelivery>,
-    /// The same deliveries, the oldest first, and some that have been settled since.
+    /// The keys of `by_token`, oldest first, for eviction. It also has keys of deliveries that were settled
+    /// since.
     order: VecDeque<(QueueUid, Token)>,
 }
 
@@ -108,12 +110,13 @@ enum TracedAction {
 /// A traced message that is being sent.
 struct SentMessage {
     uid: QueueUid,
-    /// Index of its send in the command. `position` is its index in that send.
+    /// Index of the message's send in the command. `position` is the message's index in that send.
     send_index: usize,
     position: u32,
     parent: TraceContext,
 }
 
+/// The traced messages of one send. `send` is the index of that send in its command.
 fn traced(send: usize, uid: QueueUid, messages: &[NewMessage]) -> impl Iterator<Item = SentMessage> {
     let contexts = (0..)
         .zip(messages)
@@ -130,7 +133,8 @@ fn settled_tokens(settle: &Settle) -> impl Iterator<Item = (QueueUid, Token, Set
     })
 }
 
-/// The sequence of a sent message; `None` if it was a duplicate.
+/// The sequence that the message at `position` of a send was given. `None` if the message was a duplicate, or
+/// the whole send was a retry. Duplicates get no sequence, so they shift the later ones.
 fn sequence_of(sent: &Sent, position: u32) -> Option<Sequence> {
     let mut duplicates_before = 0;
     for (duplicate, _) in &sent.duplicates {
@@ -149,7 +153,7 @@ impl Traces {
         Arc::new(Self { sink, clock, catalog: OnceLock::new(), in_flight: Mutex::default() })
     }
 
-    /// Sets the catalog's group, which tells the names of queues.
+    /// Sets the catalog's group, in which the names of queues are looked up.
     pub(crate) fn set_catalog(&self, catalog: &Arc<Group>) {
         // The catalog is opened once, so this is the first call.
         let _ = self.catalog.set(Arc::clone(catalog));
@@ -158,7 +162,8 @@ impl Traces {
     /// Records that a consumer got a message, at machine time `now_ms`.
     pub(crate) fn delivered(&self, uid: QueueUid, delivery: &Delivery, payload: &Bytes, now_ms: TimestampMs) {
         let Some(parent) = TraceContext::from_payload(payload) else { return };
-        // A consumer that attaches again gets its leased messages a second time.
+        // A consumer that attaches again gets its leased messages a second time, which must not repeat the
+        // span.
         if self.in_flight.lock().by_token.contains_key(&(uid, delivery.token)) {
             return;
         }
@@ -256,6 +261,7 @@ impl Traces {
         }
     }
 
+    /// Reports the `Process` span of a delivery, unless its lease was only extended.
     fn emit_settled(&self, uid: QueueUid, token: Token, result: SettleResult) {
         if matches!(result, SettleResult::Extended(_)) {
             return;
