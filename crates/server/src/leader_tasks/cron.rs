@@ -24,10 +24,10 @@ impl CronSchedule {
     /// first. An empty time zone means UTC.
     ///
     /// # Errors
-    /// What is wrong with the expression or the time zone, as text for its author.
+    /// A message for the schedule's author that says what is wrong with the expression or the time zone.
     pub fn new(cron: &str, time_zone: &str) -> Result<Self, String> {
-        // When the clocks change, a job at fixed hours still runs once for each of them. A job of every hour
-        // runs in each hour that exists.
+        // Across a daylight saving change, a job at fixed hours still runs once for each of them, and an
+        // hourly job runs in each hour that exists.
         let parser = CronParser::builder().fixed_time_rule(FixedTimeRule::NoWildcard).build();
         let parsed = parser.parse(cron).map_err(|why| format!("cron {cron:?}: {why}"))?;
         let name = if time_zone.is_empty() { "UTC" } else { time_zone };
@@ -43,7 +43,7 @@ impl CronSchedule {
     /// If `after_ms` is beyond the range of the calendar.
     pub fn next_after(&self, after_ms: TimestampMs) -> Result<TimestampMs, String> {
         let after = i64::try_from(after_ms).ok().and_then(DateTime::from_timestamp_millis);
-        let after = after.ok_or_else(|| format!("{after_ms} ms is beyond every calendar"))?;
+        let after = after.ok_or_else(|| format!("{after_ms} ms is outside the calendar's range"))?;
         match self.cron.find_next_occurrence(&after.with_timezone(&self.zone), false) {
             Ok(next) => Ok(u64::try_from(next.timestamp_millis()).unwrap_or(u64::MAX)),
             Err(CronError::TimeSearchLimitExceeded) => Ok(u64::MAX),

@@ -1,12 +1,12 @@
-//! The dead-letter headers: from which queues a message came, and why. The leader of the queue that it leaves
-//! adds them.
+//! The dead-letter headers, which record the queues that a message has left, and why. The leader of the queue
+//! that it leaves adds them. This file also computes a transferred message's delay and expiry.
 //!
 //! A payload is an encoded `phalanx.v1.Message`. All other fields are copied byte for byte, so that fields of
 //! a newer version are not lost.
 //!
-//! A field of its own (`HopCount`) counts the queues that the message left by itself, without a decision of a
-//! person or a consumer. The headers cannot hold that count: they are for people, and senders may write them.
-//! The API drops the field from messages of clients.
+//! A separate field (`HopCount`) prevents endless loops. It counts the queues that the message has left
+//! automatically, without a decision of an operator or a consumer. The headers cannot hold that count,
+//! because they are informational and senders may write them. The API drops the field from clients' messages.
 
 use std::collections::BTreeMap;
 
@@ -25,18 +25,19 @@ use crate::replica::payload_headers;
 
 /// Name of the queue that the message left last as a dead letter.
 pub const QUEUE: &str = "phalanx-dead-letter-queue";
-/// Reason: rejected, max-deliveries, expired or overflow.
+/// Why the message became a dead letter, such as rejected, max-deliveries, expired or overflow.
 pub const REASON: &str = "phalanx-dead-letter-reason";
-/// Time of that, ms since the Unix epoch.
+/// When the message became a dead letter, ms since the Unix epoch.
 pub const TIME_MS: &str = "phalanx-dead-letter-time-ms";
 /// Number of deliveries that the message had in that queue.
 pub const ATTEMPTS: &str = "phalanx-dead-letter-attempts";
 /// The last [`HOPS_MAX`] times that the message left a queue, the oldest first. Each line has the time,
 /// reason, attempts and queue.
 pub const HISTORY: &str = "phalanx-dead-letter-history";
-/// The message as it was sent: uid of its queue, its sequence there, and the time in ms since the Unix epoch.
+/// Where the message was originally sent: the uid of its queue, its sequence there, and the time in ms since
+/// the Unix epoch.
 pub const ORIGIN: &str = "phalanx-dead-letter-origin";
-/// What the consumer said that rejected the message.
+/// The cause that the consumer gave when it rejected the message.
 pub const CAUSE: &str = "phalanx-dead-letter-cause";
 /// Name of the consumer that rejected the message, or had its last delivery.
 pub const CONSUMER: &str = "phalanx-dead-letter-consumer";
@@ -49,16 +50,16 @@ const HEADERS: [&str; 9] =
 /// Tag of [`HopCount`], reserved in `phalanx.v1.Message`.
 const HOP_COUNT_TAG: u32 = 1000;
 
-/// The field of a payload that only servers write and read. Stored.
+/// A field of a payload that only servers write and read. It is part of the stored format.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 struct HopCount {
-    /// Number of queues that the message has left by itself since the last decision about it: see
-    /// [`is_decision`]. Absent: the dead-letter headers may be those of a sender.
+    /// Number of queues that the message has left automatically since the last decision about it: see
+    /// [`is_decision`]. If it is absent, the dead-letter headers may have been written by a sender.
     #[prost(uint32, optional, tag = "1000")]
     count: Option<u32>,
 }
 
-/// A message in the queue that it leaves.
+/// The position of a message in the queue that it leaves.
 #[derive(Clone, Copy, Debug)]
 pub struct SourcePosition<'a> {
     /// Name of the queue.
@@ -70,7 +71,8 @@ pub struct SourcePosition<'a> {
 }
 
 impl<'a> SourcePosition<'a> {
-    /// A message that leaves a part has left its partitioned queue. Only parts have such high sequences.
+    /// Builds the position. For a part it names the whole partitioned queue instead. A part is recognised by
+    /// its name and by its sequences, which are higher than those of any ordinary queue.
     #[must_use]
     pub fn new(queue: &'a str, uid: QueueUid, sequence: Sequence) -> Self {
         match Part::parse(queue).filter(|part| sequence >= part.first_sequence()) {
@@ -83,8 +85,8 @@ impl<'a> SourcePosition<'a> {
 /// The payload of a message that has left a queue, with its headers updated. Moved messages get headers only
 /// if they were dead letters before, and messages that were only sent through the queue get none.
 ///
-/// `None`: the message may go no further. It has left [`HOPS_MAX`] queues by itself since it was last
-/// rejected, moved or redriven.
+/// Returns `None` if the message has exceeded the hop limit: it has left [`HOPS_MAX`] queues automatically
+/// since it was last rejected, moved or redriven.
 #[must_use]
 pub fn add_history(
     payload: Bytes,
@@ -112,7 +114,8 @@ pub fn add_history(
     if hops as usize > HOPS_MAX {
         return None;
     }
-    let (reason, attempts) = (info.reason.text(), info.attempts);
+    let reason = info.reason.text();
+    let attempts = info.attempts;
     let line = format!("{} {reason} {attempts} {}", info.left_ms, source.queue);
     let lines: Vec<&str> = previous_history.lines().chain([line.as_str()]).collect();
     let mut own = vec![(HISTORY, Bytes::from(lines[lines.len().saturating_sub(HOPS_MAX)..].join("\n")))];
@@ -156,28 +159,31 @@ pub fn mark_moved(payload: &Bytes) -> Bytes {
     marked.into()
 }
 
-/// Whether [`mark_moved`] has made it. All other messages in an outbox are as clients sent them.
+/// Whether a payload was marked by [`mark_moved`]. All other messages in an outbox are as clients sent them,
+/// and so have no hop count.
 #[must_use]
 pub fn is_marked_moved(queue: &str, payload: &Bytes) -> bool {
     queue.starts_with(OUTBOX_PREFIX)
         && HopCount::decode(payload.clone()).is_ok_and(|hops| hops.count.is_some())
 }
 
-/// A forwarded message gets no header. `None`: it has left [`FORWARD_HOPS_MAX`] queues by itself.
+/// Increments the hop count of a forwarded message, which gets no headers. Returns `None` if it has exceeded
+/// [`FORWARD_HOPS_MAX`].
 fn count_forwarding(payload: &Bytes, info: &TransferInfo) -> Option<Bytes> {
     let counted = HopCount::decode(payload.clone()).ok().and_then(|hops| hops.count);
     let hops = counted.filter(|_| !info.redriven).unwrap_or(0) + 1;
     if hops as usize > FORWARD_HOPS_MAX {
         return None;
     }
-    // Once it has a count, these two are trusted, so those of a sender must go.
+    // These two headers are trusted once a message has a hop count, so remove any that a sender wrote.
     let is_untrusted = |name: &str| counted.is_none() && [ORIGIN, FIRST_DELIVERY_MS].contains(&name);
     let mut forwarded = without_count(payload, &is_untrusted);
     HopCount { count: Some(hops) }.encode_raw(&mut forwarded);
     Some(forwarded.into())
 }
 
-/// Whether a consumer or an administrator decided this. Such a message cannot circulate for ever by itself.
+/// Whether a consumer or an administrator made the message leave. Such a step cannot be part of an automatic
+/// loop.
 fn is_decision(reason: LeaveReason) -> bool {
     match reason {
         LeaveReason::Moved | LeaveReason::Rejected => true,
@@ -219,9 +225,9 @@ const OWN_FIELDS_BYTES: usize = 512;
 /// When a message is delivered and when it expires at its target, ms; 0: as the target's settings say.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DeliveryTimes {
-    /// It is not delivered before this time.
+    /// The earliest time of delivery.
     pub deliver_at_ms: u64,
-    /// It expires at this time.
+    /// The time of expiry.
     pub expires_ms: u64,
     /// The clock of both times.
     pub clock: TransferTimes,
@@ -238,12 +244,13 @@ impl DeliveryTimes {
             return Self { deliver_at_ms, expires_ms, clock };
         }
         let to_time_of_day = |time_ms| if time_ms == 0 { 0 } else { wall.wall_ms(time_ms) };
-        let (deliver_at_ms, expires_ms) = (to_time_of_day(deliver_at_ms), to_time_of_day(expires_ms));
+        let deliver_at_ms = to_time_of_day(deliver_at_ms);
+        let expires_ms = to_time_of_day(expires_ms);
         Self { deliver_at_ms, expires_ms, clock: TransferTimes::Spans }
     }
 
-    /// The times of a forwarded message. Its delay is over, and its own time to live goes on, unless it is a
-    /// dead letter.
+    /// The times of a forwarded message. Its delay is over, and its own time to live keeps running, unless it
+    /// is a dead letter.
     #[must_use]
     pub fn of_forwarded(payload: &Bytes, info: &TransferInfo, wall: WallClock) -> Self {
         let v1::Message { ttl_ms, headers, .. } = v1::Message::decode(payload.clone()).unwrap_or_default();

@@ -1,7 +1,8 @@
-//! Reads the payloads of scheduled messages that are due, and proposes that they enter their queue or topic.
+//! Enqueues scheduled messages that are due: reads their payloads, and proposes that they enter their queue
+//! or topic.
 //!
-//! The machine decides which messages are due, and skips those that have entered. So after any failure, this
-//! leader or the next one just asks again.
+//! The state machine decides which messages are due, and skips those that have already entered. So after any
+//! failure, this leader or the next one simply retries.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,10 +21,10 @@ use crate::routing::remote_command::{CommandRoom, reply_result};
 const QUEUES_MAX: usize = 16;
 /// Payload bytes of one command. A larger message has a command of its own.
 const PAGE_BYTES: u64 = 1024 * 1024;
-/// Pause after a turn in which every queue has failed.
+/// Delay after a round in which every queue has failed.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// Works while this node leads the group, until the node stops.
+/// Enqueues due messages whenever this node leads the group, until the node stops.
 pub async fn run(state: Arc<NodeState>, replica: Arc<Replica>) {
     let work = replica.while_leading(|| run_as_leader(&state, &replica));
     state.stop.run_until_cancelled(work).await;
@@ -38,7 +39,11 @@ async fn run_as_leader(state: &NodeState, replica: &Replica) {
         last = uids.last().copied().unwrap_or(0);
         let outcomes = join_all(uids.into_iter().map(|uid| enqueue_page(state, replica, uid))).await;
         if let Some(Err(error)) = outcomes.iter().find(|outcome| outcome.is_err()) {
-            tracing::debug!(group_id = replica.id(), message = error.message(), "due messages wait");
+            tracing::debug!(
+                group_id = replica.id(),
+                message = error.message(),
+                "enqueueing due messages failed"
+            );
         }
         if outcomes.iter().all(Result::is_err) {
             tokio::time::sleep(RETRY_PAUSE).await;

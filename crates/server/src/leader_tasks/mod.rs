@@ -1,5 +1,8 @@
-//! What the leader of a shard does besides its log: replays, schedules, expiry of queues, and messages for
-//! other shards.
+//! The background work of a shard's leader: replays of filters, schedules, scheduled messages, expiry of
+//! queues, reconnect grace periods, and transfers of messages to other shards.
+//!
+//! The state machine cannot read payloads, use a calendar or call another shard. It records what has to be
+//! done, and these tasks do it and propose the result.
 
 pub mod cron;
 pub mod dead_letter_headers;

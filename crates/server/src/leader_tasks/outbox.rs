@@ -1,13 +1,16 @@
-//! Carries messages of a shard to other shards: those of bindings to their targets, dead letters and moved
-//! messages to their new queue.
+//! Transfers messages from a shard to their target queues: the messages of bindings, dead letters, and
+//! messages that are moved, forwarded, or sent by a transaction. This is the transactional outbox pattern: a
+//! message stays in its source until the target has it.
 //!
-//! Each route (source, target) has at most one task, which works page by page: the target takes a page, then
-//! the source is told. After a failure, this leader or the next one repeats the page, and the target drops
-//! what it has already.
+//! A *route* is a pair of a source and a target queue. Each route has at most one task on the source's
+//! leader, which works page by page: it proposes `Transfer` on the target's shard, and then `Transferred` on
+//! its own. After a failure, this leader or the next one retries the page. The target remembers its position
+//! and drops what it already has, so each message arrives exactly once.
 //!
-//! A target that is full, deleted or unreachable holds up only the routes to it. For this, the number of
-//! routes to one shard at a time is limited, and a route that failed starts again with a single message. If
-//! the target of dead letters or moved messages was deleted, they are parked in their old queue.
+//! A target that is full, deleted or unreachable blocks only the routes to it. To ensure this, the number of
+//! concurrent routes to one shard is limited, and a failed route backs off and restarts with a single
+//! message. If the target of dead letters or moved messages was deleted, they are parked in their source
+//! queue.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::AssertUnwindSafe;
@@ -43,85 +46,88 @@ use crate::routing::remote_command::{CommandRoom, reply_result, run_on_leader};
 use crate::routing::{clock_shift, dependencies};
 use crate::status::{self, Reason};
 
-/// Most routes of one shard that are served at the same time.
+/// Maximum number of routes of one shard that are served concurrently.
 const ROUTES_MAX: usize = 16;
-/// Most of these that lead to the same shard, so that one that does not answer leaves some for the others.
+/// Maximum number of concurrent routes to the same shard, so that an unresponsive shard leaves slots for the
+/// others.
 const ROUTES_PER_SHARD_MAX: usize = 4;
-/// Pages of a route before another one gets its turn.
+/// Number of pages after which a route gives its slot to another one.
 const PAGES_PER_TURN: usize = 16;
-/// Most messages of one page.
+/// Maximum number of messages in one page.
 const PAGE_MESSAGES: usize = 1_024;
-/// Payload bytes of one page. A larger message is a page of its own.
+/// Maximum payload bytes in one page. A larger message is a page of its own.
 const PAGE_BYTES: u64 = 1024 * 1024;
-/// Time that a target's leader has for one page.
+/// Timeout for the target's leader to accept one page.
 const PAGE_DEADLINE: Duration = Duration::from_secs(5);
-/// First pause of a route after a failure.
-const PAUSE_MIN: Duration = Duration::from_millis(20);
-/// Longest pause. Each pause is twice as long as the one before, unless messages were transferred in between.
-const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// Pause of a binding whose target was deleted. It can go on only when somebody deletes the binding.
-const PAUSE_GONE: Duration = Duration::from_secs(30);
-/// Pause of a route that found its target's shard busy with [`ROUTES_PER_SHARD_MAX`] others.
-const PAUSE_BUSY: Duration = Duration::from_millis(50);
-/// When there are more pauses than this, those of routes without messages are removed.
-const PAUSES_MAX: usize = 1_024;
+/// Initial back-off of a route after a failure.
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
+/// Maximum back-off. The back-off doubles with each failure, and resets when messages were transferred.
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// Back-off of a binding whose target was deleted. It is long, because only an operator can resolve this.
+const BACKOFF_TARGET_GONE: Duration = Duration::from_secs(30);
+/// Back-off of a route whose target shard already has [`ROUTES_PER_SHARD_MAX`] other routes in progress.
+const BACKOFF_TARGET_BUSY: Duration = Duration::from_millis(50);
+/// Number of back-off entries above which those of routes without messages are removed.
+const BACKOFF_ENTRIES_MAX: usize = 1_024;
 
-/// Carries messages while this node leads the group, until the node stops.
+/// Transfers messages whenever this node leads the group, until the node stops.
 pub async fn run(state: Arc<NodeState>, replica: Arc<Replica>) {
     let work = replica.while_leading(|| run_as_leader(&state, &replica));
     state.stop.run_until_cancelled(work).await;
 }
 
-/// The pause of a route after a failure.
+/// The back-off state of a route after a failure.
 #[derive(Clone, Copy)]
-struct Pause {
+struct Backoff {
     until: Instant,
     length: Duration,
 }
 
-/// Returns only when the group has stopped. The caller drops it when the leadership ends, which ends all
-/// tasks that it has started.
+/// Schedules the routes: starts a task for each route with waiting messages, within the limits. Returns only
+/// when the group has stopped. The caller cancels it when leadership ends, which aborts all its tasks.
 async fn run_as_leader(state: &Arc<NodeState>, replica: &Arc<Replica>) {
     let mut outgoing = replica.outgoing_count.clone();
     let mut transfers: JoinSet<(TransferRoute, TransferRun)> = JoinSet::new();
     let mut busy = BTreeSet::new();
-    let mut pauses: BTreeMap<TransferRoute, Pause> = BTreeMap::new();
+    let mut backoffs: BTreeMap<TransferRoute, Backoff> = BTreeMap::new();
     let target_limits = Arc::new(TargetLimits::default());
+    // The search for routes continues after the last one that was started, so that routes take turns.
     let mut last = TransferRoute { source: 0, target: 0 };
     loop {
         outgoing.borrow_and_update();
         let now = Instant::now();
-        let may_begin = |route: &TransferRoute| {
-            !busy.contains(route) && pauses.get(route).is_none_or(|pause| pause.until <= now)
+        let may_start = |route: &TransferRoute| {
+            !busy.contains(route) && backoffs.get(route).is_none_or(|backoff| backoff.until <= now)
         };
         let free_slots = ROUTES_MAX - transfers.len();
-        let begin = replica.group.read(|machine| machine.pending_routes(last, free_slots, may_begin));
-        for route in begin {
+        let startable = replica.group.read(|machine| machine.pending_routes(last, free_slots, may_start));
+        for route in startable {
             last = route;
             busy.insert(route);
-            let (state, replica, target_limits) =
-                (Arc::clone(state), Arc::clone(replica), Arc::clone(&target_limits));
-            // A route that has failed is tried with a single message first.
-            let page = if pauses.contains_key(&route) { 1 } else { PAGE_MESSAGES };
+            let state = Arc::clone(state);
+            let replica = Arc::clone(replica);
+            let target_limits = Arc::clone(&target_limits);
+            // A route that has failed is probed with a single message first.
+            let page = if backoffs.contains_key(&route) { 1 } else { PAGE_MESSAGES };
             transfers.spawn(async move {
                 let run = transfer_pages(&state, &replica, &target_limits, route, page);
                 let run = AssertUnwindSafe(run).catch_unwind().await;
                 (route, run.unwrap_or_else(|_| TransferRun::panicked()))
             });
         }
-        let next = pauses.values().map(|pause| pause.until).filter(|until| *until > now).min();
+        let next = backoffs.values().map(|backoff| backoff.until).filter(|until| *until > now).min();
         tokio::select! {
             changed = outgoing.changed() => if changed.is_err() { return },
             Some(done) = transfers.join_next() => {
-                // Transfers catch their panics, so this is the end of the runtime.
+                // The tasks catch their panics, so a join error means that the runtime is shutting down.
                 let Ok((route, result)) = done else { return };
                 busy.remove(&route);
                 match result.outcome {
-                    Ok(()) => drop(pauses.remove(&route)),
-                    Err(stop) => pause(&mut pauses, replica.id(), route, result.taken > 0, &stop),
+                    Ok(()) => drop(backoffs.remove(&route)),
+                    Err(stop) => back_off(&mut backoffs, replica.id(), route, result.taken > 0, &stop),
                 }
-                if pauses.len() > PAUSES_MAX {
-                    replica.group.read(|machine| pauses.retain(|route, _| machine.is_route_pending(*route)));
+                if backoffs.len() > BACKOFF_ENTRIES_MAX {
+                    replica.group.read(|machine| backoffs.retain(|route, _| machine.is_route_pending(*route)));
                 }
             }
             Some(()) = OptionFuture::from(next.map(tokio::time::sleep_until)) => {}
@@ -129,32 +135,35 @@ async fn run_as_leader(state: &Arc<NodeState>, replica: &Arc<Replica>) {
     }
 }
 
-fn pause(
-    pauses: &mut BTreeMap<TransferRoute, Pause>,
+/// Sets a route's back-off after a failure. It logs only the first failure of a series.
+fn back_off(
+    backoffs: &mut BTreeMap<TransferRoute, Backoff>,
     group_id: RaftGroupId,
     route: TransferRoute,
     has_progress: bool,
     reason: &TransferError,
 ) {
-    let before = pauses.get(&route).map_or(Duration::ZERO, |pause| pause.length);
+    let before = backoffs.get(&route).map_or(Duration::ZERO, |backoff| backoff.length);
     let length = match reason {
-        TransferError::TargetBusy => PAUSE_BUSY,
-        TransferError::Failed(error) if status::has_reason(error, Reason::QueueGone) => PAUSE_GONE,
-        TransferError::Failed(_) if has_progress => PAUSE_MIN,
-        TransferError::Failed(_) => (before * 2).clamp(PAUSE_MIN, PAUSE_MAX),
+        TransferError::TargetBusy => BACKOFF_TARGET_BUSY,
+        TransferError::Failed(error) if status::has_reason(error, Reason::QueueGone) => BACKOFF_TARGET_GONE,
+        TransferError::Failed(_) if has_progress => BACKOFF_MIN,
+        TransferError::Failed(_) => (before * 2).clamp(BACKOFF_MIN, BACKOFF_MAX),
     };
-    pauses.insert(route, Pause { until: Instant::now() + length, length });
+    backoffs.insert(route, Backoff { until: Instant::now() + length, length });
     let uid = route.source;
-    if length == PAUSE_GONE && before != PAUSE_GONE {
+    if length == BACKOFF_TARGET_GONE && before != BACKOFF_TARGET_GONE {
         let message = "the target of a binding was deleted: its messages wait until you delete the \
                        binding, or for IBM MQ and SNS until you create the queue again";
         tracing::warn!(group_id, uid, message);
-    } else if let (TransferError::Failed(error), true) = (reason, before.is_zero()) {
-        tracing::debug!(group_id, uid, message = error.message(), "messages for another queue wait");
+    } else if let TransferError::Failed(error) = reason
+        && before.is_zero()
+    {
+        tracing::debug!(group_id, uid, message = error.message(), "transfer failed; backing off");
     }
 }
 
-/// Why a route could not go on.
+/// Why a route could not continue.
 enum TransferError {
     /// Too many routes to the target's shard are being served.
     TargetBusy,
@@ -167,15 +176,15 @@ impl From<Status> for TransferError {
     }
 }
 
-/// Limits the number of routes that are served to each shard at a time.
+/// Limits the number of concurrent routes to each target shard.
 #[derive(Default)]
 struct TargetLimits(Mutex<BTreeMap<RaftGroupId, Arc<Semaphore>>>);
 
 impl TargetLimits {
-    /// A permit for a route to this shard.
+    /// Takes a permit for a route to this shard, without waiting.
     ///
     /// # Errors
-    /// When all permits are taken.
+    /// `TargetBusy` if all permits are taken.
     fn try_acquire(&self, group: RaftGroupId) -> Result<OwnedSemaphorePermit, TransferError> {
         let mut semaphores = self.0.lock();
         let semaphore =
@@ -192,14 +201,15 @@ struct TransferRun {
 }
 
 impl TransferRun {
-    /// The result of a turn that panicked. The route pauses as after any other failure.
+    /// The result of a turn that panicked. The route backs off as after any other failure.
     fn panicked() -> Self {
         Self { taken: 0, outcome: Err(status::internal("the transfer panicked").into()) }
     }
 }
 
-/// Transfers the messages of a route, up to [`PAGES_PER_TURN`] pages. The first page has at most `page`
-/// messages, and each further one twice as many as the target took of the one before.
+/// Runs one turn of a route, of up to [`PAGES_PER_TURN`] pages. The first page has at most `page` messages.
+/// Each further page may have twice as many as the target accepted of the previous one, so the size adapts to
+/// a nearly full target.
 async fn transfer_pages(
     state: &NodeState,
     replica: &Replica,
@@ -221,7 +231,8 @@ async fn transfer_pages(
     TransferRun { taken, outcome: Ok(()) }
 }
 
-/// Transfers one page. Returns the number of transferred messages; 0 if none wait.
+/// Transfers one page. Returns 0 if no message is waiting. Otherwise it returns a positive count, normally of
+/// the transferred messages, from which the caller sizes the next page.
 async fn transfer_page(
     state: &NodeState,
     replica: &Replica,
@@ -233,6 +244,8 @@ async fn transfer_page(
     let page_bytes = PAGE_BYTES.min(bytes_max as u64);
     let page = replica.group.read(|machine| machine.outbox_page(route, count_max, page_bytes));
     let Some(mut page) = page.filter(|page| !page.messages.is_empty()) else { return Ok(0) };
+    // Messages that have left a queue carry transfer information, and can be parked there. Those of a binding
+    // have none, and can only wait.
     let is_from_queue = page.messages.iter().any(|message| message.transfer_info.is_some());
     let (group, settings) = match target_shard(state, route.source, page.target) {
         Err(error) if is_from_queue && status::has_reason(&error, Reason::QueueGone) => {
@@ -240,11 +253,13 @@ async fn transfer_page(
         }
         found => found?,
     };
-    if settings.refuses_ungrouped && dead_letter_ungrouped(replica, &page).await? {
-        // The other messages come again, in a page that is no smaller.
+    if settings.dead_letters_ungrouped && dead_letter_ungrouped(replica, &page).await? {
+        // The other messages are read again, in a page that is no smaller.
         return Ok(page.messages.len());
     }
-    let refusal_is_final = settings.keeps_refused && keep_first_run(&mut page.messages);
+    // If a full target rejects forwarded messages, they become dead letters, whereas other messages wait. So
+    // a page must not mix the two.
+    let refusal_is_final = settings.dead_letters_rejected && keep_first_run(&mut page.messages);
     let _permit = target_limits.try_acquire(group)?;
     let wall = replica.clock.wall_clock();
     let ReadPage { mut transfer, undeliverable } =
@@ -256,7 +271,7 @@ async fn transfer_page(
         let shift_ms = clock_shift::measure_ms(state, replica, group).boxed().await?;
         convert_spans(&mut transfer.messages, shift_ms.saturating_sub(wall.offset_ms()));
     }
-    // The headers of dead letters have made the page larger.
+    // The dead-letter headers have enlarged the messages, so some may not fit the command any more.
     let fitting = CommandRoom::new(bytes_max).take(&mut &transfer.messages[..]).len();
     transfer.messages.truncate(fitting);
     transfer.refusal_is_final = refusal_is_final;
@@ -264,26 +279,28 @@ async fn transfer_page(
     let command = Command::from(CommandKind::Transfer(transfer));
     let through = match run_on_leader(state, group, command, PAGE_DEADLINE).await {
         Err(error) if refusal_is_final && status::has_reason(&error, Reason::QueueFull) => {
-            return dead_letter_refused(replica, route, sequences).await;
+            return dead_letter_rejected(replica, route, sequences).await;
         }
         Err(error) if is_from_queue && status::has_reason(&error, Reason::QueueGone) => {
-            // This node's copy of the catalog will say so soon, and the messages are parked then.
+            // This node's copy of the catalog will soon show the deletion, and a retry then parks the
+            // messages.
             return Err(status::unavailable("the target is being deleted").into());
         }
         through => through?,
     };
-    // On the same shard, the machine has updated the source itself.
+    // Within one shard, applying `Transfer` has already updated the source.
     if group != replica.id() {
+        // A standby must not remove the messages from the source before it has them in the target.
         dependencies::record(state, replica.id(), group).boxed().await?;
         let target = if is_from_queue { route.target } else { 0 };
         propose(replica, CommandKind::Transferred(Transferred { uid: route.source, through, target }))
             .await?;
     }
-    // If the target had all of them already, at least one counts, so that the route goes on.
+    // Count at least one message even if the target already had all of them, because 0 would end the turn.
     Ok(sequences.partition_point(|number| *number <= through).max(1))
 }
 
-/// Shortens a page until all or none of its messages are forwarded ones. Returns whether all are.
+/// Truncates a page so that all or none of its messages are forwarded ones. Returns whether all are.
 fn keep_first_run(messages: &mut Vec<OutboxMessage>) -> bool {
     let are_forwarded = messages.first().is_some_and(is_forwarded);
     let count = messages.iter().take_while(|message| is_forwarded(message) == are_forwarded).count();
@@ -295,23 +312,26 @@ fn is_forwarded(message: &OutboxMessage) -> bool {
     message.transfer_info.as_ref().is_some_and(|info| info.reason == LeaveReason::Forwarded)
 }
 
-/// Only a message's own time to live follows it when a subscription of the target forwards it again.
+/// Caps the time to live in a payload at `ttl_ms_max`, unless that is 0. The cap must be in the payload,
+/// because only a message's own time to live follows it when a subscription of the target forwards it again.
 fn with_ttl_max(payload: Bytes, ttl_ms_max: u64) -> Bytes {
     let is_within = |message: v1::Message| (1..=ttl_ms_max).contains(&message.ttl_ms);
     if ttl_ms_max == 0 || v1::Message::decode(payload.clone()).is_ok_and(is_within) {
         return payload;
     }
-    // The last value of a field counts.
+    // In protobuf the last value of a field wins, so appending overrides it.
     let field = v1::Message { ttl_ms: ttl_ms_max, ..v1::Message::default() }.encode_to_vec();
     [&payload[..], &field[..]].concat().into()
 }
 
+/// Whether a message has a delay or a time to live that must be converted to the target's clock.
 fn has_span(message: &TransferMessage) -> bool {
     message.times() == TransferTimes::Spans && (message.deliver_at_ms != 0 || message.expires_ms != 0)
 }
 
-/// Gives the ends of delays and times to live in the target's machine time, which is `ahead_ms` from the
-/// source's time of day. The target's own time of day may have been set just now.
+/// Converts the ends of delays and times to live from the source's wall-clock time to the target's machine
+/// time, which is `ahead_ms` ahead of it. The conversion is not left to the target, whose wall clock may just
+/// have been stepped.
 fn convert_spans(messages: &mut [TransferMessage], ahead_ms: i64) {
     let convert =
         |time_ms: u64| if time_ms == 0 { 0 } else { time_ms.saturating_add_signed(ahead_ms).max(1) };
@@ -322,17 +342,21 @@ fn convert_spans(messages: &mut [TransferMessage], ahead_ms: i64) {
     }
 }
 
+/// Proposes a command on the source's shard, and turns a rejection into an error.
 async fn propose(replica: &Replica, kind: CommandKind) -> Result<(), Status> {
     reply_result(&replica.batcher.submit(Command::from(kind)).await.map_err(Status::from)?).map(drop)
 }
 
-/// Parks messages in the queue that they left, because they can go no further.
+/// Parks undeliverable messages in their source queue. `numbers` lists those that have exceeded the hop
+/// limit. An empty list means that the target was deleted.
 async fn park_undeliverable(
     replica: &Replica,
     route: TransferRoute,
     numbers: Vec<u64>,
 ) -> Result<usize, TransferError> {
-    let (group_id, uid, target) = (replica.id(), route.source, route.target);
+    let group_id = replica.id();
+    let uid = route.source;
+    let target = route.target;
     let why = if numbers.is_empty() { "their target was deleted" } else { "they passed too many queues" };
     let command = ParkUndeliverable { uid, target, numbers, lacks_group: false, is_full: false };
     propose(replica, CommandKind::ParkUndeliverable(command)).await?;
@@ -340,7 +364,8 @@ async fn park_undeliverable(
     Ok(1)
 }
 
-/// Makes forwarded messages without an ordering key dead letters of their source. `false`: there are none.
+/// Dead-letters the page's forwarded messages that lack the ordering key which the target requires. Returns
+/// whether there were any.
 async fn dead_letter_ungrouped(replica: &Replica, page: &OutboxPage) -> Result<bool, Status> {
     let mut numbers = Vec::new();
     for message in page.messages.iter().filter(|message| message.group.is_empty()) {
@@ -362,8 +387,8 @@ async fn dead_letter_ungrouped(replica: &Replica, page: &OutboxPage) -> Result<b
     Ok(true)
 }
 
-/// Makes forwarded messages that a full target has refused dead letters of their source.
-async fn dead_letter_refused(
+/// Dead-letters forwarded messages that a full target has rejected.
+async fn dead_letter_rejected(
     replica: &Replica,
     route: TransferRoute,
     numbers: Vec<u64>,
@@ -380,18 +405,21 @@ async fn dead_letter_refused(
     Ok(count)
 }
 
-/// The settings of a target that the source applies.
+/// The settings of a route's target and source that the sender of a transfer must apply.
 struct TargetSettings {
-    /// For messages without a delay of their own.
+    /// The target's default delay, for messages without a delay of their own.
     delay_ms: u64,
     /// The longest time to live that a forwarded message keeps as its own, ms; 0 = no limit.
     forwarded_ttl_ms_max: u64,
+    /// The headers from which a forwarded message gets its deduplication id. Empty if it gets none.
     forward_dedup_by: String,
+    /// Whether the target is a part of a partitioned queue, where deduplication is scoped to an ordering
+    /// group.
     is_part: bool,
-    /// It requires an ordering key, and the source makes dead letters of what it cannot forward.
-    refuses_ungrouped: bool,
-    /// The source makes dead letters of what it cannot forward.
-    keeps_refused: bool,
+    /// Whether the target requires an ordering key, and the source dead-letters the messages that lack one.
+    dead_letters_ungrouped: bool,
+    /// Whether the source dead-letters the messages that it cannot forward.
+    dead_letters_rejected: bool,
 }
 
 impl TargetSettings {
@@ -401,6 +429,8 @@ impl TargetSettings {
     }
 }
 
+/// Looks up the target's shard and settings in this node's copy of the catalog. Fails with `QUEUE_GONE` if
+/// the target accepts no messages any more, and with `UNAVAILABLE` if a retry may succeed.
 fn target_shard(
     state: &NodeState,
     source: QueueUid,
@@ -418,11 +448,11 @@ fn target_shard(
         match catalog.and_then(|catalog| catalog.queue(target)).filter(|entry| !entry.settings.topic_deleted)
         {
             Some(entry) if is_closed_subscription(entry) => {
-                Err(status::new(Reason::QueueGone, "the topic of the target takes no moved messages"))
+                Err(status::new(Reason::QueueGone, "the target's topic does not accept moved messages"))
             }
             Some(entry) => {
                 let source = catalog.and_then(|catalog| catalog.queue(source)).map(|row| &row.settings);
-                let keeps_refused = source.is_some_and(|source| {
+                let dead_letters_rejected = source.is_some_and(|source| {
                     source.targets_by_name && source.dead_letter_uid != 0 && !source.dead_letter_deleted
                 });
                 let is_by_name = source.is_some_and(|source| source.targets_by_name);
@@ -434,8 +464,8 @@ fn target_shard(
                         forwarded_ttl_ms_max: if is_by_name { entry.settings.message_ttl_ms } else { 0 },
                         forward_dedup_by,
                         is_part: entry.part().is_some(),
-                        refuses_ungrouped: entry.settings.requires_group && keeps_refused,
-                        keeps_refused,
+                        dead_letters_ungrouped: entry.settings.requires_group && dead_letters_rejected,
+                        dead_letters_rejected,
                     },
                 ))
             }
@@ -447,7 +477,8 @@ fn target_shard(
     })
 }
 
-/// Whether the source has yet to hear what its deleted target has taken: see `control::queue_drop`.
+/// Whether the source has yet to learn which messages its deleted target has received: see
+/// `control::queue_drop`. Parking them before that could duplicate messages that did arrive.
 fn awaits_arrivals(catalog: &Catalog, source: QueueUid, target: QueueUid) -> bool {
     let is_closing = |row: &QueueEntry| {
         row.state() == QueueState::Deleting
@@ -458,14 +489,15 @@ fn awaits_arrivals(catalog: &Catalog, source: QueueUid, target: QueueUid) -> boo
         || catalog.queue(source).is_some_and(|row| row.arrivals.iter().any(|one| one.target == target))
 }
 
-/// A page with its payloads.
+/// A page whose payloads have been read.
 struct ReadPage {
     transfer: Transfer,
-    /// Sequences of messages that have been dead letters too often to go on.
+    /// Transfer numbers of the messages that have exceeded the hop limit.
     undeliverable: Vec<u64>,
 }
 
-/// Reads the payloads of a page, and adds the dead-letter headers.
+/// Builds the `Transfer` for a page: reads the payloads, computes delivery times and deduplication ids, and
+/// adds the dead-letter headers.
 async fn read_page(
     replica: &Replica,
     page: OutboxPage,
@@ -505,6 +537,7 @@ async fn read_page(
             with_ttl_max(payload, if is_forwarded(&next) { target.forwarded_ttl_ms_max } else { 0 });
         let source = SourcePosition::new(&page.source_name, page.source, next.sequence);
         let OutboxMessage { number: sequence, group, priority, transfer_info: mark, .. } = next;
+        // The headers show wall-clock times, while the state machine stores machine time.
         let mark = mark.map(|mark| TransferInfo {
             left_ms: wall.wall_ms(mark.left_ms),
             enqueued_ms: wall.wall_ms(mark.enqueued_ms),

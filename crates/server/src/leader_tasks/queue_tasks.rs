@@ -1,11 +1,11 @@
-//! What a leader does for its queues besides ticks:
-//! - A subscription that was moved back needs to know which messages of the past match its filter.
-//! - A schedule needs the next time at which it fires.
-//! - An expired queue has to be deleted in the catalog.
+//! The tasks that a leader runs for its queues, in addition to ticks:
+//! - Replay: after a seek backwards, find the past messages that match a subscription's filter.
+//! - Compute the next time at which a schedule fires.
+//! - Delete an expired queue in the catalog.
 //!
-//! The machine remembers each task until it is done, so the next leader goes on with it. Invariant: nothing
-//! is decided here. The machine checks the result of a replay against the position of the subscription, and
-//! only the expired queue is deleted, never a later one with its name.
+//! The state machine remembers each task until it is done, so the next leader continues it. Invariant:
+//! nothing is decided here. The state machine checks the result of a replay against the position of the
+//! subscription, and only the expired queue is deleted, never a later one with its name.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,19 +31,20 @@ use crate::status;
 const REPLAY_PAGE_MESSAGES: usize = 1_024;
 /// Most payload bytes that are read for one replay command.
 const REPLAY_PAGE_BYTES: u64 = 4 * 1024 * 1024;
-/// Pause after a failed task.
+/// Delay after a failed task.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// Time that the catalog's leader has to delete a queue, and this shard to drop it.
 const DELETE_DEADLINE: Duration = Duration::from_secs(5);
 
-/// Works while this node leads the group, until the node stops.
+/// Runs the tasks whenever this node leads the group, until the node stops.
 pub async fn run(state: Arc<NodeState>, replica: Arc<Replica>) {
     let stop = state.stop.clone();
     stop.run_until_cancelled(follow_leadership(&state, &replica)).await;
 }
 
 async fn follow_leadership(state: &NodeState, replica: &Replica) {
-    let (mut has_tasks, mut leadership) = (replica.has_leader_tasks.clone(), replica.group.leadership());
+    let mut has_tasks = replica.has_leader_tasks.clone();
+    let mut leadership = replica.group.leadership();
     let mut last_replayed = 0;
     loop {
         let group_is_there = has_tasks.wait_for(|has| *has).await.is_ok()
@@ -52,14 +53,18 @@ async fn follow_leadership(state: &NodeState, replica: &Replica) {
             return;
         }
         if let Err(error) = run_next_tasks(state, replica, &mut last_replayed).await {
-            tracing::debug!(group_id = replica.id(), message = error.message(), "a task waits");
+            tracing::debug!(
+                group_id = replica.id(),
+                message = error.message(),
+                "a leader task failed; retrying"
+            );
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
 }
 
-/// Does one task of each kind, if there is one. `last_replayed` is the subscription of the last replay, so
-/// that they take turns.
+/// Runs one task of each kind, if there is one. `replayed` is the subscription of the last replay, so that
+/// subscriptions take turns.
 async fn run_next_tasks(state: &NodeState, replica: &Replica, replayed: &mut QueueUid) -> Result<(), Status> {
     if let Some(task) = replica.group.read(|machine| machine.next_replay(*replayed)) {
         *replayed = task.uid;
@@ -67,7 +72,7 @@ async fn run_next_tasks(state: &NodeState, replica: &Replica, replayed: &mut Que
         match replica.batcher.submit(Command::from(CommandKind::Replay(replay))).await? {
             // The subscription was moved or changed meanwhile. The next step starts from its new state.
             Reply::Done | Reply::Rejected(Rejection::Invalid(_) | Rejection::QueueGone) => {}
-            other => return Err(status::internal(format!("a replay was answered {other:?}"))),
+            other => return Err(status::internal(format!("unexpected reply to a replay: {other:?}"))),
         }
     }
     plan_schedule(replica).await?;
@@ -97,7 +102,7 @@ async fn plan_schedule(replica: &Replica) -> Result<(), Status> {
     let plan = PlanSchedule { uid, name: row.name, after_ms: row.after_ms, next_ms };
     match replica.batcher.submit(Command::from(CommandKind::PlanSchedule(plan))).await? {
         Reply::Done | Reply::Rejected(Rejection::QueueGone) => Ok(()),
-        other => Err(status::internal(format!("the plan of a schedule was answered {other:?}"))),
+        other => Err(status::internal(format!("unexpected reply to the plan of a schedule: {other:?}"))),
     }
 }
 
@@ -110,7 +115,8 @@ async fn match_past_messages(replica: &Replica, task: &ReplayTask) -> Result<Rep
         bytes_max: REPLAY_PAGE_BYTES,
     };
     let topic = task.source.topic;
-    // All that is stored: a backlog may reach back beyond the readable log. The machine takes what applies.
+    // Read everything that is stored, because a backlog may reach back beyond the readable log. The state
+    // machine takes only the matches that apply.
     let page = replica.group.read(|machine| machine.peek(topic, &at));
     let Some(page) = page else {
         return Err(status::unavailable("the topic is gone"));

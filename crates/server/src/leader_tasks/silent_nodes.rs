@@ -1,7 +1,8 @@
-//! Renews the reconnect grace of gateways' consumers while a node is silent, and not known to be dead.
+//! Renews the reconnect grace of gateways' consumers while a node is unresponsive, but not known to be dead.
 //!
-//! The clients of a partitioned node go on working and acknowledging, so a requeue doubles their messages.
-//! A consumer does not name its node. So if one node dies while another is silent, its consumers wait too.
+//! The clients of a node that is cut off keep processing and acknowledging, so requeueing their messages
+//! would duplicate them. This task does not distinguish consumers by node. So if one node dies while another
+//! is silent, the dead node's consumers wait too.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,13 +13,14 @@ use phalanx_state_machine::command::{Command, CommandKind};
 use crate::replica::Replica;
 use crate::routing::node_state::NodeState;
 
-/// With the last grace of 10 s, this makes about the minute that RabbitMQ gives a silent node.
+/// How long a silent node causes renewals. With the last grace of 10 s, this is about the minute that
+/// RabbitMQ gives a silent node.
 const SILENCE_MAX: Duration = Duration::from_secs(52);
-/// Time between two looks at the peers, and the longest wait for a renewal.
+/// Interval between two checks of the peers, and the timeout of a renewal.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// A grace is renewed when less is left, ms. This is the time to attach for a node that comes back.
+/// A grace is renewed when less than this is left, ms. A node that comes back has this long to attach.
 const LEFT_MIN_MS: u64 = 7_000;
-/// Renewals that wait for one shard's log at a time.
+/// Maximum number of concurrent renewals for one shard.
 const RENEWALS_MAX: usize = 1_024;
 
 /// Serves all shards that this node leads, until it stops.
@@ -55,7 +57,7 @@ async fn renew_graces(replica: Arc<Replica>) {
             writes.push(replica.batcher.submit_within(command, CHECK_INTERVAL));
         }
         if let Err(error) = try_join_all(writes).await {
-            tracing::debug!(group_id = replica.id(), %error, "graces are left to the next round");
+            tracing::debug!(group_id = replica.id(), %error, "renewing reconnect graces failed; retrying");
             return;
         }
     }

@@ -1,4 +1,8 @@
-//! The gateways that take questions from this node, and the questions that are open.
+//! The registry of gateways that are attached to this node, and of the open questions to them.
+//!
+//! Only a running gateway knows its own objects, such as its clients' connections. So each gateway process
+//! keeps a stream open to a node, and the node relays operators' requests (`GatewayQuestion`) over it and
+//! matches the responses (`GatewayAnswer`) by id.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,57 +16,66 @@ use tonic::Status;
 use crate::auth::authorize::Principal;
 use crate::status;
 
-/// Processes with gateways that are attached to one node.
+/// Maximum number of gateway processes that are attached to one node.
 const ATTACHMENTS_MAX: usize = 64;
-/// Questions that one node relays at a time.
+/// Maximum number of questions that one node relays at a time.
 const QUESTIONS_MAX: usize = 256;
-/// The share of one caller, so that it cannot shut out the others.
+/// Maximum number of open questions of one caller, so that it cannot starve the others.
 const QUESTIONS_PER_CALLER_MAX: usize = 64;
-/// When to ask again past these limits.
+/// Retry delay that is suggested when one of these limits is reached.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
-/// Clones share it.
+/// The gateways attached to this node. Clones share the same registry.
 #[derive(Clone, Default)]
 pub(crate) struct AttachedGateways(Arc<Mutex<Registry>>);
 
 #[derive(Default)]
 struct Registry {
-    /// Numbers attachments, questions and permits.
+    /// The last id that was given to an attachment, question or permit.
     last_id: u64,
     attachments: BTreeMap<u64, Attachment>,
+    /// The caller of each open question.
     permits: BTreeMap<u64, Principal>,
 }
 
+/// One attached gateway process.
 struct Attachment {
     protocols: Vec<String>,
     questions: mpsc::Sender<v1::GatewayQuestion>,
-    askers: BTreeMap<u64, oneshot::Sender<v1::GatewayAnswer>>,
+    /// The channel for the response to each open question, by the question's id.
+    response_senders: BTreeMap<u64, oneshot::Sender<v1::GatewayAnswer>>,
 }
 
-/// Keeps a process attached. When it is dropped, the stream of questions ends, and open ones fail.
+/// A guard that keeps a process attached. Dropping it ends the stream of questions, and fails the open ones.
 pub(crate) struct AttachmentGuard {
     gateways: AttachedGateways,
     id: u64,
 }
 
-/// Counts a question until it is dropped.
+/// A guard that counts one question against the limits until it is dropped.
 pub(crate) struct QuestionPermit {
     gateways: AttachedGateways,
     id: u64,
 }
 
 impl AttachedGateways {
+    /// Registers a process that serves `protocols`. Returns its guard and its stream of questions.
     pub(crate) fn attach(
         &self,
         protocols: Vec<String>,
     ) -> Result<(AttachmentGuard, mpsc::Receiver<v1::GatewayQuestion>), Status> {
         let mut registry = self.0.lock();
         if registry.attachments.len() >= ATTACHMENTS_MAX {
-            return Err(status::overloaded(format!("{ATTACHMENTS_MAX} gateways are attached"), RETRY_AFTER));
+            return Err(status::overloaded(
+                format!("limit of {ATTACHMENTS_MAX} gateways reached"),
+                RETRY_AFTER,
+            ));
         }
         let (questions, receiver) = mpsc::channel(QUESTIONS_MAX);
         let id = registry.next_id();
-        registry.attachments.insert(id, Attachment { protocols, questions, askers: BTreeMap::new() });
+        registry
+            .attachments
+            .insert(id, Attachment { protocols, questions, response_senders: BTreeMap::new() });
         Ok((AttachmentGuard { gateways: self.clone(), id }, receiver))
     }
 
@@ -70,6 +83,7 @@ impl AttachedGateways {
         self.0.lock().attachments.values().flat_map(|attachment| attachment.protocols.clone()).collect()
     }
 
+    /// Admits one more question of this caller, or fails with `OVERLOADED`.
     pub(crate) fn permit(&self, principal: &Principal) -> Result<QuestionPermit, Status> {
         let mut registry = self.0.lock();
         let own_count = registry.permits.values().filter(|holder| holder.name() == principal.name()).count();
@@ -81,7 +95,8 @@ impl AttachedGateways {
         Ok(QuestionPermit { gateways: self.clone(), id })
     }
 
-    /// Hands a question to the gateways that it is for, and returns where their answers arrive.
+    /// Sends a question to the newest gateway of its protocol, or with `to_all` to all of them. Returns a
+    /// channel for each response. The channel of a gateway whose queue is full is closed immediately.
     pub(crate) fn ask(
         &self,
         principal: &Principal,
@@ -90,16 +105,16 @@ impl AttachedGateways {
         let caller = if *principal == Principal::Anonymous { "" } else { principal.subject() };
         let mut registry = self.0.lock();
         let id = registry.next_id();
-        // The newest first: an older one may be what a broken connection has left.
+        // Prefer the newest attachment: an older one may be left over from a broken connection.
         let newest_first = registry.attachments.values_mut().rev();
         let serving = newest_first.filter(|attachment| attachment.protocols.contains(&request.protocol));
         let asked = serving.take(if request.to_all { ATTACHMENTS_MAX } else { 1 }).map(|attachment| {
-            attachment.askers.retain(|_, asker| !asker.is_closed());
-            let (asker, answer) = oneshot::channel();
+            attachment.response_senders.retain(|_, response_sender| !response_sender.is_closed());
+            let (response_sender, answer) = oneshot::channel();
             let question =
                 v1::GatewayQuestion { id, caller: caller.to_owned(), request: Some(request.clone()) };
             if attachment.questions.try_send(question).is_ok() {
-                attachment.askers.insert(id, asker);
+                attachment.response_senders.insert(id, response_sender);
             }
             answer
         });
@@ -115,14 +130,14 @@ impl Registry {
 }
 
 impl AttachmentGuard {
-    /// Passes on an answer, if this attachment was asked the question.
+    /// Passes a response to the waiting caller, if this attachment was asked the question.
     pub(crate) fn answer(&self, question_id: u64, answer: v1::GatewayAnswer) {
         let mut registry = self.gateways.0.lock();
-        if let Some(asker) =
-            registry.attachments.get_mut(&self.id).and_then(|own| own.askers.remove(&question_id))
+        if let Some(response_sender) =
+            registry.attachments.get_mut(&self.id).and_then(|own| own.response_senders.remove(&question_id))
         {
-            // The asker may have given up.
-            let _ = asker.send(answer);
+            // The caller may have timed out.
+            let _ = response_sender.send(answer);
         }
     }
 }

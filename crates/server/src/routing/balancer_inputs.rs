@@ -1,5 +1,5 @@
-//! What a node knows that the balancer of queues needs: loads, running backups, and queues that transactions
-//! use together.
+//! The inputs that a node collects for the queue balancer, which moves queues between shards: the load of the
+//! queues, whether a backup is running, and which queues transactions use together.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,20 +12,20 @@ use tokio::sync::Notify;
 
 use crate::stats::load_meter::LoadMeter;
 
-/// See the module.
+/// This node's inputs to the queue balancer.
 #[derive(Default)]
 pub(crate) struct BalancerInputs {
     pub(crate) meter: tokio::sync::Mutex<LoadMeter>,
-    /// Each running backup holds a clone.
+    /// A reference count of the running backups and restores: each holds a clone.
     backups: Arc<()>,
-    /// Queues of the catalog that it has yet to pin.
+    /// Queues that have yet to be pinned in the catalog, so that the balancer does not move them.
     to_pin: Mutex<BTreeSet<QueueUid>>,
     has_pins: Notify,
 }
 
 impl BalancerInputs {
-    /// A move fails a restore, and a backup without a cut. So the balancer makes none until the result is
-    /// dropped.
+    /// Pauses the balancer until the returned guard is dropped. Moving a queue would fail a restore, and also
+    /// a backup that is not a consistent cut.
     pub(crate) fn hold_for_backup(&self) -> Arc<()> {
         Arc::clone(&self.backups)
     }
@@ -34,7 +34,8 @@ impl BalancerInputs {
         Arc::strong_count(&self.backups) > 1
     }
 
-    /// Has the queues of a transaction pinned if they share their shard only by chance.
+    /// Schedules the queues of a transaction for pinning if they share their shard only by chance, rather
+    /// than by colocation. The transaction needs them on one shard, so the balancer must not separate them.
     pub(crate) fn note_transaction(&self, catalog: &Catalog, transaction: &Transaction) {
         let settled = transaction.settles.iter().map(|part| part.uid);
         let taken = transaction.takes.iter().chain(&transaction.cancels).map(|part| part.uid);
@@ -51,6 +52,7 @@ impl BalancerInputs {
         }
     }
 
+    /// Waits for the next queue to pin.
     pub(crate) async fn next_to_pin(&self) -> QueueUid {
         loop {
             let next = self.to_pin.lock().pop_first();

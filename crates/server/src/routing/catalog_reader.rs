@@ -1,4 +1,7 @@
-//! Linearizable reads of the catalog, on whichever node its leader is.
+//! Reads of the catalog: linearizable lookups at its leader, listings, and checks of the feature level.
+//!
+//! The feature level is the set of commands and fields that all nodes of the cluster understand. A request
+//! that needs a higher level is rejected, because older nodes would ignore a part of it.
 
 use std::time::Duration;
 
@@ -13,32 +16,32 @@ use crate::routing::node_state::NodeState;
 use crate::routing::router::{self, Leader};
 use crate::status::{self, Reason};
 
-/// How often a read is tried while the catalog's leader changes.
+/// Maximum number of attempts of a read while the catalog's leader changes.
 const ATTEMPTS_MAX: usize = 3;
 
-/// The current row of a queue or topic.
+/// Looks up the row of a queue or topic at the catalog's leader, so that the result is never stale.
 ///
 /// # Errors
-/// Why the catalog could not be read.
+/// The error of the last attempt to read the catalog.
 pub async fn find_entry(
     state: &NodeState,
     namespace: &str,
     name: &str,
     deadline: Duration,
 ) -> Result<Option<QueueEntry>, Status> {
-    let mut last = status::no_leader(CATALOG);
+    let mut last_error = status::no_leader(CATALOG);
     for _ in 0..ATTEMPTS_MAX {
-        let answer = match router::find_leader_for_node(state, CATALOG).await? {
+        let result = match router::find_leader_for_node(state, CATALOG).await? {
             Leader::Local(replica) => find_entry_local(&replica, namespace, name, deadline).await,
             Leader::Remote(remote) => state.peers.ask_entry(&remote, namespace, name, deadline).await,
         };
-        match answer {
-            Err(error) if is_retryable(&error) => last = error,
-            answer => return answer,
+        match result {
+            Err(error) if is_retryable(&error) => last_error = error,
+            result => return result,
         }
         tokio::time::sleep(status::RETRY_LEADER).await;
     }
-    Err(last)
+    Err(last_error)
 }
 
 fn is_retryable(error: &Status) -> bool {
@@ -47,10 +50,10 @@ fn is_retryable(error: &Status) -> bool {
         .any(|reason| status::has_reason(error, *reason))
 }
 
-/// The current row of a queue or topic. Only the leader of the catalog can answer.
+/// Looks up the row of a queue or topic linearizably on this node, which must be the catalog's leader.
 ///
 /// # Errors
-/// `NOT_LEADER` if this node does not lead it.
+/// `NOT_LEADER` if this node does not lead the catalog.
 pub async fn find_entry_local(
     replica: &Replica,
     namespace: &str,
@@ -61,8 +64,9 @@ pub async fn find_entry_local(
     Ok(replica.group.read(|machine| machine.catalog_state()?.lookup(namespace, name).cloned()))
 }
 
-/// Up to `count` rows of one kind and namespace, sorted by name, after the name `after`. Rows that may not be
-/// seen, and parts, are left out. Holds the catalog's lock only for one page at a time.
+/// Lists up to `count` rows of one kind and namespace, sorted by name, after the name `after`. `out` converts
+/// each row. Rows that fail `is_visible`, and the parts of partitioned queues, are omitted. The catalog's
+/// lock is held for only one page at a time.
 pub fn list_visible<R>(
     replica: &Replica,
     (kind, namespace): (QueueKind, &str),
@@ -70,7 +74,8 @@ pub fn list_visible<R>(
     out: fn(&QueueEntry) -> R,
     is_visible: impl Fn(&str) -> bool,
 ) -> Vec<R> {
-    let (mut found, mut after) = (Vec::new(), after.to_owned());
+    let mut found = Vec::new();
+    let mut after = after.to_owned();
     loop {
         let rows: Vec<(String, Option<R>)> = replica.group.read(|machine| {
             let rows = machine.catalog_state().map(|catalog| catalog.list(kind, namespace, &after, count));
@@ -97,7 +102,7 @@ pub async fn linearize(replica: &Replica, deadline: Duration) -> Result<(), Stat
     replica.group.read_barrier(deadline).await.map_err(|error| status::from_propose(&error))
 }
 
-/// Checks that all nodes know annotations, as far as this node's copy of the catalog says.
+/// Checks that all nodes support annotations, according to this node's copy of the catalog.
 ///
 /// # Errors
 /// `INVALID_ARGUMENT`, with the command that upgrades the cluster.
@@ -105,10 +110,10 @@ pub fn check_annotations_level(state: &NodeState) -> Result<(), Status> {
     check_level(state, Catalog::check_annotations_level)
 }
 
-/// Checks that all nodes know these settings.
+/// Checks that all nodes support these settings.
 ///
 /// # Errors
-/// As [`check_annotations_level`].
+/// The same as for [`check_annotations_level`].
 pub fn check_settings_level(state: &NodeState, settings: &QueueSettings) -> Result<(), Status> {
     check_level(state, |catalog| catalog.check_settings_level(settings))
 }
@@ -121,7 +126,7 @@ fn check_level(state: &NodeState, check: impl Fn(&Catalog) -> Result<(), Rejecti
     checked.map_err(|rejection| status::from_rejection(&rejection))
 }
 
-/// Checks that all nodes know an option of [`GATEWAY_OPTIONS_LEVEL`]. Otherwise it would be ignored.
+/// Checks that all nodes support an option of [`GATEWAY_OPTIONS_LEVEL`]. Otherwise it would be ignored.
 ///
 /// # Errors
 /// `INVALID_ARGUMENT`, with the command that upgrades the cluster; `UNAVAILABLE` before the level is known.
@@ -129,7 +134,7 @@ pub fn check_option_level(state: &NodeState, field: &str) -> Result<(), Status> 
     missing_level(state, GATEWAY_OPTIONS_LEVEL)?.map_or(Ok(()), |why| Err(status::invalid(field, why)))
 }
 
-/// Checks that all nodes know a field of [`TAKE_LEVEL`]. Otherwise it would be ignored.
+/// Checks that all nodes support a field of [`TAKE_LEVEL`]. Otherwise it would be ignored.
 ///
 /// # Errors
 /// `UNSUPPORTED`, with the command that upgrades the cluster; `UNAVAILABLE` before the level is known.
@@ -137,28 +142,28 @@ pub fn check_take_level(state: &NodeState, field: &str) -> Result<(), Status> {
     check_supported(state, TAKE_LEVEL, field)
 }
 
-/// Checks that all nodes know the commands of [`OFFSETS_LEVEL`].
+/// Checks that all nodes support the commands of [`OFFSETS_LEVEL`].
 ///
 /// # Errors
-/// As [`check_take_level`].
+/// The same as for [`check_take_level`].
 pub fn check_offsets_level(state: &NodeState, call: &str) -> Result<(), Status> {
     check_supported(state, OFFSETS_LEVEL, call)
 }
 
-/// Refuses `what` as `UNSUPPORTED` below the level `needed`.
+/// Rejects the feature `what` as `UNSUPPORTED` if the cluster's feature level is below `needed`.
 pub(crate) fn check_supported(state: &NodeState, needed: u32, what: &str) -> Result<(), Status> {
-    let refusal = |why| status::new(Reason::Unsupported, format!("{what}: {why}"));
-    missing_level(state, needed)?.map(refusal).map_or(Ok(()), Err)
+    let unsupported = |why| status::new(Reason::Unsupported, format!("{what}: {why}"));
+    missing_level(state, needed)?.map(unsupported).map_or(Ok(()), Err)
 }
 
-/// The feature level by this node's copy of the catalog, once it has one.
+/// The feature level according to this node's copy of the catalog. `None` until that copy is initialized.
 pub(crate) fn known_level(state: &NodeState) -> Option<u32> {
     state.catalog().group.read(|machine| {
         machine.catalog_state().filter(|catalog| catalog.cluster().is_some()).map(Catalog::level)
     })
 }
 
-/// What to tell the caller if the cluster is below the level `needed`.
+/// The error message for a cluster below the level `needed`, or `None` if the level suffices.
 fn missing_level(state: &NodeState, needed: u32) -> Result<Option<String>, Status> {
     let level =
         known_level(state).ok_or_else(|| status::unavailable("this node does not know the catalog yet"))?;

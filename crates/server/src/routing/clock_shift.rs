@@ -1,9 +1,9 @@
-//! Finds how far the machine time of one shard is ahead of another's, so that a delay or a time to live keeps
-//! its length when it goes from one to the other.
+//! Measures how far the machine time of one shard is ahead of another's, so that a delay or a time to live
+//! keeps its length when a message moves between them. Each shard has its own machine time.
 //!
-//! Their distances from the time of day give that exactly, as long as both have the same time of day. But
-//! each leader notices by itself that the clocks were set, seconds apart. So the machine times are
-//! compared, too.
+//! The difference of their offsets from wall-clock time gives the exact shift, as long as both agree on
+//! wall-clock time. But after a clock step, the two leaders notice it independently, seconds apart. So the
+//! result is checked against a direct comparison of the machine times.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -20,10 +20,10 @@ use crate::routing::node_state::NodeState;
 use crate::routing::router::{self, Leader};
 use crate::status;
 
-/// Within this time, every node has compared its clock with the others again.
+/// Within this time after a clock step, every node has compared its clock with the others again.
 const STEP_NOTICED_WITHIN: Duration = Duration::from_secs(7);
 
-/// The machine time of `target` minus that of `source`, which this node leads, ms.
+/// Returns the machine time of `target` minus that of `source`, ms. This node must lead `source`.
 ///
 /// # Errors
 /// `NO_LEADER`, also while the target's leader does not know its time yet.
@@ -36,16 +36,18 @@ pub(crate) async fn measure_ms(
     let asked_ms = source.clock.now_ms();
     let other = ask_time(state, leader, target).await?;
     let own = source.time();
+    // The target read its clock somewhere within the round trip, which bounds the shift on both sides.
     let least_ms = difference_ms(other.machine_time_ms, own.machine_time_ms);
     let most_ms = difference_ms(other.machine_time_ms, asked_ms);
     Ok(choose(own.wall_offset_ms.saturating_sub(other.wall_offset_ms), least_ms..=most_ms))
 }
 
-/// Runs `copy`, which carries times of day from one shard to the other, as older versions do. If their times
-/// of day differ, it first waits once for both leaders to compare their clocks, and then goes on in any case.
+/// Runs `copy`, which carries wall-clock times from one shard to the other, as older versions do. If the
+/// shards disagree on wall-clock time, this first waits once for both leaders to compare their clocks, and
+/// then proceeds in any case.
 ///
 /// # Errors
-/// Those of `copy`, and a transient one if the clocks were set meanwhile.
+/// The errors of `copy`, and `UNAVAILABLE` if a clock was stepped meanwhile.
 pub(crate) async fn with_one_time_of_day<T>(
     state: &NodeState,
     shards: [RaftGroupId; 2],
@@ -58,7 +60,8 @@ pub(crate) async fn with_one_time_of_day<T>(
     let day_ms = |time: TimeResponse| time.machine_time_ms.saturating_add_signed(time.wall_offset_ms);
     let mut before = read_both().await?;
     if day_ms(before[0]).abs_diff(day_ms(before[1])) >= WALL_STEP_MIN_MS {
-        // Only once: a leader of 0.1.0 does not tell its time of day, and may never seem to agree.
+        // Wait only once: a leader of version 0.1.0 does not report its wall-clock time, and may never seem
+        // to agree.
         tokio::time::sleep(STEP_NOTICED_WITHIN).await;
         before = read_both().await?;
     }
@@ -70,17 +73,20 @@ pub(crate) async fn with_one_time_of_day<T>(
     Ok(copied)
 }
 
+/// Reads the clocks of a shard's leader. A leader that has not synchronized its clock yet counts as no
+/// leader.
 async fn ask_time(state: &NodeState, leader: Leader, shard: RaftGroupId) -> Result<TimeResponse, Status> {
-    let answer = match leader {
+    let response = match leader {
         Leader::Local(replica) => Some(replica.time()),
         Leader::Remote(remote) => state.peers.ask_time(remote.node, shard).await,
     };
-    answer.filter(|time| time.in_step).ok_or_else(|| status::no_leader(shard))
+    response.filter(|time| time.in_step).ok_or_else(|| status::no_leader(shard))
 }
 
+/// Returns the exact shift from the wall-clock offsets, unless it contradicts the measured interval.
 fn choose(by_time_of_day_ms: i64, measured_ms: RangeInclusive<i64>) -> i64 {
     let nearest_ms = by_time_of_day_ms.max(*measured_ms.start()).min(*measured_ms.end());
-    // With the upper bound, nothing ends early.
+    // In a contradiction, use the upper bound, so that no delay or time to live ends early.
     if nearest_ms.abs_diff(by_time_of_day_ms) < WALL_STEP_MIN_MS {
         by_time_of_day_ms
     } else {

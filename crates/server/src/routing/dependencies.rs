@@ -1,8 +1,9 @@
-//! Tells standbys in which order they may take the entries of two shards (ADR 0074).
+//! Records ordering dependencies between the logs of two shards, for standby regions (ADR 0074).
 //!
 //! A message that changes its shard is added to the target and then removed from the source. A standby
-//! follows each shard separately, and with only the removal its promotion would lose the message. So the
-//! source's log first names the position that the target must have reached.
+//! follows each shard separately, so it could have the removal without the addition, and its promotion would
+//! lose the message. So before the removal, the source logs a `DependOn` entry with the index that the target
+//! must have reached.
 
 use std::time::Duration;
 
@@ -22,13 +23,14 @@ use crate::net::forward;
 use crate::replica::Replica;
 use crate::status;
 
-/// Time that each of the two leaders has.
+/// Timeout for the call to each of the two leaders.
 const LEADER_DEADLINE: Duration = Duration::from_secs(5);
-/// Time between reading a position and recording it. Where shards depend on each other in turn, a standby
-/// syncs once for each turn, so one with a slower disk keeps up only if the turns are not too short.
-const TURN_PAUSE: Duration = Duration::from_millis(5);
+/// Delay between reading an index and recording it. Where two shards depend on each other alternately, a
+/// standby syncs once for each alternation, so one with a slower disk keeps up only if they are not too
+/// frequent.
+const RECORD_DELAY: Duration = Duration::from_millis(5);
 
-/// Whether this cluster records dependencies.
+/// Whether this cluster records dependencies. It does so only while it has a standby.
 pub(crate) fn are_recorded(state: &NodeState) -> bool {
     let level = state.catalog().group.read(|machine| machine.catalog_state().map_or(0, Catalog::level));
     level >= DEPENDENCIES_LEVEL
@@ -36,10 +38,11 @@ pub(crate) fn are_recorded(state: &NodeState) -> bool {
         && !Canary::StandbyTakesAnyOrder.is_planted()
 }
 
-/// From now on, standbys take entries of `shard` only when they have all that `other` has confirmed so far.
+/// Makes standbys apply later entries of `shard` only when they have everything that `other` has confirmed so
+/// far.
 ///
 /// # Errors
-/// One of the two shards has no leader that answers.
+/// If the leader of either shard cannot be reached.
 pub(crate) async fn record(state: &NodeState, shard: RaftGroupId, other: RaftGroupId) -> Result<(), Status> {
     if shard == other || !are_recorded(state) {
         return Ok(());
@@ -53,12 +56,12 @@ pub(crate) async fn record(state: &NodeState, shard: RaftGroupId, other: RaftGro
                 .next_index
         }
     };
-    tokio::time::sleep(TURN_PAUSE).await;
+    tokio::time::sleep(RECORD_DELAY).await;
     let command = CommandKind::DependOn(DependOn { shard: other, next_index });
     run_on_leader(state, shard, command.into(), LEADER_DEADLINE).await.map(drop)
 }
 
-/// An index behind all that a group has confirmed. This node must lead the group.
+/// Returns a log index beyond everything that the group has confirmed. This node must lead the group.
 pub(crate) async fn read_index(replica: &Replica) -> Result<u64, Status> {
     replica.group.read_barrier(LEADER_DEADLINE).await.map_err(|error| status::from_propose(&error))?;
     Ok(replica.group.read_with_next_index(|_| ()).1)

@@ -1,5 +1,6 @@
-//! Finds the place that serves a call: a replica on this node, the leader of a shard, or the catalog's
-//! leader.
+//! Routing: finds the replica that serves a call, which is a replica on this node, the leader of a shard, or
+//! the catalog's leader. This module also has the node's shared state, and the requests that leaders make to
+//! each other.
 
 pub(crate) mod attached_gateways;
 pub(crate) mod balancer_inputs;

@@ -1,4 +1,4 @@
-//! The state that all RPC handlers of a node share.
+//! The state that all RPC handlers of a node share, and the authorization check with which each RPC begins.
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -33,29 +33,29 @@ use crate::routing::resources::ResourceMonitor;
 use crate::stats::NodeStats;
 use crate::status;
 
-/// More than such a command and its entry need beside their rows or messages, bytes.
+/// Upper bound on the framing that an internal command and its entry add to their rows or messages, bytes.
 const COMMAND_FRAME_BYTES: usize = 8 * 1024;
-/// The largest entry that the smallest valid log segments, of 1 MiB, take, bytes.
+/// The largest entry that fits the smallest valid log segment, of 1 MiB, bytes.
 const ANY_LOG_ENTRY_BYTES: usize = 504 * 1024;
 
-/// A running node whose groups are open.
+/// The shared state of a running node whose groups are open.
 pub struct NodeState(Opaque<NodeStateFields>);
 
-/// The fields of [`NodeState`]. [`Opaque`] says why they are apart.
+/// The fields of [`NodeState`]. They are wrapped in [`Opaque`] to reduce compile time.
 pub struct NodeStateFields {
     /// The configuration that the node was started with.
     pub config: NodeConfig,
     /// Identity of the node and its cluster.
     pub identity: Identity,
-    /// Its Raft groups.
+    /// The node's Raft groups.
     pub groups: Arc<Groups>,
-    /// Whether the disk has space for more messages.
+    /// Tracks whether the disk has space for more messages.
     pub disk_monitor: Arc<DiskMonitor>,
-    /// Decides what is wrong with the node.
+    /// Evaluates the node's health conditions.
     pub health: NodeHealth,
     /// What the scrubber has read, and what damage was found.
     pub scrub: ScrubReport,
-    /// What the node uses of its machine.
+    /// Measures the node's memory use and recent latencies.
     pub resources: ResourceMonitor,
     /// The node's clocks.
     pub clock: Arc<dyn Clock>,
@@ -63,9 +63,9 @@ pub struct NodeStateFields {
     pub access: Arc<AccessControl>,
     /// Decides what a caller may do.
     pub authorizer: Arc<dyn Authorizer>,
-    /// Streams of consumers, and receives that wait.
+    /// The consumers' streams and the waiting receives.
     pub dispatcher: Arc<Dispatcher>,
-    /// The numbers of its queues, and their last hour.
+    /// The statistics of the node's queues, with an hour of history.
     pub stats: NodeStats,
     /// Metrics of the clients' calls.
     pub call_metrics: Arc<ClientCalls>,
@@ -73,7 +73,8 @@ pub struct NodeStateFields {
     pub standbys: super::standbys::Standbys,
     /// The other nodes.
     pub peers: Arc<Peers>,
-    /// What is being changed about the members of groups that this node leads, as text for `cluster status`.
+    /// A description of the membership change in progress in each group that this node leads, for
+    /// `cluster status`.
     pub membership_steps: Mutex<BTreeMap<RaftGroupId, String>>,
     /// Cancelled when the node stops. Ends all streams and waiting receives.
     pub stop: CancellationToken,
@@ -81,15 +82,19 @@ pub struct NodeStateFields {
     pub(crate) pacer: Arc<Pacer>,
     /// Keeps readers that are far behind from delaying writers.
     pub(crate) read_throttle: ReadThrottle,
-    /// The gateways that take questions from this node.
+    /// The gateways that are attached to this node.
     pub(crate) gateways: super::attached_gateways::AttachedGateways,
     /// Writes the metrics of the gateways in this process.
     pub(crate) gateway_metrics: OnceLock<Box<dyn Fn() -> String + Send + Sync>>,
     /// Held from reading a policy to replacing it, since a policy has no version to compare.
     pub(crate) policy_changes: tokio::sync::Mutex<()>,
+    /// The clusters that this one has replaced, or was replaced by, in the promotion of a standby.
     pub(crate) succession: super::succession::Succession,
+    /// The inputs that this node collects for the queue balancer.
     pub(crate) balancer: super::balancer_inputs::BalancerInputs,
+    /// This node's replica of the catalog.
     pub(crate) catalog: Arc<Replica>,
+    /// All open replicas, including the catalog's.
     pub(crate) replicas: RwLock<BTreeMap<RaftGroupId, Arc<Replica>>>,
 }
 
@@ -114,7 +119,7 @@ impl NodeState {
         self.identity.node
     }
 
-    /// Id of its cluster.
+    /// Id of this node's cluster.
     #[must_use]
     pub fn cluster(&self) -> Id128 {
         self.identity.plan.cluster
@@ -138,7 +143,7 @@ impl NodeState {
         self.replicas.read().values().cloned().collect()
     }
 
-    /// All that is wrong with this node now, and on the catalog's leader with the standbys.
+    /// The node's current health conditions. The catalog's leader also reports lagging standbys.
     #[must_use]
     pub fn conditions(&self) -> Vec<NodeCondition> {
         let mut conditions = self.health.conditions(&self.replicas());
@@ -146,32 +151,35 @@ impl NodeState {
         conditions
     }
 
-    /// What all replicas of this node use of the memory for remembered ids and group states, bytes.
+    /// The memory that all replicas of this node use for remembered ids and group states, bytes.
     pub(crate) fn used_id_memory_bytes(&self) -> u64 {
         self.replicas().iter().map(|replica| replica.group.read(|machine| machine.id_memory_bytes())).sum()
     }
 
-    /// The largest entry that the logs of all nodes take, bytes.
+    /// The largest entry that the logs of all nodes accept, bytes. Nodes that have reported no limit are
+    /// ignored.
     pub(crate) fn entry_bytes_max(&self) -> usize {
-        let told = self.peers.others().into_iter().filter_map(|(_, peer)| peer.capacity().entry_bytes_max);
-        told.fold(self.groups.entry_bytes_max(), usize::min)
+        let reported =
+            self.peers.others().into_iter().filter_map(|(_, peer)| peer.capacity().entry_bytes_max);
+        reported.fold(self.groups.entry_bytes_max(), usize::min)
     }
 
-    /// How many bytes of rows or messages a command of the cluster's own may have.
+    /// Maximum bytes of rows or messages in an internal command, such as a transfer or a restore.
     pub(crate) fn command_bytes_max(&self) -> usize {
-        // A node of an older version never tells its limit, and stops at an entry above it.
+        // A node of an older version never reports its limit, and stops at an entry above it. So assume the
+        // lowest possible limit.
         let peers = self.peers.others().into_iter();
         let limits = peers.map(|(_, peer)| peer.capacity().entry_bytes_max.unwrap_or(ANY_LOG_ENTRY_BYTES));
         limits.fold(self.groups.entry_bytes_max(), usize::min).saturating_sub(COMMAND_FRAME_BYTES)
     }
 
-    /// Whether the caller may make this call. The first step of every RPC. Also refuses calls while the node
-    /// stops.
+    /// Authorizes a call, and records it for the audit. This is the first step of every RPC. It also rejects
+    /// calls while the node is stopping.
     ///
     /// # Errors
     /// `UNAUTHENTICATED`, `PERMISSION_DENIED`, `UNAVAILABLE`; `INVALID_ARGUMENT` from a guard.
     pub fn admit(&self, caller: &Caller, rule: &Rule, target: &Target<'_>) -> Result<(), Status> {
-        // A client may send the headers of a call long before its first message.
+        // Check the password again: a client may send the headers of a call long before its first message.
         denial::check_password_holds(caller)?;
         if let Target::Queue { namespace, name } = *target {
             self.access.load_row(&self.catalog.group, namespace, name);
@@ -179,6 +187,7 @@ impl NodeState {
         let allowed = authorize::check(self.authorizer.as_ref(), caller, rule, target);
         self.access.audit.record_call(caller, rule, target, allowed.is_ok());
         if let Err(denied) = allowed {
+            // A node that was down may have stale rules. It then returns `UNAVAILABLE` instead of a denial.
             self.access.check_rules_are_current()?;
             return Err(denial::to_status(&caller.principal, &denied, target));
         }
@@ -191,8 +200,9 @@ impl NodeState {
         Ok(())
     }
 
-    /// Whether the call is allowed for a name whose row this node lacks. If so, it needs
-    /// [`Self::admit_again`] when the row is found, which may be that of a namesake.
+    /// Whether the call is allowed by its name alone, because this node does not have the catalog row yet. If
+    /// so, call [`Self::admit_again`] once the row is found: it may belong to another kind of object with the
+    /// same name, to which other rules apply.
     pub(crate) fn is_allowed_without_row(
         &self,
         caller: &Caller,
@@ -205,7 +215,7 @@ impl NodeState {
             && authorize::check(self.authorizer.as_ref(), caller, rule, &target).is_ok()
     }
 
-    /// Like [`Self::admit`], but only a refusal is audited.
+    /// Like [`Self::admit`], but only a denial is audited.
     pub(crate) fn admit_again(
         &self,
         caller: &Caller,
@@ -226,23 +236,23 @@ impl NodeState {
         self.authorizer.authorize(&caller.principal, Action::Observe, &target).is_ok()
     }
 
-    /// Waits for the answer to an admitted call for as long as its caller has the permission and the
-    /// password. Not for calls that change something for good: their callers must learn the outcome.
-    pub(crate) async fn answer_while_allowed<A>(
+    /// Awaits the response to an admitted call, and fails as soon as the caller's permission or password is
+    /// revoked. Do not use it for calls with a permanent effect, whose callers must learn the outcome.
+    pub(crate) async fn respond_while_allowed<A>(
         &self,
         (caller, rule): (&Caller, &Rule),
         target: &Target<'_>,
-        answer: impl Future<Output = Result<A, Status>>,
+        response: impl Future<Output = Result<A, Status>>,
     ) -> Result<A, Status> {
         tokio::select! {
             biased;
-            refusal = denial::wait(self.authorizer.as_ref(), caller, rule, target) => Err(refusal),
-            answer = answer => answer,
+            denied_status = denial::wait(self.authorizer.as_ref(), caller, rule, target) => Err(denied_status),
+            response = response => response,
         }
     }
 
-    /// Passes on the frames of an admitted stream for as long as its caller has the permission and the
-    /// password.
+    /// Wraps the response stream of an admitted call, so that it fails as soon as the caller's permission or
+    /// password is revoked.
     pub(crate) fn while_allowed<A: Send + 'static>(
         &self,
         (caller, rule): (&Caller, &Rule),
@@ -252,13 +262,16 @@ impl NodeState {
         if self.authorizer.changes().is_none() {
             return frames;
         }
-        let (authorizer, caller, rule) = (Arc::clone(&self.authorizer), caller.clone(), *rule);
+        let authorizer = Arc::clone(&self.authorizer);
+        let caller = caller.clone();
+        let rule = *rule;
+        // The stream outlives the borrowed target, so it needs its own copy of the names.
         let target = match *target {
             Target::Queue { namespace, name } => Some((namespace.to_owned(), Some(name.to_owned()))),
             Target::Namespace(namespace) => Some((namespace.to_owned(), None)),
             Target::Cluster => None,
         };
-        let refusal = async move {
+        let denied_status = async move {
             let target = match &target {
                 Some((namespace, Some(name))) => Target::Queue { namespace, name },
                 Some((namespace, None)) => Target::Namespace(namespace),
@@ -266,6 +279,6 @@ impl NodeState {
             };
             denial::wait(authorizer.as_ref(), &caller, &rule, &target).await
         };
-        until_failure(frames, refusal.boxed())
+        until_failure(frames, denied_status.boxed())
     }
 }

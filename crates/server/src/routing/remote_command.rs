@@ -1,4 +1,7 @@
-//! Commands that one node gives to the leader of a group on another.
+//! Runs internal commands on the leader of a group, which may be another node.
+//!
+//! Transfers between shards, queue moves, restores and the control loops use this. The file has both sides of
+//! the `CarryOut` RPC, and helpers that split large inputs into commands that fit a log entry.
 
 use std::time::Duration;
 
@@ -19,21 +22,22 @@ use crate::routing::node_state::NodeState;
 use crate::routing::router::{self, Leader};
 use crate::status;
 
-/// A leader that has more payload bytes than this outside of checkpoints writes one before it goes on with a
-/// restore.
+/// During a restore, a leader writes a checkpoint before it continues if it has more than this many bytes
+/// that are not checkpointed.
 const RESTORED_BYTES_AHEAD: u64 = 16 * 1024 * 1024;
 
-/// Time that a leader has for one attempt of [`run_with_retry`].
+/// Timeout for one attempt of [`run_with_retry`].
 const COMMAND_DEADLINE: Duration = Duration::from_secs(15);
-/// Time after which [`run_with_retry`] gives up.
+/// Total time after which [`run_with_retry`] gives up.
 const RETRY_DEADLINE: Duration = Duration::from_secs(120);
 
-/// The bytes that an item takes in a repeated field of a command, at most.
+/// Upper bound on the bytes that an item takes in a repeated field of a command, with its tag and length.
 pub(crate) fn field_bytes(item: &impl prost::Message) -> usize {
     item.encoded_len() + 8
 }
 
-/// Fills a command up to a size. The first item always goes in: if that is too large, the log refuses it.
+/// The size budget of one command. The first item is always taken, so that the caller makes progress; if that
+/// item is too large, the log rejects the command.
 pub(crate) struct CommandRoom {
     left_bytes: usize,
     is_empty: bool,
@@ -45,7 +49,7 @@ impl CommandRoom {
         Self { left_bytes: bytes_max, is_empty: true, is_full: false }
     }
 
-    /// Splits off the first items, as far as they fit.
+    /// Splits off and returns the leading items that fit. Once an item has not fit, later calls take nothing.
     pub(crate) fn take<'a, T: prost::Message>(&mut self, items: &mut &'a [T]) -> &'a [T] {
         let fitting = items.iter().take_while(|item| {
             let bytes = field_bytes(*item);
@@ -65,7 +69,7 @@ impl CommandRoom {
     }
 }
 
-/// The items in runs that each fill one command. Without items there is one run, which is empty.
+/// Splits the items into runs that each fit one command. Without items, the result is one empty run.
 pub(crate) fn runs_of<T: prost::Message>(mut items: &[T], bytes_max: usize) -> Vec<&[T]> {
     let mut runs = vec![CommandRoom::new(bytes_max).take(&mut items)];
     while !items.is_empty() {
@@ -74,12 +78,14 @@ pub(crate) fn runs_of<T: prost::Message>(mut items: &[T], bytes_max: usize) -> V
     runs
 }
 
-/// Lets the leader of `group` apply a command, on whichever node it is. All of these commands may be
-/// repeated. Returns the last sequence that the target of a transfer has, the number of a restore or of an
-/// attempt at a move, and 0 for all others.
+/// Has the leader of `group` apply a command, on whichever node it is. All commands that are sent this way
+/// are idempotent.
+///
+/// Returns the last sequence that the target has for a transfer, the number of a restore, the id of an
+/// attempt at a move, and 0 for other commands.
 ///
 /// # Errors
-/// Why the command was refused, or the leader could not be reached.
+/// If the command was rejected, or the leader could not be reached.
 pub async fn run_on_leader(
     state: &NodeState,
     group: RaftGroupId,
@@ -90,18 +96,19 @@ pub async fn run_on_leader(
         Leader::Local(replica) => run_local(&replica, command).await,
         Leader::Remote(remote) => {
             let request = CarryOutRequest { group, command: command.encode_to_vec().into() };
-            let answer = forward::node_call(&remote, deadline, remote.client().carry_out(request)).await?;
-            Ok(answer.through)
+            let response = forward::node_call(&remote, deadline, remote.client().carry_out(request)).await?;
+            Ok(response.through)
         }
     }
 }
 
-/// Like [`run_on_leader`], but repeats the command while the error is temporary, for at most two minutes.
+/// Like [`run_on_leader`], but retries after transient errors, for at most two minutes.
 ///
 /// # Errors
-/// Why the command was refused, or the last temporary error.
+/// The rejection of the command, or the last transient error.
 pub async fn run_with_retry(state: &NodeState, group: RaftGroupId, kind: CommandKind) -> Result<u64, Status> {
-    let (until, command) = (Instant::now() + RETRY_DEADLINE, Command::from(kind));
+    let until = Instant::now() + RETRY_DEADLINE;
+    let command = Command::from(kind);
     loop {
         match run_on_leader(state, group, command.clone(), COMMAND_DEADLINE).await {
             Err(error) if status::is_transient(&error) && Instant::now() < until => {
@@ -112,11 +119,14 @@ pub async fn run_with_retry(state: &NodeState, group: RaftGroupId, kind: Command
     }
 }
 
-/// Applies a command at this node, which leads the group. A transfer is shortened to the messages that its
-/// target has space for, so that a full target costs no log entry, unless it must remember its refusal.
+/// Applies a command on this node, which leads the group.
+///
+/// A transfer is first truncated to the messages that its target has space for, so that a full target costs
+/// no log entry. The exception is a transfer with `refusal_is_final`, whose rejection the target must
+/// remember.
 ///
 /// # Errors
-/// Why the command was refused.
+/// If the command was rejected.
 pub async fn run_local(replica: &Replica, mut command: Command) -> Result<Sequence, Status> {
     if let Some(CommandKind::Transfer(transfer)) = &mut command.kind
         && !transfer.refusal_is_final
@@ -128,27 +138,30 @@ pub async fn run_local(replica: &Replica, mut command: Command) -> Result<Sequen
             transfer.messages.truncate(free_slots);
         }
     }
-    // The node that was asked may be an older one, which does not check this.
+    // The node that the operator called may be of an older version, which does not check this.
     if let Some(CommandKind::RaiseLevel(raise)) = &command.kind {
         let checked = replica.group.read(|machine| Some(machine.catalog_state()?.check_upgrade(raise.level)));
         checked.transpose().map_err(|rejection| status::from_rejection(&rejection))?;
     }
     let is_restore = match &command.kind {
         Some(CommandKind::Restore(_)) => true,
-        // Clients wait for the step with the proof.
+        // The step with the proof is the last of a queue's move. Clients are blocked until it ends, so it
+        // does not wait for a checkpoint.
         Some(CommandKind::CatchUp(step)) => step.proof.is_none(),
         _ => false,
     };
     let lossy_pages = pages_with_lost_bodies(&command);
-    let answered = reply_result(&replica.batcher.submit(command).await?);
-    // Otherwise nobody would hear of these losses until the scrubber's next pass.
+    let result = reply_result(&replica.batcher.submit(command).await?);
+    // Report lost bodies in the restored pages now. Otherwise they would go unnoticed until the scrubber's
+    // next pass.
     lossy_pages.iter().for_each(|key| replica.group.note_damaged_row(key));
     if is_restore && replica.group.read(|machine| machine.dirty_estimate().1) > RESTORED_BYTES_AHEAD {
-        // The restored rows stay in memory until a checkpoint has them.
+        // The restored rows stay in memory until they are checkpointed, so this bounds the memory of a
+        // restore.
         let written = replica.group.checkpoint_now().await;
         written.map_err(|error| status::unavailable(format!("the checkpoint was not written: {error}")))?;
     }
-    answered
+    result
 }
 
 fn pages_with_lost_bodies(command: &Command) -> Vec<Bytes> {
@@ -157,7 +170,7 @@ fn pages_with_lost_bodies(command: &Command) -> Vec<Bytes> {
     lossy.map(|row| row.key.clone()).collect()
 }
 
-/// Whether a peer may give this command.
+/// Whether a peer may submit this command through `CarryOut`.
 #[must_use]
 pub fn is_allowed_from_peer(command: &Command) -> bool {
     match &command.kind {
@@ -184,16 +197,16 @@ pub fn is_allowed_from_peer(command: &Command) -> bool {
             | CommandKind::RaiseLevel(_),
         ) => true,
         Some(CommandKind::CreateQueue(create)) => create.name.starts_with(OUTBOX_PREFIX),
-        // Only of one particular queue, namely an expired one, and never of a later queue with its name.
+        // Only a delete by uid, as for an expired queue. It can never hit a later queue with the same name.
         Some(CommandKind::DeleteQueue(delete)) => delete.uid != 0,
         _ => false,
     }
 }
 
-/// Translates a reply for the node that gave the command.
+/// Reduces a reply to the number that [`run_on_leader`] returns.
 ///
 /// # Errors
-/// The rejection.
+/// The state machine's rejection, as a status.
 pub fn reply_result(reply: &Reply) -> Result<Sequence, Status> {
     match reply {
         Reply::Rejected(rejection) => Err(status::from_rejection(rejection)),

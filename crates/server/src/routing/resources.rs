@@ -1,4 +1,4 @@
-//! What a node uses of its machine, and how fast it has been of late, for `Cluster.Status`.
+//! A node's resource usage and recent latencies, for `Cluster.Status`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,20 +10,23 @@ use phalanx_proto::v1;
 use super::node_state::NodeState;
 use crate::platform::histogram::{Histogram, HistogramTotals};
 
-/// Time between two samples of the histograms. Percentiles cover one to two of these.
+/// Interval between two samples of the histograms. Percentiles cover the last one to two intervals.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The sources of a node's numbers that its other parts do not have.
+/// The inputs of [`report`] that no other part of the node provides.
 pub struct ResourceMonitor {
     /// The node's monotonic time at its start.
     started: Duration,
+    /// The latencies of writes to the log.
     log_writes: Arc<Histogram>,
+    /// Reads the resident memory of the process, if the platform reports it.
     pub(crate) resident_bytes: fn() -> Option<u64>,
     /// The last two samples, the older one first.
     samples: Mutex<[LatencySample; 2]>,
 }
 
-/// The histograms as they were at some time. They count since the start, so recent calls are a difference.
+/// A snapshot of the latency histograms. They are cumulative, so recent latencies are the difference of two
+/// snapshots.
 #[derive(Clone, Default)]
 struct LatencySample {
     commits: HistogramTotals,
@@ -31,7 +34,7 @@ struct LatencySample {
 }
 
 impl ResourceMonitor {
-    /// For a node that started at the monotonic time `started`.
+    /// Creates the monitor of a node that started at the monotonic time `started`.
     pub(crate) fn new(
         started: Duration,
         log_writes: Arc<Histogram>,
@@ -50,11 +53,12 @@ pub async fn run(state: Arc<NodeState>) {
     }
 }
 
-/// The numbers of this node, now.
+/// Reports this node's current resource usage.
 #[must_use]
 pub fn report(state: &NodeState) -> v1::NodeResources {
     let monitor = &state.resources;
-    let (earlier, now) = (monitor.samples.lock()[0].clone(), take_sample(state));
+    let earlier = monitor.samples.lock()[0].clone();
+    let now = take_sample(state);
     let uptime = state.clock.monotonic().saturating_sub(monitor.started);
     let (disk_free_bytes, disk_bytes) =
         state.disk_monitor.free_bytes().map_or((0, 0), |free| (free, state.disk_monitor.total_bytes()));

@@ -1,9 +1,12 @@
-//! Finds a queue, and the leader of its shard.
+//! Resolves the name of a queue to its uid and the leader of its shard.
 //!
 //! Every node has a replica of the catalog. A row in the local copy may be stale, but that is harmless:
-//! commands carry the queue's uid, and shards refuse an old uid. If the local copy does not have the name,
-//! the catalog's leader is asked. So a new queue can be used through any node as soon as its creation was
-//! answered.
+//! commands carry the queue's uid, and shards reject an old uid. If the local copy does not have the name,
+//! the lookup goes to the catalog's leader. So a new queue can be used through any node as soon as its
+//! creation was confirmed.
+//!
+//! A call is forwarded at most once. For a call that was forwarded to this node, the router never returns
+//! another node, but `NOT_LEADER`.
 
 use std::time::Duration;
 
@@ -20,7 +23,7 @@ use crate::replica::Replica;
 use crate::routing::node_state::NodeState;
 use crate::status::{self, Reason};
 
-/// How long a request waits for a group to get a leader. After that it is answered `NO_LEADER`.
+/// How long a request waits for a group to elect a leader. After that it fails with `NO_LEADER`.
 pub const LEADER_WAIT: Duration = Duration::from_secs(2);
 /// How long a request waits for the catalog's leader to look up a name.
 pub const LOOKUP_DEADLINE: Duration = Duration::from_secs(3);
@@ -41,15 +44,15 @@ pub struct LocalQueue {
     pub replica: Arc<Replica>,
     /// Uid of the queue.
     pub uid: QueueUid,
-    /// Settings in force, with defaults filled in.
+    /// The queue's effective settings, with defaults filled in.
     pub settings: QueueSettings,
 }
 
 /// The leader of a group.
 pub enum Leader {
-    /// This node.
+    /// This node is the leader.
     Local(Arc<Replica>),
-    /// Another one.
+    /// Another node is the leader.
     Remote(RemoteLeader),
 }
 
@@ -64,7 +67,8 @@ pub async fn resolve(
     namespace: &str,
     queue: &str,
 ) -> Result<Route, Status> {
-    // Each call about messages comes here, so the row is not copied: it may have large annotations.
+    // This is the hot path of every call about messages. Avoid cloning the row, which may have large
+    // annotations.
     let known = state.catalog().group.read(|machine| {
         let entry = machine.catalog_state()?.lookup(namespace, queue)?;
         (entry.state() == QueueState::Live && !entry.is_partitioned())
@@ -81,17 +85,17 @@ pub async fn resolve(
     match find_leader(state, caller, group).await? {
         Leader::Remote(remote) => Ok(Route::Remote(remote)),
         Leader::Local(replica) => {
-            let in_force = replica
+            let effective = replica
                 .group
                 .read(|machine| machine.queue_settings(uid).map(|(settings, _)| settings.clone()));
-            // The shard does not have the queue yet, or no longer, while the queue is being created or
-            // deleted.
-            Ok(Route::Local(LocalQueue { replica, uid, settings: in_force.unwrap_or(settings) }))
+            // While the queue is being created or deleted, the shard may not have it. Fall back to the
+            // catalog's settings.
+            Ok(Route::Local(LocalQueue { replica, uid, settings: effective.unwrap_or(settings) }))
         }
     }
 }
 
-/// Refuses a partitioned queue, whose own row has no messages.
+/// Rejects a partitioned queue. Its messages are in its parts, which the client must address.
 pub(crate) fn check_has_one_shard(entry: &QueueEntry) -> Result<(), Status> {
     if entry.is_partitioned() {
         Err(status::queue_partitioned(&entry.name, entry.settings.parts))
@@ -113,8 +117,10 @@ pub async fn find_queue(state: &NodeState, namespace: &str, queue: &str) -> Resu
     find_new_queue(state, namespace, queue).await
 }
 
-/// Finds a queue that the local copy lacks. The call was admitted without knowing what kind of object it is.
-/// If that matters to a rule, the call must be repeated and admitted again.
+/// Looks up a queue that is not live in the local copy of the catalog.
+///
+/// The call may have been authorized without knowing what kind of object the name refers to. If an access
+/// rule depends on that, this fails with a retryable error, so that the retry is authorized with the row.
 pub(crate) async fn find_new_queue(
     state: &NodeState,
     namespace: &str,
@@ -132,7 +138,7 @@ pub(crate) async fn find_new_queue(
 /// Like [`find_queue`], but always asks the catalog's leader.
 ///
 /// # Errors
-/// Like [`find_queue`].
+/// The same as for [`find_queue`].
 pub async fn find_queue_at_leader(
     state: &NodeState,
     namespace: &str,
@@ -156,7 +162,7 @@ pub fn find_queue_local(state: &NodeState, namespace: &str, queue: &str) -> Opti
     state.catalog().group.read(|machine| machine.catalog_state()?.lookup(namespace, queue).cloned())
 }
 
-/// The leader of `group`. Waits up to [`LEADER_WAIT`] for the group to get one.
+/// Finds the leader of `group`. Waits up to [`LEADER_WAIT`] for the group to elect one.
 ///
 /// # Errors
 /// `NO_LEADER`. A forwarded caller gets `NOT_LEADER` if this node does not lead.
@@ -165,8 +171,7 @@ pub async fn find_leader(state: &NodeState, caller: &Caller, group: RaftGroupId)
         return ask_peers_for_leader(state, caller, group).await;
     };
     if !caller.is_forwarded && !replica.group.has_members() {
-        // The replica was moved here just now, or the group is being created. Other nodes may know its
-        // leader.
+        // The replica was just moved here, or the group is being created. Other nodes may know its leader.
         if let Some(leader) = state.peers.ask_leader(group).await {
             return connect_to(state, leader).map(Leader::Remote);
         }
@@ -175,7 +180,8 @@ pub async fn find_leader(state: &NodeState, caller: &Caller, group: RaftGroupId)
         && !replica.is_leader()
         && (state.health.log_hangs() || may_be_no_member(state, &replica))
     {
-        // A replica does not learn who has taken over if it cannot store a vote, or its group has dropped it.
+        // The local view may be stale: a replica does not learn of a new leader if it cannot store a vote, or
+        // if its group has removed it.
         return ask_peers_for_leader(state, caller, group).await;
     }
     let mut leadership = replica.group.leadership();
@@ -194,8 +200,9 @@ pub async fn find_leader(state: &NodeState, caller: &Caller, group: RaftGroupId)
     Ok(Leader::Remote(RemoteLeader { leadership: Some(leadership), ..remote }))
 }
 
-/// Whether the catalog has moved this replica elsewhere, or is still moving it here. The leader that has
-/// added it may have gone before any voter heard of that.
+/// Whether this replica may not be a member of its group: the catalog has moved it elsewhere, or is still
+/// moving it here. In the second case, the leader that added it may have failed before any voter learned of
+/// that.
 fn may_be_no_member(state: &NodeState, replica: &Replica) -> bool {
     let is_wanted = state.catalog().group.read(|machine| {
         let row = machine.catalog_state()?.group(replica.id())?;
@@ -207,8 +214,8 @@ fn may_be_no_member(state: &NodeState, replica: &Replica) -> bool {
     is_wanted.is_some_and(|is_wanted| !is_wanted || !votes())
 }
 
-/// Like [`find_leader`], for a call that this node makes by itself. It may go to a peer even while a
-/// forwarded request is being answered.
+/// Like [`find_leader`], for a call that this node originates. Such a call may go to a peer even while the
+/// node is serving a forwarded request.
 ///
 /// # Errors
 /// `NO_LEADER`.
@@ -217,7 +224,7 @@ pub async fn find_leader_for_node(state: &NodeState, group: RaftGroupId) -> Resu
     find_leader(state, &caller, group).await
 }
 
-/// Finds the leader of a group without a replica on this node, by asking nodes that have one.
+/// Finds the leader of a group by asking the nodes that have a replica of it.
 async fn ask_peers_for_leader(
     state: &NodeState,
     caller: &Caller,
@@ -230,7 +237,7 @@ async fn ask_peers_for_leader(
     connect_to(state, leader).map(Leader::Remote)
 }
 
-/// The connection to a node.
+/// Returns the connection to a node.
 ///
 /// # Errors
 /// `PEER_UNREACHABLE` when the node is not a member of this cluster.

@@ -1,7 +1,10 @@
-//! What a node knows of the standby nodes that follow its cluster, and what it sends them.
+//! The primary cluster's side of standby replication: tracks the lag of the standby nodes, and serves them
+//! log entries.
 //!
-//! Each standby has a record in the catalog, so that one which falls silent is missed after a restart, too.
-//! Invariant: the lag that is shown here is never less than the real one.
+//! Standbys are not Raft members. They poll for applied entries, and report their lag with each request.
+//!
+//! Each standby has a record in the catalog, so that a silent standby is still reported after a restart.
+//! Invariant: the lag that is shown here is never less than the real lag.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,30 +22,30 @@ use crate::identity::standby::StandbyFile;
 use crate::platform::clock::Clock;
 use crate::routing::node_state::NodeState;
 
-/// Most standby nodes whose lag is kept.
+/// Maximum number of standby nodes whose lag is tracked.
 const STANDBYS_MAX: usize = 256;
-/// Entries in one response, bytes. The last entry may exceed it.
+/// Maximum size of the entries in one response, bytes. The last entry may exceed it.
 pub(crate) const RESPONSE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Largest message of the service `Region`, bytes: the inventory of a million queues.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 1024 * 1024 * 1024;
-/// Longest wait for standbys, ms. One that lags by more cannot be waited for.
+/// The largest lag for which [`wait_until_current`] waits, ms. With a larger lag it fails.
 const WAIT_MS_MAX: u64 = 10_000;
 const WAIT_POLL: Duration = Duration::from_millis(50);
-/// Time that the catalog has to store the record of a standby.
+/// Timeout for storing the record of a standby in the catalog.
 const RECORD_DEADLINE: Duration = Duration::from_secs(1);
-/// Pause before a record that was not stored is proposed again.
+/// Delay before a record that was not stored is proposed again.
 const RECORD_RETRY: Duration = Duration::from_secs(5);
-/// A standby that runs has told its lag this long after the start of a node.
+/// Grace period after a node's start, within which every running standby has reported its lag.
 const FIRST_CALL_MAX: Duration = Duration::from_secs(10);
 const NAMESPACE: &str = "default";
 
-/// See the module.
+/// The lag reports that this node has received from standby nodes.
 pub struct Standbys {
     /// Holds the promotion, if this node was a standby itself.
     pub(crate) file: StandbyFile,
     clock: Arc<dyn Clock>,
     started_at: Duration,
-    /// By peer address.
+    /// The last report of each standby, keyed by its peer address.
     reports: Mutex<BTreeMap<String, LagReport>>,
 }
 
@@ -50,10 +53,12 @@ pub struct Standbys {
 struct LagReport {
     lag_ms: Option<u64>,
     received_at: Duration,
+    /// The earliest time at which the standby's record is checked again.
     next_record_at: Duration,
 }
 
 impl LagReport {
+    /// The reported lag plus the age of the report, since the standby may have made no progress meanwhile.
     fn lag_ms_at(&self, now: Duration) -> Option<u64> {
         Some(self.lag_ms?.saturating_add(now.saturating_sub(self.received_at).as_millis() as u64))
     }
@@ -64,7 +69,7 @@ impl Standbys {
         Self { file, started_at: clock.monotonic(), clock, reports: Mutex::default() }
     }
 
-    /// Returns whether the record of the standby is to be checked.
+    /// Stores the lag that a standby reports. Returns whether its record in the catalog is due to be checked.
     fn note(&self, request: &FollowRequest, leads_catalog: bool) -> bool {
         let now = self.clock.monotonic();
         let mut reports = self.reports.lock();
@@ -83,7 +88,7 @@ impl Standbys {
     }
 }
 
-/// Takes note of a standby's call. The catalog's leader gives it a record if it has none.
+/// Records a standby's poll. The catalog's leader also creates the standby's record if it has none.
 pub(crate) async fn note_call(state: &NodeState, request: &FollowRequest) {
     let is_caller =
         |known: &v1::StandbyNode| known.peer_address == request.peer_address && known.node == request.node;
@@ -102,7 +107,8 @@ pub(crate) async fn note_call(state: &NodeState, request: &FollowRequest) {
     tracing::info!(address = request.peer_address, ?outcome, "a new standby node follows this cluster");
 }
 
-/// The standbys of this cluster. Records that came with a backup or a promotion name another one.
+/// Lists the standbys of this cluster. Records that came with a backup or a promotion name another cluster,
+/// and are skipped.
 pub(crate) fn list(state: &NodeState) -> Vec<v1::StandbyNode> {
     let selection = RecordSelection {
         namespace: NAMESPACE.to_owned(),
@@ -125,15 +131,16 @@ pub(crate) fn list(state: &NodeState) -> Vec<v1::StandbyNode> {
     })
 }
 
-/// The addresses of the standbys that have not called this node for so long, or since its start.
+/// The addresses of the standbys that have not polled this node within `span`, or never since its start.
 pub(crate) fn silent_for(state: &NodeState, span: Duration) -> Vec<String> {
     let addresses: Vec<String> = list(state).into_iter().map(|node| node.peer_address).collect();
-    let (now, reports) = (state.clock.monotonic(), state.standbys.reports.lock());
+    let now = state.clock.monotonic();
+    let reports = state.standbys.reports.lock();
     let is_silent = |address: &String| reports.get(address).is_none_or(|last| last.received_at + span <= now);
     addresses.into_iter().filter(is_silent).collect()
 }
 
-/// What is wrong with the standbys. Only the catalog's leader says it, so that it is said once.
+/// The health condition for lagging standbys. Only the catalog's leader reports it, so that it appears once.
 pub(crate) fn condition(state: &NodeState) -> Option<NodeCondition> {
     if !state.catalog().is_leader() || state.clock.monotonic() < state.standbys.started_at + FIRST_CALL_MAX {
         return None;
@@ -144,10 +151,10 @@ pub(crate) fn condition(state: &NodeState) -> Option<NodeCondition> {
         .then(|| NodeCondition::of_node(ConditionKind::StandbyLags).with_details(&addresses.join(", ")))
 }
 
-/// The largest lag of the standbys; `None` if there are none.
+/// Returns the largest lag of the standbys, or `None` if there are no standbys.
 ///
 /// # Errors
-/// One lags by too much for a move of a queue to end.
+/// If a standby lags too much for a move of a queue to finish, or its lag is unknown.
 pub(crate) fn check_lag_ms(state: &NodeState) -> Result<Option<u64>, tonic::Status> {
     let nodes = list(state);
     match nodes.iter().find(|node| node.lag_ms.is_none_or(|lag_ms| lag_ms > WAIT_MS_MAX)) {
@@ -162,11 +169,14 @@ pub(crate) fn check_lag_ms(state: &NodeState) -> Result<Option<u64>, tonic::Stat
     }
 }
 
-/// Waits until all standbys have what is confirmed by now. Fails like [`check_lag_ms`].
+/// Waits until all standbys have caught up with everything confirmed before this call. Fails like
+/// [`check_lag_ms`].
 pub(crate) async fn wait_until_current(state: &NodeState) -> Result<(), tonic::Status> {
     let began = state.clock.monotonic();
     loop {
         let waited_ms = state.clock.monotonic().saturating_sub(began).as_millis() as u64;
+        // A lag below the time waited means that the standbys have passed the moment of this call. Without
+        // standbys the lag is `None`, which is less than any `Some`.
         if check_lag_ms(state)? < Some(waited_ms) {
             return Ok(());
         }
@@ -174,7 +184,8 @@ pub(crate) async fn wait_until_current(state: &NodeState) -> Result<(), tonic::S
     }
 }
 
-/// Notes in each position whether the caller's replica has another past than this node's.
+/// Marks each position at which the standby's replica has diverged from this node's, by comparing their
+/// digests.
 pub(crate) fn compare_pasts(groups: &Groups, held: &[WantedEntries], positions: &mut [ReplicaPosition]) {
     let differs = |one: &&WantedEntries| {
         let own_digest = groups.get(one.group).and_then(|replica| replica.digest_before(one.from_index));
@@ -184,7 +195,7 @@ pub(crate) fn compare_pasts(groups: &Groups, held: &[WantedEntries], positions: 
     positions.iter_mut().for_each(|position| position.has_other_past = others.contains(&position.group));
 }
 
-/// The wanted entries, as far as they fit into one response.
+/// Reads the requested entries, as many as fit into one response.
 pub(crate) async fn read_entries(groups: &Groups, wanted: &[WantedEntries]) -> Vec<FollowedEntries> {
     let mut room_bytes = RESPONSE_BYTES_MAX;
     let mut found = Vec::new();
@@ -192,6 +203,8 @@ pub(crate) async fn read_entries(groups: &Groups, wanted: &[WantedEntries]) -> V
         let Some(replica) = groups.get(group).filter(|_| room_bytes > 0) else { continue };
         let own_digest = replica.digest_before(from_index);
         if digest.is_some() && own_digest != digest {
+            // The standby is behind the digests that this node still has. An empty list tells it to copy the
+            // replica.
             let needs_copy = own_digest.is_none() && from_index < replica.position().next_index;
             found.extend(needs_copy.then(|| FollowedEntries { group, entries: Vec::new() }));
         } else if let Some(entries) = replica.applied_entries(from_index, room_bytes).await {
@@ -202,7 +215,8 @@ pub(crate) async fn read_entries(groups: &Groups, wanted: &[WantedEntries]) -> V
     found
 }
 
-/// Refuses a caller that would not understand all entries. Call it after they were read.
+/// Rejects a standby whose feature level is too low for some entries. Call it after reading the entries,
+/// since the level may rise meanwhile.
 pub(crate) fn check_level(groups: &Groups, request: &FollowRequest) -> Result<(), tonic::Status> {
     let level_of = |group: &Arc<Group>| {
         group.read(|machine| machine.catalog_state().map_or(machine.level(), |catalog| catalog.level()))

@@ -1,7 +1,7 @@
-//! What a node knows of the cluster that its own has replaced by a promotion, or by which it was replaced.
+//! Fencing after the promotion of a standby: records which cluster has replaced which.
 //!
-//! The new cluster has a record in its catalog. A node of the old one has the file `replaced`, with a
-//! sentence for people: it does not start while that is there.
+//! The new cluster (the successor) has a record of its predecessor in its catalog. A node of the old cluster
+//! writes the file `replaced`, with a human-readable notice, and does not start while that file exists.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -19,22 +19,23 @@ use crate::status;
 
 /// The file that keeps a node of a replaced cluster from starting.
 pub(crate) const REPLACED_FILE: &str = "replaced";
-/// The kind of the record that names the replaced cluster. Its prefix keeps users out.
+/// The kind of the record that names the replaced cluster. Its prefix is reserved, so users cannot write it.
 const RECORD_KIND: &str = "~gateway.replaced";
 const NAMESPACE: &str = "default";
 
 /// The cluster that another one has replaced.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Predecessor {
-    /// Its id, as text.
+    /// The cluster's id, as a string.
     pub cluster: String,
-    /// The peer addresses of its nodes.
+    /// The peer addresses of the cluster's nodes.
     pub addresses: Vec<String>,
 }
 
 impl Predecessor {
-    /// The key is the id of the successor, because records also come with backups and later promotions. The
-    /// value has the id of the predecessor and then its addresses, a line each.
+    /// Encodes the predecessor as a catalog record. The key is the successor's id, because records are also
+    /// inherited through backups and later promotions. The value has the predecessor's id and then its
+    /// addresses, one on each line.
     pub(crate) fn to_record(&self, successor: Id128) -> RecordRow {
         let lines: Vec<&str> =
             [&self.cluster].into_iter().chain(&self.addresses).map(String::as_str).collect();
@@ -47,6 +48,7 @@ impl Predecessor {
         }
     }
 
+    /// Reads the predecessor of the catalog's own cluster, if it has one.
     pub(crate) fn of(catalog: &Catalog) -> Option<Self> {
         let selection = RecordSelection {
             namespace: NAMESPACE.to_owned(),
@@ -62,11 +64,11 @@ impl Predecessor {
     }
 }
 
-/// See the module.
+/// A node's knowledge of its cluster's predecessor and successor.
 pub(crate) struct Succession {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
-    /// The id of the predecessor, as clients are told it.
+    /// The id of the predecessor, as the header value that clients are sent.
     pub(crate) predecessor: Arc<OnceLock<http::HeaderValue>>,
     /// The id of the cluster that has replaced this one, once the file is durable.
     pub(crate) successor: watch::Sender<Option<String>>,
@@ -83,7 +85,7 @@ impl Succession {
     }
 }
 
-/// Why a node of a replaced cluster stops.
+/// The message that explains why a node of a replaced cluster stops.
 pub(crate) fn replacement_notice(successor: &str) -> String {
     format!("its standby region was promoted, and cluster {successor} has replaced this one")
 }
@@ -91,16 +93,18 @@ pub(crate) fn replacement_notice(successor: &str) -> String {
 /// Records that this cluster was replaced, which stops the node.
 ///
 /// # Errors
-/// The file was not written. The node stops all the same.
+/// If the file could not be written. The node stops regardless.
 pub(crate) async fn note_replacement(state: &NodeState, successor: String) -> Result<(), Status> {
     if Canary::ReplacedClusterServes.is_planted() {
         return Ok(());
     }
     let Succession { disk, dir, .. } = &state.succession;
-    let (disk, dir, notice) = (Arc::clone(disk), dir.clone(), replacement_notice(&successor) + "\n");
+    let disk = Arc::clone(disk);
+    let dir = dir.clone();
+    let notice = replacement_notice(&successor) + "\n";
     let stored = state.groups.on_disk(move |_, _| {
         let file = disk.create(&dir.join(REPLACED_FILE))?;
-        // On a full disk the name has to do.
+        // On a full disk the write may fail, but the file's existence is enough.
         let _ = file.write_at(0, notice.as_bytes()).and_then(|()| file.sync_data());
         disk.sync_dir(&dir)
     });

@@ -1,5 +1,8 @@
-//! Asks the targets of a transaction for room before it commits. Its outbox would take their messages also
-//! while they are full or unreachable, or have them already.
+//! Checks that the targets of a transaction can accept its messages, before it commits.
+//!
+//! Messages for other shards go through an outbox queue, which accepts them even if the target is full or
+//! unreachable, or would drop them as duplicates. So the transaction's leader first asks the leaders of the
+//! targets. The checks reserve nothing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,11 +24,13 @@ use crate::net::forward;
 use crate::replica::Replica;
 use crate::status::{self, Reason};
 
-/// The node that asks has given up by then.
+/// Timeout of the `Tick` in a duplicate check. The requesting node has given up by then.
 const TICK_WAIT_MAX: Duration = Duration::from_secs(1);
 
+/// Checks that all targets have room, with one concurrent request for each shard. `limit` is their timeout.
+///
 /// # Errors
-/// `QUEUE_FULL`, `QUEUE_GONE`, or one after which the caller may retry.
+/// `QUEUE_FULL`, `QUEUE_GONE`, or a retryable error.
 pub(crate) async fn check(state: &NodeState, all: Vec<WantedRoom>, limit: Duration) -> Result<(), Status> {
     let mut by_shard: BTreeMap<RaftGroupId, Vec<TargetRoom>> = BTreeMap::new();
     for WantedRoom { uid, count, bytes, body_bytes, last_bytes } in all {
@@ -42,7 +47,7 @@ pub(crate) async fn check(state: &NodeState, all: Vec<WantedRoom>, limit: Durati
     try_join_all(checks).await.map(drop)
 }
 
-/// Refuses a send to that shard if a duplicate in it would roll back a transaction there.
+/// Rejects a send to the shard `group` if it has a duplicate that would roll back a transaction there.
 pub(crate) async fn check_unique(
     state: &NodeState,
     group: RaftGroupId,
@@ -53,8 +58,9 @@ pub(crate) async fn check_unique(
     check_shard(state, request, limit).await
 }
 
-/// Answers for a shard that this node leads.
+/// Serves a check for a shard that this node leads.
 pub(crate) async fn check_local(replica: &Replica, request: CheckRoomRequest) -> Result<(), Status> {
+    // The read barrier makes the checks linearizable.
     dependencies::read_index(replica).await?;
     for TargetRoom { uid, count, bytes, body_bytes, last_bytes } in request.targets {
         let wanted = WantedRoom { uid, count, bytes, body_bytes, last_bytes };
@@ -64,11 +70,12 @@ pub(crate) async fn check_local(replica: &Replica, request: CheckRoomRequest) ->
     if request.unique.is_empty() {
         return Ok(());
     }
-    let send = Send::decode(request.unique).map_err(|_| status::invalid("unique", "is no send"))?;
+    let send = Send::decode(request.unique).map_err(|_| status::invalid("unique", "is not a valid send"))?;
     if replica.group.read(|machine| machine.check_duplicates(&send)).is_ok() {
         return Ok(());
     }
-    // The clock of an idle shard stands still, so the id may have ended.
+    // Machine time stands still on an idle shard, so the id's deduplication window may already be over.
+    // Advance the time with a `Tick`, and check again.
     let tick = Command::from(CommandKind::Tick(Tick {}));
     replica.batcher.enqueue(tick, Instant::now() + TICK_WAIT_MAX)?.await?;
     let checked = replica.group.read(|machine| machine.check_duplicates(&send));
@@ -80,7 +87,8 @@ async fn check_shard(state: &NodeState, request: CheckRoomRequest, limit: Durati
     match tokio::time::timeout(limit, ask_leader(state, request, limit)).await {
         Ok(Ok(())) => Ok(()),
         Ok(Err(error)) if !status::is_transient(&error) => Err(error),
-        // The caller must take it neither for a hint about its own shard, nor for an unknown outcome.
+        // Replace transient errors. The client must not mistake them for a leader hint about its own shard,
+        // or for an unknown outcome of its transaction.
         _ => Err(status::unavailable(format!("a target on shard {group} is unreachable"))),
     }
 }
