@@ -1,7 +1,10 @@
-//! `Logs.Append`: all batches of a call are one command, so they keep their order and share one outcome.
+//! `Logs.Append`: appends batches of records to a topic.
 //!
-//! Only what no state can change is checked before the log. So a repeated batch is never refused here if it
-//! was accepted the first time.
+//! All batches of a call are one command, so they keep their order and are committed together. Each batch
+//! still gets its own result, and may be rejected alone.
+//!
+//! Before the log, a batch is checked only against limits that depend on no state. So a retry is never
+//! rejected here if the first attempt was accepted.
 
 use std::time::Duration;
 
@@ -21,10 +24,11 @@ use crate::routing::router::LocalQueue;
 use crate::status::Reason;
 use crate::{convert, status};
 
-/// How often a call that waits for the parts of another producer's batch looks whether they have come.
+/// Polling interval of a call that waits for the remaining parts of another producer's batch.
 const CONTINUATION_POLL: Duration = Duration::from_millis(5);
-/// After so many looks it tries again, because only the machine knows when that producer's time is over.
-const CONTINUATION_LOOKS_MAX: usize = 200;
+/// Number of polls after which the call proposes again anyway, because only the state machine knows when that
+/// producer has timed out.
+const CONTINUATION_POLLS_MAX: usize = 200;
 
 /// Checks the limits of a whole call.
 pub(super) fn check_size(batches: &[v1::AppendBatch]) -> Result<(), Status> {
@@ -40,7 +44,8 @@ pub(super) fn check_size(batches: &[v1::AppendBatch]) -> Result<(), Status> {
     at_most("batches", "conditions together", conditions, APPEND_CONDITIONS_MAX)
 }
 
-/// Whether `keeps_key` would make a difference. In other topics a sender may set it at any feature level.
+/// Whether `keeps_key` would have an effect, which is so only in a compacted topic. In other topics a sender
+/// may set it at any feature level.
 pub(super) fn needs_kept_keys(local: &LocalQueue, batches: &[v1::AppendBatch]) -> bool {
     batches.iter().flat_map(|batch| &batch.messages).any(|one| one.keeps_key)
         && local
@@ -49,6 +54,7 @@ pub(super) fn needs_kept_keys(local: &LocalQueue, batches: &[v1::AppendBatch]) -
             .read(|machine| machine.queue_settings(local.uid).is_some_and(|(settings, _)| settings.compact))
 }
 
+/// Whether the batch uses a field that came with the feature level of log transactions.
 pub(super) fn needs_transactions_level(batch: &v1::AppendBatch) -> bool {
     batch.transaction != 0
         || batch.marker != 0
@@ -56,7 +62,8 @@ pub(super) fn needs_transactions_level(batch: &v1::AppendBatch) -> bool {
         || batch.messages.iter().any(|one| one.deletes_key || one.extra_retention_ms != 0)
 }
 
-/// `topic_path` is `namespace/topic`. For `shares_frame`, see [`accept_each`].
+/// Serves an append on the leader. `topic_path` is `namespace/topic`. For `shares_frame`, see
+/// [`accept_each`].
 pub(super) async fn serve(
     local: LocalQueue,
     batches: &[v1::AppendBatch],
@@ -64,21 +71,24 @@ pub(super) async fn serve(
     shares_frame: bool,
     deadline: Instant,
 ) -> Result<v1::AppendResponse, Status> {
-    // The machine says whether the topic is gone: this replica may not have applied its creation yet.
+    // Only fail here if the name is not a topic's. A missing topic is left to the state machine, because this
+    // replica may not have applied its creation yet.
     if with_log(&local, |_| ()).is_err_and(|error| status::has_reason(&error, Reason::QueueNotFound)) {
         return Err(no_topic());
     }
-    let (refusals, applied) = loop {
+    let (rejections, applied) = loop {
         let mut append = Append { uid: local.uid, batches: Vec::with_capacity(batches.len()) };
-        let mut refusals = Vec::with_capacity(batches.len());
+        let mut rejections = Vec::with_capacity(batches.len());
         for batch in batches {
             let accepted = batch_from_proto(batch, topic_path, shares_frame);
-            refusals.push(accepted.map(|batch| append.batches.push(batch)).err());
+            rejections.push(accepted.map(|batch| append.batches.push(batch)).err());
         }
         let command = Command::from(CommandKind::Append(append));
         match local.replica.batcher.enqueue(command, deadline)?.await? {
-            Reply::Appended(results) => break (refusals, results),
-            // A shard learns of a new feature level a moment after its node does.
+            Reply::Appended(results) => break (rejections, results),
+            // Both rejections are temporary. `QueueFull` for the whole command means that another producer is
+            // in the middle of a batch of several parts. `Unsupported` occurs because a shard learns of a new
+            // feature level a moment after its node does.
             Reply::Rejected(Rejection::QueueFull(_) | Rejection::Unsupported)
                 if Instant::now() < deadline =>
             {
@@ -88,14 +98,18 @@ pub(super) async fn serve(
         }
     };
     let log_start_offset = with_log(&local, |log| log.bounds().first_offset).ok();
+    // Merge the results of the applied batches with the rejections before the log, in the order of the
+    // request.
     let mut applied = applied.into_iter().map(|result| result_to_proto(result, log_start_offset));
-    let results =
-        refusals.into_iter().filter_map(|refusal| refusal.as_ref().map(refused).or_else(|| applied.next()));
+    let results = rejections.into_iter().filter_map(|rejection_before_log| {
+        rejection_before_log.as_ref().map(failed_result).or_else(|| applied.next())
+    });
     Ok(v1::AppendResponse { results: results.collect() })
 }
 
+/// Waits until the topic expects no further part of a batch, or for a bounded time.
 async fn wait_for_continuation(local: &LocalQueue) {
-    for _ in 0..CONTINUATION_LOOKS_MAX {
+    for _ in 0..CONTINUATION_POLLS_MAX {
         tokio::time::sleep(CONTINUATION_POLL).await;
         if !with_log(local, |log| log.is_continued()).unwrap_or(false) {
             return;
@@ -116,6 +130,8 @@ fn batch_from_proto(
         at_most("if_latest.key", "bytes", condition.key.len(), GROUP_BYTES_MAX)?;
     }
     let encoded = batch.messages.iter().map(|one| one.message.clone().unwrap_or_default()).collect();
+    // The topic's limit on bodies can change, so only record the size here, and let the state machine check
+    // it.
     let mut largest_body_bytes = 0;
     let messages = accept_each(encoded, topic_path, shares_frame, |_, body_bytes| {
         largest_body_bytes = largest_body_bytes.max(body_bytes as u64);
@@ -157,10 +173,10 @@ fn result_to_proto(result: Result<Appended, Rejection>, log_start_offset: Option
             repeated: appended.is_repeated(),
             log_start_offset,
         },
-        Err(rejection) => refused(&status::from_rejection(&rejection)),
+        Err(rejection) => failed_result(&status::from_rejection(&rejection)),
     }
 }
 
-fn refused(error: &Status) -> v1::AppendResult {
+fn failed_result(error: &Status) -> v1::AppendResult {
     v1::AppendResult { failure: Some(status::to_failure(error, false)), ..v1::AppendResult::default() }
 }

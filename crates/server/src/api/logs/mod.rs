@@ -1,6 +1,10 @@
-//! `phalanx.v1.Logs`: a topic as a log of records.
+//! The gRPC service `phalanx.v1.Logs`: uses a topic as a log of records with offsets, as Kafka's clients do.
 //!
-//! Programs call it for every batch, so it finds the topic in this node's copy of the catalog, like a send.
+//! Readers name an offset and keep their own position, so reading changes no replicated state. One stored
+//! message may pack several records.
+//!
+//! Applications call this service for every batch. So, like a send, it looks the topic up in this node's copy
+//! of the catalog rather than at the catalog's leader.
 
 mod append;
 mod read;
@@ -34,12 +38,14 @@ impl Logs for AdminApi {
         &self,
         request: Request<v1::AppendRequest>,
     ) -> Result<Response<v1::AppendResponse>, Status> {
+        // A request that a gateway in this process has encoded can be stored without a copy.
         let shares_frame = request.extensions().get::<OwnRequest>().is_some();
         let call = self.admit(request, &authorize::APPEND, |asked| topic(&asked.namespace, &asked.topic))?;
         let asked = &call.request;
         check_offsets_level(call.state, "Append")?;
         if asked.batches.iter().any(|batch| batch.ignores_limits || batch.transaction != 0) {
-            // Who may change the limits may also pass them. An open transaction holds up all readers.
+            // Both options need the permission to manage the topic: ignoring its limits amounts to changing
+            // them, and an open transaction blocks its readers.
             let target = Target::Queue { namespace: &call.namespace, name: &asked.topic };
             call.state.admit(&call.caller, &authorize::APPEND.as_manage(), &target)?;
             check_supported(call.state, IGNORED_LIMITS_LEVEL, "ignores_limits")?;
@@ -67,7 +73,8 @@ impl Logs for AdminApi {
     ) -> Result<Response<v1::FetchResponse>, Status> {
         let handover = request.extensions_mut().remove::<FetchHandover>();
         let call = self.admit(request, &authorize::FETCH, |asked| topic(&asked.namespace, &asked.topic))?;
-        // Only `TopicLog::fetch_shared` sends a handover, and only its callers expect to be throttled.
+        // A handover passes the messages to a gateway in this process without encoding them. Only
+        // `TopicLog::fetch_shared` sends one, and only its callers expect to be throttled.
         let throttling_node = handover.is_some().then_some(&**call.state);
         let serve = |local| read::fetch(local, &call.request, throttling_node, call.deadline);
         let mut response: Response<v1::FetchResponse> =
@@ -87,9 +94,11 @@ impl Logs for AdminApi {
         let times = wait::WaitTimes::new(&call.caller, call.request.wait_ms)?;
         call.deadline = times.deadline;
         let serve = |local| wait::serve(call.state, local, &call.request, times);
-        let answer = call.at_known_queue(&call.request.topic, CallKind::Read, serve);
+        let response_future = call.at_known_queue(&call.request.topic, CallKind::Read, serve);
         let target = Target::Queue { namespace: &call.namespace, name: &call.request.topic };
-        call.state.answer_while_allowed((&call.caller, &authorize::WAIT_FOR_RECORDS), &target, answer).await
+        call.state
+            .respond_while_allowed((&call.caller, &authorize::WAIT_FOR_RECORDS), &target, response_future)
+            .await
     }
 
     async fn find_offset(
@@ -137,10 +146,11 @@ impl Logs for AdminApi {
     }
 }
 
-/// Reads the topic as this replica has applied it.
+/// Calls `read` with the topic's log, as far as this replica has applied it.
 ///
 /// # Errors
-/// `NOT_LEADER` if it moves to another shard; `QUEUE_NOT_FOUND` if it is no topic; `QUEUE_GONE`.
+/// `NOT_LEADER` if the topic is moving to another shard, `QUEUE_NOT_FOUND` if the name is not a topic's, and
+/// `QUEUE_GONE` if the shard does not have it.
 fn with_log<R>(local: &LocalQueue, read: impl FnOnce(LogView<'_>) -> R) -> Result<R, Status> {
     local.replica.group.read(|machine| match machine.log_view(local.uid) {
         _ if machine.is_closed_or_moved(local.uid) => Err(status::not_leader(local.replica.id(), None)),
@@ -151,25 +161,28 @@ fn with_log<R>(local: &LocalQueue, read: impl FnOnce(LogView<'_>) -> R) -> Resul
 }
 
 fn no_topic() -> Status {
-    status::new(Reason::QueueNotFound, "no topic has this name: it is that of a queue or subscription")
+    status::new(Reason::QueueNotFound, "no topic has this name: it belongs to a queue or subscription")
 }
 
 fn bounds_to_proto(LogBounds { first_offset, end_offset }: LogBounds) -> v1::LogBounds {
     v1::LogBounds { first_offset, end_offset, ..Default::default() }
 }
 
-/// The bounds for a reader at `offset`.
-fn seen_bounds(log: LogView<'_>, isolation: v1::LogIsolation, offset: u64) -> v1::LogBounds {
+/// The bounds of the log as a reader at `offset` sees them. With committed isolation the log ends at the
+/// stable offset, where the oldest open transaction begins.
+fn visible_bounds(log: LogView<'_>, isolation: v1::LogIsolation, offset: u64) -> v1::LogBounds {
     let mut bounds = bounds_to_proto(log.bounds());
     let stable_offset = log.stable_offset();
     if isolation == v1::LogIsolation::Committed {
-        // Readers fetch until they are at the end, and take an end before their offset for a lost log.
+        // Readers fetch until they reach the end, and treat an end before their offset as a truncated log. So
+        // never report one.
         bounds.end_offset = bounds.end_offset.min(stable_offset.max(offset));
     }
     bounds.stable_offset = (stable_offset < bounds.end_offset).then_some(stable_offset);
     bounds
 }
 
+/// The view of the log that hides what the isolation level excludes.
 fn isolated(log: LogView<'_>, isolation: v1::LogIsolation) -> LogView<'_> {
     log.with_isolation(match isolation {
         v1::LogIsolation::Committed => Isolation::Committed,

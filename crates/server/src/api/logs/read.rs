@@ -1,4 +1,8 @@
-//! `Logs.Fetch`, `FindOffset` and `ReadLatest`. Messages go out as they are stored, without being decoded.
+//! The reads of a topic's log: `Logs.Fetch` by offset, `FindOffset` by time, and `ReadLatest` by key.
+//!
+//! They run on the leader and write nothing. Each selects messages under the state machine's lock, and reads
+//! their payloads afterwards, so a message may be removed in between. Payloads are returned as they are
+//! stored, without being decoded.
 
 use bytes::Bytes;
 use phalanx_proto::v1;
@@ -8,34 +12,37 @@ use phalanx_state_machine::machine::{LogProducer, LogView, OffsetMessage};
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::{isolated, seen_bounds, throttle, with_log};
+use super::{isolated, throttle, visible_bounds, with_log};
 use crate::api::messages::at_most;
 use crate::api::messages::limits::{FETCH_BYTES_DEFAULT, FETCH_BYTES_MAX, GROUP_BYTES_MAX, LATEST_KEYS_MAX};
 use crate::api::retry::time_left;
-use crate::replica::payloads::{ReadPurpose, is_stand_in, read_payloads};
+use crate::replica::payloads::{ReadPurpose, is_placeholder, read_payloads};
 use crate::routing::catalog_reader::linearize;
 use crate::routing::node_state::NodeState;
 use crate::routing::router::LocalQueue;
 use crate::status;
 
-/// The bounds for a reader at `offset`. A new leader may not have applied all that the last one has shown to
-/// the reader. So it asks a majority before it says that the log ends earlier, or that the topic is gone.
+/// Returns the bounds for a reader at `offset`.
+///
+/// A new leader may not have applied everything that its predecessor showed to the reader. So it passes a
+/// read barrier before it reports that the log ends before `offset`, or that the topic is gone.
 pub(super) async fn bounds_for(
     local: &LocalQueue,
     isolation: v1::LogIsolation,
     offset: Offset,
     deadline: Instant,
 ) -> Result<v1::LogBounds, Status> {
-    match with_log(local, |log| seen_bounds(log, isolation, offset)) {
+    match with_log(local, |log| visible_bounds(log, isolation, offset)) {
         Ok(bounds) if offset <= bounds.end_offset => Ok(bounds),
         Ok(_) | Err(_) => {
             linearize(&local.replica, time_left(deadline)).await?;
-            with_log(local, |log| seen_bounds(log, isolation, offset))
+            with_log(local, |log| visible_bounds(log, isolation, offset))
         }
     }
 }
 
-/// With `throttling_node`, the page is cut to what that node's read throttle allows, which may be nothing.
+/// Reads one page from the requested offset. With `throttling_node`, the page is truncated to what that
+/// node's read throttle allows, which may be nothing.
 pub(super) async fn fetch(
     local: LocalQueue,
     request: &v1::FetchRequest,
@@ -43,7 +50,7 @@ pub(super) async fn fetch(
     deadline: Instant,
 ) -> Result<v1::FetchResponse, Status> {
     let isolation = request.isolation();
-    let bounds_of = |log: LogView<'_>| seen_bounds(log, isolation, request.offset);
+    let bounds_of = |log: LogView<'_>| visible_bounds(log, isolation, request.offset);
     bounds_for(&local, isolation, request.offset, deadline).await?;
     let bytes_max = match request.max_bytes {
         0 => FETCH_BYTES_DEFAULT,
@@ -60,11 +67,11 @@ pub(super) async fn fetch(
     let missing = sequences.into_iter().zip(&found).filter(|(_, message)| message.is_none());
     let missing: Vec<Sequence> = missing.map(|(sequence, _)| sequence).collect();
     let mut messages: Vec<_> = found.into_iter().flatten().collect();
-    // Readers of a log expect gaps, but not a record that nobody wrote.
-    messages.retain(|fetched| !fetched.message.as_ref().is_some_and(is_stand_in));
+    // Drop the placeholders of lost bodies: readers of a log expect gaps, but not a record that nobody wrote.
+    messages.retain(|fetched| !fetched.message.as_ref().is_some_and(is_placeholder));
     if !missing.is_empty() {
-        // They were removed while they were read, and the reader must see that the log begins later now. If
-        // one is still there, the reader must not skip it.
+        // These messages were probably removed during the read, and the reader must see the log's new start.
+        // If one of them is still in the log, fail instead, because the reader must not skip it.
         let now =
             with_log(&local, |log| (!isolated(log, isolation).has_any(&missing)).then(|| bounds_of(log)))?;
         bounds = now.ok_or_else(|| status::unavailable("a message's body could not be read back here"))?;
@@ -73,6 +80,7 @@ pub(super) async fn fetch(
     Ok(v1::FetchResponse { messages, next_offset, bounds: Some(bounds) })
 }
 
+/// Returns the log's bounds linearizably, and the first message at a given time or with the highest time.
 pub(super) async fn find_offset(
     local: LocalQueue,
     request: &v1::FindOffsetRequest,
@@ -96,7 +104,7 @@ pub(super) async fn find_offset(
         v1::FindOffsetResponse {
             bounds: Some(v1::LogBounds {
                 hidden_from: log.hidden_from(),
-                ..seen_bounds(log, request.isolation(), 0)
+                ..visible_bounds(log, request.isolation(), 0)
             }),
             found,
             is_full: log.is_full(),
@@ -127,6 +135,7 @@ pub(super) fn check_keys(keys: &[Bytes]) -> Result<(), Status> {
     keys.iter().try_for_each(|key| at_most("keys", "bytes of one", key.len(), GROUP_BYTES_MAX))
 }
 
+/// Returns the newest message of each key in a compacted topic. The response may cover only the first keys.
 pub(super) async fn read_latest(
     local: LocalQueue,
     keys: &[Bytes],
@@ -136,7 +145,7 @@ pub(super) async fn read_latest(
     let latest = with_log(&local, |log| check_known(log, keys).map(|()| latest_of_first_keys(log, keys)))??;
     let messages = latest.iter().flatten().cloned().collect();
     let mut found = with_payloads(&local, messages, ReadPurpose::Consume).await?.into_iter();
-    // A message that was replaced while it was read ends the answer: its key must not look deleted.
+    // Stop at a message that was replaced during the read, because its key must not look deleted.
     let results: Vec<_> = latest
         .iter()
         .map_while(|message| if message.is_some() { found.next()?.map(Some) } else { Some(None) })
@@ -148,19 +157,21 @@ pub(super) async fn read_latest(
     Ok(v1::ReadLatestResponse { results })
 }
 
+/// Checks that the topic can tell the newest message of each key.
 fn check_known(log: LogView<'_>, keys: &[Bytes]) -> Result<(), Status> {
     if !log.is_compact() {
         return Err(status::invalid("topic", "is not compacted, so it does not know its keys"));
     }
     if !keys.iter().all(|key| log.knows_latest(key)) {
-        return Err(status::invalid("keys", "one may be in a message from before the topic was compacted"));
+        return Err(status::invalid("keys", "a key may be in a message from before the topic was compacted"));
     }
     Ok(())
 }
 
-/// The newest messages of as many keys as one answer has room for.
+/// The newest messages of as many keys as fit into one response, and at least of the first key.
 fn latest_of_first_keys(log: LogView<'_>, keys: &[Bytes]) -> Vec<Option<OffsetMessage>> {
-    let (mut latest, mut bytes) = (Vec::new(), 0);
+    let mut latest = Vec::new();
+    let mut bytes = 0;
     for message in keys.iter().map(|key| log.latest(key)) {
         bytes += message.as_ref().map_or(0, |message| message.payload.len());
         if bytes > FETCH_BYTES_MAX && !latest.is_empty() {
@@ -171,7 +182,8 @@ fn latest_of_first_keys(log: LogView<'_>, keys: &[Bytes]) -> Vec<Option<OffsetMe
     latest
 }
 
-/// The messages as clients read them; `None` for those that are gone meanwhile.
+/// Reads the payloads, and converts the messages to their wire format. A message that was removed meanwhile
+/// is `None`.
 async fn with_payloads(
     local: &LocalQueue,
     messages: Vec<OffsetMessage>,

@@ -1,7 +1,8 @@
-//! Applies the read throttle to the fetches of a gateway's consumers.
+//! Applies the node's read throttle (`replica::read_throttle`) to the fetches of a gateway's consumers. The
+//! throttle keeps readers that are far behind from delaying writers with their disk reads.
 //!
-//! A consumer that must yield gets an empty page at once. Sleeping here would hold up the consumer's other
-//! partitions, and the gateway's memory.
+//! A throttled consumer gets an empty page immediately. Sleeping here would block the consumer's other
+//! partitions, and tie up the gateway's memory.
 
 use phalanx_state_machine::ids::Offset;
 use phalanx_state_machine::machine::OffsetMessage;
@@ -13,8 +14,9 @@ use crate::replica::read_throttle::{DiskFetch, ReadGrant, WriterLoad};
 use crate::routing::node_state::NodeState;
 use crate::routing::router::LocalQueue;
 
-/// Cuts the page that was asked for at `offset` down to what the throttle allows, and returns the offset at
-/// which the reader continues. A page that begins in memory costs the writers almost nothing.
+/// Truncates the page that was requested at `offset` to what the throttle allows, and returns the offset at
+/// which the reader continues. A page that begins in memory is never throttled, because it costs the writers
+/// almost nothing.
 pub(super) fn cut_page(
     state: &NodeState,
     local: &LocalQueue,

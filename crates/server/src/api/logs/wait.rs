@@ -1,7 +1,8 @@
-//! `Logs.WaitForRecords`: waits on the leader, and writes nothing to the log.
+//! `Logs.WaitForRecords`: long polling at the end of a topic. It waits on the leader until the log's end
+//! differs from the reader's offset, and writes nothing.
 //!
-//! The answer has no messages. So a connection may have many of these calls, although only a few of its calls
-//! may read messages at a time.
+//! The response has only the log's bounds, and no messages. So a connection may have many of these calls
+//! open, although only a few of its calls may read messages at a time.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::read::bounds_for;
-use crate::api::messages::limits::{RECEIVE_ANSWER_MARGIN, RECEIVE_WAIT_MAX};
+use crate::api::messages::limits::{RECEIVE_RESPONSE_MARGIN, RECEIVE_WAIT_MAX};
 use crate::auth::caller::Caller;
 use crate::replica::batcher::limits::COMMAND_DEADLINE;
 use crate::replica::dispatch::{RegisterError, Wake};
@@ -21,9 +22,9 @@ use crate::status;
 /// How long a call may wait.
 #[derive(Clone, Copy)]
 pub(super) struct WaitTimes {
-    /// When to answer if nothing was published.
+    /// When to respond if nothing was published.
     until: Instant,
-    /// The answer must be there by then.
+    /// The deadline of the whole call.
     pub(super) deadline: Instant,
 }
 
@@ -37,7 +38,7 @@ impl WaitTimes {
         let allowed = caller.timeout.unwrap_or(Duration::MAX).min(wait + COMMAND_DEADLINE);
         let now = Instant::now();
         Ok(Self {
-            until: now + wait.min(allowed.saturating_sub(RECEIVE_ANSWER_MARGIN)),
+            until: now + wait.min(allowed.saturating_sub(RECEIVE_RESPONSE_MARGIN)),
             deadline: now + allowed,
         })
     }
@@ -49,7 +50,7 @@ pub(super) async fn serve(
     request: &v1::WaitForRecordsRequest,
     times: WaitTimes,
 ) -> Result<v1::LogBounds, Status> {
-    // Registered before the first look, so that nothing is missed that is published after it.
+    // Register before the first read, so that nothing that is published after it is missed.
     let registered = state.dispatcher.register_log_waiter(local.replica.id(), local.uid);
     let mut waiter = registered.map_err(|error| match error {
         RegisterError::NotLeading => local.replica.not_leader(),

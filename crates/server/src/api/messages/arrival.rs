@@ -1,5 +1,9 @@
-//! Waits until the targets of a transaction have what it sent through an outbox. Otherwise the caller's next
-//! send, which may go there directly, would overtake those messages.
+//! Waits until the messages that a transaction sent through an outbox have arrived at their targets.
+//!
+//! A transaction commits on one shard. Its messages for other shards enter an outbox queue, and are
+//! transferred afterwards. Without the wait (`await_arrival`), the caller's next send could go to the target
+//! directly and overtake them. This file also has the checks before the commit that the targets would accept
+//! the messages.
 
 use std::time::Duration;
 
@@ -21,12 +25,13 @@ use crate::routing::node_state::NodeState;
 use crate::routing::{dependencies, target_room};
 use crate::status;
 
-/// For the check before a commit, and again for the wait after it. After 3 s, clients would go to another
-/// node.
+/// Timeout of the check before a commit, and also of the wait after it. Together they stay below the 3 s
+/// after which clients would try another node.
 const WAIT_MAX: Duration = Duration::from_secs(1);
-/// The pause between two looks is a quarter of the time waited, and at least this.
-const PAUSE_MIN: Duration = Duration::from_millis(1);
+/// Minimum polling interval. The interval grows to a quarter of the time already waited.
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(1);
 
+/// The routes from the outbox to each target that the transaction reaches through it.
 pub(super) fn routes_of(transaction: &Transaction) -> Vec<TransferRoute> {
     let sent = transaction.sends.iter().map(|send| (send.uid, send.outbox_target));
     let staged = transaction.staged.iter().map(|staged| (staged.uid, staged.target));
@@ -34,7 +39,7 @@ pub(super) fn routes_of(transaction: &Transaction) -> Vec<TransferRoute> {
     routes.filter(|route| route.target != 0).collect()
 }
 
-/// Refuses a transaction whose messages could not arrive now.
+/// Rejects a transaction if a target of its outbox messages is full, deleted or unreachable.
 pub(super) async fn check_targets(
     state: &NodeState,
     replica: &Replica,
@@ -48,8 +53,8 @@ pub(super) async fn check_targets(
     target_room::check(state, wanted, WAIT_MAX.min(time_left(deadline) / 2)).await
 }
 
-/// Refuses messages for an outbox if one is a duplicate that rolls back its transaction. When it arrives,
-/// the target can only drop it.
+/// Rejects messages for an outbox if one of them is a duplicate that must roll back its transaction. The
+/// check must precede the commit: once the message arrives, the target can only drop it.
 pub(super) async fn check_duplicates(
     state: &NodeState,
     replica: &Replica,
@@ -62,7 +67,8 @@ pub(super) async fn check_duplicates(
     if messages.is_empty() || known_level(state) < Some(DEDUP_OPTIONS_LEVEL) {
         return Ok(());
     }
-    // A program repeats a commit in doubt, whose ids may still be on their way to the log or to the target.
+    // An application may be retrying a commit whose outcome it did not learn, and whose ids are still on
+    // their way to the log or to the target. The `Tick` flushes the log, and the wait flushes the outbox.
     replica.batcher.enqueue(Command::from(CommandKind::Tick(Tick {})), deadline)?.await?;
     let route = TransferRoute { source: outbox, target: target.uid };
     if wait(replica, &[route], deadline).await.is_some() {
@@ -72,7 +78,8 @@ pub(super) async fn check_duplicates(
     target_room::check_unique(state, target.group, &send, WAIT_MAX.min(time_left(deadline) / 2)).await
 }
 
-/// If the message rolls back as a duplicate: the part of it that decides whether it is one.
+/// Reduces a message to the fields that the duplicate check needs. Returns `None` unless the message asks for
+/// a rollback if it is a duplicate.
 fn id_to_check(message: &NewMessage) -> Option<NewMessage> {
     let id = message.dedup_hash?;
     let mut headers = v1::Message::decode(message.payload.clone()).ok()?.headers;
@@ -84,7 +91,8 @@ fn id_to_check(message: &NewMessage) -> Option<NewMessage> {
     Some(NewMessage { payload, group: message.group.clone(), dedup_hash: Some(id), options: None })
 }
 
-/// Call it right after the commit. Returns what has not arrived in time.
+/// Waits until the messages on `routes` have arrived. Call it right after the commit. Returns `None` if all
+/// have arrived, and otherwise a `PendingArrival` with which the client can continue to wait.
 pub(super) async fn wait(
     replica: &Replica,
     routes: &[TransferRoute],
@@ -98,7 +106,7 @@ pub(super) async fn wait(
     poll(replica, pending, deadline).await
 }
 
-/// Goes on where an earlier call has stopped, perhaps on another node.
+/// Continues the wait of an earlier call, which may have been served by another node.
 pub(super) async fn wait_again(
     state: &NodeState,
     replica: &Replica,
@@ -106,6 +114,7 @@ pub(super) async fn wait_again(
     pending: &PendingArrival,
     deadline: Instant,
 ) -> Result<Option<PendingArrival>, Status> {
+    // `pending` comes from the client, so verify that it names an outbox of this namespace and shard.
     let is_here = state.catalog().group.read(|machine| {
         let row = machine.catalog_state()?.queue(pending.outbox_uid)?;
         Some(row.group == replica.id() && row.namespace == namespace && row.name.starts_with(OUTBOX_PREFIX))
@@ -113,11 +122,13 @@ pub(super) async fn wait_again(
     if is_here != Some(true) || pending.target_uids.len() > LARGE_TRANSACTION_QUEUES_MAX {
         return Err(status::invalid("arriving", "is not from a commit on the present shard of this queue"));
     }
-    // A leader that has not applied the commit would find nothing waiting.
+    // A new leader that has not applied the commit yet would find the outbox empty.
     dependencies::read_index(replica).await?;
     Ok(poll(replica, pending.clone(), deadline).await)
 }
 
+/// Polls until the messages have left the outbox, or returns `pending` at the timeout. It uses at most half
+/// of the remaining time, so that the response arrives before the call's deadline.
 async fn poll(replica: &Replica, pending: PendingArrival, deadline: Instant) -> Option<PendingArrival> {
     let began = Instant::now();
     let end = began + WAIT_MAX.min(time_left(deadline) / 2);
@@ -125,12 +136,13 @@ async fn poll(replica: &Replica, pending: PendingArrival, deadline: Instant) -> 
         if Instant::now() >= end {
             return Some(pending);
         }
-        tokio::time::sleep_until(end.min(Instant::now() + PAUSE_MIN.max(began.elapsed() / 4))).await;
+        tokio::time::sleep_until(end.min(Instant::now() + POLL_INTERVAL_MIN.max(began.elapsed() / 4))).await;
     }
     None
 }
 
-/// Messages that were sent after the commit do not count.
+/// Whether the outbox still has a message for one of the targets. Messages that were sent after the commit do
+/// not count.
 fn is_waiting(machine: &Machine, pending: &PendingArrival) -> bool {
     let oldest_ms = |target| {
         let route = TransferRoute { source: pending.outbox_uid, target };

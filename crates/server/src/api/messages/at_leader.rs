@@ -1,5 +1,7 @@
-//! Answers a unary call on the leader of the queue's shard: here, or by forwarding the call once.
-//! A call that was forwarded to this node is never forwarded again.
+//! Serves a unary call on the leader of the queue's shard: locally, or by forwarding it.
+//!
+//! A call that was forwarded to this node is never forwarded again. The node that the client called retries
+//! while the leader changes, and retries an idempotent write once if its outcome is unknown.
 
 use std::future::Future;
 
@@ -16,26 +18,26 @@ use crate::routing::node_state::NodeState;
 use crate::routing::router::{self, LocalQueue, Route};
 use crate::status::{self, Reason};
 
-/// One unary call.
+/// The routing parameters of one unary call about a queue.
 #[derive(Clone, Copy)]
 pub struct QueueCall<'a> {
     /// This node.
     pub state: &'a NodeState,
     /// The caller.
     pub caller: &'a Caller,
-    /// The access rule of the RPC, which also has its path.
+    /// The access rule of the RPC, which also has the RPC's gRPC path.
     pub rule: &'a Rule,
     /// Namespace of the queue.
     pub namespace: &'a str,
     /// Name of the queue.
     pub queue: &'a str,
-    /// The answer must be there by then.
+    /// The deadline of the call, including all retries.
     pub deadline: Instant,
-    /// Whether the call writes: this decides what a lost answer means.
+    /// Whether the call writes, which decides whether it can be retried after a lost response.
     pub kind: CallKind,
 }
 
-/// Calls `serve` if this node leads the queue's shard, or forwards `request`.
+/// Calls `serve` if this node leads the queue's shard, and otherwise forwards `request` to the leader.
 ///
 /// # Errors
 /// The error of the last attempt; `OUTCOME_UNKNOWN` if an earlier one may have written.
@@ -54,68 +56,77 @@ where
     })
 }
 
+/// The retry loop of [`serve_at_leader`]. Its message types are erased, so that it is compiled only once for
+/// all RPCs.
 async fn serve_any<'a>(
     call: &QueueCall<'_>,
     request: AnyRequest<'_>,
     serve: &(dyn Fn(LocalQueue) -> LocalAnswer<'a> + Sync),
 ) -> Result<Response<AnyAnswer>, Status> {
-    let is_new = call.state.is_allowed_without_row(call.caller, call.rule, call.namespace, call.queue);
-    let mut unknown = None;
+    // A call that was authorized without the queue's catalog row must be authorized again with it.
+    let needs_recheck = call.state.is_allowed_without_row(call.caller, call.rule, call.namespace, call.queue);
+    let mut unknown_outcome = None;
     loop {
-        match retry(call.caller, call.deadline, || attempt(call, is_new, request, serve)).await {
-            Err(error) if unknown.is_none() && call.may_repeat_after(&error) => unknown = Some(error),
-            // A refusal of the repetition does not prove that the first attempt wrote nothing.
-            answer => return answer.map_err(|error| unknown.unwrap_or(error)),
+        match retry(call.caller, call.deadline, || attempt(call, needs_recheck, request, serve)).await {
+            Err(error) if unknown_outcome.is_none() && call.may_retry_after(&error) => {
+                unknown_outcome = Some(error)
+            }
+            // If the retry fails, report the unknown outcome: a rejection of the retry does not prove that
+            // the first attempt wrote nothing.
+            result => return result.map_err(|error| unknown_outcome.unwrap_or(error)),
         }
     }
 }
 
 async fn attempt<'a>(
     call: &QueueCall<'_>,
-    is_new: bool,
+    needs_recheck: bool,
     request: AnyRequest<'_>,
     serve: &(dyn Fn(LocalQueue) -> LocalAnswer<'a> + Sync),
 ) -> Result<Response<AnyAnswer>, AttemptError> {
-    let answer = match router::resolve(call.state, call.caller, call.namespace, call.queue).await? {
+    let result = match router::resolve(call.state, call.caller, call.namespace, call.queue).await? {
         Route::Local(local) => {
-            if is_new {
+            if needs_recheck {
                 call.state.admit_again(call.caller, call.rule, call.namespace, call.queue)?;
             }
             serve(local).await.map(Response::new)
         }
         Route::Remote(remote) => {
             let limit = time_left(call.deadline);
-            let answer = forward::any_unary(call.caller, &remote, call.rule, request, call.kind, limit).await;
-            if let Err(error) = &answer
-                && (status::has_reason(error, Reason::PeerUnreachable) || call.may_repeat_after(error))
+            let result = forward::any_unary(call.caller, &remote, call.rule, request, call.kind, limit).await;
+            if let Err(error) = &result
+                && (status::has_reason(error, Reason::PeerUnreachable) || call.may_retry_after(error))
             {
-                // Half of the time is left for telling the caller what has happened.
+                // Wait for a new leader before the retry, but keep half of the time for reporting the failure
+                // to the caller.
                 remote.wait_for_successor((time_left(call.deadline) / 2).min(status::RETRY_LEADER)).await;
             }
-            answer
+            result
         }
     };
-    match answer {
+    match result {
+        // The queue may have been deleted and created again under the same name. A retry then reaches the new
+        // one.
         Err(gone) if status::has_reason(&gone, Reason::QueueGone) && !call.caller.is_forwarded => {
-            Err(AttemptError { is_retryable: call.has_successor().await?, status: gone })
+            Err(AttemptError { is_retryable: call.was_recreated().await?, status: gone })
         }
-        answer => Ok(answer?),
+        result => Ok(result?),
     }
 }
 
 impl QueueCall<'_> {
-    /// Whether this node repeats a write whose answer was lost. The caller would do the same, but only after
-    /// a pause that is longer than most elections.
-    fn may_repeat_after(&self, error: &Status) -> bool {
+    /// Whether this node retries a write whose response was lost. The client would do the same, but only
+    /// after a back-off that is longer than most elections.
+    fn may_retry_after(&self, error: &Status) -> bool {
         self.kind == CallKind::IdempotentWrite
             && !self.caller.is_forwarded
             && status::has_reason(error, Reason::OutcomeUnknown)
             && !time_left(self.deadline).is_zero()
     }
 
-    /// Whether the name of a queue that is gone belongs to another one now. This node's copy of the catalog
-    /// may be behind, so that the next attempt finds the other one.
-    async fn has_successor(&self) -> Result<bool, Status> {
+    /// Whether the catalog's leader has a different queue under this name than this node's copy of the
+    /// catalog. If so, the copy is stale, and a retry will find the new queue.
+    async fn was_recreated(&self) -> Result<bool, Status> {
         let known = router::find_queue_local(self.state, self.namespace, self.queue).map(|entry| entry.uid);
         let fresh = router::find_queue_at_leader(self.state, self.namespace, self.queue).await?;
         Ok(known != Some(fresh.uid))

@@ -1,4 +1,7 @@
-//! `Messages.CancelScheduled`.
+//! `Messages.CancelScheduled`: removes scheduled messages, by sequence, before they are due.
+//!
+//! The response has the number of messages that were cancelled. The call takes the same path to the shard's
+//! leader as the administrative changes of a queue, such as a purge.
 
 use phalanx_proto::v1;
 use phalanx_state_machine::command::{CommandKind, DeleteMessages};

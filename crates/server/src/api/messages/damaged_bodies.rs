@@ -1,8 +1,8 @@
-//! Deliveries whose body this replica cannot read.
+//! Handles deliveries whose body the leader's replica cannot read, because its disk is damaged.
 //!
 //! The consumer waits while the body is fetched from another replica, so order is kept. Its leases are
-//! extended meanwhile: if they ended, that would count as an attempt, or lose an auto-acknowledged message. A
-//! message whose body nobody has is parked.
+//! extended meanwhile: an expired lease would count as a failed attempt, or lose an auto-acknowledged
+//! message. A message whose body no replica has is parked.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -21,21 +21,22 @@ use crate::replica::payloads::SpilledPayloads;
 use crate::routing::router::LocalQueue;
 use crate::status;
 
-/// How long deliveries wait for a replica that may have a body, but does not answer.
+/// How long deliveries wait for an unresponsive replica that may have a body.
 const WAIT_MAX: Duration = Duration::from_secs(5);
-/// Pause before it is asked again.
-const ASK_PAUSE: Duration = Duration::from_millis(200);
-/// Shortest pause between two extensions, however short the leases are.
-const EXTEND_PAUSE_MIN: Duration = Duration::from_millis(20);
-/// Leases are extended when this part of the time that they have left has passed.
+/// Delay between two attempts to fetch the bodies.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// Minimum interval between two extensions, however short the leases are.
+const EXTEND_INTERVAL_MIN: Duration = Duration::from_millis(20);
+/// Leases are extended when 1/`EXTEND_DIVISOR` of their remaining time has passed.
 const EXTEND_DIVISOR: u64 = 3;
 
-/// The consumer that deliveries go to, and how.
+/// The consumer that deliveries go to, and the kind of call that carries them.
 #[derive(Clone, Copy)]
 pub enum Recipient {
-    /// By its stream, in which later deliveries wait behind these.
+    /// A `Consume` stream, in which later deliveries wait behind these.
     Stream(Id128),
-    /// By one `Receive`. Its other calls go on meanwhile, and it may have extended their leases.
+    /// A unary `Receive`. The consumer's other calls continue meanwhile, and it may have extended their
+    /// leases.
     Receive(Id128),
 }
 
@@ -45,8 +46,8 @@ impl Recipient {
         consumer
     }
 
-    /// The leases that the consumer does not know of while `deliveries` wait. An extension would shorten one
-    /// that it has extended itself.
+    /// The leases that the consumer has not received while `deliveries` wait. Only these may be extended,
+    /// because an extension could shorten a lease that the consumer has extended itself.
     fn undelivered(self, deliveries: &[Delivery]) -> Vec<TokenRange> {
         let tokens = deliveries.iter().map(|delivery| delivery.token);
         match self {
@@ -58,11 +59,11 @@ impl Recipient {
     }
 }
 
-/// Completes `read` from other replicas, and parks the messages for which that fails. Updates the deadlines
-/// of `deliveries`.
+/// Completes `read` from other replicas, and parks the messages for which that fails. Updates the lease
+/// deadlines in `deliveries`.
 ///
 /// # Errors
-/// `UNAVAILABLE` when this replica fails for another reason than damage, or no longer leads.
+/// `UNAVAILABLE` if this replica fails for a reason other than damage, or loses leadership.
 pub(super) async fn recover_or_park(
     local: &LocalQueue,
     recipient: Recipient,
@@ -87,13 +88,14 @@ pub(super) async fn recover_or_park(
         ?sequences,
         "no replica can read these messages: they are parked"
     );
-    // Older replicas know only one way to park a message that has attempts left.
+    // Below that feature level, a defer is the only way to park a message that has attempts left.
     let knows_damage = local.replica.group.read(Machine::level) >= LOST_BODIES_LEVEL;
     let action = if knows_damage { SettleAction::ParkDamaged } else { SettleAction::Defer };
     settle(local, recipient.consumer(), action, tokens).await.map(drop)
 }
 
-/// Returns the payloads that stay missing.
+/// Retries the recovery until every remaining loss is certain, or until [`WAIT_MAX`]. Returns the payloads
+/// that are still missing.
 async fn recover(
     local: &LocalQueue,
     read: &mut SpilledPayloads,
@@ -104,11 +106,12 @@ async fn recover(
         if missing.values().all(|loss| *loss >= BodyLoss::Unreadable) || Instant::now() >= until {
             return Ok(missing);
         }
-        tokio::time::sleep(ASK_PAUSE).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
-/// Extends the leases of these deliveries, and of later ones that wait behind them, until it is dropped.
+/// Keeps extending the leases of these deliveries, and of later ones that wait behind them. It runs until it
+/// is cancelled or an extension fails.
 async fn keep_leases(
     local: &LocalQueue,
     recipient: Recipient,
@@ -118,7 +121,7 @@ async fn keep_leases(
     loop {
         let Some(due_ms) = deadline_ms else { return std::future::pending().await };
         let left_ms = due_ms.saturating_sub(local.replica.clock.now_ms());
-        tokio::time::sleep(Duration::from_millis(left_ms / EXTEND_DIVISOR).max(EXTEND_PAUSE_MIN)).await;
+        tokio::time::sleep(Duration::from_millis(left_ms / EXTEND_DIVISOR).max(EXTEND_INTERVAL_MIN)).await;
         let undelivered = recipient.undelivered(deliveries);
         let outcomes = settle(local, recipient.consumer(), SettleAction::Extend, undelivered).await?;
         let extended = outcomes.into_iter().filter_map(|SettleOutcome { token, result }| match result {
@@ -133,6 +136,7 @@ async fn keep_leases(
     }
 }
 
+/// Settles `tokens` on the consumer's behalf.
 async fn settle(
     local: &LocalQueue,
     consumer: Id128,

@@ -1,9 +1,15 @@
-//! Keeps later messages from a client that fails over, until it can get those that it held.
+//! Preserves message order when a gateway's client fails over to another node.
 //!
-//! Such a client is a new consumer whose id names a process, and it can be quicker than any watch of the
-//! peers. So the leader first asks the nodes of the queue's other consumers. What a dead process held returns
-//! at once. A stream can wait for the rest with a closed window, which lets it attach and drain.
-//! Invariant: a process is listed before its node is asked, so one that starts meanwhile never seems dead.
+//! If a node dies, its gateway's consumers still hold leases. Their clients reconnect to another node as new
+//! consumers, possibly before any failure detector has noticed. They would then get later messages before
+//! those that they held.
+//!
+//! The id of an AMQP gateway's consumer names its process. So before the leader serves a new one, it probes
+//! the processes of the queue's other consumers:
+//! - The leases of a dead process are returned to the queue immediately.
+//! - For a silent process, a stream can wait with a closed window, which still lets it attach and drain.
+//!
+//! Invariant: a process is listed before its node is probed, so one that starts meanwhile never seems dead.
 
 use std::time::Duration;
 
@@ -21,27 +27,30 @@ use crate::routing::node_state::NodeState;
 use crate::routing::router::LocalQueue;
 use crate::status;
 
-/// Time to find out whether a process is dead. A node that has been silent for longer is not asked.
-const ASK_TIMEOUT: Duration = Duration::from_secs(2);
-/// The first attempt may meet the connection to the node's previous process.
-const ASK_ATTEMPTS: u32 = 2;
-/// Longest wait for the broken streams of a dead process to be detached.
+/// Timeout for finding out whether a process is dead. A node that has already been silent for longer is not
+/// probed.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Attempts of one probe. The first may fail on a stale connection to the node's previous process.
+const PROBE_ATTEMPTS: u32 = 2;
+/// Timeout for the broken streams of a dead process to be detached.
 const DETACH_TIMEOUT: Duration = Duration::from_secs(2);
-/// Longest wait for the streams of a silent node to break. Their keepalive takes half of this, so one that
-/// lasts shows that its process lives.
+/// Longest wait for the streams of a silent node to break. Their keepalive times out in half of this, so a
+/// stream that survives shows that its process is alive.
 const SILENT_STREAM_MAX: Duration = Duration::from_secs(30);
-/// Time between two looks at whether a stream must go on waiting.
+/// Interval at which a waiting stream checks whether it must continue to wait.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Liveness {
     Alive,
-    /// Its node has another process now, or does not respond and refuses a new connection.
+    /// The node runs a different process now, or it does not respond and refuses new connections.
     Dead,
+    /// The node does not respond, but the process may still be running.
     Silent,
 }
 
-/// A stream's wait for the messages of consumers that the leader does not reach.
+/// A stream's wait for the messages that unreachable consumers hold. The stream's window stays closed
+/// meanwhile.
 #[derive(Clone)]
 pub(super) struct OrderWait {
     consumer: Id128,
@@ -49,7 +58,8 @@ pub(super) struct OrderWait {
     unreachable: Vec<NodeProcess>,
 }
 
-/// To be awaited before a receive is proposed.
+/// Returns the leases of dead processes to the queue if `consumer` is a new consumer of a gateway. Await it
+/// before proposing a receive.
 pub(super) async fn before_receive(
     state: &NodeState,
     local: &LocalQueue,
@@ -61,14 +71,14 @@ pub(super) async fn before_receive(
     Ok(())
 }
 
-/// To be awaited before an attach is proposed. `Some`: the stream must begin with a closed window.
+/// Like [`before_receive`], for an attach. If it returns a wait, the stream must begin with a closed window.
 pub(super) async fn before_attach(
     state: &NodeState,
     local: &LocalQueue,
     consumer: Id128,
     mode: GroupMode,
 ) -> Result<Option<OrderWait>, Status> {
-    // These modes stand for brokers that are one server, whose failure returns all deliveries together.
+    // These modes emulate single-server brokers, whose failure returns all deliveries together.
     let may_wait = matches!(mode, GroupMode::Sticky | GroupMode::Labels);
     if NodeProcess::of(consumer).is_none() {
         return Ok(None);
@@ -76,7 +86,8 @@ pub(super) async fn before_attach(
     let unreachable = if !is_known(local, consumer) {
         Box::pin(return_leases(state, local, consumer)).await?
     } else if may_wait {
-        // A new leader or a move of the queue may have interrupted its wait.
+        // A known consumer is attaching again. A new leader or a move of the queue may have interrupted its
+        // wait.
         let processes = other_processes(local, consumer).await?;
         with_unreachable_streams(state, local, processes).await
     } else {
@@ -87,7 +98,8 @@ pub(super) async fn before_attach(
 }
 
 impl OrderWait {
-    /// Returns when the stream may get messages: at the latest when the graces of the others end.
+    /// Waits until the stream may get messages: at the latest until the other consumers' reconnect grace
+    /// ends.
     pub(super) async fn run(mut self, state: &NodeState, local: &LocalQueue) {
         let began = Instant::now();
         while self.is_needed(local) {
@@ -99,9 +111,12 @@ impl OrderWait {
         }
     }
 
+    /// Whether an unreachable consumer may still return messages. With a competing live consumer the stream
+    /// does not wait, because then there is no order to keep.
     fn is_needed(&self, local: &LocalQueue) -> bool {
         local.replica.group.read(|machine| {
-            // A stream of a silent node is given messages until it breaks, also if it has none now.
+            // A stream of a silent node is assigned messages until it breaks, so it counts even if it has
+            // none now.
             let is_awaited = |process: NodeProcess| {
                 machine.has_claim(local.uid, process, Claim::Grace)
                     || (self.unreachable.contains(&process)
@@ -117,11 +132,13 @@ fn is_known(local: &LocalQueue, consumer: Id128) -> bool {
     local.replica.group.read(|machine| machine.knows_consumer(local.uid, consumer))
 }
 
+/// The processes of the queue's other consumers.
 async fn other_processes(local: &LocalQueue, consumer: Id128) -> Result<Vec<NodeProcess>, Status> {
     let replica = &local.replica;
     let term = replica.group.leadership().borrow().term;
     if replica.group.read(Machine::term) < term {
-        // The last leases that the previous leader has granted may not be applied here yet.
+        // The last leases that the previous leader granted may not be applied here yet. The `Tick` is a
+        // barrier for them.
         replica.batcher.submit(Command::from(CommandKind::Tick(Tick {}))).await?;
     }
     Ok(replica.group.read(|machine| machine.other_processes(local.uid, consumer)))
@@ -144,21 +161,24 @@ async fn return_leases(
     Ok(unreachable)
 }
 
+/// Returns the leases of a dead process to the queue, once its streams are detached.
 async fn return_leases_of(local: &LocalQueue, process: NodeProcess) -> Result<(), Status> {
     let replica = &local.replica;
     let detached =
         replica.wait_until(|machine| (!machine.has_claim(local.uid, process, Claim::Stream)).then_some(()));
     if timeout(DETACH_TIMEOUT, detached).await.is_err() {
-        // A stream that lasts shows that the process may live.
+        // A stream that is still attached shows that the process may be alive.
         return Ok(());
     }
     match replica.batcher.submit(Command::from(CommandKind::Detach(process.detach(local.uid)))).await? {
         Reply::Done => Ok(()),
-        // A queue that was closed for a move may open again, with these leases.
+        // Fail, so that the client retries: a queue that was closed for a move may open again, with these
+        // leases.
         other => Err(status::unexpected_reply(other)),
     }
 }
 
+/// Filters `processes` to those that have an attached stream and are dead or silent.
 async fn with_unreachable_streams(
     state: &NodeState,
     local: &LocalQueue,
@@ -169,17 +189,19 @@ async fn with_unreachable_streams(
     find_unreachable(state, processes).await.into_iter().map(|(process, _)| process).collect()
 }
 
+/// Probes the processes concurrently, and returns those that are dead or silent.
 async fn find_unreachable(state: &NodeState, processes: Vec<NodeProcess>) -> Vec<(NodeProcess, Liveness)> {
-    let mut questions = Vec::new();
+    let mut probes = Vec::new();
     for process in &processes {
-        questions.push(timeout(ASK_TIMEOUT, ask(state, *process)));
+        probes.push(timeout(PROBE_TIMEOUT, probe(state, *process)));
     }
-    let answers = join_all(questions).await.into_iter().map(|answer| answer.unwrap_or(Liveness::Silent));
-    processes.into_iter().zip(answers).filter(|(_, liveness)| *liveness != Liveness::Alive).collect()
+    let results = join_all(probes).await.into_iter().map(|result| result.unwrap_or(Liveness::Silent));
+    processes.into_iter().zip(results).filter(|(_, liveness)| *liveness != Liveness::Alive).collect()
 }
 
-/// A process whose node cannot be told from its id counts as alive.
-async fn ask(state: &NodeState, process: NodeProcess) -> Liveness {
+/// Probes one process by comparing its stamp with that of its node's current process. A process whose id does
+/// not identify exactly one node counts as alive.
+async fn probe(state: &NodeState, process: NodeProcess) -> Liveness {
     let by_stamp = |stamp_ms: u64| if process.has_stamp(stamp_ms) { Liveness::Alive } else { Liveness::Dead };
     let mut nodes = state.peers.all();
     nodes.retain(|(node, _)| process.matches_node(*node));
@@ -188,12 +210,12 @@ async fn ask(state: &NodeState, process: NodeProcess) -> Liveness {
         return by_stamp(process_stamp::get());
     }
     let is_silent = peer.unanswered_since().is_some_and(|since| {
-        since.elapsed() > ASK_TIMEOUT && state.groups.may_be_alive(&peer.peer_address, since)
+        since.elapsed() > PROBE_TIMEOUT && state.groups.may_be_alive(&peer.peer_address, since)
     });
     if is_silent {
         return Liveness::Silent;
     }
-    for _ in 0..ASK_ATTEMPTS {
+    for _ in 0..PROBE_ATTEMPTS {
         if let Some(response) = state.peers.hello(*node, HelloRequest::default()).await {
             return response.process_stamp_ms.map_or(Liveness::Alive, by_stamp);
         }

@@ -1,4 +1,9 @@
-//! Transactions that take messages, and send others that arrive as if the first had been moved.
+//! Edited moves: transactions that replace one message by an edited copy in another queue.
+//!
+//! Such a transaction *takes* the original, which removes it by sequence without a delivery, and sends the
+//! copy with `moved` set. The copy arrives as a moved message does: its target may be a single subscription,
+//! and its delay, time to live and deduplication id have no effect. This file also prepares the takes of all
+//! other transactions.
 
 use std::sync::Arc;
 
@@ -19,7 +24,7 @@ use crate::routing::node_state::NodeState;
 use crate::routing::router::{self, LocalQueue};
 use crate::status::{self, Reason};
 
-/// The namespace and the name of a subscription's topic. The name is empty if that was deleted.
+/// The namespace and the name of a subscription's topic. The name is empty if the topic was deleted.
 pub(in crate::api) fn topic_of(subscription: &QueueEntry) -> (&str, &str) {
     match &subscription.topic {
         Some(topic) => (topic.namespace.as_str(), topic.name.as_str()),
@@ -27,8 +32,8 @@ pub(in crate::api) fn topic_of(subscription: &QueueEntry) -> (&str, &str) {
     }
 }
 
-/// Checks a request that has a moved send, and the caller's right on its target. The topic stores the
-/// messages of a subscription, so the caller must be allowed to publish to it.
+/// Validates a request that has a moved send, and authorizes the send. The messages of a subscription are
+/// stored in its topic, so for a subscription the caller needs the permission to publish to that topic.
 pub(super) async fn admit(
     state: &NodeState,
     caller: &Caller,
@@ -44,6 +49,8 @@ pub(super) async fn admit(
     };
     check_supported(state, EDITED_MOVES_LEVEL, "sends.moved")?;
     let namespace = convert::namespace(&request.namespace)?;
+    // Errors about the target come after this check, so that they reveal nothing to a caller without
+    // permission.
     let admit_named = || state.admit(caller, &authorize::TRANSACT, &queue_target(namespace, &send.queue));
     let entry = match router::find_queue_at_leader(state, namespace, &send.queue).await {
         Ok(entry) if entry.kind() == QueueKind::Subscription => entry,
@@ -66,7 +73,7 @@ pub(super) async fn admit(
     Ok(())
 }
 
-/// Keeps only the priority beside the payload, as a move does.
+/// Marks a message as moved. Like a real move, it keeps the priority and drops the other delivery options.
 pub(super) fn as_moved(message: NewMessage) -> NewMessage {
     let priority = message.options.as_ref().map_or(0, |options| options.priority);
     NewMessage {
@@ -78,7 +85,10 @@ pub(super) fn as_moved(message: NewMessage) -> NewMessage {
     }
 }
 
-/// A take has no consumer id. So a node that does not know takes refuses it, instead of only sending.
+/// Validates a take, and converts it to a command.
+///
+/// A take must have no consumer id. That makes a node which does not know takes reject the request, instead
+/// of performing only its sends.
 pub(super) async fn prepare_take(
     state: &NodeState,
     local: &LocalQueue,
@@ -93,11 +103,12 @@ pub(super) async fn prepare_take(
         && take.items.is_empty()
         && take.held_group_state.is_none())
     {
-        return Err(status::invalid("settles.taken", "does not go with a consumer or its deliveries"));
+        return Err(status::invalid("settles.taken", "cannot be combined with a consumer or its deliveries"));
     }
     if take.uid != 0 && take.uid != entry.uid {
         return Err(status::queue_not_found(&entry.namespace, &entry.name));
     }
+    // A subscription can remove only messages that it has pulled from its topic.
     if entry.kind() == QueueKind::Subscription && check_supported(state, EDITED_MOVES_LEVEL, "").is_ok() {
         let replica = Arc::clone(&local.replica);
         pull_waiting(&LocalQueue { replica, uid: entry.uid, settings: entry.settings.clone() }, deadline)

@@ -1,4 +1,8 @@
-//! `phalanx.v1.Messages`: sending, receiving, settling. One file for each RPC; here is what they share.
+//! The gRPC service `phalanx.v1.Messages`: sending, receiving and settling.
+//!
+//! Each RPC has its own file, and this one only maps the service's methods to them. All follow the same
+//! steps: authorize the caller, validate the request, find the leader of the queue's shard or forward the
+//! call to it, and submit a command to that shard's batcher.
 
 mod damaged_bodies;
 pub mod limits;
@@ -53,7 +57,7 @@ pub(super) use pull::pull_waiting;
 pub(super) use stored_reply::stored_reply;
 pub(super) use stream::{first_frame, frame_channel, relay};
 
-/// The service, mounted on one listener.
+/// The `Messages` service of one listener, which is the one for clients or the one for peers.
 #[derive(Clone)]
 pub struct MessagesApi {
     pub(super) state: Arc<NodeState>,
@@ -61,21 +65,24 @@ pub struct MessagesApi {
 }
 
 impl MessagesApi {
-    /// The service for calls that arrive on `listener`.
+    /// Creates the service for calls that arrive on `listener`.
     #[must_use]
     pub fn new(state: Arc<NodeState>, listener: Listener) -> Self {
         Self { state, listener }
     }
 
-    /// Counts a client's stream in the metrics. A stream that a peer forwards is counted by that peer.
+    /// Counts a client's stream in the metrics. `rejections` reports the reasons of the failures within a
+    /// frame. A stream that a peer forwards is counted by that peer.
     fn counted<A: Send + 'static>(
         &self,
-        answer: Response<FrameStream<A>>,
-        refusals: impl Fn(&A, &mut dyn FnMut(&str)) + Send + 'static,
+        response: Response<FrameStream<A>>,
+        rejections: impl Fn(&A, &mut dyn FnMut(&str)) + Send + 'static,
     ) -> Response<FrameStream<A>> {
         match self.listener {
-            Listener::Client => answer.map(|frames| self.state.call_metrics.count_stream(frames, refusals)),
-            Listener::Peer => answer,
+            Listener::Client => {
+                response.map(|frames| self.state.call_metrics.count_stream(frames, rejections))
+            }
+            Listener::Peer => response,
         }
     }
 
@@ -110,8 +117,8 @@ impl Messages for MessagesApi {
         &self,
         request: Request<Streaming<v1::SendStreamRequest>>,
     ) -> Result<Response<Self::SendStreamStream>, Status> {
-        let answer = send_stream::send_stream(self, request).await?;
-        Ok(self.counted(answer, refused_batches))
+        let response = send_stream::send_stream(self, request).await?;
+        Ok(self.counted(response, refused_batches))
     }
 
     async fn receive(
@@ -152,8 +159,8 @@ impl Messages for MessagesApi {
     }
 }
 
-/// The queue that a request names, for the check of access rules. Nothing else about the request is checked
-/// yet.
+/// The queue that a request names, as a target for access rules. It does not validate the names, because
+/// authorization comes before all other checks.
 pub(super) fn queue_target<'a>(namespace: &'a str, name: &'a str) -> Target<'a> {
     let namespace = if namespace.is_empty() { convert::NAMESPACE_DEFAULT } else { namespace };
     Target::Queue { namespace, name }

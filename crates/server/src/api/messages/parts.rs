@@ -1,4 +1,7 @@
-//! Checks messages that are sent to a part, so that order and deduplication do not depend on the client.
+//! Validates messages that are sent to a *part*, which is one of the queues that make up a partitioned queue.
+//!
+//! The client chooses the part, by the hash of the ordering key or else of the deduplication id. The server
+//! checks that choice, so that order and deduplication do not depend on a correct client.
 
 use phalanx_proto::{parts, v1};
 use phalanx_state_machine::command::{NewMessage, QueueSettings};
@@ -8,7 +11,8 @@ use tonic::Status;
 
 use crate::{convert, status};
 
-/// The messages as the queue of this name or path is to store them.
+/// Checks that the messages belong to this part, and returns them as it must store them. `name` is the
+/// queue's name or path. Messages for an ordinary queue are returned unchanged.
 ///
 /// # Errors
 /// `INVALID_ARGUMENT` for a message that belongs to another part.
@@ -19,6 +23,7 @@ pub(super) fn accept(
 ) -> Result<Vec<NewMessage>, Status> {
     let Some(Part { number, count, .. }) = Part::of(name, settings) else { return Ok(messages) };
     for (position, message) in messages.iter_mut().enumerate() {
+        // Only the id's hash is at hand, so decode the payload in the one case where the id decides the part.
         let id = match message.group.is_empty() && message.dedup_hash.is_some() {
             true => v1::Message::decode(message.payload.clone()).unwrap_or_default().deduplication_id,
             false => String::new(),
@@ -27,6 +32,7 @@ pub(super) fn accept(
             let why = format!("its group or deduplication id belongs to part {right}, not to part {number}");
             return Err(status::invalid(&format!("messages[{position}]"), why));
         }
+        // In a partitioned queue, deduplication holds within each ordering group.
         message.dedup_hash = message.dedup_hash.map(|id| convert::dedup_hash_in_group(id, &message.group));
     }
     Ok(messages)

@@ -1,9 +1,13 @@
-//! Checks messages on their way in and out, and makes the payloads that the state machine stores without
-//! looking into them.
+//! Validates incoming messages and turns them into payloads, and turns stored payloads into deliveries.
 //!
-//! A payload is an encoded `phalanx.v1.Message`, as the sender gave it. The bytes that arrived
-//! are stored and delivered as they are. The messages of a batch share one allocation, which is not that of
-//! the frame, so the frame can be freed.
+//! A *payload* is an encoded `phalanx.v1.Message`, which the state machine stores as opaque bytes. Normally
+//! the bytes that arrived are stored and delivered unchanged, without being decoded. The messages of a batch
+//! are copied into one shared allocation, so that the network frame can be freed.
+//!
+//! There are three ways in:
+//! - A unary send uses [`check_encoded`] before routing, and [`store_checked`] on the leader.
+//! - Streams and appends use [`accept_encoded`] or [`accept_each`], which do both steps in one pass.
+//! - Decoded messages, as in transactions, use [`check_messages`] and [`new_messages`].
 
 use std::fmt;
 
@@ -34,10 +38,10 @@ use crate::routing::node_state::NodeState;
 use crate::routing::router::LocalQueue;
 use crate::status;
 
-/// Checks a batch against all limits that do not depend on its queue.
+/// Checks a batch of decoded messages against all limits that do not depend on its queue.
 ///
 /// # Errors
-/// `INVALID_ARGUMENT`, naming the limit and what was given.
+/// `INVALID_ARGUMENT`, with the limit and the actual value.
 pub fn check_messages(messages: &[v1::Message]) -> Result<(), Status> {
     check_batch(messages.len(), SEND_MESSAGES_MAX, messages.iter().map(v1::Message::encoded_len).sum())?;
     for (position, message) in messages.iter().enumerate() {
@@ -51,7 +55,7 @@ pub fn check_messages(messages: &[v1::Message]) -> Result<(), Status> {
 /// queue, and prepares it for [`store_checked`].
 ///
 /// # Errors
-/// `INVALID_ARGUMENT`, naming the limit and what was given.
+/// `INVALID_ARGUMENT`, with the limit and the actual value.
 pub fn check_encoded(messages: &mut [Bytes], queue_path: &str) -> Result<(), Status> {
     check_batch(messages.len(), SEND_MESSAGES_MAX, messages.iter().map(Bytes::len).sum())?;
     for (position, encoded) in messages.iter_mut().enumerate() {
@@ -64,7 +68,8 @@ pub fn check_encoded(messages: &mut [Bytes], queue_path: &str) -> Result<(), Sta
     Ok(())
 }
 
-/// Refuses headers that older nodes of the cluster could not pass on.
+/// Rejects messages with more or larger headers than the cluster's feature level allows, because older nodes
+/// could not pass them on.
 ///
 /// # Errors
 /// `INVALID_ARGUMENT`, or `UNAVAILABLE` while this node does not know the feature level.
@@ -72,7 +77,7 @@ pub fn check_large_headers<'a>(
     state: &NodeState,
     encoded: impl IntoIterator<Item = &'a Bytes>,
 ) -> Result<(), Status> {
-    // An encoded header takes at least 5 bytes.
+    // An encoded header takes at least 5 bytes, so smaller messages cannot exceed the older limits.
     let large = encoded.into_iter().enumerate().filter(|(_, one)| one.len() > 5 * OLDER_HEADERS_MAX);
     let mut level = None;
     for (position, encoded) in large {
@@ -80,14 +85,15 @@ pub fn check_large_headers<'a>(
         if level >= Some(MESSAGE_LIMITS_LEVEL) {
             break;
         }
-        check_older_limits(position, encoded).map_err(|refusal| match level {
-            Some(_) => refusal,
+        check_older_limits(position, encoded).map_err(|error| match level {
+            Some(_) => error,
             None => status::unavailable("this node does not know the catalog yet"),
         })?;
     }
     Ok(())
 }
 
+/// Checks a message against the header limits below feature level 10.
 fn check_older_limits(position: usize, encoded: &Bytes) -> Result<(), Status> {
     const BYTES_MAX: usize = MessageLimits::at(0).headers_bytes;
     let has_few = |view: MessageView<'_>| view.headers().count() <= OLDER_HEADERS_MAX;
@@ -95,7 +101,7 @@ fn check_older_limits(position: usize, encoded: &Bytes) -> Result<(), Status> {
         return Ok(());
     }
     codec::check(encoded, v1::Message::SHAPE)?;
-    // Other checks refuse what cannot be decoded.
+    // A message that cannot be decoded is rejected by the other checks.
     let headers = v1::Message::decode(encoded.clone()).unwrap_or_default().headers;
     let bytes: usize = headers.iter().map(|(name, value)| name.len() + value.len()).sum();
     let field = || Field { position, name: "headers" };
@@ -103,8 +109,8 @@ fn check_older_limits(position: usize, encoded: &Bytes) -> Result<(), Status> {
     at_most(field(), "bytes together below feature level 10", bytes, BYTES_MAX)
 }
 
-/// Checks the bodies of a batch that has passed [`check_encoded`] against the queue's limit, and copies the
-/// messages for the machine.
+/// Checks the bodies of a batch that has passed [`check_encoded`] against the queue's size limit, and copies
+/// the messages for the state machine.
 ///
 /// # Errors
 /// `INVALID_ARGUMENT`.
@@ -120,8 +126,10 @@ pub fn store_checked(messages: &[Bytes], body_bytes_max: u64) -> Result<Vec<NewM
     Ok(stored)
 }
 
-/// Checks one encoded message. If it has more in it than was checked, such as unknown fields or a header that
-/// comes twice, `rewritten` gets what is stored in its place.
+/// Validates one encoded message, and returns its fields and the bytes to store.
+///
+/// If the encoding has anything that the checks would miss, such as unknown fields or a duplicate header, the
+/// message is decoded and encoded again. `rewritten` then owns the bytes to store.
 fn checked_fields<'a>(
     position: usize,
     encoded: &'a Bytes,
@@ -161,6 +169,7 @@ fn check_batch(count: usize, count_max: usize, bytes: usize) -> Result<(), Statu
         return Err(status::invalid("messages", "must hold at least one message"));
     }
     at_most("messages", "count", count, count_max)?;
+    // A single message may exceed the size of a batch. Its queue's limit on bodies applies instead.
     if count > 1 {
         at_most("messages", "bytes together", bytes, BATCH_BYTES_MAX)?;
     }
@@ -187,19 +196,25 @@ fn verify_checksum(position: usize, message: &MessageFields<'_>, queue_path: &st
     if message.checksum.is_none() {
         return Ok(());
     }
-    let refused =
+    let invalid_field =
         |name, why: fmt::Arguments<'_>| Err(status::invalid(&Field { position, name }.to_string(), why));
     if message.sent_to != queue_path {
-        return refused("sent_to", format_args!("{:?}, but it came to {queue_path:?}", message.sent_to));
+        return invalid_field(
+            "sent_to",
+            format_args!("{:?}, but it came to {queue_path:?}", message.sent_to),
+        );
     }
     if !message.is_intact() {
-        return refused("checksum", format_args!("does not fit the message: it was changed on its way"));
+        return invalid_field(
+            "checksum",
+            format_args!("does not match the message: it was changed on its way"),
+        );
     }
     Ok(())
 }
 
-/// A field of one message of a batch. It becomes text only for an error, because every message passes these
-/// checks.
+/// The path of a field of one message in a batch. It is formatted only for an error, to keep allocations off
+/// the hot path.
 #[derive(Clone, Copy)]
 struct Field {
     position: usize,
@@ -245,10 +260,10 @@ fn check_message<'a>(
     Ok(())
 }
 
-/// Checks a number against its limit.
+/// Checks that `actual` does not exceed `max`. `what` names the quantity in the error.
 ///
 /// # Errors
-/// `INVALID_ARGUMENT`, naming both.
+/// `INVALID_ARGUMENT`, with both numbers.
 pub fn at_most(field: impl fmt::Display, what: &str, actual: usize, max: usize) -> Result<(), Status> {
     if actual <= max {
         return Ok(());
@@ -256,11 +271,11 @@ pub fn at_most(field: impl fmt::Display, what: &str, actual: usize, max: usize) 
     Err(status::invalid(&field.to_string(), format_args!("{what}: {actual}, at most {max}")))
 }
 
-/// Checks a batch of encoded messages for `queue_path`, which is `namespace/queue`, against all limits. Keeps
-/// their encoding.
+/// Checks a stream's batch of encoded messages against all limits, and copies them for the state machine.
+/// `queue_path` is `namespace/queue`.
 ///
 /// # Errors
-/// `INVALID_ARGUMENT`, naming the limit and what was given.
+/// `INVALID_ARGUMENT`, with the limit and the actual value.
 pub fn accept_encoded(
     messages: Vec<Bytes>,
     queue_path: &str,
@@ -272,9 +287,12 @@ pub fn accept_encoded(
     })
 }
 
-/// As [`accept_encoded`], without the limits of a batch. `check_body` gets the position of each message and
-/// the size of its body. With `shares_frame` the messages are not copied. That is only for frames of this
-/// process: a client could pad its own, and so hold more memory than its command counts for.
+/// Like [`accept_encoded`], without the limits of a batch. `check_body` is called with the position of each
+/// message and the size of its body.
+///
+/// With `shares_frame` the messages are not copied, and keep their frame alive. Use that only for frames that
+/// this process has encoded: a client could pad its frames, and so hold more memory than its command is
+/// charged for.
 ///
 /// # Errors
 /// `INVALID_ARGUMENT`, or the error of `check_body`.
@@ -302,7 +320,8 @@ pub fn accept_each(
     Ok(accepted)
 }
 
-/// Checks the bodies against the queue's limit and encodes the messages as the machine keeps them.
+/// Checks the bodies of decoded messages against the queue's size limit, and encodes the messages for the
+/// state machine.
 ///
 /// # Errors
 /// `INVALID_ARGUMENT`.
@@ -327,19 +346,21 @@ fn new_message(fields: &MessageFields<'_>, payload: Bytes) -> NewMessage {
     }
 }
 
-/// Delay, expiry and priority of a message. Most messages set none of them.
+/// Extracts the delay, expiry and priority of a message. Returns `None` for the usual message that sets none.
 fn delivery_options(message: &MessageFields<'_>) -> Option<Box<DeliveryOptions>> {
     let MessageFields { delay_ms, deliver_at_ms, ttl_ms, priority, .. } = *message;
     let options = DeliveryOptions { delay_ms, deliver_at_ms, ttl_ms, expires_ms: 0, priority };
     (options != DeliveryOptions::default()).then(|| Box::new(options))
 }
 
-/// Deliveries as clients read them, in order, but with the end of the lease in machine time. Spilled payloads
-/// are read back. A delivery whose message is gone is left out, because its lease is gone, too. So is one
-/// whose body no replica has: it is parked.
+/// Converts deliveries to their wire format, in order, and reads spilled payloads from disk. `deadline_ms` is
+/// still in machine time, and the caller must convert it.
+///
+/// A delivery whose message was removed is omitted, because its lease is gone too. So is a delivery whose
+/// body no replica has: its message is parked.
 ///
 /// # Errors
-/// `UNAVAILABLE` when the checkpoint could not be read. The leases remain, and the client asks again.
+/// `UNAVAILABLE` if the checkpoint could not be read. The leases remain, and the client retries.
 pub async fn deliveries_to_proto(
     local: &LocalQueue,
     recipient: Recipient,
@@ -348,10 +369,11 @@ pub async fn deliveries_to_proto(
     let spilled = deliveries.iter().filter(|one| one.payload.is_spilled()).map(|one| one.sequence).collect();
     let mut read = SpilledPayloads::read(&local.replica.group, local.uid, spilled).await;
     if read.is_incomplete() {
-        // Boxed: this is rare, and its state would make the future of every delivery larger.
+        // This case is rare. Boxing keeps its state out of the future of every delivery.
         Box::pin(damaged_bodies::recover_or_park(local, recipient, &mut deliveries, &mut read)).await?;
     }
-    let (now_ms, wall) = (local.replica.clock.now_ms(), local.replica.clock.wall_clock());
+    let now_ms = local.replica.clock.now_ms();
+    let wall = local.replica.clock.wall_clock();
     let leased_count = deliveries.len();
     let converted = deliveries.into_iter().filter_map(|delivery| {
         let mut message = read.bytes_of(delivery.sequence, delivery.payload.clone())?;
@@ -364,7 +386,8 @@ pub async fn deliveries_to_proto(
         Some(delivery_to_proto(delivery, message, now_ms, wall))
     });
     let converted: Vec<_> = converted.collect();
-    // The bodies have left with their queue, but the leases live on. The caller gets them from the new shard.
+    // If the queue has moved to another shard, the bodies are gone from here but the leases live on.
+    // `NOT_LEADER` sends the client to the new shard, which delivers them.
     if converted.len() < leased_count
         && local.replica.group.read(|machine| machine.is_closed_or_moved(local.uid))
     {

@@ -1,7 +1,12 @@
-//! The commands of one stream: queued in order, answered in order, a bounded number at a time.
+//! Pipelines the commands of one client stream: many are in flight at a time, and their replies come back in
+//! order.
 //!
-//! Invariant: the batcher gets the commands in the order of the stream. After one that it refused, it gets
-//! none.
+//! A command is first *staged*, until the batcher has capacity for it, and then *in flight*, until its reply
+//! is taken. While a command is staged or too many are in flight, [`Pipeline::takes_more`] is false and the
+//! stream is not read. That is the back-pressure on the client.
+//!
+//! Invariant: the batcher gets the commands in the order of the stream. Once it has rejected one, it gets no
+//! further command, so that none overtakes the rejected one.
 
 use std::collections::VecDeque;
 use std::future::{Future as _, poll_fn};
@@ -17,22 +22,27 @@ use tokio::time::Instant;
 use super::limits::{STREAM_CAPACITY_DEADLINE, STREAM_COMMANDS_MAX, STREAM_WRITE_DEADLINE};
 use crate::replica::batcher::{Batcher, PendingReply, Reservation, Urgency, WriteError};
 
-/// The commands of one stream. A tag of type `T` comes back with each reply.
+/// The outstanding commands of one stream. Each has a tag of type `T`, which is returned with its reply.
 pub struct Pipeline<T> {
     batcher: Arc<Batcher>,
+    /// Commands that have not been submitted to the batcher yet.
     staged: VecDeque<(T, Urgency, Command)>,
+    /// The wait for capacity for the first staged command.
     reserving: Option<BoxFuture<'static, Result<Reservation, WriteError>>>,
+    /// Submitted commands whose replies have not been taken, oldest first.
     in_flight: VecDeque<(T, SubmitOutcome)>,
+    /// Whether the batcher has rejected a command. Later commands are dropped.
     is_closed: bool,
 }
 
+/// The result of a submit. A rejection waits in line too, so that it is reported after the earlier replies.
 enum SubmitOutcome {
     Queued(PendingReply),
-    Refused(WriteError),
+    Rejected(WriteError),
 }
 
 impl<T> Pipeline<T> {
-    /// A pipeline without commands.
+    /// Creates an empty pipeline in front of `batcher`.
     pub fn new(batcher: Arc<Batcher>) -> Self {
         Self {
             batcher,
@@ -48,13 +58,14 @@ impl<T> Pipeline<T> {
         self.staged.is_empty() && self.in_flight.is_empty()
     }
 
-    /// Whether another frame may be read: all commands of the last one were submitted.
+    /// Whether the stream's next frame may be read: all commands so far were submitted, and there is room for
+    /// another in flight.
     pub fn takes_more(&self) -> bool {
         self.staged.is_empty() && self.in_flight.len() < STREAM_COMMANDS_MAX
     }
 
-    /// Adds a command. It is submitted at once if the batcher has capacity, so that the stream's next frame
-    /// may be read; otherwise by [`Pipeline::next`].
+    /// Adds a command. If the batcher has capacity, it is submitted immediately, so that the stream's next
+    /// frame may be read. Otherwise [`Pipeline::next`] submits it later.
     pub fn push(&mut self, tag: T, urgency: Urgency, command: Command) {
         if self.is_closed {
             return;
@@ -69,33 +80,33 @@ impl<T> Pipeline<T> {
         }
     }
 
-    /// The next reply, in the order of the commands. Submits staged commands meanwhile. Waits forever if no
-    /// command waits for its reply. Cancel safe.
+    /// Waits for the next reply, in the order of the commands, and submits staged commands meanwhile. Waits
+    /// forever if the pipeline is empty. Cancel safe.
     pub async fn next(&mut self) -> (T, Result<Reply, WriteError>) {
         poll_fn(|cx| self.poll_next(cx)).await
     }
 
-    /// The next reply, if it is there.
+    /// Takes the next reply without waiting, if it has arrived.
     pub fn try_next(&mut self) -> Option<(T, Result<Reply, WriteError>)> {
-        let answer = match &mut self.in_flight.front_mut()?.1 {
+        let result = match &mut self.in_flight.front_mut()?.1 {
             SubmitOutcome::Queued(pending_reply) => pending_reply.try_take()?,
-            SubmitOutcome::Refused(error) => Err(error.clone()),
+            SubmitOutcome::Rejected(error) => Err(error.clone()),
         };
-        self.in_flight.pop_front().map(|(tag, _)| (tag, answer))
+        self.in_flight.pop_front().map(|(tag, _)| (tag, result))
     }
 
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<(T, Result<Reply, WriteError>)> {
         self.submit_staged(cx);
         let Some((_, submitted)) = self.in_flight.front_mut() else { return Poll::Pending };
-        let answer = match submitted {
+        let result = match submitted {
             SubmitOutcome::Queued(pending_reply) => match Pin::new(pending_reply).poll(cx) {
-                Poll::Ready(answer) => answer,
+                Poll::Ready(result) => result,
                 Poll::Pending => return Poll::Pending,
             },
-            SubmitOutcome::Refused(error) => Err(error.clone()),
+            SubmitOutcome::Rejected(error) => Err(error.clone()),
         };
         let (tag, _) = self.in_flight.pop_front().expect("the front was just looked at");
-        Poll::Ready((tag, answer))
+        Poll::Ready((tag, result))
     }
 
     /// Submits staged commands while the batcher has capacity.
@@ -112,6 +123,7 @@ impl<T> Pipeline<T> {
                     Some(reservation) => Ok(reservation),
                     None => {
                         let deadline = Instant::now() + STREAM_CAPACITY_DEADLINE;
+                        // The next iteration polls the new future, which registers the waker.
                         self.reserving = Some(Box::pin(self.batcher.reserve(command, deadline)));
                         continue;
                     }
@@ -131,7 +143,7 @@ impl<T> Pipeline<T> {
         {
             Ok(pending_reply) => self.in_flight.push_back((tag, SubmitOutcome::Queued(pending_reply))),
             Err(error) => {
-                self.in_flight.push_back((tag, SubmitOutcome::Refused(error)));
+                self.in_flight.push_back((tag, SubmitOutcome::Rejected(error)));
                 self.staged.clear();
                 self.is_closed = true;
             }
@@ -152,7 +164,7 @@ mod tests {
     use crate::platform::clock::{MachineClock, SystemClock};
     use crate::replica::batcher::{Backlog, Log, Proposal};
 
-    /// Takes every entry and never answers.
+    /// A log that accepts every entry and never completes it.
     struct UnresponsiveLog;
 
     impl Log for UnresponsiveLog {

@@ -1,4 +1,7 @@
-//! A subscription takes messages from its topic only as it delivers them. Some calls need it to have all.
+//! Makes a subscription catch up with its topic.
+//!
+//! A subscription *pulls* messages from its topic's log lazily, as it delivers them. Calls that address
+//! messages by sequence or by ordering group need it to have pulled all of them first.
 
 use phalanx_state_machine::command::{CommandKind, PullWaiting};
 use phalanx_state_machine::limits::PULLS_PER_COMMAND_MAX;
@@ -9,9 +12,12 @@ use tonic::Status;
 use crate::routing::router::LocalQueue;
 use crate::status;
 
-/// Has a subscription take the messages that wait in its topic now. Writes nothing for a queue.
+/// Makes a subscription pull all messages that are currently waiting in its topic. For an ordinary queue it
+/// writes nothing.
 pub(in crate::api) async fn pull_waiting(local: &LocalQueue, deadline: Instant) -> Result<(), Status> {
     let waiting = local.replica.group.read(|machine| machine.unpulled_count(local.uid));
+    // One command pulls a bounded number of messages. Counting them first ensures that the loop ends although
+    // more are being published.
     for _ in 0..waiting.div_ceil(PULLS_PER_COMMAND_MAX as u64) {
         let pull = CommandKind::PullWaiting(PullWaiting { uid: local.uid });
         if let Reply::Rejected(rejection) = local.replica.batcher.enqueue(pull.into(), deadline)?.await? {

@@ -1,8 +1,13 @@
-//! `Messages.Receive`: leases messages to a caller that keeps no stream, and waits for the first if asked to.
+//! `Messages.Receive`: leases messages in a unary call, with optional long polling.
 //!
-//! This node waits for the caller: when a message may be available, it proposes again, with the same request
-//! id. Invariants: a repeated call gets what was leased under its request id, and never waits for anything
-//! else. After a repeated call was answered without messages, an earlier attempt that arrives late gets none.
+//! The leader proposes a `Receive` command, and responds with the messages that it has leased. If there are
+//! none and the caller wants to wait, the leader registers with the dispatcher, and proposes again with the
+//! same request id whenever a message may be available. An empty queue is normally detected by a linearizable
+//! read, without a log entry.
+//!
+//! The request id makes retries safe. Invariants:
+//! - A retry gets the messages that were leased under its request id, and then waits for no others.
+//! - After a retry has returned no messages, an earlier attempt that arrives late leases none.
 
 mod probe;
 mod selected;
@@ -26,7 +31,7 @@ use tonic::{Request, Response, Status};
 
 use super::damaged_bodies::Recipient;
 use super::limits::{
-    LEASE_MS_MAX, RECEIVE_ANSWER_MARGIN, RECEIVE_BYTES_MAX, RECEIVE_MESSAGES_MAX, RECEIVE_WAIT_MAX,
+    LEASE_MS_MAX, RECEIVE_BYTES_MAX, RECEIVE_MESSAGES_MAX, RECEIVE_RESPONSE_MARGIN, RECEIVE_WAIT_MAX,
 };
 use super::{
     MessagesApi, QueueCall, dead_processes, deliveries_to_proto, pull_waiting, queue_target, selector,
@@ -45,36 +50,42 @@ use crate::routing::node_state::NodeState;
 use crate::routing::router::LocalQueue;
 use crate::status;
 
-/// How long a receive waits for a quorum to confirm that the queue is empty, before it is proposed instead.
+/// Timeout for a quorum to confirm that the queue is empty. After it, the receive is proposed instead.
 const READ_WAIT_MAX: Duration = Duration::from_millis(500);
-/// Even the shortest lease, such as SQS's visibility timeout of 0, waits this long for memory.
+/// Minimum time that a receive waits for response memory, even with a very short lease such as SQS's
+/// visibility timeout of 0.
 const MEMORY_WAIT_MIN: Duration = Duration::from_secs(1);
 
-/// The checked parameters of a receive.
+/// The validated parameters of a receive. `ReceiveRequest` in the proto file describes the options.
 #[derive(Clone)]
 struct ReceiveParams {
     consumer: Id128,
     request: Id128,
     messages_max: u32,
     lease_ms: u64,
-    /// The call is a repetition: an earlier attempt may still arrive.
+    /// Whether the call is a retry, so that an earlier attempt may still arrive.
     repeated: bool,
-    /// Deliver at most once: acknowledge without waiting for the consumer.
+    /// Whether to deliver at most once: the server acknowledges without waiting for the consumer.
     auto_ack: bool,
-    /// Sequences of parked messages to receive. Empty: messages that are ready.
+    /// Sequences of the parked messages to receive. If empty, any ready messages are received.
     sequences: Vec<u64>,
+    /// How long the state machine remembers the request id, if longer than its default.
     remember_ms: u64,
+    /// Whether to receive only from the ordering group that the consumer holds.
     held_group: bool,
+    /// With `sequences`: whether a message is parked again when it is returned.
     keep_parked: bool,
+    /// With `sequences`: whether they may also name ready messages.
     include_ready: bool,
     dead_letter_at_receive: bool,
     renew_on_repeat: bool,
     expire_deferred: bool,
+    /// Whether to lease nothing, and only report whether a message is available.
     is_probe: bool,
     group_mode: GroupMode,
     returns_last: bool,
     selector: Option<Arc<Selector>>,
-    /// When to answer if there is no message.
+    /// When to respond if there is no message.
     wait_until: Instant,
     deadline: Instant,
 }
@@ -89,7 +100,8 @@ pub(in crate::api) async fn receive(
     let params = check_request(&api.state, &caller, &mut request)?;
     let namespace = convert::namespace(&request.namespace)?;
     let queue = convert::queue_name("queue", &request.queue)?;
-    let (rule, deadline) = (&authorize::RECEIVE, params.deadline);
+    let rule = &authorize::RECEIVE;
+    let deadline = params.deadline;
     let call = QueueCall {
         state: &api.state,
         caller: &caller,
@@ -100,12 +112,13 @@ pub(in crate::api) async fn receive(
         kind: CallKind::Write,
     };
     let allowance = api.state.access.allowance(&caller.principal);
-    let answer =
+    let response =
         serve_at_leader(call, &request, |local| serve(&api.state, local, params.clone(), &allowance));
-    api.state.answer_while_allowed((&caller, rule), &queue_target(namespace, queue), answer).await
+    api.state.respond_while_allowed((&caller, rule), &queue_target(namespace, queue), response).await
 }
 
-/// Checks a request, and gives it a request id if it has none: this node needs one to propose again.
+/// Validates a request, and assigns it a request id if it has none, because this node needs one to propose
+/// again. The id is written to the request, so that a forwarded call has it too.
 fn check_request(
     state: &NodeState,
     caller: &Caller,
@@ -114,7 +127,7 @@ fn check_request(
     let consumer = convert::id("consumer_id", &request.consumer_id)?;
     let id = match convert::optional_id("request_id", &request.request_id)? {
         Some(id) => id,
-        None => own_request_id(state, consumer),
+        None => generate_request_id(state, consumer),
     };
     request.request_id = convert::id_bytes(id);
     if request.max_messages > RECEIVE_MESSAGES_MAX {
@@ -128,17 +141,20 @@ fn check_request(
     if !request.sequences.is_empty() && request.wait_ms != 0 {
         return Err(status::invalid(
             "wait_ms",
-            "is for messages that are offered: those named by sequence are there or not",
+            "cannot be combined with sequences: a receive by sequence does not wait",
         ));
     }
     if request.sequences.is_empty() && (request.keep_parked || request.include_ready) {
         return Err(status::invalid("sequences", "are needed for keep_parked and include_ready"));
     }
     if !request.sequences.is_empty() && !request.selector.is_empty() {
-        return Err(status::invalid("selector", "does not go with sequences"));
+        return Err(status::invalid("selector", "cannot be combined with sequences"));
     }
     if request.dead_letter_at_receive && !(request.sequences.is_empty() && request.selector.is_empty()) {
-        return Err(status::invalid("dead_letter_at_receive", "does not go with sequences or a selector"));
+        return Err(status::invalid(
+            "dead_letter_at_receive",
+            "cannot be combined with sequences or a selector",
+        ));
     }
     if request.held_group || request.keep_parked || request.include_ready {
         check_supported(state, HOLDS_LEVEL, "held_group, keep_parked or include_ready")?;
@@ -176,7 +192,8 @@ fn check_request(
     })
 }
 
-/// Below its level the machine ignores the mode, so a search must not find what only the mode would allow.
+/// Parses the group mode. Below its feature level the state machine ignores the mode, so this falls back to
+/// `Ordered`: a selector's search must not find messages that only the mode would allow.
 fn group_mode(state: &NodeState, number: i32) -> Result<GroupMode, Status> {
     match GroupMode::try_from(number) {
         Err(_) => Err(status::invalid("group_mode", "is not a mode that this version knows")),
@@ -187,7 +204,7 @@ fn group_mode(state: &NodeState, number: i32) -> Result<GroupMode, Status> {
     }
 }
 
-/// When a waiting call answers that there is nothing, and its deadline.
+/// Returns when a waiting call gives up with an empty response, and the call's deadline.
 pub(in crate::api) fn wait_times(caller: &Caller, wait_ms: u64) -> Result<(Instant, Instant), Status> {
     let wait = Duration::from_millis(wait_ms);
     if wait > RECEIVE_WAIT_MAX {
@@ -196,13 +213,13 @@ pub(in crate::api) fn wait_times(caller: &Caller, wait_ms: u64) -> Result<(Insta
     }
     let now = Instant::now();
     let deadline = caller.timeout.unwrap_or(wait + COMMAND_DEADLINE).min(RECEIVE_WAIT_MAX + COMMAND_DEADLINE);
-    let wait = wait.min(deadline.saturating_sub(RECEIVE_ANSWER_MARGIN));
+    let wait = wait.min(deadline.saturating_sub(RECEIVE_RESPONSE_MARGIN));
     Ok((now + wait, now + deadline))
 }
 
-/// A request id that neither a client nor another call of this node uses: a hash of this disk's id, the
-/// clocks and a counter.
-fn own_request_id(state: &NodeState, consumer: Id128) -> Id128 {
+/// Generates a request id that no client and no other call of this node uses: a hash of this disk's id, the
+/// consumer, the clocks and a counter.
+fn generate_request_id(state: &NodeState, consumer: Id128) -> Id128 {
     static CALLS: AtomicU64 = AtomicU64::new(0);
     let mut hash = Sha256::new();
     hash.update(state.identity.store_id.to_bytes());
@@ -214,6 +231,7 @@ fn own_request_id(state: &NodeState, consumer: Id128) -> Id128 {
     Id128::from_bytes(half)
 }
 
+/// Serves a receive on the leader of the queue's shard.
 async fn serve(
     state: &NodeState,
     local: LocalQueue,
@@ -223,25 +241,28 @@ async fn serve(
     if params.is_probe {
         return Box::pin(probe::serve(state, &local, &params)).await;
     }
+    // The caller's quota of messages in flight may lower the number that it gets.
     let holder = (local.uid, Holder::Request(params.request));
     let reserved = allowance.reserve(holder, params.messages_max)?;
     params.messages_max = reserved.count;
     if let Some(selector) = params.selector.take() {
         dead_processes::before_receive(state, &local, params.consumer).await?;
         let deliveries = Box::pin(selected::lease(state, &local, &mut params, &selector)).await?;
-        return hand_over(&local, &params, reserved, deliveries).await;
+        return build_response(&local, &params, reserved, deliveries).await;
     }
-    // The next message of a held group may be anywhere in the topic.
+    // A subscription must pull first: the named messages, or the next message of a held group, may be
+    // anywhere in the topic.
     if params.include_ready || params.held_group && params.wait_until <= Instant::now() {
         pull_waiting(&local, params.deadline).await?;
     }
     let kind = if params.held_group { WaitKind::HeldMessage } else { WaitKind::Message };
     let mut waiter = match params.wait_until > Instant::now() {
-        // Registered before the first proposal, so that no message is missed that becomes ready after it.
+        // Register before the first proposal, so that no message that becomes ready after it is missed.
         true => Some(register(&state.dispatcher, &local, params.consumer, kind)?),
         false => None,
     };
-    // The earlier attempt of a repetition may still be on its way here. Only an entry can shut it out.
+    // A retry cannot use the read-only shortcut. Its earlier attempt may still be on its way, and only a log
+    // entry can fence that attempt off.
     let mut is_idle = !params.repeated && finds_nothing(&local, &params).await;
     loop {
         let is_last = params.repeated && Instant::now() >= params.wait_until;
@@ -256,8 +277,9 @@ async fn serve(
             return Ok(v1::ReceiveResponse::default());
         }
         if repeated || !deliveries.is_empty() {
-            drop(waiter); // lets the next waiter look for messages while this one reads bodies
-            return hand_over(&local, &params, reserved, deliveries).await;
+            // Let the next waiter look for messages while this call reads bodies.
+            drop(waiter);
+            return build_response(&local, &params, reserved, deliveries).await;
         }
         let Some(waiter) = &mut waiter else { return Ok(v1::ReceiveResponse::default()) };
         tokio::select! {
@@ -266,7 +288,7 @@ async fn serve(
                 Wake::Ready => {}
                 Wake::Ended => return Err(local.replica.not_leader()),
             },
-            // Proposes once more, marked as the last attempt.
+            // A retry proposes once more, marked as the last attempt, so that its empty result is remembered.
             () = tokio::time::sleep_until(params.wait_until), if params.repeated => {}
             () = tokio::time::sleep_until(params.wait_until), if !params.repeated => {
                 return Ok(v1::ReceiveResponse::default());
@@ -275,8 +297,8 @@ async fn serve(
     }
 }
 
-/// Reads the bodies of what was leased, and makes the answer.
-async fn hand_over(
+/// Reads the bodies of the leased messages, and builds the response.
+async fn build_response(
     local: &LocalQueue,
     params: &ReceiveParams,
     reserved: InFlightReservation,
@@ -292,10 +314,12 @@ async fn hand_over(
         let tokens = deliveries.iter().map(|one| one.token);
         reserved.keep_until_leases_end(tokens, Duration::from_millis(first.lease_left_ms));
     }
-    Ok(response(local, deliveries))
+    Ok(to_response(local, deliveries))
 }
 
-/// The leases run meanwhile, so the wait ends long before they or the call do.
+/// Reserves memory for the response. The leases are running meanwhile, so this waits for only half of their
+/// remaining time or of the call's. At the timeout it releases the messages, which costs them no attempt, and
+/// fails with `OVERLOADED`.
 async fn wait_for_memory(
     local: &LocalQueue,
     params: &ReceiveParams,
@@ -307,10 +331,11 @@ async fn wait_for_memory(
         lease_left.max(2 * MEMORY_WAIT_MIN).min(params.deadline.saturating_duration_since(Instant::now()))
             / 2;
     let reserving = reserve_response(deliveries.iter().map(|one| one.payload.len()).sum());
-    // Messages that are delivered at most once cannot go back.
+    // Auto-acknowledged messages cannot be released, so they are delivered even without a reservation.
     if tokio::time::timeout(wait, reserving).await.is_ok() || params.auto_ack {
         return Ok(());
     }
+    // Release the last message first, because a release also ends the later leases of its ordering group.
     let tokens =
         deliveries.iter().rev().map(|one| TokenRange { first: one.token, last: one.token }).collect();
     let item = SettleItem { action: SettleAction::Release.into(), tokens, ..SettleItem::default() };
@@ -319,7 +344,7 @@ async fn wait_for_memory(
     Err(status::overloaded("the node has no memory for more responses now", status::RETRY_OVERLOAD))
 }
 
-fn response(local: &LocalQueue, deliveries: Vec<v1::Delivery>) -> v1::ReceiveResponse {
+fn to_response(local: &LocalQueue, deliveries: Vec<v1::Delivery>) -> v1::ReceiveResponse {
     let wall = local.replica.clock.wall_clock();
     local.replica.group.read(|machine| {
         let first_times = deliveries.iter().map(|one| machine.first_delivered_ms(local.uid, one.sequence));
@@ -333,7 +358,8 @@ fn response(local: &LocalQueue, deliveries: Vec<v1::Delivery>) -> v1::ReceiveRes
     })
 }
 
-/// Whether a linearizable read shows that there is nothing to receive. So idle workers write to no disk.
+/// Whether a linearizable read shows that there is nothing to receive. This shortcut keeps idle workers that
+/// poll from causing disk writes.
 async fn finds_nothing(local: &LocalQueue, params: &ReceiveParams) -> bool {
     let replica = &local.replica;
     let receive = command(local, params, false);
@@ -342,11 +368,13 @@ async fn finds_nothing(local: &LocalQueue, params: &ReceiveParams) -> bool {
         !replica.batcher.has_open_receive(params.request)
             && replica.group.read(|machine| machine.finds_nothing(&receive, now_ms))
     };
-    // If the read fails, the proposal that follows finds the right error.
+    // If the read fails, the proposal that follows reports the right error. The check before the barrier
+    // avoids a round trip to the quorum when there are messages.
     let wait = params.deadline.saturating_duration_since(Instant::now()).min(READ_WAIT_MAX);
     is_idle() && replica.group.read_barrier(wait).await.is_ok() && is_idle()
 }
 
+/// Builds the command. With `is_last`, the state machine also remembers an empty result under the request id.
 fn command(local: &LocalQueue, params: &ReceiveParams, is_last: bool) -> Receive {
     Receive {
         uid: local.uid,
@@ -370,7 +398,8 @@ fn command(local: &LocalQueue, params: &ReceiveParams, is_last: bool) -> Receive
     }
 }
 
-/// The deliveries, and whether they are those of an earlier attempt: then there will be no others.
+/// Proposes the receive. Returns the deliveries, and whether they are the stored result of an earlier
+/// attempt, in which case there will be no others.
 async fn propose(
     local: &LocalQueue,
     params: &ReceiveParams,
@@ -383,17 +412,18 @@ async fn propose(
     }
 }
 
-/// Acknowledges messages that are delivered at most once. Nobody waits for the result: even if it fails, the
-/// messages are not delivered again.
+/// Acknowledges messages that are delivered at most once. The call does not wait for the result: even if the
+/// acknowledgement fails, the messages are not delivered again.
 fn acknowledge(local: &LocalQueue, params: &ReceiveParams, deliveries: &[v1::Delivery]) {
     let tokens = deliveries.iter().map(|one| TokenRange { first: one.token, last: one.token }).collect();
     let item = SettleItem { action: SettleAction::Ack.into(), tokens, ..SettleItem::default() };
     let command = super::settle::command(local.uid, params.consumer, vec![item]);
     if let Err(error) = local.replica.batcher.enqueue(command, Instant::now() + COMMAND_DEADLINE) {
-        tracing::debug!(%error, "messages that were delivered once stay until their leases end");
+        tracing::debug!(%error, "auto-ack failed: the messages stay until their leases end");
     }
 }
 
+/// Registers a waiting call with the dispatcher.
 pub(in crate::api) fn register(
     dispatcher: &Dispatcher,
     local: &LocalQueue,

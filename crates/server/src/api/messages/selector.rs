@@ -1,4 +1,7 @@
-//! Checks the selector of a receive or a stream.
+//! Validates the selector of a receive or a stream.
+//!
+//! A selector is a filter expression: the consumer gets only the messages that match it, and the others stay
+//! in the queue. The leader evaluates it in `replica::selectors`.
 
 use std::sync::Arc;
 
@@ -12,7 +15,7 @@ use crate::routing::node_state::NodeState;
 use crate::routing::router::LocalQueue;
 use crate::status;
 
-/// `None` for an empty text.
+/// Parses a selector. Returns `None` for an empty string, which means no selector.
 pub(super) fn parse(
     state: &NodeState,
     text: &str,
@@ -23,12 +26,13 @@ pub(super) fn parse(
     }
     check_supported(state, SELECTORS_LEVEL, "selector")?;
     if held_group {
-        return Err(status::invalid("selector", "does not go with held_group"));
+        return Err(status::invalid("selector", "cannot be combined with held_group"));
     }
     let selector = Selector::parse(text).map_err(|why| status::invalid("selector", why))?;
     Ok(Some(Arc::new(selector)))
 }
 
+/// Rejects a selector on a fair queue, which must deliver its tenants' messages in turn.
 pub(super) fn check_queue(local: &LocalQueue) -> Result<(), Status> {
     let is_fair = local
         .replica

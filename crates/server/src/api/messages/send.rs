@@ -1,4 +1,8 @@
-//! `Messages.Send`: one batch, answered when it is on disk on a majority and applied.
+//! `Messages.Send`: stores one batch of messages, and responds once it is on disk on a majority and applied.
+//!
+//! The node that the client calls authorizes the send and checks the limits that hold for every queue. The
+//! leader of the queue's shard checks the queue's own limits, and submits a `Send` command to its batcher.
+//! With a request id the call is idempotent: a retry gets the stored reply of the first attempt.
 
 use phalanx_proto::encoded::EncodedSendRequest;
 use phalanx_proto::v1;
@@ -39,7 +43,8 @@ pub(in crate::api) async fn send(
         namespace,
         queue,
         deadline,
-        // A caller that names a uid must learn of each attempt in doubt, so this node does not retry for it.
+        // A caller that names a uid must learn of each attempt whose outcome is unknown, so this node does
+        // not retry for it.
         kind: if id.is_some() && request.queue_uid.is_none() {
             CallKind::IdempotentWrite
         } else {
@@ -50,13 +55,15 @@ pub(in crate::api) async fn send(
     serve_at_leader(call, request, |local| async move { serve(&local, request, id, deadline).await }).await
 }
 
-/// Stores a send whose messages have passed [`check_encoded`].
+/// Stores a send on the leader of the queue's shard. Its messages must have passed [`check_encoded`].
 pub(super) async fn serve(
     local: &LocalQueue,
     request: &EncodedSendRequest,
     id: Option<Id128>,
     deadline: Instant,
 ) -> Result<v1::SendResponse, Status> {
+    // The queue was deleted and created again. The new one does not remember the request id, so storing a
+    // retry could duplicate the messages.
     if request.queue_uid.is_some_and(|uid| uid < local.uid) {
         return Ok(v1::SendResponse { later_queue_uid: local.uid, ..v1::SendResponse::default() });
     }
@@ -68,7 +75,9 @@ pub(super) async fn serve(
             let command = Command::from(CommandKind::Send(Send { messages, ..send }));
             local.replica.batcher.enqueue(command, deadline)?.await?
         }
-        Err(refusal) => stored_reply(local, send, deadline).await?.ok_or(refusal)?,
+        // This may be the retry of a send that was accepted under earlier settings. It must get its original
+        // reply.
+        Err(error) => stored_reply(local, send, deadline).await?.ok_or(error)?,
     };
     match reply {
         Reply::Sent(sent) => Ok(v1::SendResponse { queue_uid: local.uid, ..sent_to_proto(sent) }),
@@ -76,7 +85,7 @@ pub(super) async fn serve(
     }
 }
 
-/// The result of a send as clients read it.
+/// Converts the state machine's reply to a send into the response.
 pub(in crate::api) fn sent_to_proto(sent: Sent) -> v1::SendResponse {
     let duplicates = sent.duplicates.into_iter();
     v1::SendResponse {

@@ -1,4 +1,8 @@
-//! `Messages.SendEach`: sends that share their way to the leader, and nothing else.
+//! `Messages.SendEach`: several independent sends to one queue in a single call.
+//!
+//! The sends share only the trip to the leader. Each has its own request id, its own command and its own
+//! confirmation, so one can fail while the others succeed. Gateways use this to save calls when many requests
+//! are open.
 
 use futures::future::join_all;
 use phalanx_proto::encoded::EncodedSendRequest;
@@ -15,7 +19,7 @@ use crate::net::forward::CallKind;
 use crate::routing::router::LocalQueue;
 use crate::{convert, status};
 
-/// Sends of one call.
+/// Maximum number of sends in one call.
 const SENDS_MAX: usize = 256;
 
 pub(super) async fn send_each(
@@ -34,12 +38,14 @@ pub(super) async fn send_each(
         namespace: convert::namespace(&request.namespace)?,
         queue: convert::queue_name("queue", &request.queue)?,
         deadline: Instant::now() + caller.unary_deadline(),
-        // If this node retried, the refusal of one send would no longer prove that it wrote nothing.
+        // If this node retried, the rejection of one send would not prove that it wrote nothing.
         kind: CallKind::Write,
     };
     serve_at_leader(call, &request, |local| serve(local, call, &request.sends)).await
 }
 
+/// Runs all sends concurrently on the leader, so that they can share a log entry. Confirmations are numbered
+/// from 1, in the order of the request.
 async fn serve(
     local: LocalQueue,
     call: QueueCall<'_>,
@@ -54,6 +60,7 @@ async fn serve(
     Ok(v1::SendEachResponse { confirmations: confirmations.collect() })
 }
 
+/// Validates and stores one send, as `Messages.Send` does.
 async fn serve_one(
     local: &LocalQueue,
     call: &QueueCall<'_>,

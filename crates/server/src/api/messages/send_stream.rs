@@ -1,9 +1,12 @@
 //! `Messages.SendStream`: pipelined sends of one idempotent producer, confirmed in order.
 //!
-//! Batches go to the log in the order of the stream, many at a time. While too many wait for it, the stream
-//! is not read, which slows the producer down. Invariant: after a batch that was not consumed, nothing of the
-//! stream is confirmed, and the stream ends with the reason. The producer sends again from that batch on, and
-//! the state machine recognises what it already has.
+//! The producer numbers its batches. They go to the log in the order of the stream, many at a time. While too
+//! many are waiting, the stream is not read, which slows the producer down.
+//!
+//! A batch is *consumed* if the state machine has used up its number. That includes some rejections, such as
+//! a full queue, after which the stream continues. Invariant: after a batch that was not consumed, no later
+//! batch is confirmed, and the stream ends with the error. The producer then resends from that batch on, and
+//! the state machine recognises by the numbers which batches it already has.
 
 use std::sync::Arc;
 
@@ -50,8 +53,9 @@ pub(in crate::api) async fn send_stream(
     let queue = convert::queue_name("open.queue", &open.queue)?;
     let producer = convert::id("open.producer_id", &open.producer_id)?;
     let route = router::resolve(&api.state, &caller, namespace, queue).await?;
-    let (namespace, queue) = (namespace.to_owned(), queue.to_owned());
-    let answer = match route {
+    let namespace = namespace.to_owned();
+    let queue = queue.to_owned();
+    let response = match route {
         Route::Remote(remote) => relay(&caller, remote, rule, first, inbound).await?,
         Route::Local(local) => {
             let (sender, frames) = frame_channel();
@@ -61,27 +65,29 @@ pub(in crate::api) async fn send_stream(
             Response::new(frames)
         }
     };
-    Ok(answer
+    Ok(response
         .map(|frames| api.state.while_allowed((&caller, rule), &queue_target(&namespace, &queue), frames)))
 }
 
-/// One stream, on the leader of the queue's shard.
+/// One producer's stream, on the leader of the queue's shard.
 struct SendSession {
     local: LocalQueue,
     producer: Id128,
-    /// `namespace/queue`, as it is part of checksums.
+    /// `namespace/queue`, which the messages' checksums cover.
     queue_path: String,
     state: Arc<NodeState>,
     leadership: watch::Receiver<Leadership>,
+    /// The Raft term in which the stream was opened.
     term: u64,
-    /// The tag of a command is the number of its batch.
+    /// The batches in flight, tagged with their numbers.
     pipeline: Pipeline<u64>,
+    /// Confirmations that have not been sent yet.
     confirmed: Vec<v1::Confirmation>,
-    /// No more frames are read.
+    /// Whether the session has stopped reading frames.
     is_input_closed: bool,
-    /// Number and error of a batch that was refused before it reached the log; number 0: no batch is to
-    /// blame. The stream ends with this error once all earlier batches are answered.
-    refusal: Option<(u64, Status)>,
+    /// The number and error of a batch that was rejected before it reached the log. Number 0 means that the
+    /// error concerns no batch. The stream ends with this error once all earlier batches have their replies.
+    pending_rejection: Option<(u64, Status)>,
     /// The stream ends with this status once all confirmations are sent.
     end: Option<Status>,
 }
@@ -101,7 +107,7 @@ impl SendSession {
             pipeline,
             confirmed: Vec::new(),
             is_input_closed: false,
-            refusal: None,
+            pending_rejection: None,
             end: None,
         }
     }
@@ -115,7 +121,8 @@ impl SendSession {
         self.handle_frame(first).await;
         while !self.is_done() {
             if !self.step(&mut inbound, &sender).await {
-                return; // the producer disconnected: its next stream tells it what became of its batches
+                // The producer has disconnected. Its next stream will tell it what became of its batches.
+                return;
             }
         }
         if let Some(end) = self.end {
@@ -124,7 +131,7 @@ impl SendSession {
         }
     }
 
-    /// Handles one event. `false`: the producer has disconnected.
+    /// Handles one event. Returns `false` if the producer has disconnected.
     async fn step(&mut self, inbound: &mut Streaming<v1::SendStreamRequest>, sender: &Sender) -> bool {
         let can_read_input =
             !self.is_input_closed && self.pipeline.takes_more() && self.confirmed.len() < STREAM_COMMANDS_MAX;
@@ -135,10 +142,10 @@ impl SendSession {
             () = self.state.stop.cancelled(), if self.end.is_none() => {
                 self.end = Some(status::unavailable("the node is stopping"));
             }
-            (number, answer) = self.pipeline.next(), if can_confirm => {
-                self.confirm(number, answer);
-                while self.end.is_none() && let Some((number, answer)) = self.pipeline.try_next() {
-                    self.confirm(number, answer);
+            (number, reply) = self.pipeline.next(), if can_confirm => {
+                self.confirm(number, reply);
+                while self.end.is_none() && let Some((number, reply)) = self.pipeline.try_next() {
+                    self.confirm(number, reply);
                 }
             }
             permit = sender.reserve(), if !self.confirmed.is_empty() => {
@@ -148,28 +155,32 @@ impl SendSession {
             frame = inbound.message(), if can_read_input => match frame {
                 Ok(Some(frame)) => self.handle_frame(frame).await,
                 Ok(None) => self.is_input_closed = true,
-                // The frame cannot be accepted, because it is too large for example, and the producer must
+                // The frame cannot be accepted, for example because it is too large, and the producer must
                 // learn why. If it has disconnected instead, `sender` is closed.
-                Err(error) => self.refuse(0, error),
+                Err(error) => self.reject_batch(0, error),
             },
             () = wait_term_end(&mut self.leadership, self.term), if !self.is_input_closed => {
-                // Batches in flight are still answered. Then the producer goes to the new leader.
-                self.refuse(0, self.local.replica.not_leader());
+                // Batches in flight still get their confirmations. Then the producer goes to the new leader.
+                self.reject_batch(0, self.local.replica.not_leader());
             }
         }
         true
     }
 
-    /// Whether all batches are answered and all confirmations are sent, or the stream has failed and the
-    /// confirmations before the failure are sent.
+    /// Whether the stream can end: either all batches are confirmed, or the stream has failed and all
+    /// confirmations before the failure are sent. Once the pipeline is empty, this also turns a pending
+    /// rejection into that failure.
     fn is_done(&mut self) -> bool {
         if self.end.is_none() && self.is_input_closed && self.pipeline.is_empty() {
-            let Some((number, refusal)) = self.refusal.take() else { return self.confirmed.is_empty() };
-            self.fail(number, refusal);
+            let Some((number, error)) = self.pending_rejection.take() else {
+                return self.confirmed.is_empty();
+            };
+            self.fail(number, error);
         }
         self.end.is_some() && self.confirmed.is_empty()
     }
 
+    /// Validates the batches of a frame, and submits them in order.
     async fn handle_frame(&mut self, frame: v1::SendStreamRequest) {
         for batch in frame.batches {
             let messages = match batch.number {
@@ -189,25 +200,27 @@ impl SendSession {
             };
             match messages {
                 Ok(messages) => send.messages = messages,
-                Err(refusal) => match was_applied(&self.local, &send).await {
-                    // The state machine has a reply for this batch, and ignores its messages.
+                Err(error) => match was_applied(&self.local, &send).await {
+                    // This is the retry of a batch that was accepted earlier. Submit it without messages: the
+                    // state machine returns its stored reply.
                     Ok(true) => {}
-                    Ok(false) => return self.refuse(batch.number, refusal),
-                    Err(error) => return self.refuse(batch.number, error),
+                    Ok(false) => return self.reject_batch(batch.number, error),
+                    Err(error) => return self.reject_batch(batch.number, error),
                 },
             }
             self.pipeline.push(batch.number, Urgency::Now, Command::from(CommandKind::Send(send)));
         }
     }
 
-    /// Stops reading. The stream fails with `refusal` once all earlier batches are answered.
-    fn refuse(&mut self, number: u64, refusal: Status) {
+    /// Stops reading. The stream fails with `error` once all earlier batches have their replies.
+    fn reject_batch(&mut self, number: u64, error: Status) {
         self.is_input_closed = true;
-        self.refusal.get_or_insert((number, refusal));
+        self.pending_rejection.get_or_insert((number, error));
     }
 
-    fn confirm(&mut self, number: u64, answer: Result<Reply, WriteError>) {
-        match answer {
+    /// Queues the confirmation of a batch, and fails the stream unless the batch was consumed.
+    fn confirm(&mut self, number: u64, reply: Result<Reply, WriteError>) {
+        match reply {
             Ok(Reply::Sent(sent)) => {
                 let result = Some(confirmation::Result::Sent(sent_to_proto(sent)));
                 self.confirmed.push(v1::Confirmation { number, result });
@@ -221,6 +234,7 @@ impl SendSession {
         }
     }
 
+    /// Ends the stream with `error`, after a failed confirmation for batch `number` unless that is 0.
     fn fail(&mut self, number: u64, error: Status) {
         self.is_input_closed = true;
         if number > 0 {
@@ -231,14 +245,14 @@ impl SendSession {
     }
 }
 
-/// Resolves when a later term than `term` has begun. A leader that loses its quorum for a moment keeps its
+/// Resolves when a later term than `term` has begun. A leader that briefly loses its quorum keeps its
 /// streams.
 async fn wait_term_end(leadership: &mut watch::Receiver<Leadership>, term: u64) {
     // An error means that the group has stopped, which ends the stream as well.
     let _ = leadership.wait_for(|now| now.term > term).await;
 }
 
-/// Whether a batch that is refused now was applied before.
+/// Whether a batch that fails validation now was already applied in an earlier attempt.
 async fn was_applied(local: &LocalQueue, send: &Send) -> Result<bool, Status> {
     if send.producer_sequence == 0 {
         return Ok(false);
@@ -247,7 +261,7 @@ async fn was_applied(local: &LocalQueue, send: &Send) -> Result<bool, Status> {
     Ok(stored_reply(local, send.clone(), deadline).await?.is_some())
 }
 
-/// Whether the machine counts the refused batch as sent, for the numbering.
+/// Whether the state machine has used up the number of the rejected batch, so that the next batch can follow.
 fn is_consumed(rejection: &Rejection) -> bool {
     match rejection {
         Rejection::Invalid(_)

@@ -1,4 +1,9 @@
-//! `Messages.Settle`, and what all settles share: checks, the command, its outcomes.
+//! `Messages.Settle`, and the validation and conversion that all settles share, also those of streams and
+//! transactions.
+//!
+//! A settle tells the server what to do with leased messages, which it names by their delivery tokens: ack,
+//! nack, reject, release, defer, or extend the lease. One command carries all items of a request, and its
+//! reply has an outcome for each token.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -71,7 +76,8 @@ pub(in crate::api) async fn settle(
         .await
 }
 
-/// Has the shard of a queue depend on those of a relay's target.
+/// Records that the queue's shard depends on the shards of a relay's target. A relay sends a message on and
+/// then acknowledges it, and a standby must not apply that ack before the send.
 async fn record_relay(
     state: &NodeState,
     namespace: &str,
@@ -84,7 +90,7 @@ async fn record_relay(
     if !dependencies::are_recorded(state) {
         return Ok(());
     }
-    // This node's copy of the catalog may not know yet that one of them has moved.
+    // Ask the catalog's leader, because this node's copy may not know yet that one of the queues has moved.
     let source = router::find_queue_at_leader(state, namespace, queue).await?;
     let target = match router::find_queue_at_leader(state, target_namespace, target_name).await {
         Err(error) if status::has_reason(&error, Reason::QueueNotFound) => return Ok(()),
@@ -102,6 +108,7 @@ async fn record_relay(
     futures::future::try_join_all(recorded).await.map(drop)
 }
 
+/// Submits the settle on the leader, and updates the caller's quota of messages in flight.
 async fn serve(
     local: LocalQueue,
     consumer: Id128,
@@ -127,7 +134,7 @@ async fn serve(
     }
 }
 
-/// Older replicas would ignore changed headers.
+/// Rejects header changes below their feature level, because older replicas would ignore them.
 pub(super) fn check_headers_level(state: &NodeState, items: &[v1::SettleItem]) -> Result<(), Status> {
     if items.iter().all(|item| item.headers.is_none()) {
         return Ok(());
@@ -135,7 +142,7 @@ pub(super) fn check_headers_level(state: &NodeState, items: &[v1::SettleItem]) -
     check_supported(state, HOLDS_LEVEL, "changing headers")
 }
 
-/// The command that settles `items`.
+/// Builds the command that settles `items`.
 pub(in crate::api) fn command(uid: QueueUid, consumer: Id128, items: Vec<SettleItem>) -> Command {
     Command::from(CommandKind::Settle(Settle { uid, consumer, items }))
 }
@@ -162,6 +169,7 @@ pub(crate) fn items_from_proto(items: &[v1::SettleItem]) -> Result<Vec<SettleIte
     items.iter().map(item_from_proto).collect()
 }
 
+/// Converts one item, and rejects options that do not apply to its action.
 fn item_from_proto(item: &v1::SettleItem) -> Result<SettleItem, Status> {
     let action = match v1::SettleAction::try_from(item.action) {
         Ok(v1::SettleAction::Ack) => SettleAction::Ack,
@@ -223,7 +231,7 @@ fn item_from_proto(item: &v1::SettleItem) -> Result<SettleItem, Status> {
     })
 }
 
-/// Checks the details of a reject, and returns them as they are stored.
+/// Validates the details of a reject, and encodes them for storage.
 fn encode_details(details: &v1::RejectDetails) -> Result<Bytes, Status> {
     let invalid = |why: String| Err(status::invalid("items.details", why));
     let v1::RejectDetails { cause, headers } = details;
@@ -266,7 +274,7 @@ pub(in crate::api) fn ranges_from_proto(
     ranges.iter().map(range).collect()
 }
 
-/// Outcomes as clients read them. Neighbouring tokens with the same result are one outcome.
+/// Converts outcomes to their wire format. Consecutive tokens with the same result are merged into one range.
 pub(in crate::api) fn outcomes_to_proto(
     outcomes: &[SettleOutcome],
     wall: WallClock,

@@ -1,7 +1,8 @@
 //! Transactions that are larger than one log entry (ADR 0083).
 //!
-//! Earlier calls store their messages in the shard's outbox queue, without a target and with a time to live.
-//! The commit gives them their target. If it never comes, they expire.
+//! The client first *stages* the messages in several calls. These store them in the shard's outbox queue,
+//! without a target and with a time to live. The commit names those calls by their request ids, and gives the
+//! messages their target. If no commit comes, the messages expire.
 
 use bytes::Bytes;
 use phalanx_state_machine::command::{MoveMessages, Send, Transaction};
@@ -13,7 +14,7 @@ use tonic::Status;
 use crate::replica::Replica;
 use crate::{convert, status};
 
-/// The command that only stores a send through the outbox.
+/// Builds the command that stages the messages of `send`, which must be a send to the outbox.
 pub(super) fn command(mut send: Send, request_id: &Bytes) -> Result<Transaction, Status> {
     let request = Some(stored_id(request_id, std::mem::take(&mut send.outbox_target))?);
     for message in &mut send.messages {
@@ -22,8 +23,9 @@ pub(super) fn command(mut send: Send, request_id: &Bytes) -> Result<Transaction,
     Ok(Transaction { uid: send.uid, request, sends: vec![send], ..Transaction::default() })
 }
 
-/// The messages that these calls have staged for the target of `send`. Callers name calls and not sequences,
-/// so they cannot take the messages of others.
+/// Finds the messages that the calls with `request_ids` have staged for the target of `send`, from their
+/// stored replies. Callers name request ids rather than sequences, so that they cannot commit the messages of
+/// others.
 pub(super) fn find(replica: &Replica, send: &Send, request_ids: &[Bytes]) -> Result<MoveMessages, Status> {
     let mut sequences = Vec::new();
     for request_id in request_ids {
@@ -41,9 +43,10 @@ pub(super) fn find(replica: &Replica, send: &Send, request_ids: &[Bytes]) -> Res
     Ok(MoveMessages { uid: send.uid, target: send.outbox_target, sequences })
 }
 
-/// The messages were checked against the limits of one target, so a commit finds them only for that one.
+/// The id under which a staging call is remembered. It includes the target: the messages were checked against
+/// that target's limits, so a commit must find them only for the same one.
 fn stored_id(request_id: &Bytes, target: QueueUid) -> Result<Id128, Status> {
     let id = convert::id("request_id", request_id)?;
     convert::dedup_hash(&format!("{} {} {target}", id.hi, id.lo))
-        .ok_or_else(|| status::internal("an empty id"))
+        .ok_or_else(|| status::internal("the staging id is empty"))
 }

@@ -1,6 +1,12 @@
-//! `Messages.Transact`: settles deliveries and sends messages in one log entry, on the shard that has the
-//! deliveries. Messages for other shards go into an outbox in the same entry. It is a queue of the caller's
-//! namespace, from which they are carried on exactly once (ADR 0025).
+//! `Messages.Transact`: settles deliveries and sends messages atomically, in one log entry.
+//!
+//! The transaction runs on the shard of its *home queue*, which is the first queue that it settles, or else
+//! cancels in or sends to. All its settles must be on that shard. Messages for other shards enter an outbox
+//! in the same entry. The outbox is a queue in the caller's namespace, from which they are transferred
+//! exactly once (ADR 0025).
+//!
+//! The shard stores the reply under the transaction's key, so that a retry does not commit twice. For that
+//! reason, a check that fails before the log first looks for a stored reply.
 
 use std::collections::BTreeSet;
 
@@ -37,7 +43,7 @@ use crate::routing::node_state::NodeState;
 use crate::routing::router::{self, LocalQueue};
 use crate::status::{self, Reason};
 
-/// Identifies repetitions of a transaction.
+/// The idempotency key of a transaction: a request id, or a producer id with a number.
 #[derive(Clone, Copy)]
 struct TransactionKey {
     request: Option<Id128>,
@@ -53,13 +59,15 @@ pub(in crate::api) async fn transact(
     let request = request.into_inner();
     let names = |queue: &str| (request.namespace.clone(), queue.to_owned());
     let settled: Vec<_> = request.settles.iter().map(|settle| names(&settle.queue)).collect();
-    // Cancels come first: they decide the shard, while sends can go to any.
+    // Cancels come first because they must be on the home shard, while sends can go to any shard.
     let cancelled = request.cancels.iter().map(|cancel| names(&cancel.queue));
     let mut sent_to: Vec<_> = cancelled.chain(request.sends.iter().map(|send| names(&send.queue))).collect();
     if settled.is_empty() && sent_to.is_empty() {
-        // A caller without rights must learn that first, not that the request is empty.
+        // Authorize an empty request too, so that a caller without permission gets a denial rather than a
+        // validation error.
         sent_to.push(names(""));
     }
+    // The target of an edited move has its own authorization, in `edited_moves::admit`.
     let is_move = !settled.is_empty() && request.sends.iter().any(|send| send.moved);
     admit(&api.state, &caller, &request, &settled, if is_move { &[] } else { &sent_to })?;
     if request.sends.iter().any(|send| send.moved) {
@@ -94,7 +102,8 @@ pub(in crate::api) async fn transact(
     let serve = async |local| {
         serve(&api.state, local, namespace, &request, transaction_key, (deadline, &allowance)).await
     };
-    // While the first queue exists, it has the stored reply, and any other node would refer back to it.
+    // Search elsewhere only if the home queue is the missing one. While it exists, it has the stored reply,
+    // and any other node would refer back to it.
     let is_of_another_queue = |error: &Status| {
         let mut others = names.iter().filter(|name| **name != queue);
         others.any(|name| status::queue_not_found(namespace, name).message() == error.message())
@@ -107,11 +116,11 @@ pub(in crate::api) async fn transact(
         {
             find_reply_on_shard(call, &request, transaction_key, &names, error).await
         }
-        answer => answer,
+        result => result,
     }
 }
 
-/// `settled` and `sent_to` are namespaces and names.
+/// Authorizes the transaction on each of its queues. `settled` and `sent_to` are pairs of namespace and name.
 fn admit(
     state: &NodeState,
     caller: &Caller,
@@ -132,8 +141,8 @@ fn admit(
     Ok(())
 }
 
-/// Looks for the stored reply after the first queue was deleted, and its copy with it. The other queues on
-/// its shard have the reply, too.
+/// Looks for the stored reply through the transaction's other queues, after the home queue was deleted
+/// together with its copy. The other queues on the same shard have the reply too.
 async fn find_reply_on_shard(
     call: QueueCall<'_>,
     request: &v1::TransactRequest,
@@ -150,31 +159,31 @@ async fn find_reply_on_shard(
         }
         let other = QueueCall { queue, ..call };
         let find_reply = async |local: LocalQueue| {
-            reply_or_refusal(other.state, &local, request, transaction_key, other.deadline, &not_found).await
+            stored_reply_or(other.state, &local, request, transaction_key, other.deadline, &not_found).await
         };
-        let answer = serve_at_leader(other, request, find_reply).await;
-        if answer.is_ok() {
-            return answer;
+        let result = serve_at_leader(other, request, find_reply).await;
+        if result.is_ok() {
+            return result;
         }
     }
     Err(not_found)
 }
 
-/// The stored reply of the transaction, if it was applied before; otherwise the error `refusal`.
-async fn reply_or_refusal(
+/// Returns the stored reply if the transaction was applied before, and otherwise fails with `rejection`.
+async fn stored_reply_or(
     state: &NodeState,
     local: &LocalQueue,
     request: &v1::TransactRequest,
     transaction_key: TransactionKey,
     deadline: Instant,
-    refusal: &Status,
+    rejection: &Status,
 ) -> Result<v1::TransactResponse, Status> {
     let TransactionKey { request: request_id, producer, number: producer_sequence } = transaction_key;
     let key = Send { request: request_id, producer, producer_sequence, ..Send::default() };
-    let Some(reply) = stored_reply(local, key, deadline).await? else { return Err(refusal.clone()) };
+    let Some(reply) = stored_reply(local, key, deadline).await? else { return Err(rejection.clone()) };
     let mut response = response_from_reply(reply, &[])?;
     if request.await_arrival {
-        // It has committed, so no error may say that nothing was done.
+        // The transaction has committed, so an error here must not claim that nothing was written.
         let routes = Box::pin(remaining_routes(state, local, request))
             .await
             .map_err(|error| status::outcome_unknown(error.message()))?;
@@ -183,7 +192,7 @@ async fn reply_or_refusal(
     Ok(response)
 }
 
-/// The routes on which an earlier attempt may have left messages, without those to deleted targets.
+/// The outbox routes on which an earlier attempt may have left messages, except those to deleted targets.
 async fn remaining_routes(
     state: &NodeState,
     local: &LocalQueue,
@@ -218,6 +227,7 @@ async fn find_if_present(
     }
 }
 
+/// Checks the limits that need no catalog, and returns the transaction's key.
 fn check_request(request: &v1::TransactRequest) -> Result<TransactionKey, Status> {
     let count = request.settles.len() + request.sends.len() + request.cancels.len();
     if count == 0 || count > LARGE_TRANSACTION_PARTS_MAX {
@@ -239,7 +249,7 @@ fn check_request(request: &v1::TransactRequest) -> Result<TransactionKey, Status
             continue;
         }
         if !send.staged.is_empty() {
-            return Err(status::invalid("sends.staged", "does not go with messages"));
+            return Err(status::invalid("sends.staged", "cannot be combined with messages"));
         }
         check_messages(&send.messages)?;
         verify_checksums(&send.messages, || format!("{namespace}/{}", send.queue))?;
@@ -255,6 +265,7 @@ fn check_request(request: &v1::TransactRequest) -> Result<TransactionKey, Status
     Ok(transaction_key)
 }
 
+/// Serves a transaction on the leader of its home shard.
 async fn serve(
     state: &NodeState,
     local: LocalQueue,
@@ -263,31 +274,35 @@ async fn serve(
     transaction_key: TransactionKey,
     (deadline, allowance): (Instant, &Allowance),
 ) -> Result<v1::TransactResponse, Status> {
+    // This call commits nothing. It only continues to wait for the messages of an earlier commit.
     if let Some(pending) = &request.arriving {
         let arriving =
             Box::pin(arrival::wait_again(state, &local.replica, namespace, pending, deadline)).await?;
         return Ok(v1::TransactResponse { arriving, ..v1::TransactResponse::default() });
     }
+    // The home queue was created again and has forgotten the key, so a retry could commit twice.
     if request.home_uid.is_some_and(|uid| uid < local.uid) {
         return Ok(v1::TransactResponse { later_home_uid: local.uid, ..v1::TransactResponse::default() });
     }
     let command = match build_transaction(state, &local, namespace, request, transaction_key, deadline).await
     {
         Ok(command) => command,
-        // Without the catalog, nothing tells whether the messages of a stored reply have arrived.
+        // Do not look for a stored reply here: without the catalog, nothing tells whether its messages have
+        // arrived.
         Err(error) if request.await_arrival && status::is_transient(&error) => return Err(error),
-        // If this is a repetition, the first attempt was applied before the reason for this refusal existed.
-        Err(refusal) => {
-            return reply_or_refusal(state, &local, request, transaction_key, deadline, &refusal).await;
+        // If this is a retry, the first attempt may have been applied before the cause of this rejection
+        // existed.
+        Err(rejection) => {
+            return stored_reply_or(state, &local, request, transaction_key, deadline, &rejection).await;
         }
     };
     let awaited = if request.await_arrival { arrival::routes_of(&command) } else { Vec::new() };
     if !awaited.is_empty()
-        && let Err(refusal) =
+        && let Err(rejection) =
             Box::pin(arrival::check_targets(state, &local.replica, &command, deadline)).await
     {
-        // A first attempt may have taken the room itself.
-        return reply_or_refusal(state, &local, request, transaction_key, deadline, &refusal).await;
+        // The target may be full only because of the messages of an earlier attempt.
+        return stored_reply_or(state, &local, request, transaction_key, deadline, &rejection).await;
     }
     state.catalog().group.read(|machine| {
         machine
@@ -309,17 +324,18 @@ async fn serve(
     Ok(response)
 }
 
-/// `via_outbox`: which sends go to other shards, as far as that is known.
+/// Converts the reply to the response. `via_outbox` says which sends went through the outbox, as far as that
+/// is known.
 fn response_from_reply(reply: Reply, via_outbox: &[bool]) -> Result<v1::TransactResponse, Status> {
     let Reply::Transacted { sent, repeated } = reply else { return Err(status::unexpected_reply(reply)) };
     let mut sent: Vec<v1::SendResponse> = sent.into_iter().map(sent_to_proto).collect();
-    // Sequences of the outbox mean nothing to the caller.
+    // Sequences in the outbox mean nothing to the caller, so hide them.
     let passed = sent.iter_mut().zip(via_outbox).filter(|(_, onward)| **onward);
     passed.for_each(|(sent, _)| sent.first_sequence = 0);
     Ok(v1::TransactResponse { sent, repeated, ..v1::TransactResponse::default() })
 }
 
-/// The transaction as a command for its shard.
+/// Resolves the queue names of a request, and builds the command for its shard.
 async fn build_transaction(
     state: &NodeState,
     local: &LocalQueue,
@@ -336,6 +352,7 @@ async fn build_transaction(
     let mut settles = Vec::with_capacity(request.settles.len());
     let mut takes = Vec::new();
     let mut held_states = Vec::new();
+    // Whether targets behind the outbox are looked up at the catalog's leader instead of in the local copy.
     let mut confirms_targets = request.await_arrival;
     for settle in &request.settles {
         let entry = find_on_shard(state, local, namespace, &settle.queue).await?;
@@ -381,7 +398,7 @@ async fn build_transaction(
     })
 }
 
-/// A send to a queue of this shard, or else to the outbox.
+/// Builds one send: directly to its queue if that is on this shard, and otherwise to the outbox.
 async fn build_send(
     state: &NodeState,
     local: &LocalQueue,
@@ -390,7 +407,7 @@ async fn build_send(
     confirms_target: bool,
     deadline: Instant,
 ) -> Result<Send, Status> {
-    // Only a transfer brings a message to a single subscription.
+    // A message can enter a single subscription only by a transfer, even on the same shard.
     let is_transferred = |entry: &QueueEntry| send.moved && entry.kind() == QueueKind::Subscription;
     let is_direct = |entry: &QueueEntry| {
         entry.group == local.replica.id() && !is_staged(request, send) && !is_transferred(entry)
@@ -398,7 +415,8 @@ async fn build_send(
     let name = convert::queue_name("queue", &send.queue)?;
     let mut entry = router::find_queue(state, namespace, name).await?;
     if (confirms_target || send.moved) && !is_direct(&entry) {
-        // This node may not know yet that the name has another queue, and the outbox does not check it.
+        // The local catalog may be stale after the queue was created again, and the outbox does not check its
+        // target.
         entry = router::find_queue_at_leader(state, namespace, name).await?;
     }
     router::check_has_one_shard(&entry)?;
@@ -427,7 +445,7 @@ fn is_staged(request: &v1::TransactRequest, send: &v1::TransactSend) -> bool {
     request.stage || !send.staged.is_empty()
 }
 
-/// The row of a queue whose deliveries are settled: it must be on this shard.
+/// Looks up a queue whose messages are settled or cancelled, and checks that it is on this shard.
 async fn find_on_shard(
     state: &NodeState,
     local: &LocalQueue,
@@ -456,7 +474,8 @@ fn needs_holds_level(settle: &v1::TransactSettle) -> bool {
     !settle.items.is_empty() || settle.held_group_state.is_some()
 }
 
-/// Whether it becomes a `Settle`: it is no take, and does more than set the state of a held group.
+/// Whether this part of the request becomes a `Settle`: it is not a take, and does more than set the state of
+/// a held group.
 fn has_deliveries(settle: &v1::TransactSettle) -> bool {
     let is_empty = settle.acked.is_empty()
         && settle.rejected.is_empty()
@@ -465,7 +484,8 @@ fn has_deliveries(settle: &v1::TransactSettle) -> bool {
     !is_take(settle) && (!is_empty || settle.held_group_state.is_none())
 }
 
-/// The state machine refuses ranges of more than one token.
+/// The tokens that this part settles. Only the first of each range counts, because the state machine rejects
+/// longer ranges in a transaction.
 fn settled_tokens(settle: &v1::TransactSettle) -> impl Iterator<Item = u64> {
     let of_items = settle.items.iter().flat_map(|item| &item.tokens).map(|range| range.first);
     settle.acked.iter().chain(&settle.rejected).copied().chain(of_items)

@@ -1,4 +1,7 @@
-//! The queue through which a transaction sends to other shards, and the form that messages have in it.
+//! The outbox of transactions: the internal queue through which a shard sends messages to other shards.
+//!
+//! A transaction stores such messages in the outbox in its own log entry, and `leader_tasks::outbox`
+//! transfers them afterwards. Each namespace gets an outbox on a shard when it first needs one.
 
 use std::time::Duration;
 
@@ -21,17 +24,19 @@ use crate::routing::remote_command::run_on_leader;
 use crate::routing::router::{self, LocalQueue};
 use crate::status::{self, Reason};
 
-/// Names that are tried for an outbox: queues on other shards may have some of them.
+/// Number of names that are tried for an outbox, since queues on other shards may have taken some of them.
 pub(super) const OUTBOX_NAMES: u32 = 16;
-/// Pause before an outbox that is being created is looked for again.
-const OUTBOX_PAUSE: Duration = Duration::from_millis(10);
+/// Delay before an outbox that is being created is looked up again.
+const LOOKUP_RETRY_DELAY: Duration = Duration::from_millis(10);
 
+/// The candidate name with this `number`, counted from 1, for the outbox of `shard`.
 pub(super) fn outbox_name(shard: RaftGroupId, number: u32) -> String {
     if number == 1 { format!("{OUTBOX_PREFIX}{shard}") } else { format!("{OUTBOX_PREFIX}{shard}.{number}") }
 }
 
-/// Checks the messages of a send to another shard, and keeps only their priority beside the payload: the
-/// other shard reads delay, expiry and deduplication id from the payload.
+/// Validates the messages of a send to another shard, and strips their delivery options except the priority.
+/// Delay, expiry and deduplication must take effect in the target rather than in the outbox, so the transfer
+/// reads them from the payload.
 pub(super) fn prepare_for_outbox(
     state: &NodeState,
     send: &v1::TransactSend,
@@ -45,7 +50,7 @@ pub(super) fn prepare_for_outbox(
     if send.mandatory {
         return Err(status::invalid(
             "mandatory",
-            "not for a queue or topic on another shard than the deliveries",
+            "is not supported for a queue or topic on another shard than the deliveries",
         ));
     }
     let is_delayed = |options: &DeliveryOptions| {
@@ -53,7 +58,7 @@ pub(super) fn prepare_for_outbox(
     };
     let blocks_group = to.settings.strict && !to.settings.group_delay_skip;
     if blocks_group && messages.iter().filter_map(|message| message.options.as_deref()).any(is_delayed) {
-        return Err(status::invalid("delay_ms", "a strict queue takes no delay of single messages"));
+        return Err(status::invalid("delay_ms", "a strict queue does not support per-message delays"));
     }
     if messages.iter().any(|message| message.dedup_hash.is_some()) {
         check_supported(state, TRANSACTION_TARGETS_LEVEL, "a deduplication_id for another shard")?;
@@ -68,8 +73,8 @@ pub(super) fn prepare_for_outbox(
         .collect())
 }
 
-/// The queue through which this shard sends to others. It is created beside `home_queue` when it is first
-/// needed.
+/// Returns the uid of this shard's outbox in `namespace`. A missing outbox is created, colocated with
+/// `home_queue`.
 pub(super) async fn find_or_create_outbox(
     state: &NodeState,
     local: &LocalQueue,
@@ -104,7 +109,7 @@ pub(super) async fn find_or_create_outbox(
         if !is_transient || time_left(deadline).is_zero() {
             return Err(error);
         }
-        tokio::time::sleep(OUTBOX_PAUSE).await;
+        tokio::time::sleep(LOOKUP_RETRY_DELAY).await;
     }
 }
 
@@ -115,7 +120,8 @@ async fn create_outbox(
     deadline: Instant,
 ) -> Result<u64, Status> {
     let settings = QueueSettings { body_bytes_max: BODY_BYTES_MAX, ..QueueSettings::default() };
-    let (namespace, colocate_with) = (namespace.to_owned(), home_queue.to_owned());
+    let namespace = namespace.to_owned();
+    let colocate_with = home_queue.to_owned();
     let create = CreateQueue { namespace, name, settings, colocate_with, ..CreateQueue::default() };
     run_on_leader(state, CATALOG, Command::from(CommandKind::CreateQueue(create)), time_left(deadline)).await
 }

@@ -1,4 +1,7 @@
-//! Converts the settles of a transaction.
+//! Converts the settles of a transaction from the request to the state machine's command.
+//!
+//! The request lists acked and rejected tokens, state to store with their ordering groups (`kept`), and
+//! further items in the form of `Messages.Settle`. All of them become the items of one `Settle`.
 
 use std::collections::BTreeMap;
 
@@ -10,12 +13,13 @@ use tonic::Status;
 use super::settle::items_from_proto;
 use crate::{convert, status};
 
+/// Builds the `Settle` for the queue `uid`. Fails if `kept` names a token that is neither acked nor rejected.
 pub(super) fn settle_from_proto(uid: u64, settle: &v1::TransactSettle) -> Result<Settle, Status> {
     let mut group_states: BTreeMap<u64, &Bytes> =
         settle.kept.iter().map(|one| (one.token, &one.state)).collect();
     let mut items = Vec::new();
     for (action, tokens) in [(SettleAction::Ack, &settle.acked), (SettleAction::Reject, &settle.rejected)] {
-        // A delivery that stores group state is an item of its own.
+        // An item carries at most one group state, so a delivery with state needs an item of its own.
         let (with_state, without_state): (Vec<u64>, Vec<u64>) =
             tokens.iter().partition(|token| group_states.contains_key(*token));
         let item = |tokens: &[u64], group_state: Option<&Bytes>| SettleItem {

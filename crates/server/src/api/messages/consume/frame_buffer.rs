@@ -1,4 +1,8 @@
-//! Collects what a consumer's stream has to send to its client, and packs it into frames.
+//! The output buffer of a consumer's stream: collects deliveries, settle outcomes and ended leases, and packs
+//! them into response frames.
+//!
+//! The buffer is bounded by its user, which stops adding while `takes_events` or `takes_outcomes` is false.
+//! So a client that reads slowly causes back-pressure instead of growing memory.
 
 use std::collections::VecDeque;
 
@@ -9,17 +13,19 @@ use phalanx_state_machine::wall_clock::WallClock;
 
 use crate::api::messages::limits::{FRAME_BYTES_MAX, FRAME_DELIVERIES_MAX};
 
-/// Settle outcomes that may wait. With more, the stream reads no further settles.
+/// Number of buffered settle outcomes at which the stream stops reading further settles.
 const OUTCOMES_MAX: usize = 16_384;
 
 /// Deliveries, settle outcomes and ended leases that are not written yet.
 #[derive(Default)]
 pub(super) struct FrameBuffer {
+    /// The confirmation of the attach, which goes into the first frame.
     attached: Option<v1::ConsumerAttached>,
     deliveries: VecDeque<v1::Delivery>,
     delivery_bytes: usize,
     settled: Vec<v1::SettleOutcome>,
     ended: Vec<v1::LeaseEnded>,
+    /// Whether the end of a drain has yet to be reported.
     is_drained: bool,
 }
 
@@ -64,7 +70,8 @@ impl FrameBuffer {
         self.settled.extend(outcomes);
     }
 
-    /// The next frame. The end of a lease or a drain is sent with the last delivery before it, never earlier.
+    /// Builds the next frame. Ended leases and the end of a drain are held back until all buffered deliveries
+    /// are sent, so that they never overtake a delivery.
     pub(super) fn next_frame(&mut self, (now_ms, wall): (TimestampMs, WallClock)) -> v1::ConsumeResponse {
         let mut deliveries = Vec::with_capacity(self.deliveries.len().min(FRAME_DELIVERIES_MAX));
         let mut bytes = 0;
@@ -77,6 +84,8 @@ impl FrameBuffer {
             }
             bytes += message_bytes;
             let mut delivery = self.deliveries.pop_front().expect("the front was just looked at");
+            // Convert the deadline only now, so that the time spent in this buffer is taken off the remaining
+            // lease.
             delivery.lease_left_ms = delivery.deadline_ms.saturating_sub(now_ms);
             delivery.deadline_ms = wall.wall_ms(delivery.deadline_ms);
             deliveries.push(delivery);
@@ -94,6 +103,7 @@ impl FrameBuffer {
     }
 }
 
+/// The bytes that a delivery counts for in a frame.
 pub(super) fn delivery_bytes(delivery: &v1::Delivery) -> usize {
     delivery.message.as_ref().map_or(0, bytes::Bytes::len) + delivery.group_state.len()
 }

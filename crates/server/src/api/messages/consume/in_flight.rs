@@ -1,7 +1,8 @@
-//! Estimates what a consumer has in flight, to decide whether its acknowledgements may wait for others to
-//! share a log entry.
+//! Estimates how full a consumer's window is, to decide whether its acknowledgements may linger in the
+//! batcher and share a log entry with others. They may while half of the window is free, because the consumer
+//! is then not waiting for room.
 //!
-//! The state machine has the exact numbers. An error here costs a few milliseconds, never a message.
+//! The state machine has the exact numbers. A wrong estimate costs a few milliseconds, never a message.
 
 use phalanx_proto::v1;
 use phalanx_state_machine::command::TokenRange;
@@ -9,15 +10,18 @@ use phalanx_state_machine::reply::{SettleOutcome, SettleResult};
 
 use super::Window;
 
+/// The estimated unsettled deliveries of one stream.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct InFlightTokens {
     messages: u64,
-    /// Size of the largest message delivered so far, bytes.
+    /// Size of the largest message delivered so far, bytes. Every message in flight is assumed to have this
+    /// size.
     largest_bytes: u64,
 }
 
 impl InFlightTokens {
-    /// A consumer that attached with the tokens `held`, of which `lost` are no longer valid.
+    /// Starts the estimate for a consumer that attached with the tokens `held`, of which `lost` are not valid
+    /// any more.
     pub(super) fn attached(held: &[TokenRange], lost: usize) -> Self {
         let count = |range: &TokenRange| range.last.saturating_sub(range.first).saturating_add(1);
         let held = held.iter().map(count).fold(0, u64::saturating_add);
@@ -30,14 +34,15 @@ impl InFlightTokens {
         self.largest_bytes = sizes.fold(self.largest_bytes, u64::max);
     }
 
-    /// Some leases ended.
+    /// Records that this number of leases has ended.
     pub(super) fn ended(&mut self, leases: usize) {
         self.messages = self.messages.saturating_sub(leases as u64);
     }
 
-    /// Returns how many of the outcomes are acknowledgements.
+    /// Records the outcomes of a settle. Returns how many of them are acknowledgements.
     pub(super) fn settled(&mut self, outcomes: &[SettleOutcome]) -> u64 {
-        let (mut ended, mut acked) = (0, 0);
+        let mut ended = 0;
+        let mut acked = 0;
         for SettleOutcome { result, .. } in outcomes {
             ended += usize::from(result.ends_lease());
             acked += u64::from(matches!(result, SettleResult::Acked));

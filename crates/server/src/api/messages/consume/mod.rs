@@ -1,7 +1,12 @@
-//! `Messages.Consume`: a consumer's stream of deliveries, with its settles.
+//! `Messages.Consume`: a bidirectional stream that pushes deliveries to a consumer, and takes its settles.
+//!
+//! This file validates the first frame, which is the attach, and routes the stream to the leader. There,
+//! `session` attaches and detaches the consumer, and `attached_stream` serves it in between. A consumer's
+//! *window* limits its unsettled messages. It may also limit deliveries by `credit` and by `grants` of
+//! memory.
 //!
 //! A stream is registered with the dispatcher, attached through the log, served, and detached through the
-//! log, whatever happens to the client meanwhile. Invariant: an attach that was proposed is followed by a
+//! log, even if the client disconnects meanwhile. Invariant: an attach that was proposed is followed by a
 //! detach, unless the state machine has detached the consumer itself.
 
 mod attached_stream;
@@ -53,6 +58,7 @@ pub(in crate::api) async fn consume(
         Some(attach) => (attach.namespace.as_str(), attach.queue.as_str()),
         None => ("", ""),
     };
+    // Authorize before validating, so that a caller without permission learns nothing else.
     api.state.admit(&caller, rule, &queue_target(namespace, queue))?;
     let attach =
         first.attach.as_ref().ok_or_else(|| status::invalid("attach", "must be in the first frame"))?;
@@ -69,19 +75,21 @@ pub(in crate::api) async fn consume(
     if attach.held_group || attach.with_credit {
         check_supported(&api.state, HOLDS_LEVEL, "held_group or with_credit")?;
     }
-    let answer = match router::resolve(&api.state, &caller, &namespace, &queue).await? {
+    let response = match router::resolve(&api.state, &caller, &namespace, &queue).await? {
         Route::Remote(remote) => relay(&caller, remote, rule, first, inbound).await?,
         Route::Local(local) => {
             first.attach = None;
-            // The first credit shares the log entry of the attach, unless something has to come between them.
-            let is_next = attach_request.with_credit && first.settle.is_empty() && first.window.is_none();
+            // Send the first credit with the attach, which saves a command. That is not possible if the frame
+            // has settles or a window, which must be applied before the credit.
+            let can_share_entry =
+                attach_request.with_credit && first.settle.is_empty() && first.window.is_none();
             attach_request.first_credit =
-                first.credit.take_if(|credit| is_next && !credit.drain).map(|credit| credit.until);
+                first.credit.take_if(|credit| can_share_entry && !credit.drain).map(|credit| credit.until);
             let allowance = api.state.access.allowance(&caller.principal);
             start_session(api, local, (attach_request, allowance), first, inbound).await?
         }
     };
-    Ok(answer
+    Ok(response
         .map(|frames| api.state.while_allowed((&caller, rule), &queue_target(&namespace, &queue), frames)))
 }
 
@@ -93,6 +101,8 @@ async fn start_session(
     first: v1::ConsumeRequest,
     inbound: Streaming<v1::ConsumeRequest>,
 ) -> Result<Response<FrameStream<v1::ConsumeResponse>>, Status> {
+    // A reconnecting consumer names its queue's uid, so that it does not attach to a new queue with the same
+    // name.
     if ![0, local.uid].contains(&attach_request.queue_uid) {
         return Err(status::from_rejection(&Rejection::QueueGone));
     }
@@ -102,41 +112,45 @@ async fn start_session(
     let AttachRequest { consumer, group_mode, .. } = attach_request;
     attach_request.order_wait =
         dead_processes::before_attach(&api.state, &local, consumer, group_mode).await?;
+    // The caller's quota of messages in flight may shrink the window.
     let holder = (local.uid, Holder::Consumer(attach_request.consumer));
     let reserved = allowance.reserve(holder, attach_request.window.messages)?;
     attach_request.window.messages = reserved.count;
     let (sender, frames) = frame_channel();
-    let (attached, answer) = oneshot::channel();
-    // The session has a task of its own, because it must detach even if the client disconnects during the
-    // attach.
+    let (attached, attach_result) = oneshot::channel();
+    // The session needs a task of its own, because it must detach even if the client disconnects during the
+    // attach, which cancels this future.
     let session = session::ConsumeSession::new(local, attach_request, (allowance, reserved), &api.state);
     platform::spawn(session.run(first, inbound, sender, attached));
-    match answer.await {
+    match attach_result.await {
         Ok(attached) => attached.map(|()| Response::new(frames)),
         Err(_) => Err(status::internal("the stream's task ended before it began")),
     }
 }
 
-/// The checked parameters of an attach.
+/// The validated parameters of an attach. `ConsumerAttach` in the proto file describes the options.
 struct AttachRequest {
     consumer: Id128,
+    /// Rises with each attach of the consumer, so that commands of an older stream can be recognised.
     incarnation: u64,
     name: String,
     window: Window,
     lease_ms: u64,
+    /// After a reconnect: the tokens that the consumer still has. Its other live leases are delivered again.
     held: Vec<phalanx_state_machine::command::TokenRange>,
     priority: u32,
     negative_priority: u32,
     retired: bool,
-    /// 0: whichever queue has the name.
+    /// The uid that the queue must have, or 0 for whichever queue has the name.
     queue_uid: QueueUid,
     auto_ack: bool,
     exclusive: bool,
     keep_leases: bool,
     held_group: bool,
     with_credit: bool,
+    /// The credit of the first frame, if it is applied together with the attach.
     first_credit: Option<u64>,
-    /// 0: deliveries need no grant.
+    /// How long a delivery waits for a grant of memory. With 0, deliveries need no grant.
     grant_wait_ms: u64,
     group_window: u32,
     group_mode: GroupMode,
@@ -146,26 +160,29 @@ struct AttachRequest {
     received_up_to: u64,
     progress: Option<ConsumerProgress>,
     selector: Option<Arc<Selector>>,
-    /// The window stays closed until this is over.
+    /// A wait for the messages of unreachable consumers, during which the window stays closed.
     order_wait: Option<dead_processes::OrderWait>,
-    /// Name and address of the caller, for listings.
+    /// The caller's name, for listings of consumers.
     user: String,
+    /// The caller's address, for listings of consumers.
     address: String,
 }
 
+/// The limits on a consumer's unsettled deliveries.
 #[derive(Clone, Copy)]
 struct Window {
     messages: u32,
     bytes: u64,
 }
 
-/// What a caller says of its client never hides the address that the node has seen.
-fn listed_address(of_client: &str, caller: &Caller) -> Result<String, Status> {
-    if of_client.is_empty() {
+/// The address to show in listings. A gateway may name its client's address, but that never hides the address
+/// that the node has seen.
+fn listed_address(claimed_address: &str, caller: &Caller) -> Result<String, Status> {
+    if claimed_address.is_empty() {
         return Ok(caller.address.map(|seen| seen.to_string()).unwrap_or_default());
     }
     let client: std::net::SocketAddr =
-        of_client.parse().map_err(|_| status::invalid("attach.client_address", "must be IP:PORT"))?;
+        claimed_address.parse().map_err(|_| status::invalid("attach.client_address", "must be IP:PORT"))?;
     Ok(caller.address.map_or_else(|| client.to_string(), |seen| format!("{client} via {seen}")))
 }
 
@@ -236,6 +253,7 @@ impl AttachRequest {
         })
     }
 
+    /// Builds the `Attach` command for the queue `uid`.
     fn command(&self, uid: QueueUid) -> Command {
         Command::from(CommandKind::Attach(Attach {
             uid,
@@ -267,8 +285,8 @@ impl AttachRequest {
 }
 
 impl Window {
-    /// A window as clients write it. 0 messages pause the consumer, which only a change of the window may ask
-    /// for. 0 bytes stand for the default.
+    /// Validates a client's window. 0 bytes select the default. 0 messages pause the consumer in a change of
+    /// the window, while an attach replaces them by the default.
     fn from_proto(field: &str, window: v1::Window) -> Result<Self, Status> {
         if window.messages > WINDOW_MESSAGES_MAX {
             let why = format_args!("messages: {}, at most {WINDOW_MESSAGES_MAX}", window.messages);

@@ -1,8 +1,12 @@
-//! The searches of a stream with a selector.
+//! Runs the selector search of a stream, and delays the stream's drains until they can be complete.
 //!
-//! The state machine does not know what matches. So a drain first gives the credit, then waits until the
-//! search has used what it can, and only then gives up the rest.
-//! The drain of a holder waits likewise, until its subscription has pulled what waits in the topic.
+//! A drain delivers what is available, and then gives up the remaining credit. In two cases the state machine
+//! cannot know what is available:
+//! - The stream has a selector, which only the leader evaluates.
+//! - The consumer holds an ordering group of a subscription that has not pulled everything from its topic.
+//!
+//! Such a drain has three steps: grant the credit, wait for the search or the pull, and only then give up the
+//! rest.
 
 use futures::future::BoxFuture;
 use phalanx_state_machine::command::Credit;
@@ -15,11 +19,14 @@ use crate::api::messages::pull_waiting;
 use crate::replica::batcher::limits::COMMAND_DEADLINE;
 use crate::replica::selectors::{PendingSearch, SearchKind};
 
+/// The background work that a stream's selector or drain needs.
 pub(super) struct StreamSelection<'a> {
     session: &'a ConsumeSession,
-    /// `None` without a selector.
+    /// The search that keeps leasing matches to the stream. `None` without a selector.
     search: Option<PendingSearch>,
+    /// The search of a drain in progress, with the credit to drain.
     drain: Option<(PendingSearch, Credit)>,
+    /// The pull of a drain in progress. It resolves to the credit to drain.
     pulling: Option<BoxFuture<'a, Result<Credit, Status>>>,
 }
 
@@ -41,7 +48,7 @@ impl<'a> StreamSelection<'a> {
         self.search.is_some() || attach_request.held_group && has_unpulled()
     }
 
-    /// To be called once the state machine has this credit.
+    /// Starts the search or the pull of a drain. Call it once the state machine has applied `credit`.
     pub(super) fn begin_drain(&mut self, credit: Credit) {
         let AttachRequest { consumer, incarnation, .. } = self.session.attach_request;
         self.drain = search(self.session, SearchKind::Drain { consumer, incarnation }).zip(Some(credit));
@@ -51,7 +58,8 @@ impl<'a> StreamSelection<'a> {
         }
     }
 
-    /// Waits until the credit of a drain can be given up. After an error the stream must end. Cancel safe.
+    /// Waits until the remaining credit of a drain can be given up. It also watches the stream's own search,
+    /// so poll it even without a drain. After an error the stream must end. Cancel safe.
     pub(super) async fn drained(&mut self) -> Result<Credit, Status> {
         if let Some(pulling) = &mut self.pulling {
             let result = pulling.await;
@@ -59,6 +67,7 @@ impl<'a> StreamSelection<'a> {
             return result;
         }
         let Some(search) = &mut self.search else { return std::future::pending().await };
+        // The stream's own search never completes normally, so any result ends the stream.
         let ended = || Err(self.session.local.replica.not_leader());
         let Some((drain, credit)) = &mut self.drain else { return search.await.and_then(|_| ended()) };
         let result = tokio::select! {

@@ -1,4 +1,7 @@
-//! One consumer's stream, on the leader of the queue's shard.
+//! The life cycle of one consumer's stream, on the leader of the queue's shard: attach, serve, detach.
+//!
+//! The session makes sure that the state machine never keeps a consumer attached without a stream, because it
+//! would go on assigning messages to it. [`AttachedStream`] does the work between the attach and the detach.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -22,8 +25,8 @@ use crate::status::{self, Reason};
 
 pub(super) type Sender = mpsc::Sender<Result<v1::ConsumeResponse, Status>>;
 
-/// Pause between two attempts to detach.
-const DETACH_PAUSE: Duration = Duration::from_millis(50);
+/// Delay between two attempts to detach.
+const DETACH_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// A consumer's session, from the attach to the detach.
 pub(super) struct ConsumeSession {
@@ -31,10 +34,10 @@ pub(super) struct ConsumeSession {
     pub(super) attach_request: AttachRequest,
     /// Limits the consumer's window by the caller's quota.
     pub(super) allowance: Allowance,
-    /// The part of the quota that the first window takes.
+    /// The share of the quota that the initial window takes.
     _reserved: InFlightReservation,
     pub(super) state: Arc<NodeState>,
-    /// `None`: the caller is a gateway or another node.
+    /// The limit on memory for responses. `None` if the caller is a gateway or another node.
     pub(super) memory: Option<Arc<ResponseMemory>>,
     /// Raft term in which the session began. The attach has this term, or a later one.
     term: u64,
@@ -46,15 +49,14 @@ pub(super) enum SessionEnd {
     Clean,
     /// The client disconnected.
     Disconnected,
-    /// The stream failed with this status. The consumer keeps its leases for a while, so that it can come
-    /// back.
+    /// The stream failed with this status. The consumer keeps its leases for the reconnect grace period.
     Failed(Status),
-    /// The dispatcher ended it.
+    /// The dispatcher ended the stream.
     EndedByDispatcher(StreamEnd),
 }
 
 impl SessionEnd {
-    /// Whether the client is there, and will attach again.
+    /// Whether the client is still alive, and is expected to attach again.
     pub(super) fn is_resumed(&self) -> bool {
         match self {
             Self::EndedByDispatcher(reason) => {
@@ -69,8 +71,8 @@ impl SessionEnd {
 /// A failed attach.
 struct AttachError {
     status: Status,
-    /// The state machine may have the consumer attached all the same, by this attach or by the one that it
-    /// replaced.
+    /// Whether the state machine may have the consumer attached despite the error, by this attach or by the
+    /// one that it replaced.
     may_be_attached: bool,
 }
 
@@ -93,7 +95,7 @@ impl ConsumeSession {
         }
     }
 
-    /// Attaches, serves the stream, and detaches.
+    /// Attaches, serves the stream, and detaches. The result of the attach is reported through `attached`.
     pub(super) async fn run(
         self,
         first: v1::ConsumeRequest,
@@ -104,7 +106,7 @@ impl ConsumeSession {
         let mut stream = match self.attach().await {
             Ok(stream) => stream,
             Err(AttachError { status, may_be_attached }) => {
-                // This fails if the client has disconnected: then nobody waits for the status.
+                // The send fails if the client has disconnected, and then nobody needs the status.
                 let _ = attached.send(Err(status));
                 if may_be_attached {
                     self.detach().await;
@@ -115,9 +117,9 @@ impl ConsumeSession {
         // If the client has disconnected meanwhile, `serve` finds its channel closed.
         let _ = attached.send(Ok(()));
         let end = stream.serve(first, inbound, &sender).await;
-        let registered_until = stream.end_reason();
+        let dispatcher_end = stream.end_reason();
         drop(stream);
-        let detaches = needs_detach(&end, registered_until);
+        let detaches = needs_detach(&end, dispatcher_end);
         let send_error = async {
             if let Some(error) = self.status_of(end) {
                 // This fails if the client has disconnected.
@@ -131,10 +133,12 @@ impl ConsumeSession {
                 self.count_kept_leases();
             }
         };
+        // Run both concurrently, so that a client which does not read cannot delay the detach.
         tokio::join!(send_error, detach_if_needed);
     }
 
-    /// The quota counts the window of a stream, so leases that outlive the stream would escape it.
+    /// Charges the leases that outlive the stream to the caller's quota. The quota counts the window of a
+    /// stream, so they would otherwise escape it.
     fn count_kept_leases(&self) {
         if !(self.attach_request.keep_leases && self.allowance.is_limited()) {
             return;
@@ -142,7 +146,7 @@ impl ConsumeSession {
         let uid = self.local.uid;
         let consumer = self.attach_request.consumer;
         let now_ms = self.local.replica.clock.now_ms();
-        // Inside the read, so that no settle is applied before its lease is counted.
+        // Count under the state machine's lock, so that no settle is applied before its lease is counted.
         self.local.replica.group.read(|machine| {
             let leases = machine.lease_deadlines(uid, consumer);
             let left =
@@ -151,8 +155,11 @@ impl ConsumeSession {
         });
     }
 
+    /// Registers the stream with the dispatcher, and then proposes the attach. In this order, the stream
+    /// misses no delivery of the attach's own entry.
     async fn attach(&self) -> Result<AttachedStream<'_>, AttachError> {
-        let (local, attach_request) = (&self.local, &self.attach_request);
+        let local = &self.local;
+        let attach_request = &self.attach_request;
         let replica = &local.replica;
         let registered = self.state.dispatcher.register_stream(
             replica.id(),
@@ -165,7 +172,7 @@ impl ConsumeSession {
             RegisterError::TooMany => status::new(Reason::TooManyConsumers, error.to_string()),
         });
         let events = events.map_err(|status| AttachError { status, may_be_attached: false })?;
-        let mut unknown = false;
+        let mut is_outcome_unknown = false;
         let status: Status = match replica.batcher.submit(attach_request.command(local.uid)).await {
             Ok(Reply::Attached { lost }) => {
                 events.set_attached(attach_request.window.messages);
@@ -173,18 +180,22 @@ impl ConsumeSession {
             }
             Ok(other) => status::unexpected_reply(other),
             Err(error) => {
-                unknown = matches!(error, WriteError::OutcomeUnknown { .. });
+                is_outcome_unknown = matches!(error, WriteError::OutcomeUnknown { .. });
                 error.into()
             }
         };
-        // Even if this attach failed, the stream that it replaced may still be attached, and nobody reads for
-        // it any more. If another stream has replaced this one in turn, the other one takes care of that.
-        let may_be_attached = (unknown || events.is_replacement()) && events.end_reason().is_none();
+        // Even if this attach failed, the stream that it replaced may still be attached, and has no reader
+        // any more. If a third stream has replaced this one in turn, that stream is responsible for the
+        // detach.
+        let may_be_attached =
+            (is_outcome_unknown || events.is_replacement()) && events.end_reason().is_none();
         Err(AttachError { status, may_be_attached })
     }
 
+    /// Adds the stream to the directory that listings of consumers read.
     pub(super) fn list_stream(&self) -> ListedStream {
-        let (replica, attach_request) = (&self.local.replica, &self.attach_request);
+        let replica = &self.local.replica;
+        let attach_request = &self.attach_request;
         let record = StreamRecord {
             consumer: attach_request.consumer,
             name: attach_request.name.clone(),
@@ -198,8 +209,8 @@ impl ConsumeSession {
         self.state.dispatcher.directory.list(self.local.uid, record, Arc::clone(&replica.clock))
     }
 
-    /// Detaches, and retries until that succeeds: messages that are assigned to an attached consumer without
-    /// a stream would reach nobody.
+    /// Detaches, and retries until that succeeds or the term is over. Messages that are assigned to an
+    /// attached consumer without a stream would reach nobody.
     async fn detach(&self) {
         loop {
             let command = detach_command(self.local.uid, &self.attach_request, false);
@@ -212,13 +223,13 @@ impl ConsumeSession {
                     | WriteError::NoSpace { .. }
                     | WriteError::NotInTime { .. }
                     | WriteError::OutcomeUnknown { .. },
-                ) => tokio::time::sleep(DETACH_PAUSE).await,
+                ) => tokio::time::sleep(DETACH_RETRY_DELAY).await,
             }
         }
     }
 
-    /// Waits until it is known whether this node goes on leading in the same term, as after a short loss of
-    /// the quorum. A new term detaches all consumers.
+    /// Waits until it is known whether this node continues as leader in the same term, as after a brief loss
+    /// of the quorum. A new term needs no detach, because it detaches all consumers.
     async fn term_is_over(&self) -> bool {
         let mut leadership = self.local.replica.group.leadership();
         let known = leadership.wait_for(|now| now.term > self.term || now.is_leader);
@@ -228,6 +239,7 @@ impl ConsumeSession {
         }
     }
 
+    /// The error with which the client's stream ends, if any.
     fn status_of(&self, end: SessionEnd) -> Option<Status> {
         match end {
             SessionEnd::Clean | SessionEnd::Disconnected => None,
@@ -253,7 +265,8 @@ impl ConsumeSession {
     }
 }
 
-/// Whether the state machine still has the consumer attached to this stream.
+/// Whether the state machine still has the consumer attached to this stream. `dispatched` is the dispatcher's
+/// reason, if it has ended the stream too.
 fn needs_detach(end: &SessionEnd, dispatched: Option<StreamEnd>) -> bool {
     let detached = |reason| match reason {
         StreamEnd::Replaced | StreamEnd::Detached | StreamEnd::QueueGone | StreamEnd::HoldEnded => true,
@@ -266,7 +279,9 @@ fn needs_detach(end: &SessionEnd, dispatched: Option<StreamEnd>) -> bool {
     }
 }
 
+/// Builds the `Detach` command. It is `clean` if the client has asked to close.
 pub(super) fn detach_command(uid: u64, attach_request: &AttachRequest, clean: bool) -> Command {
-    let (consumer, incarnation) = (attach_request.consumer, attach_request.incarnation);
+    let consumer = attach_request.consumer;
+    let incarnation = attach_request.incarnation;
     Command::from(CommandKind::Detach(Detach { uid, consumer, incarnation, clean, process_gone: false }))
 }

@@ -89,7 +89,7 @@ fn encoded_message_is_kept_byte_for_byte_unless_there_is_more_in_it_than_was_che
         accept_encoded(vec![encoded.clone()], "default/q", 4).map(|kept| kept[0].payload.clone())
     };
     assert_eq!(take(&encoded).unwrap(), encoded);
-    // Field 100 of varint type is none of ours.
+    // Field 100, of varint type, is unknown to the schema.
     let more = Bytes::from([&encoded[..], &[0xa0, 0x06, 1]].concat());
     assert_eq!(take(&more).unwrap(), encoded);
     let with = |value: &'static str| {

@@ -1,4 +1,8 @@
-//! A receive with a selector: the leader searches, and the receive names what was found.
+//! A unary receive with a selector.
+//!
+//! The state machine does not evaluate selectors. So the leader first searches for matching messages, and
+//! then proposes a receive that names them by sequence. If another consumer has taken them in between, it
+//! searches again.
 
 use std::sync::Arc;
 
@@ -14,7 +18,7 @@ use crate::routing::node_state::NodeState;
 use crate::routing::router::LocalQueue;
 use crate::status;
 
-/// Returns no deliveries only if all messages were examined.
+/// Leases messages that match `selector`. Returns no deliveries only after all messages were examined.
 pub(super) async fn lease(
     state: &NodeState,
     local: &LocalQueue,
@@ -24,7 +28,8 @@ pub(super) async fn lease(
     selector::check_queue(local)?;
     params.include_ready = true;
     params.sequences = Receive::NO_MESSAGES.into();
-    // Finds a refusal or an earlier attempt, and makes the search see all that was confirmed before.
+    // Begin with a receive that names no message. It surfaces a rejection or the result of an earlier
+    // attempt, and makes the search see everything that was confirmed before this call.
     if (params.repeated || !finds_nothing(local, params).await)
         && let (deliveries, true) = propose(local, params, false).await?
     {
@@ -43,6 +48,7 @@ pub(super) async fn lease(
         let found = match state.stop.run_until_cancelled(search).await {
             None => return Err(status::unavailable("the node is stopping")),
             Some(Ok(found)) => found?,
+            // The wait is over. Search once more without waiting, to finish examining the backlog.
             Some(Err(_)) if waits => continue,
             Some(Err(_)) => return Err(status::unavailable("the backlog is still being searched")),
         };
@@ -58,6 +64,7 @@ pub(super) async fn lease(
     if !params.repeated {
         return Ok(Vec::new());
     }
+    // A retry must record its empty result, so that a late earlier attempt leases nothing.
     params.sequences = Receive::NO_MESSAGES.into();
     Ok(propose(local, params, true).await?.0)
 }

@@ -1,4 +1,8 @@
-//! Turns the frames of a consumer into commands, and handles their replies.
+//! The inbound half of a consumer's stream: turns the client's frames into commands, and handles their
+//! replies.
+//!
+//! A frame may change the window, grant memory, retire the consumer, settle messages, give credit, and close
+//! the stream, in that order. All but the grant go through the log.
 
 use phalanx_proto::v1;
 use phalanx_state_machine::command::{CommandKind, Credit, SetCredit, SetWindow};
@@ -16,19 +20,20 @@ use crate::auth::access::Holder;
 use crate::replica::batcher::{Urgency, WriteError};
 use crate::status;
 
-/// Acknowledgements never wait for others if the lease is shorter than this.
+/// Minimum lease at which acknowledgements may linger in the batcher, ms.
 const LINGER_LEASE_MS_MIN: u64 = 1_000;
 
-/// The kind of a command, to handle its reply.
+/// The tag of a command in the pipeline, which selects how its reply is handled.
 pub(super) enum StreamCommand {
     Settle,
     SetWindow,
     Retire,
     SetCredit,
-    /// The credit that a stream with a selector or a hold is to drain.
+    /// The first step of a delayed drain, for a stream with a selector or a held group: granting the credit.
     CreditToDrain(Credit),
-    /// The first two steps for deliveries that have no grant: see [`Grants`].
+    /// The first step of releasing deliveries that have no grant: see [`Grants`].
     CloseWindow,
+    /// The second step of releasing deliveries that have no grant.
     Release,
     /// The clean detach, which is the last command of a stream.
     Detach,
@@ -55,9 +60,9 @@ impl AttachedStream<'_> {
             self.push_window(StreamCommand::SetWindow);
         }
         if let Some(grant) = frame.grant {
-            let refusal =
+            let no_grants_error =
                 || status::invalid("grant", "is only for a stream that was attached with grant_wait_ms");
-            self.grants.as_mut().ok_or_else(refusal)?.add(grant);
+            self.grants.as_mut().ok_or_else(no_grants_error)?.add(grant);
             self.apply_grants();
         }
         if frame.retire {
@@ -72,18 +77,18 @@ impl AttachedStream<'_> {
             );
             self.pipeline.push(StreamCommand::Settle, self.urgency_of(&frame.settle), command);
         }
-        if let Some(asked) = frame.credit {
+        if let Some(requested) = frame.credit {
             if !self.attach_request.with_credit {
                 return Err(status::invalid("credit", "is only for a stream that was attached with_credit"));
             }
-            let credit = self.credit.set(asked)?;
-            if asked.drain {
+            let credit = self.credit.set(requested)?;
+            if requested.drain {
                 self.grants.iter_mut().for_each(Grants::begin_drain);
             }
-            if asked.drain && self.selection.delays_drain() {
+            if requested.drain && self.selection.delays_drain() {
                 self.push_credit(StreamCommand::CreditToDrain(credit), credit, false);
             } else {
-                self.push_credit(StreamCommand::SetCredit, credit, asked.drain);
+                self.push_credit(StreamCommand::SetCredit, credit, requested.drain);
             }
         }
         if frame.close {
@@ -97,6 +102,7 @@ impl AttachedStream<'_> {
         Ok(())
     }
 
+    /// Submits the current window. It is 0 while the stream waits for unreachable consumers or for a grant.
     pub(super) fn push_window(&mut self, kind: StreamCommand) {
         let is_open = self.order_wait.is_none() && self.grants.as_ref().is_none_or(Grants::is_open);
         let change = SetWindow {
@@ -116,9 +122,11 @@ impl AttachedStream<'_> {
         self.pipeline.push(kind, Urgency::Now, CommandKind::SetCredit(change).into());
     }
 
-    /// An acknowledgement may wait for others while the consumer has room for more messages. It must not wait
-    /// if the queue is strict, because the next message waits for it, nor if the lease is short. Actions that
-    /// return a message never wait, because another consumer may wait for the message.
+    /// Decides whether a settle may linger in the batcher.
+    ///
+    /// Acknowledgements may linger while the consumer has room for more messages. They must not if the queue
+    /// is strict, because the next message waits for them, nor if the lease is short. Other actions never
+    /// linger: another consumer may be waiting for a returned message.
     fn urgency_of(&self, settle: &[v1::SettleItem]) -> Urgency {
         let acks_only = settle.iter().all(|item| item.action == v1::SettleAction::Ack as i32);
         let has_room = self.in_flight.is_window_half_free(self.window);
@@ -129,8 +137,8 @@ impl AttachedStream<'_> {
         }
     }
 
-    pub(super) fn handle_reply(&mut self, command: StreamCommand, answer: Result<Reply, WriteError>) {
-        match (command, answer) {
+    pub(super) fn handle_reply(&mut self, command: StreamCommand, result: Result<Reply, WriteError>) {
+        match (command, result) {
             (StreamCommand::Settle, Ok(Reply::Settled { outcomes })) => {
                 let acked_count = self.in_flight.settled(&outcomes);
                 self.listed.iter().for_each(|listed| listed.count_acked(acked_count));
@@ -152,12 +160,13 @@ impl AttachedStream<'_> {
         }
     }
 
+    /// Handles all replies that have already arrived, so that their outcomes share a frame.
     pub(super) fn handle_ready_replies(&mut self) {
         while self.end.is_none()
             && self.frame_buffer.takes_outcomes()
-            && let Some((command, answer)) = self.pipeline.try_next()
+            && let Some((command, result)) = self.pipeline.try_next()
         {
-            self.handle_reply(command, answer);
+            self.handle_reply(command, result);
         }
     }
 }

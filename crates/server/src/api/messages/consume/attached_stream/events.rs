@@ -1,4 +1,8 @@
-//! Reads the bodies of a stream's deliveries, and buffers its events for writing.
+//! The outbound half of a consumer's stream: reads the bodies of its deliveries, and puts its events into the
+//! frame buffer.
+//!
+//! Bodies in memory are ready immediately. If they are on disk, or the response must wait for memory, the
+//! read becomes a future that the event loop polls, so that settles continue meanwhile.
 
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, OptionFuture};
@@ -16,28 +20,29 @@ use crate::net::listener::response_budget::ResponseMemory;
 use crate::replica::dispatch::StreamEvent;
 use crate::routing::router::LocalQueue;
 
-/// Bodies that are reserved and read back together, bytes, unless a single one is larger. A consumer that
-/// does not read must not have its whole window in memory.
+/// Maximum bytes of bodies that are reserved and read together, unless a single one is larger. A consumer
+/// that does not read must not have its whole window in memory.
 const READ_BACK_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// Events that can be written now.
+/// Events whose bodies have been read, so that they can be written.
 pub(super) struct ReadyEvents {
     deliveries: Vec<v1::Delivery>,
     ended: Vec<(Token, ReturnReason)>,
-    /// Deliveries whose bodies were gone or damaged.
-    left_out: u64,
+    /// Number of deliveries that were skipped, because their bodies were gone or damaged.
+    skipped_count: u64,
     is_drained: bool,
 }
 
 impl AttachedStream<'_> {
-    /// Prepares the first of the pending events for writing. If bodies need memory or have to be read back,
-    /// that happens in the background, and the later events wait for it.
+    /// Reads the bodies of the first pending events, up to [`READ_BACK_BYTES_MAX`]. If that cannot complete
+    /// immediately, it continues in `reading_back`, and the later events wait for it.
     pub(super) fn prepare_events(&mut self) {
         let body_bytes = |event: &StreamEvent| match event {
             StreamEvent::Deliver(delivery) => delivery.payload.len(),
             StreamEvent::LeaseEnded { .. } | StreamEvent::Drained => 0,
         };
-        let (local, mut bytes) = (self.local, 0);
+        let local = self.local;
+        let mut bytes = 0;
         let is_too_much = |event: &StreamEvent| {
             let before = bytes;
             bytes += body_bytes(event);
@@ -49,12 +54,16 @@ impl AttachedStream<'_> {
         let bytes = now.iter().map(body_bytes).sum::<u64>() as usize;
         let read = read_bodies(local, self.attach_request.consumer, now);
         let mut run = read_within(self.memory, bytes, read).boxed();
+        // Poll once: in the usual case all bodies are in memory, and the events need no trip through the
+        // loop.
         match run.as_mut().now_or_never() {
             Some(ready) => self.buffer_events(ready),
             None => self.reading_back = Some(run),
         }
     }
 
+    /// Moves read events to the frame buffer, and updates the grant, the credit and the in-flight estimate. A
+    /// failed read ends the stream.
     pub(super) fn buffer_events(&mut self, ready: Result<ReadyEvents, Status>) {
         match ready {
             Ok(_) if self.has_gap => {}
@@ -65,7 +74,7 @@ impl AttachedStream<'_> {
                 self.in_flight.ended(run.ended.len());
                 self.frame_buffer.deliver(run.deliveries);
                 run.ended.into_iter().for_each(|(token, reason)| self.frame_buffer.ended(token, reason));
-                self.leave_out(run.left_out);
+                self.record_skipped(run.skipped_count);
                 if run.is_drained {
                     self.credit.drained();
                     self.frame_buffer.drained();
@@ -89,7 +98,7 @@ pub(super) async fn wait_read_back(
     }
 }
 
-/// Reserves `bytes` before it reads them.
+/// Reserves `bytes` of response memory, and then runs `read`.
 async fn read_within(
     memory: Option<&ResponseMemory>,
     bytes: usize,
@@ -97,7 +106,7 @@ async fn read_within(
 ) -> Result<ReadyEvents, Status> {
     OptionFuture::from(memory.map(|memory| memory.reserve(bytes))).await;
     let ready = read.await?;
-    // Some bodies were gone or have shrunk, so no frame would end the reservation.
+    // Some bodies were gone or have shrunk, so the frames would never use up the reservation.
     if let Some(memory) = memory
         && ready.deliveries.iter().map(delivery_bytes).sum::<usize>() < bytes
     {
@@ -106,8 +115,8 @@ async fn read_within(
     Ok(ready)
 }
 
-/// Reads the bodies of events, in order. Ended leases come after the deliveries, because a lease is delivered
-/// before it ends.
+/// Reads the bodies of events, in order. Ended leases are placed after all deliveries, which is safe because
+/// a lease is always delivered before it ends.
 pub(super) async fn read_bodies(
     local: &LocalQueue,
     consumer: Id128,
@@ -125,6 +134,6 @@ pub(super) async fn read_bodies(
     }
     let leased_count = deliveries.len();
     let deliveries = deliveries_to_proto(local, Recipient::Stream(consumer), deliveries).await?;
-    let left_out = (leased_count - deliveries.len()) as u64;
-    Ok(ReadyEvents { deliveries, ended, left_out, is_drained })
+    let skipped_count = (leased_count - deliveries.len()) as u64;
+    Ok(ReadyEvents { deliveries, ended, skipped_count, is_drained })
 }

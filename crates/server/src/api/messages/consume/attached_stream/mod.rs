@@ -1,4 +1,12 @@
-//! A consumer's stream while it is attached: writes deliveries and outcomes, and submits its settles.
+//! The event loop of a consumer's stream while it is attached.
+//!
+//! Data flows in two directions:
+//! - Outbound: events from the dispatcher wait for a grant if the stream uses grants, have their bodies read
+//!   (`events`), and go through the frame buffer to the client.
+//! - Inbound: the client's frames become commands (`commands`), which go through the pipeline to the log. The
+//!   outcomes of settles return through the frame buffer.
+//!
+//! Each stage is bounded, and stops taking input while the next one is full.
 
 mod commands;
 mod events;
@@ -34,48 +42,53 @@ use crate::routing::node_state::NodeState;
 use crate::routing::router::LocalQueue;
 use crate::status;
 
-/// Time that a stream has at its end to write the auto-acknowledged messages that it still has.
-const HAND_OUT_DEADLINE: Duration = Duration::from_secs(5);
+/// Timeout for writing the remaining auto-acknowledged messages when a stream ends.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// See the module.
+/// The state of a consumer's stream between its attach and its end.
 pub(super) struct AttachedStream<'a> {
     local: &'a LocalQueue,
     attach_request: &'a AttachRequest,
     allowance: &'a Allowance,
-    /// The part of the quota that a changed window takes.
+    /// The share of the caller's quota that a changed window takes.
     reserved: InFlightReservation,
     state: &'a NodeState,
+    /// The limit on memory for responses, if it applies to this stream.
     memory: Option<&'a ResponseMemory>,
     events: StreamEvents,
-    /// `None`: it needs nothing of its queue any more.
+    /// The stream's entry in the directory. `None` once the stream needs nothing more from its queue.
     listed: Option<ListedStream>,
+    /// Events that were taken from the dispatcher, and whose bodies have not been read yet.
     pending_events: Vec<StreamEvent>,
-    /// Events whose bodies are being read back, in order.
+    /// The read of bodies that is in progress. Later events wait for it, which keeps the order.
     reading_back: Option<BoxFuture<'a, Result<ReadyEvents, Status>>>,
     pipeline: Pipeline<StreamCommand>,
     frame_buffer: FrameBuffer,
     window: Window,
-    /// The state machine has a closed window until this is over.
+    /// A wait for the messages of unreachable consumers. The state machine has a closed window until it is
+    /// over.
     order_wait: Option<BoxFuture<'a, ()>>,
     credit: StreamCredit,
-    /// `None`: deliveries need no grant.
+    /// The stream's memory grants. `None` if deliveries need no grant.
     grants: Option<Grants>,
     selection: StreamSelection<'a>,
-    /// The lease in force, ms.
+    /// The effective lease duration, ms.
     lease_ms: u64,
     in_flight: InFlightTokens,
-    /// Events were just buffered while commands wait for their replies.
+    /// Whether events were just buffered while commands await their replies, which may be about to arrive.
     may_get_outcomes: bool,
     is_input_closed: bool,
-    /// Deliveries could not be read. No later one may follow: the consumer takes its last token for proof
-    /// that it has all before it.
+    /// Whether deliveries could not be read. No later one may follow, because the consumer treats its last
+    /// token as proof that it has all earlier ones.
     has_gap: bool,
+    /// Set to end the event loop.
     end: Option<SessionEnd>,
 }
 
 impl<'a> AttachedStream<'a> {
     pub(super) fn new(session: &'a ConsumeSession, events: StreamEvents, lost: Vec<Token>) -> Self {
-        let (local, attach_request) = (&session.local, &session.attach_request);
+        let local = &session.local;
+        let attach_request = &session.attach_request;
         let mut frame_buffer = FrameBuffer::default();
         let lease_ms = match attach_request.lease_ms {
             0 => local.settings.resolved().lease_ms,
@@ -96,7 +109,8 @@ impl<'a> AttachedStream<'a> {
             allowance: &session.allowance,
             reserved: InFlightReservation::default(),
             state: &session.state,
-            // Messages that are delivered at most once would be lost if their leases ended during a wait.
+            // Auto-acknowledged messages do not wait for memory: they would be lost if their leases ended
+            // meanwhile.
             memory: session.memory.as_deref().filter(|_| !attach_request.auto_ack),
             events,
             listed: Some(session.list_stream()),
@@ -118,11 +132,12 @@ impl<'a> AttachedStream<'a> {
         }
     }
 
-    /// Why the dispatcher has ended the stream; `None` if it has not.
+    /// Why the dispatcher has ended the stream, or `None` if it has not.
     pub(super) fn end_reason(&self) -> Option<StreamEnd> {
         self.events.end_reason()
     }
 
+    /// Runs the event loop until the stream ends. `first` is the rest of the frame that carried the attach.
     pub(super) async fn serve(
         &mut self,
         first: v1::ConsumeRequest,
@@ -134,7 +149,7 @@ impl<'a> AttachedStream<'a> {
             if let Some(end) = self.end.take() {
                 if self.attach_request.auto_ack && end.is_resumed() && !Canary::StreamEndsAtOnce.is_planted()
                 {
-                    let _ = tokio::time::timeout(HAND_OUT_DEADLINE, self.hand_out_rest(sender).boxed()).await;
+                    let _ = tokio::time::timeout(FLUSH_TIMEOUT, self.flush_auto_acked(sender).boxed()).await;
                 }
                 self.send_remaining(sender);
                 return end;
@@ -145,8 +160,8 @@ impl<'a> AttachedStream<'a> {
 
     /// Handles one event.
     async fn step(&mut self, inbound: &mut Streaming<v1::ConsumeRequest>, sender: &Sender) {
-        // The deliveries of an entry come before its replies, which pass two more tasks. Letting these run
-        // first puts both into one frame: one write less here, and one wake-up less for the client.
+        // The deliveries of an entry arrive before its replies, which pass through two more tasks. Yielding
+        // to those tasks puts both into one frame, which saves a write here and a wake-up in the client.
         if std::mem::take(&mut self.may_get_outcomes) {
             tokio::task::yield_now().await;
         }
@@ -171,8 +186,8 @@ impl<'a> AttachedStream<'a> {
                 self.end = Some(SessionEnd::Failed(status::unavailable("the node is stopping")));
             }
             reason = self.events.ended() => self.end = Some(SessionEnd::EndedByDispatcher(reason)),
-            (command, answer) = self.pipeline.next(), if self.frame_buffer.takes_outcomes() => {
-                self.handle_reply(command, answer);
+            (command, result) = self.pipeline.next(), if self.frame_buffer.takes_outcomes() => {
+                self.handle_reply(command, result);
                 self.handle_ready_replies();
             }
             Some(()) = OptionFuture::from(self.order_wait.as_mut()) => {
@@ -193,8 +208,8 @@ impl<'a> AttachedStream<'a> {
             },
             frame = inbound.message(), if can_read_input => match frame {
                 Ok(Some(frame)) => self.handle_frame(frame),
-                // The client sends nothing more. It may still receive messages, and settle them by unary
-                // calls.
+                // The client has half-closed the stream. It may still receive messages, and settle them by
+                // unary calls.
                 Ok(None) => self.is_input_closed = true,
                 // If the client has disconnected, nobody gets this error.
                 Err(error) => self.end = Some(SessionEnd::Failed(error)),
@@ -203,6 +218,8 @@ impl<'a> AttachedStream<'a> {
                 Ok(()) => self.hold_back_events(),
                 Err(reason) => self.end = Some(SessionEnd::EndedByDispatcher(reason)),
             },
+            // Deliveries have waited too long for a grant. Closing the window is the first step of their
+            // release.
             Some(()) = OptionFuture::from(overdue) => {
                 self.grants.iter_mut().for_each(Grants::close);
                 self.push_window(StreamCommand::CloseWindow);
@@ -225,6 +242,8 @@ impl<'a> AttachedStream<'a> {
         self.grants.as_mut().filter(|_| self.pending_events.is_empty() && self.reading_back.is_none())
     }
 
+    /// Moves the deliveries that the grant covers to the pending events, and reopens the window if that is
+    /// due.
     fn apply_grants(&mut self) {
         let Some(grants) = self.idle_grants() else { return };
         let mut admitted = Vec::new();
@@ -235,14 +254,16 @@ impl<'a> AttachedStream<'a> {
         self.pending_events = admitted;
     }
 
-    /// All pending events must be new.
+    /// Hands newly taken events to the grants. `pending_events` must have no event that they have already
+    /// admitted.
     fn hold_back_events(&mut self) {
         let Some(grants) = &mut self.grants else { return };
         let lost_count = grants.hold_back(&mut self.pending_events, self.local.replica.clock.now_ms());
-        self.leave_out(lost_count);
+        self.record_skipped(lost_count);
     }
 
-    /// The window is closed, and the deliveries of an entry come before its replies: these are the last.
+    /// Releases the deliveries that wait for a grant, once the window is closed. The deliveries of an entry
+    /// arrive before its replies, so no further delivery can follow those that are taken here.
     fn release_waiting(&mut self) {
         let Some(grants) = &mut self.grants else { return };
         let mut events = Vec::new();
@@ -251,29 +272,32 @@ impl<'a> AttachedStream<'a> {
         self.pending_events.append(&mut events);
         let single = |token| TokenRange { first: token, last: token };
         let tokens: Vec<_> = grants.begin_release().into_iter().map(single).collect();
-        self.leave_out(lost_count + tokens.len() as u64);
+        self.record_skipped(lost_count + tokens.len() as u64);
         let item = SettleItem { action: SettleAction::Release.into(), tokens, ..SettleItem::default() };
         let command = settle_command(self.local.uid, self.attach_request.consumer, vec![item]);
         self.pipeline.push(StreamCommand::Release, Urgency::Now, command);
     }
 
-    fn leave_out(&mut self, delivery_count: u64) {
-        if let Some(credit) = self.credit.leave_out(delivery_count) {
+    /// Raises the credit for deliveries that were leased but will not reach the client.
+    fn record_skipped(&mut self, delivery_count: u64) {
+        if let Some(credit) = self.credit.record_skipped(delivery_count) {
             self.push_credit(StreamCommand::SetCredit, credit, false);
         }
     }
 
-    /// Writes every message that the consumer was given, which its window bounds. The next stream gets them
-    /// only if the client reports its progress, and comes back while the leases last.
-    async fn hand_out_rest(&mut self, sender: &Sender) {
-        let (local, attach_request) = (self.local, self.attach_request);
+    /// Writes every remaining message of an auto-ack stream before it ends. The window bounds their number.
+    /// They would probably be lost otherwise: the next stream gets them only if the client reports its
+    /// progress, and comes back while the leases last.
+    async fn flush_auto_acked(&mut self, sender: &Sender) {
+        let local = self.local;
+        let attach_request = self.attach_request;
         let detached = async {
             let reply = local.replica.batcher.submit(detach_command(local.uid, attach_request, false)).await;
             if !matches!(reply, Ok(Reply::Done)) {
                 local.replica.wait_for_logged_entries().await;
             }
         };
-        // After either, the consumer is given nothing more.
+        // After either event, the consumer is assigned no further message.
         tokio::select! {
             biased;
             _ = self.events.ended() => {}
@@ -285,7 +309,7 @@ impl<'a> AttachedStream<'a> {
         self.events.take_waiting(&mut self.pending_events);
         let rest = std::mem::take(&mut self.pending_events);
         self.buffer_events(read_bodies(local, attach_request.consumer, rest).await);
-        // A move of the queue waits for this, and must not wait for the client.
+        // A move of the queue waits until the stream is unlisted, and must not wait for a slow client.
         self.listed = None;
         while !self.frame_buffer.is_empty()
             && let Ok(permit) = sender.reserve().await
@@ -294,10 +318,11 @@ impl<'a> AttachedStream<'a> {
         }
     }
 
-    /// Sends the outcomes that are known before the stream ends, if the client reads them.
+    /// Sends the known settle outcomes and the buffered frames when the stream ends, as far as the channel
+    /// has room.
     fn send_remaining(&mut self, sender: &Sender) {
-        while let Some((command, answer)) = self.pipeline.try_next() {
-            if let (StreamCommand::Settle, Ok(Reply::Settled { outcomes })) = (command, answer) {
+        while let Some((command, result)) = self.pipeline.try_next() {
+            if let (StreamCommand::Settle, Ok(Reply::Settled { outcomes })) = (command, result) {
                 self.frame_buffer
                     .settled(outcomes_to_proto(&outcomes, self.local.replica.clock.wall_clock()));
             }
