@@ -1,5 +1,5 @@
-//! Properties that the decoders of a node's files and of client requests must have for any input, one
-//! function each. The property tests and the fuzz targets call them.
+//! Fuzzing entry points for the decoders of a node's files and of client requests. Each function checks one
+//! property that must hold for any input. The property tests and the fuzz targets call them.
 //!
 //! Each function returns whether the bytes were accepted, and panics when a decoder breaks its property. Not
 //! for use in products.
@@ -40,7 +40,8 @@ pub fn client_request(data: &[u8]) -> bool {
     }
 }
 
-/// The scan of encoded messages accepts only what the decoder accepts, and stores the same.
+/// Checks that the scan of encoded messages accepts only what the decoder accepts, and stores the same
+/// messages.
 fn send_request(body: Bytes) -> bool {
     let Ok(mut request) = EncodedSendRequest::decode(body) else { return false };
     let decoded: Result<Vec<_>, _> = request.messages.iter().cloned().map(v1::Message::decode).collect();
@@ -61,7 +62,10 @@ fn subscription_and_schedule(data: &[u8]) -> bool {
     let Ok(text) = std::str::from_utf8(data) else { return false };
     let mut lines = text.split('\n');
     let mut next = || lines.next().unwrap_or_default();
-    let (pattern, filter, cron, time_zone) = (next(), next(), next(), next());
+    let pattern = next();
+    let filter = next();
+    let cron = next();
+    let time_zone = next();
     let conditions = Conditions::parse(pattern, filter);
     if let Ok(conditions) = &conditions {
         let headers = [("n".to_owned(), Bytes::from_static(b"2"))].into();

@@ -1,8 +1,8 @@
-//! The node: listeners, bootstrap, batching, dispatch, routing to leaders.
+//! The Phalanx node: listeners, bootstrap, batching, dispatch, and routing to leaders.
 //!
-//! This crate does not know openraft, file formats of the log, or how a queue works: it hands commands to
-//! `phalanx-raft` and effects to consumers' streams. It reads clocks, draws randomness, opens files and
-//! sockets only through its [`Platform`], so that the simulation runs the same node.
+//! This crate does not know openraft, the log's file formats, or how a queue works: it hands commands to
+//! `phalanx-raft`, and effects to consumers' streams. It gets clocks, randomness, files and sockets only
+//! through its [`Platform`], so that the simulation runs the same node.
 #![deny(missing_docs)]
 
 pub mod config;

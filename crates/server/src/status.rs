@@ -1,8 +1,8 @@
-//! Errors become gRPC statuses here, and nowhere else.
+//! Builds all gRPC error statuses of the server, and reads their details back.
 //!
-//! Every status carries `google.rpc.ErrorInfo` (domain `phalanx`, a [`Reason`]) and, where waiting helps,
-//! `google.rpc.RetryInfo`. Invariant: a status that says "nothing was written" is only made where that is
-//! known; all else about a write is [`Reason::OutcomeUnknown`].
+//! Every status carries `google.rpc.ErrorInfo` (domain `phalanx`, a [`Reason`]) and, where a retry may help,
+//! `google.rpc.RetryInfo`. Invariant: a status says that nothing was written only where that is certain.
+//! Every other failure of a write is [`Reason::OutcomeUnknown`].
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -17,19 +17,19 @@ use tonic_types::{ErrorDetails, StatusExt as _};
 /// `ErrorInfo.domain` of every status made here.
 pub const DOMAIN: &str = "phalanx";
 
-/// Wait before asking again after a leader was not known or has changed.
+/// Retry delay when the leader is unknown or has changed.
 pub const RETRY_LEADER: Duration = Duration::from_millis(100);
-/// Wait before asking again after overload, when no better estimate exists.
+/// Retry delay after an overload, when no better estimate exists.
 pub const RETRY_OVERLOAD: Duration = Duration::from_millis(50);
-/// Wait before sending again to a full queue, or to a full disk.
+/// Retry delay for a send to a full queue, or to a full disk.
 pub const RETRY_FULL: Duration = Duration::from_secs(1);
 
-/// Machine-readable cause, `ErrorInfo.reason`; each has a page in docs/errors.
+/// The machine-readable cause of an error, sent as `ErrorInfo.reason`. They are described in docs/errors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Reason {
     /// A field is malformed or over a limit.
     Invalid,
-    /// No queue of that name.
+    /// No queue has that name.
     QueueNotFound,
     /// The queue was deleted. A later queue of that name may exist.
     QueueGone,
@@ -45,11 +45,11 @@ pub enum Reason {
     AlreadyExists,
     /// `if_version` or `if_latest` did not match.
     VersionMismatch,
-    /// Changes of records after the version that a watch names are not known any more.
+    /// A watch asked for changes of records that are not retained any more.
     ChangesForgotten,
-    /// Sent before; the result is no longer remembered.
+    /// The request was sent before, and its result has been forgotten.
     Duplicate,
-    /// A send of this producer is missing.
+    /// An earlier batch of this producer is missing.
     SequenceGap,
     /// The producer's state was dropped: the outcome of its unconfirmed sends is unknown.
     ProducerForgotten,
@@ -57,7 +57,7 @@ pub enum Reason {
     ProducerFenced,
     /// The batch was only for a topic without subscriptions and bindings. Nothing was appended.
     HasSubscriptions,
-    /// No room to remember another deduplication or request id.
+    /// There is no memory to remember another deduplication or request id.
     DedupFull,
     /// The caller no longer holds a delivery that the transaction was to settle. Nothing was done.
     LeaseOver,
@@ -65,7 +65,7 @@ pub enum Reason {
     ConsumerReplaced,
     /// The consumer has no stream here: attach again.
     NotAttached,
-    /// The queue has as many consumers as it may have.
+    /// The queue has its maximum number of consumers.
     TooManyConsumers,
     /// The namespace would exceed its quota.
     OverQuota,
@@ -85,22 +85,22 @@ pub enum Reason {
     PeerUnreachable,
     /// Too much is in flight. Nothing was written.
     Overloaded,
-    /// The write may or may not have happened: repeat it with the same id.
+    /// The write may or may not have happened: retry it with the same id.
     OutcomeUnknown,
-    /// There was no answer in time. The call would not have written anything.
+    /// The call timed out. It would not have written anything.
     DeadlineExceeded,
     /// The node is stopping or has not started. Nothing was written.
     Unavailable,
-    /// The caller may not do that.
+    /// The caller lacks the permission for this call.
     PermissionDenied,
-    /// The caller did not prove who it is.
+    /// The caller did not authenticate.
     Unauthenticated,
     /// A defect of this node.
     Internal,
 }
 
 impl Reason {
-    /// All of them.
+    /// All reasons.
     pub const ALL: &[Reason] = &[
         Reason::Invalid,
         Reason::QueueNotFound,
@@ -139,7 +139,7 @@ impl Reason {
         Reason::Internal,
     ];
 
-    /// The text in `ErrorInfo.reason`, and the status code that goes with it.
+    /// The string in `ErrorInfo.reason`, and the gRPC status code that goes with it.
     #[must_use]
     pub fn name_and_code(self) -> (&'static str, Code) {
         match self {
@@ -182,13 +182,13 @@ impl Reason {
     }
 }
 
-/// A status of `reason`.
+/// Builds a status without a retry delay.
 #[must_use]
 pub fn new(reason: Reason, message: impl Into<String>) -> Status {
     build(reason, message.into(), None, HashMap::new())
 }
 
-/// A status of `reason` that says when to try again.
+/// Builds a status that tells the client to retry `after` a delay.
 #[must_use]
 pub fn retry(reason: Reason, message: impl Into<String>, after: Duration) -> Status {
     build(reason, message.into(), Some(after), HashMap::new())
@@ -209,7 +209,7 @@ fn build(
     Status::with_error_details(code, message, details)
 }
 
-/// A field is malformed or over its limit.
+/// `INVALID_ARGUMENT`: a field is malformed or exceeds its limit. The message is `field: why`.
 #[must_use]
 pub fn invalid(field: &str, why: impl std::fmt::Display) -> Status {
     let mut details = ErrorDetails::new();
@@ -219,19 +219,19 @@ pub fn invalid(field: &str, why: impl std::fmt::Display) -> Status {
     Status::with_error_details(Code::InvalidArgument, format!("{field}: {why}"), details)
 }
 
-/// The caller did not prove who it is.
+/// `UNAUTHENTICATED`: the caller did not authenticate.
 #[must_use]
 pub fn unauthenticated(message: impl Into<String>) -> Status {
     new(Reason::Unauthenticated, message)
 }
 
-/// No queue of that name.
+/// `QUEUE_NOT_FOUND` for a queue.
 #[must_use]
 pub fn queue_not_found(namespace: &str, name: &str) -> Status {
     new(Reason::QueueNotFound, format!("no queue {name:?} in namespace {namespace:?}"))
 }
 
-/// The call needs all messages of the queue on one shard.
+/// `QUEUE_PARTITIONED`: the call needs all messages of the queue on one shard.
 #[must_use]
 pub fn queue_partitioned(name: &str, parts: u32) -> Status {
     let text = format!(
@@ -242,7 +242,7 @@ pub fn queue_partitioned(name: &str, parts: u32) -> Status {
     new(Reason::QueuePartitioned, text)
 }
 
-/// No topic of that name.
+/// `QUEUE_NOT_FOUND` for a topic.
 #[must_use]
 pub fn topic_not_found(namespace: &str, name: &str) -> Status {
     new(Reason::QueueNotFound, format!("no topic {name:?} in namespace {namespace:?}"))
@@ -266,7 +266,7 @@ pub fn no_leader(group: RaftGroupId) -> Status {
     build(Reason::NoLeader, message, Some(RETRY_LEADER), metadata)
 }
 
-/// Refused before anything was written.
+/// `OVERLOADED`: the call was rejected before anything was written, and may be retried `after` a delay.
 #[must_use]
 pub fn overloaded(what: impl Into<String>, after: Duration) -> Status {
     retry(Reason::Overloaded, what, after)
@@ -278,7 +278,7 @@ pub fn outcome_unknown(message: impl Into<String>) -> Status {
     retry(Reason::OutcomeUnknown, message, RETRY_LEADER)
 }
 
-/// The node is starting or stopping.
+/// `UNAVAILABLE`: the node cannot serve the call for the moment, for example while it starts or stops.
 #[must_use]
 pub fn unavailable(message: impl Into<String>) -> Status {
     retry(Reason::Unavailable, message, RETRY_LEADER)
@@ -338,13 +338,13 @@ pub fn unexpected_reply(reply: Reply) -> Status {
     match reply {
         Reply::Rejected(rejection) => from_rejection(&rejection),
         other => {
-            tracing::error!(?other, "a command was answered with the reply of another");
-            internal("the state machine gave an answer of another kind")
+            tracing::error!(?other, "a command got a reply of the wrong kind");
+            internal("the state machine returned an unexpected reply")
         }
     }
 }
 
-/// The status of a proposal that gave no result.
+/// Converts the error of a Raft proposal or read barrier.
 #[must_use]
 pub fn from_propose(error: &ProposeError) -> Status {
     let text = error.to_string();
@@ -362,7 +362,7 @@ pub fn from_propose(error: &ProposeError) -> Status {
     }
 }
 
-/// The status of a failed change of members or leader.
+/// Converts the error of a membership change or a leadership transfer.
 #[must_use]
 pub fn from_change(error: &ChangeError) -> Status {
     let text = error.to_string();
@@ -374,7 +374,8 @@ pub fn from_change(error: &ChangeError) -> Status {
     }
 }
 
-/// The error of one batch among several. `consumed`: its producer's number is used up.
+/// Converts a status to the failure of one batch among several. `consumed` says whether the batch's producer
+/// number is used up.
 #[must_use]
 pub fn to_failure(error: &Status, consumed: bool) -> v1::Failure {
     v1::Failure {
@@ -414,7 +415,7 @@ pub fn is_transient(status: &Status) -> bool {
     transient.into_iter().any(|reason| has_reason(status, reason))
 }
 
-/// How long a status asks to wait; `None`: waiting does not help.
+/// The retry delay that a status suggests. `None` if a retry would not help.
 #[must_use]
 pub fn retry_delay_of(status: &Status) -> Option<Duration> {
     status.get_details_retry_info()?.retry_delay

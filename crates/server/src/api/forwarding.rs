@@ -1,7 +1,8 @@
-//! `Forwarding.Forward`: the leader's side of [`crate::net::shared_calls`].
+//! `Forwarding.Forward`: the leader's side of [`crate::net::shared_calls`], which multiplexes forwarded unary
+//! calls over one stream.
 //!
-//! Each call goes to the handler that it would reach by itself, so access rules, quotas and limits hold for
-//! each. One task starts all calls of a frame, which is why their commands meet in one log entry.
+//! Each call goes to the same handler as a direct call, so access rules, quotas and limits apply to each. One
+//! task starts all calls of a frame, so that their commands share a log entry.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -109,8 +110,8 @@ fn decode<Q: UnaryMessage>(call: ForwardedCall) -> Result<Request<Q>, Status> {
 }
 
 fn encode(response: Response<impl UnaryMessage>) -> Result<Bytes, Status> {
-    // Without a reason, the forwarding node takes this for an unknown outcome.
-    let too_large = || Status::out_of_range("the answer is too large");
+    // This status has no reason, so the forwarding node treats it as an unknown outcome.
+    let too_large = || Status::out_of_range("the response is too large");
     response.into_inner().into_any().encode_up_to(GRPC_MESSAGE_BYTES_MAX).ok_or_else(too_large)
 }
 

@@ -1,7 +1,7 @@
-//! The public API, `phalanx.v1`: a file per service, or per RPC where one is large.
+//! The public gRPC API, `phalanx.v1`. Each service has a module, with a file for each large RPC.
 //!
-//! The same services are mounted on the client listener and on the peer listener; [`crate::auth::caller`]
-//! tells them apart.
+//! The same services are mounted on the client listener, and on the peer listener for forwarded calls.
+//! [`crate::auth::caller`] distinguishes the two.
 
 pub mod cluster;
 pub mod messages;

@@ -1,9 +1,8 @@
-//! Checks the names of new things: a name must not look like another one, and must not use the prefix that is
-//! reserved for temporary queues.
+//! Validates the names of new objects: a name must not look like another one, and must not use the prefix
+//! that is reserved for temporary queues.
 //!
-//! Only the API checks this, and only when something is created. Whatever has such a name already keeps it in
-//! every call, and in a restore. The state machine has no such rule, because replicas of two versions must
-//! agree.
+//! Only the API checks this, and only at creation. An existing object keeps such a name in every call, and in
+//! a restore. The state machine has no such rule, because replicas of two versions must agree.
 
 use phalanx_state_machine::catalog::Catalog;
 use phalanx_state_machine::command::{Access, CommandKind, CreateQueue, QueueKind};
@@ -21,10 +20,10 @@ use crate::status;
 /// First character of the names of temporary queues and subscriptions, which live as long as one client.
 /// Exports leave them out.
 const TEMPORARY_PREFIX: char = '~';
-/// An error text repeats at most this many characters of a name.
+/// Maximum number of characters of a name that an error message quotes.
 const SHOWN_CHARS: usize = 40;
 
-/// Refuses a command that would create something under a name that is not allowed for new things. Accepts
+/// Rejects a command that would create an object under a name that is not allowed for new objects. Accepts
 /// every other command.
 ///
 /// # Errors
@@ -54,7 +53,7 @@ pub(super) async fn check_new_names(
 struct NameProblem {
     field: &'static str,
     why: String,
-    /// Whether it does not count, for example because the name is not new.
+    /// Whether the problem is to be ignored, for example because the name is not new.
     is_exempt: fn(&Machine, &CommandKind) -> bool,
 }
 
@@ -96,8 +95,9 @@ fn chosen_name(access: &Access) -> &str {
     given.unwrap_or_default()
 }
 
-/// Why a name with [`TEMPORARY_PREFIX`] is refused. Clients create such queues and subscriptions for
-/// themselves: exclusive ones that expire. Gateways have a prefix of their own, which access rules protect.
+/// The problem with a name that begins with [`TEMPORARY_PREFIX`], if any. The prefix is allowed for the
+/// temporary queues and subscriptions that clients create for themselves, which are exclusive and expire.
+/// Gateways have a prefix of their own, which access rules protect.
 pub(super) fn reserved_prefix_problem(create: &CreateQueue) -> Option<String> {
     let is_temporary = create.settings.exclusive && create.settings.expires_ms > 0;
     let is_of_gateway = create.name.starts_with(GATEWAY_PREFIX);
@@ -109,7 +109,8 @@ pub(super) fn reserved_prefix_problem(create: &CreateQueue) -> Option<String> {
     })
 }
 
-/// A client that remembers another number of parts would take such a queue for a part.
+/// The problem with a name that looks like that of a part. A client that has cached another number of parts
+/// would mistake such a queue for a part.
 fn part_problem(command: &CommandKind) -> Option<NameProblem> {
     let CommandKind::CreateQueue(create) = command else { return None };
     let Part { whole, .. } = Part::parse(&create.name)?;
@@ -129,7 +130,8 @@ fn clashes_with_parts(machine: &Machine, command: &CommandKind) -> bool {
         .is_some_and(|whole| whole.is_partitioned())
 }
 
-/// Why people would mistake a name for another one, or not see it.
+/// The problem with a name that has invisible characters or surrounding spaces, and so could be mistaken for
+/// another.
 pub(super) fn lookalike_problem(name: &str) -> Option<String> {
     let shown = || escaped(name);
     if let Some(hidden) = name.chars().find(|c| is_invisible(*c)) {

@@ -1,12 +1,13 @@
-//! Pages of lists.
+//! Pagination of the calls that list objects.
 
 use prost::Message;
 
-/// Rows on a page when the request names no number.
+/// Default number of rows on a page.
 const PAGE_SIZE_DEFAULT: u32 = 100;
 /// Most rows on a page.
 const PAGE_SIZE_MAX: u32 = 1_000;
-/// Most bytes of the rows on a page, unless its first row is larger. Clients take answers of 4 MiB.
+/// Maximum size of the rows on a page, unless its first row is larger, bytes. Clients accept responses of 4
+/// MiB.
 const PAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// Number of rows on a page for a request that asks for `size`; 0: the request names no number.
@@ -15,8 +16,9 @@ pub(super) fn page_size(size: u32) -> usize {
     size as usize
 }
 
-/// Cuts rows to a page. There is another page if there is a row more than `size`, or if the rows have large
-/// annotations. Returns the page and the token of the next one: the last name, or empty.
+/// Truncates `rows` to a page of at most `size` rows and [`PAGE_BYTES_MAX`]. Pass one row more than `size`,
+/// if there is one, to show that another page follows. Returns the page and the next page's token, which is
+/// the last name, or empty at the end.
 pub(super) fn cut_page<R: Message>(
     mut rows: Vec<R>,
     size: usize,

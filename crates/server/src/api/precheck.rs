@@ -1,4 +1,5 @@
-//! The checks of a definition that need no cluster, so that a dry run refuses by the rules of the real one.
+//! The validation of definitions that needs no cluster, so that a dry run applies the same rules as a real
+//! one.
 
 use phalanx_proto::v1;
 use phalanx_state_machine::catalog::check_policy;
@@ -11,10 +12,10 @@ use super::queues::schedules::check_schedule;
 use crate::convert::topics::{full_name, subscription_settings_from_proto, topic_settings_from_proto};
 use crate::convert::{new_queue_name, settings_from_proto};
 
-/// Why a node would refuse a definition; `None`: not by these checks.
+/// The reason why a node would reject a definition, or `None` if it passes these checks.
 pub type Refusal = Option<String>;
 
-/// The name of a new queue or topic, or with a `topic`, of a new subscription or binding.
+/// Checks the name of a new queue or topic, or with a `topic`, of a new subscription or binding.
 #[must_use]
 pub fn new_name(topic: Option<&str>, name: &str, settings: v1::QueueSettings) -> Refusal {
     let refused = match topic {
@@ -27,31 +28,31 @@ pub fn new_name(topic: Option<&str>, name: &str, settings: v1::QueueSettings) ->
     refused.map(|status| status.message().to_owned()).or(problem.map(|why| format!("name {why}")))
 }
 
-/// The name of a new policy or schedule.
+/// Checks the name of a new policy or schedule.
 #[must_use]
 pub fn new_plain_name(name: &str) -> Refusal {
     lookalike_problem(name).map(|why| format!("name {why}"))
 }
 
-/// The settings of a queue.
+/// Checks the settings of a queue.
 #[must_use]
 pub fn queue(settings: v1::QueueSettings) -> Refusal {
     check_kind(QueueKind::Queue, &settings_from_proto(Some(settings))).err()
 }
 
-/// The settings of a topic.
+/// Checks the settings of a topic.
 #[must_use]
 pub fn topic(settings: v1::TopicSettings) -> Refusal {
     check_kind(QueueKind::Topic, &topic_settings_from_proto(settings)).err()
 }
 
-/// The settings of a subscription.
+/// Checks the settings of a subscription.
 #[must_use]
 pub fn subscription(settings: v1::SubscriptionSettings) -> Refusal {
     check_kind(QueueKind::Subscription, &subscription_settings_from_proto(settings)).err()
 }
 
-/// The conditions of a subscription or binding.
+/// Checks the pattern and the filter of a subscription or binding.
 #[must_use]
 pub fn conditions(pattern: &str, filter: &str) -> Refusal {
     Source { pattern: pattern.to_owned(), filter: filter.to_owned(), ..Source::default() }
@@ -59,7 +60,7 @@ pub fn conditions(pattern: &str, filter: &str) -> Refusal {
         .err()
 }
 
-/// A policy, whose dead-letter target is assumed to exist.
+/// Checks a policy. Its dead-letter target is assumed to exist.
 #[must_use]
 pub fn policy(namespace: &str, name: &str, pattern: &str, settings: v1::QueueSettings) -> Refusal {
     let dead_letter_uid = u64::from(!settings.dead_letter.is_empty());
@@ -73,7 +74,7 @@ pub fn policy(namespace: &str, name: &str, pattern: &str, settings: v1::QueueSet
     check_policy(&policy).err()
 }
 
-/// The name, times and message of a schedule.
+/// Checks the name, times and message of a schedule.
 #[must_use]
 pub fn schedule(schedule: v1::Schedule) -> Refusal {
     if [&schedule.name, &schedule.cron].iter().any(|text| text.len() > NAME_BYTES_MAX) {

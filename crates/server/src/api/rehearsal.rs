@@ -1,6 +1,7 @@
-//! Tries definitions on a private catalog, so that `phalanx apply` learns which of them do not fit together.
+//! Applies definitions to a private in-memory catalog, so that `phalanx apply` finds conflicts between them
+//! before it changes the cluster.
 //!
-//! A reference to something that this catalog lacks is not tried, since a gateway may bring that.
+//! A reference to an object that this catalog lacks is not checked, since a gateway may create that object.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,19 +23,19 @@ use crate::convert::topics::{subscription_settings_from_proto, topic_settings_fr
 use crate::convert::{create_command, settings_from_proto, update_command};
 use crate::status;
 
-/// What a quota counts of a queue or topic of which no more is known.
+/// The properties of a gateway's queue or topic that count towards a quota.
 pub struct QuotaShare {
-    /// Whether it is a topic.
+    /// Whether the object is a topic.
     pub is_topic: bool,
-    /// Its sizes and parts. Those of a topic are given as those of a queue.
+    /// The object's size limits and number of parts. A topic's are given as queue settings too.
     pub settings: v1::QueueSettings,
 }
 
-/// The catalog of one namespace. Each definition is created, or replaces the one of its name.
+/// A simulated catalog of one namespace. Each definition is created, or replaces the one with its name.
 pub struct Rehearsal {
     catalog: Catalog,
     namespace: String,
-    /// The names of the schedules of each queue, which no catalog has.
+    /// The names of each queue's schedules, which a catalog does not store.
     schedules: BTreeMap<String, BTreeSet<String>>,
     /// The names that [`Self::count`] has counted.
     counted: BTreeSet<String>,
@@ -64,7 +65,7 @@ impl Rehearsal {
         rehearsal
     }
 
-    /// Gives the namespace its quota. 0 is no limit.
+    /// Sets the namespace's quota. 0 means no limit.
     pub fn limit(&mut self, queues: u64, bytes: u64) {
         let name = format!("namespace:{}", self.namespace);
         let quota = Some(Quota { queues, bytes, ..Quota::default() });
@@ -123,7 +124,7 @@ impl Rehearsal {
         self.put(create, asked.annotations)
     }
 
-    /// Creates or resizes a queue or topic of a gateway. Only the quota can refuse it.
+    /// Creates or resizes a queue or topic of a gateway. Only a violation of the quota is reported.
     pub fn occupy(&mut self, name: &str, share: QuotaShare) -> Refusal {
         let namespace = self.namespace.clone();
         let name = name.to_owned();
@@ -151,8 +152,8 @@ impl Rehearsal {
         self.over_quota(&command)
     }
 
-    /// Counts something that takes no bytes in the quota, once for each name. A standalone subscription to a
-    /// topic of another namespace stands in for it.
+    /// Counts an object that takes no bytes towards the quota, once for each name. It is represented by a
+    /// standalone subscription to a topic of another namespace.
     pub fn count(&mut self, name: &str) -> Refusal {
         if self.find(name).is_some() || self.counted.contains(name) {
             return None;

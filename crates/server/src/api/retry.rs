@@ -1,5 +1,5 @@
-//! Repeats a unary call that certainly wrote nothing, within its caller's deadline. So a change of leader
-//! shows as a delay.
+//! Retries a unary call that certainly wrote nothing, with exponential back-off, within its caller's
+//! deadline. So the client sees a change of leader only as a delay.
 
 use std::future::Future;
 use std::time::Duration;
@@ -10,11 +10,11 @@ use tonic::Status;
 use crate::auth::caller::Caller;
 use crate::status::{self, Reason};
 
-/// First pause between two attempts; doubles up to [`PAUSE_MAX`]. A leader that was just elected needs about
-/// this long before it takes commands.
-const PAUSE_MIN: Duration = Duration::from_millis(2);
-/// Longest pause between two attempts.
-const PAUSE_MAX: Duration = Duration::from_millis(320);
+/// Initial back-off, which doubles up to [`BACKOFF_MAX`]. A leader that was just elected needs about this
+/// long before it accepts commands.
+const BACKOFF_MIN: Duration = Duration::from_millis(2);
+/// Maximum back-off between two attempts.
+const BACKOFF_MAX: Duration = Duration::from_millis(320);
 
 /// Why an attempt failed, and whether another one may succeed.
 pub(super) struct AttemptError {
@@ -31,8 +31,8 @@ impl From<Status> for AttemptError {
     }
 }
 
-/// Calls `attempt` until it succeeds, fails for good, or the next pause would end after the deadline. A call
-/// that a peer has forwarded gets one attempt, because the peer tries again itself.
+/// Calls `attempt` until it succeeds, fails permanently, or the next back-off would end after the deadline. A
+/// call that a peer has forwarded gets one attempt, because the peer does the retrying.
 ///
 /// # Errors
 /// The error of the last attempt.
@@ -44,17 +44,17 @@ pub(super) async fn retry<A, F>(
 where
     F: Future<Output = Result<A, AttemptError>>,
 {
-    let mut pause = PAUSE_MIN;
+    let mut backoff = BACKOFF_MIN;
     loop {
         let error = match attempt().await {
-            Ok(answer) => return Ok(answer),
+            Ok(response) => return Ok(response),
             Err(error) => error,
         };
-        if caller.is_forwarded || !error.is_retryable || Instant::now() + pause >= deadline {
+        if caller.is_forwarded || !error.is_retryable || Instant::now() + backoff >= deadline {
             return Err(error.status);
         }
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(PAUSE_MAX);
+        tokio::time::sleep(backoff).await;
+        backoff = (backoff * 2).min(BACKOFF_MAX);
     }
 }
 

@@ -1,5 +1,5 @@
-//! Answers an administrative call where it belongs: on the catalog's leader, or on the leader of a queue's
-//! shard. A call that was forwarded to this node is never forwarded again.
+//! Serves an administrative call on the right node: the catalog's leader, or the leader of a queue's shard. A
+//! call that was forwarded to this node is never forwarded again.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -25,15 +25,15 @@ use crate::routing::node_state::NodeState;
 use crate::routing::router::{self, Leader, LocalQueue};
 use crate::status::{self, Reason};
 
-/// Which of the queues that have had a name a call is for.
+/// Which queue a call expects under its name, since a name can be reused after a deletion.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::api) enum ExpectedQueue {
-    /// The one that has the name now.
+    /// Whichever queue has the name now.
     Any,
-    /// The one with this uid; 0: any. So a delayed copy of a call never reaches a later queue of the same
-    /// name.
+    /// The queue with this uid, or any for 0. This keeps a delayed duplicate of a call from reaching a later
+    /// queue with the same name.
     Uid(QueueUid),
-    /// One of this kind.
+    /// Any queue of this kind.
     Kind(QueueKind),
 }
 
@@ -55,7 +55,7 @@ impl ExpectedQueue {
 }
 
 impl<Q: UnaryMessage> AdminCall<'_, Q> {
-    /// Answers the call with what the catalog's leader reads.
+    /// Serves the call with a linearizable read on the catalog's leader.
     pub(in crate::api) async fn read_catalog<A: UnaryMessage>(
         &self,
         read: impl Fn(Arc<Replica>) -> Result<A, Status> + Sync,
@@ -68,7 +68,7 @@ impl<Q: UnaryMessage> AdminCall<'_, Q> {
         self.at_catalog(CallKind::Read, serve).await
     }
 
-    /// Answers the call with what the leader of a queue's shard reads.
+    /// Serves the call with a linearizable read on the leader of a queue's shard.
     pub(in crate::api) async fn read_queue<A, F>(
         &self,
         name: &str,
@@ -87,7 +87,8 @@ impl<Q: UnaryMessage> AdminCall<'_, Q> {
         self.at_queue(name, expected, CallKind::Read, serve).await
     }
 
-    /// Applies a command on a queue's shard. `answer` gives back a reply that is not that of the command.
+    /// Applies a command on a queue's shard. `answer` converts the reply to the response, and returns an
+    /// unexpected reply as its error.
     pub(in crate::api) async fn change_queue<A: UnaryMessage>(
         &self,
         name: &str,
@@ -162,7 +163,7 @@ impl<Q: UnaryMessage> AdminCall<'_, Q> {
     }
 }
 
-/// An [`AdminCall`] of any RPC.
+/// An [`AdminCall`] whose message types are erased, so that its routing is compiled only once.
 struct AnyCall<'a> {
     state: &'a NodeState,
     caller: &'a Caller,
@@ -199,7 +200,8 @@ impl AnyCall<'_> {
             };
             let entry = if entry.is_partitioned() { expected.check(entry)? } else { entry };
             router::check_has_one_shard(&entry)?;
-            let (group, uid) = (entry.group, entry.uid);
+            let group = entry.group;
+            let uid = entry.uid;
             let serve_expected = |replica: Arc<Replica>| async move {
                 let answer = serve(Arc::clone(&replica), expected.check(entry)?).await;
                 // The queue was moved to another shard after it was looked up.

@@ -1,7 +1,7 @@
-//! What the audit log says about a request, beside its RPC and its target.
+//! Describes a request for the audit log, beyond its RPC and its target.
 //!
-//! Invariant: no body, password, value of a record, or value that is searched for gets into an entry. Who may
-//! manage a queue reads its entries, and need not be allowed to read its messages.
+//! Invariant: no message body, password, record value or search term gets into an entry. A user who may
+//! manage a queue can read its entries, but may lack the permission to read its messages.
 
 use std::any::Any;
 
@@ -27,8 +27,8 @@ macro_rules! match_request {
     };
 }
 
-/// Completes the entry of a request. `None`: the request changes nothing, although its RPC needs the right
-/// to.
+/// Completes the audit entry of a request. Returns `None` if the request changes nothing, although its RPC
+/// needs the permission to make changes.
 pub(super) fn describe(state: &NodeState, asked: &dyn Any, mut entry: AuditEntry) -> Option<AuditEntry> {
     let only_counts = |asked: &v1::SiftRequest| {
         [v1::SiftAction::Count, v1::SiftAction::CheckMove].map(i32::from).contains(&asked.action)
@@ -60,7 +60,7 @@ pub(in crate::api) fn topic_of<'a>(state: &NodeState, namespace: &str, name: &'a
     matches!(kind, QueueKind::Subscription | QueueKind::Binding).then_some(topic)
 }
 
-/// Names what the request is about, where that is not what its right is checked for.
+/// Sets the entry's subject, where that differs from the target that was authorized.
 fn name_target(state: &NodeState, asked: &dyn Any, entry: &mut AuditEntry) {
     topic_of(state, &entry.namespace, &entry.name).unwrap_or_default().clone_into(&mut entry.topic);
     let mut of_topic = |topic: &str, name: &str| {
@@ -156,9 +156,13 @@ fn describe_settings(state: &NodeState, asked: &dyn Any, entry: &mut AuditEntry)
     entry.detail = detail;
 }
 
-/// Jobs make these calls page by page, so the text says nothing that differs between their pages.
+/// Describes calls about messages. Jobs make these calls page by page, so the description omits everything
+/// that differs between pages.
 fn describe_messages(asked: &dyn Any, entry: &mut AuditEntry) {
-    let mut page_of = |job: String| (entry.detail, entry.is_repeatable) = (job, true);
+    let mut page_of = |job: String| {
+        entry.detail = job;
+        entry.is_repeatable = true;
+    };
     match_request!(asked {
         DeleteMessagesRequest => page_of(describe_sequences(&asked.sequences)),
         RedriveRequest => page_of(describe_sequences(&asked.sequences)),
@@ -218,7 +222,8 @@ fn describe_others(asked: &dyn Any, entry: &mut AuditEntry) {
     });
     // Programs write records as part of their work.
     if asked.is::<v1::PutRecordRequest>() || asked.is::<v1::DeleteRecordRequest>() {
-        (entry.kind, entry.is_repeatable) = (EntryKind::Routine, true);
+        entry.kind = EntryKind::Routine;
+        entry.is_repeatable = true;
     }
 }
 

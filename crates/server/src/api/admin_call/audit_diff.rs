@@ -1,5 +1,5 @@
-//! Says what a request changes in an access entry, a policy or annotations, compared with this node's copy
-//! of the catalog.
+//! Describes for the audit log what a request changes in an access entry, a policy or annotations, compared
+//! with this node's copy of the catalog.
 
 use std::collections::BTreeSet;
 
@@ -35,7 +35,7 @@ pub(super) fn delete_access(state: &NodeState, name: &str) -> String {
     access_differences(&stored_access(state, name), &v1::Access::default()).join(", ")
 }
 
-/// The policy that the entry names, before and after. `None`: the request deletes it.
+/// Describes the change to the policy that the entry names. `after` is `None` if the request deletes it.
 pub(super) fn policy(state: &NodeState, entry: &AuditEntry, after: Option<&v1::Policy>) -> String {
     let before = state.catalog().group.read(|machine| {
         let policies = machine.catalog_state()?.policies(&entry.namespace);
@@ -47,7 +47,7 @@ pub(super) fn policy(state: &NodeState, entry: &AuditEntry, after: Option<&v1::P
     parts.join("; ")
 }
 
-/// Only the keys that change: values may be secrets.
+/// Describes a change of annotations. It lists only the changed keys, because values may be secrets.
 pub(super) fn annotations(state: &NodeState, entry: &AuditEntry, after: Option<&v1::Annotations>) -> String {
     let Some(after) = after else { return String::new() };
     let Some(row) = router::find_queue_local(state, &entry.namespace, &entry.name) else {
@@ -67,7 +67,7 @@ fn policy_text(pattern: &str, precedence: u32, settings: Option<&v1::QueueSettin
     parts.join(", ")
 }
 
-/// An empty entry of version 0 if there is none.
+/// The stored access entry, or an empty one of version 0 if there is none.
 fn stored_access(state: &NodeState, name: &str) -> v1::Access {
     let found = state.catalog().group.read(|machine| {
         machine.catalog_state()?.access().find(|access| access.name == name).map(access_to_proto)
@@ -87,7 +87,7 @@ fn access_differences(before: &v1::Access, after: &v1::Access) -> Vec<String> {
     added.chain(removed).chain(changed).collect()
 }
 
-/// By the options of `phalanx access limit`.
+/// The limits of an entry, named after the options of `phalanx access limit`.
 fn limits(access: &v1::Access) -> [(&'static str, u64); 6] {
     let v1::Quota { connections, calls, bytes_per_second, unacked, queues, bytes } =
         access.quota.unwrap_or_default();

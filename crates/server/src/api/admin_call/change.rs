@@ -1,4 +1,5 @@
-//! Changes of the catalog that clients ask for. They are answered once the queues' shards have applied them.
+//! Changes of the catalog that clients request. The response is sent once the queues' shards have applied
+//! them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +28,7 @@ use crate::replica::Replica;
 use crate::routing::catalog_reader;
 use crate::status::{self, Reason};
 
-/// Gateways route by what they have read up to 20 ms ago. The rest allows for the rates of their clocks.
+/// How stale a gateway's routing table can be: 20 ms, plus a margin for clock drift.
 const ROUTING_STALENESS_MAX: Duration = Duration::from_millis(21);
 /// Marks the dead-letter queues that the gateway for Service Bus makes.
 const SOURCE_ANNOTATION: &str = "servicebus.source";
@@ -85,13 +86,15 @@ impl<Q: UnaryMessage> AdminCall<'_, Q> {
                 guards::check_deletion(&entry)?;
             }
         }
-        let (namespace, name) = (self.namespace.clone(), name.to_owned());
+        let namespace = self.namespace.clone();
+        let name = name.to_owned();
         let delete = DeleteQueue { namespace, name, kind: kind.into(), uid };
         self.change_catalog(CommandKind::DeleteQueue(delete), |_| A::default()).await
     }
 }
 
-/// Reads, completes and writes by version, so that no concurrent change of the other settings is undone.
+/// Updates by read-modify-write with a version check, so that no concurrent change of the other settings is
+/// undone.
 async fn update_known(
     replica: &Replica,
     deadline: Instant,
@@ -124,7 +127,7 @@ async fn update_known(
             outcome => return outcome,
         }
     }
-    Err(status::unavailable("others keep changing these settings"))
+    Err(status::unavailable("these settings are being changed concurrently; retry"))
 }
 
 async fn change(replica: &Replica, deadline: Instant, command: CommandKind) -> Result<QueueEntry, Status> {
@@ -154,7 +157,7 @@ async fn change(replica: &Replica, deadline: Instant, command: CommandKind) -> R
         |part: &QueueEntry| part.state() != QueueState::Live || part.confirmed_version < part.version;
     let applied = wait_applied(replica, deadline, late, |catalog| match catalog.queue(row.uid) {
         _ if catalog.parts_of(&row).any(is_behind) => None,
-        // Its log stays for standalone subscriptions.
+        // A deleted topic's log stays while it has standalone subscriptions.
         Some(now) if is_deletion && now.state() != QueueState::Deleting => {
             let is_done = is_confirmed(now) && catalog.subscriptions(now).all(QueueEntry::is_standalone);
             is_done.then_some(None)
@@ -180,8 +183,8 @@ async fn change(replica: &Replica, deadline: Instant, command: CommandKind) -> R
     Ok(row)
 }
 
-/// Refuses to delete the dead-letter queue that a gateway has made for a queue or subscription, while that
-/// uses it. Later dead letters would be parked where no client of that gateway looks for them.
+/// Rejects the deletion of a dead-letter queue that a gateway has created for a queue or subscription which
+/// still uses it. Later dead letters would be parked where no client of that gateway looks for them.
 async fn check_not_needed(replica: &Replica, deadline: Instant, delete: &DeleteQueue) -> Result<(), Status> {
     if !delete.name.ends_with(OWN_DEAD_LETTER_SUFFIX) {
         return Ok(());
@@ -195,7 +198,7 @@ async fn check_not_needed(replica: &Replica, deadline: Instant, delete: &DeleteQ
         catalog.dead_letter_owner(target).filter(|_| is_guarded).map(|owner| owner.name.clone())
     });
     let Some(owner) = owner else { return Ok(()) };
-    let why = format!("has the dead letters of {owner:?}, and is deleted with it: a purge empties it");
+    let why = format!("holds the dead letters of {owner:?}, and is deleted with it: a purge empties it");
     Err(status::invalid("name", why))
 }
 

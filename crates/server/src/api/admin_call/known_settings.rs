@@ -1,4 +1,5 @@
-//! Which settings the sender of an update knows (ADR 0052).
+//! Determines which settings the sender of an update knows, so that an older client does not clear newer
+//! settings by omitting them (ADR 0052).
 
 use std::ops::RangeInclusive;
 
@@ -19,8 +20,8 @@ const RELEASED_AGENTS: [(&str, KnownSettings); 2] = [
 ];
 
 impl AdminApi {
-    /// What the request says, or else what its user agent tells. It belongs into the request, because the
-    /// leader does not see the user agent of a forwarded call.
+    /// The settings that the sender knows: as the request states, or else as inferred from its user agent.
+    /// Store the result in the request, because the leader does not see the user agent of a forwarded call.
     pub(in crate::api) fn known_settings(
         &self,
         said: Option<KnownSettings>,
@@ -45,8 +46,8 @@ pub(in crate::api) fn known_levels(known: Option<KnownSettings>) -> RangeInclusi
     level.min(LEVEL)..=level.max(level_max).min(LEVEL)
 }
 
-/// Names the settings that a guess clears, so that an operator can set them again. Call it before the
-/// proposal, which may take effect although its call fails or is dropped.
+/// Logs the settings that an update clears because its sender's version was guessed, so that an operator can
+/// set them again. Call it before the proposal, which may take effect even if its call fails or is cancelled.
 pub(in crate::api) fn warn_of_cleared(namespace: &str, name: &str, is_policy: bool, cleared: &[&str]) {
     if !cleared.is_empty() {
         tracing::warn!(

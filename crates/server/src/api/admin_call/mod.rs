@@ -1,4 +1,5 @@
-//! Administrative calls: what the RPCs for queues, topics, bindings, access and the cluster have in common.
+//! The common code of the administrative RPCs for queues, topics, bindings, access and the cluster:
+//! authorization, audit, and routing to a leader.
 //!
 //! Invariant: an RPC handler's first step is [`NodeState::admit`]. A handler reaches this node and the
 //! leaders only through an [`AdminCall`], and only [`AdminApi::admit`] makes one.
@@ -90,7 +91,7 @@ pub(super) struct AdminCall<'a, Q> {
     pub(super) request: Q,
     /// Namespace of the request; empty if the call is about the cluster.
     pub(super) namespace: String,
-    /// The answer must be there by then.
+    /// The deadline of the call, including all retries.
     pub(super) deadline: Instant,
     /// The rule by which the caller was admitted. It is private, so that no other module can make a call.
     rule: &'static Rule,
@@ -103,8 +104,8 @@ impl AdminApi {
         Self { state, listener }
     }
 
-    /// Checks whether the caller may make this call. The name of a queue is checked after that, so that a
-    /// caller without rights does not learn whether it is valid.
+    /// Authorizes a call. The name of a queue is validated afterwards, so that a caller without permission
+    /// does not learn whether it is valid.
     ///
     /// # Errors
     /// `UNAUTHENTICATED`, `PERMISSION_DENIED`, `UNAVAILABLE`; `INVALID_ARGUMENT` for a malformed name.
@@ -195,7 +196,8 @@ impl<Q> AdminCall<'_, Q> {
         self.state.admit(&self.caller, &Rule { action, ..*self.rule }, &Target::Queue { namespace, name })
     }
 
-    /// Managing a topic includes subscribing to it, unless a rule denies that.
+    /// Checks that no rule denies subscribing to `topic`. Otherwise the permission to manage a topic includes
+    /// it.
     ///
     /// # Errors
     /// `PERMISSION_DENIED`.
@@ -207,8 +209,8 @@ impl<Q> AdminCall<'_, Q> {
         Ok(())
     }
 
-    /// All nodes must know the settings, and a caller that sets a target for dead letters or forwarding must
-    /// be allowed to send to it.
+    /// Checks that all nodes support the settings, and that the caller may send to their targets for dead
+    /// letters and forwarding.
     ///
     /// # Errors
     /// `PERMISSION_DENIED`; `INVALID_ARGUMENT` for a malformed name, or below the feature level.

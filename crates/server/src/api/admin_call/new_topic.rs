@@ -1,7 +1,9 @@
-//! Keeps the first readers of a topic from missing what gateways publish to its name.
+//! Delays the response to the creation of a topic or subscription, so that its first readers miss nothing
+//! that gateways publish to the topic's name.
 //!
-//! A name in the topic tree needs no topic. So gateways cache that none has its name, and publish only
-//! to [`TOPIC_TREE_NAME`]. Waiting that out here serves all protocols, and costs a publish nothing.
+//! A name in the topic tree needs no topic. So gateways cache that no topic has the name, and publish only to
+//! [`TOPIC_TREE_NAME`]. Waiting here until those caches expire works for all protocols, and adds no cost to a
+//! publish.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -12,7 +14,7 @@ use phalanx_state_machine::limits::TOPIC_TREE_NAME;
 
 use crate::replica::Replica;
 
-/// Gateways cache an absence for 1 s from their request. The rest allows for the rates of clocks.
+/// Lifetime of a gateway's cached "not found": 1 s from its request, plus a margin for clock drift.
 const ABSENCE_AGE_MAX: Duration = Duration::from_millis(1_100);
 
 /// The namespace and the name of the topic that gets a subscription or binding by this command.
@@ -28,17 +30,18 @@ pub(super) fn subscribed_by(command: &CommandKind) -> Option<(String, String)> {
         .then(|| (namespace.clone(), create.topic.clone()))
 }
 
-/// A topic that retains messages can be read without a subscription.
+/// Waits for the gateways' caches if `row` is a topic that retains messages, because it can be read without a
+/// subscription.
 pub(super) async fn wait_if_retaining(replica: &Replica, row: &QueueEntry) {
     let retains = row.settings.retain_ms > 0 || row.settings.retain_bytes > 0 || row.settings.compact;
-    // Kafka's partitions, such as `orders~0`, are created by the hundred.
+    // Skip Kafka's partitions, such as `orders~0`, which are created by the hundred.
     if row.kind() == QueueKind::Topic && retains && !row.name.contains('~') {
         wait_for_publishers(replica, &row.namespace, &row.name).await;
     }
 }
 
-/// Nobody waits for publishers once the tree is deleted. Gateways cache that it exists for as long as they
-/// cache an absence, and the two times can follow each other.
+/// Waits after the deletion of the topic tree, because later creations do not wait for publishers any more. A
+/// gateway caches the tree's existence for as long as an absence, and the two periods can follow each other.
 pub(super) async fn wait_if_tree(deleted: &QueueEntry) {
     if deleted.name == TOPIC_TREE_NAME {
         tokio::time::sleep(2 * ABSENCE_AGE_MAX).await;
@@ -46,7 +49,7 @@ pub(super) async fn wait_if_tree(deleted: &QueueEntry) {
 }
 
 pub(super) async fn wait_for_publishers(replica: &Replica, namespace: &str, topic: &str) {
-    // These stand for no topic string.
+    // These names correspond to no topic string.
     if topic == TOPIC_TREE_NAME || topic.starts_with('~') {
         return;
     }
@@ -58,8 +61,8 @@ pub(super) async fn wait_for_publishers(replica: &Replica, namespace: &str, topi
             (uid > replica.known_uid_max.load(Ordering::Relaxed)).then(|| catalog.last_uid().max(uid))
         })
     };
-    // The topic's time of creation would not do: it is that of the proposal, and the commit can take long.
-    // It loops because the topic may be made anew meanwhile.
+    // The topic's creation time cannot shorten the wait: it is the time of the proposal, and the commit can
+    // take long. Loop, because the topic may be created again meanwhile.
     while let Some(last_uid) = last_uid_if_new() {
         tokio::time::sleep(ABSENCE_AGE_MAX).await;
         replica.known_uid_max.fetch_max(last_uid, Ordering::Relaxed);

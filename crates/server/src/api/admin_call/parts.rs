@@ -1,4 +1,5 @@
-//! Turns a call about a partitioned queue into one for each part. Parts have the access rules of their queue.
+//! Fans a call about a partitioned queue out to each of its parts. Parts have the access rules of their
+//! queue.
 
 use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::ids::QueueUid;
@@ -10,10 +11,11 @@ use crate::routing::router;
 use crate::status::{self, Reason};
 
 impl<Q: Clone> AdminCall<'_, Q> {
-    /// The row of the partitioned queue that a call was refused for. `uid` 0: whichever has the name.
+    /// Looks up the partitioned queue after a call was rejected with `QUEUE_PARTITIONED`. A `uid` of 0 means
+    /// whichever queue has the name.
     ///
     /// # Errors
-    /// The refusal itself, if it had another reason.
+    /// The rejection itself, if it had another reason.
     pub(in crate::api) async fn partitioned(
         &self,
         refusal: Status,
@@ -43,10 +45,10 @@ impl<Q: Clone> AdminCall<'_, Q> {
     }
 }
 
-/// The answers of all parts to a change.
+/// Collects the responses of all parts to a change.
 ///
 /// # Errors
-/// That of a part; `OUTCOME_UNKNOWN` if another one may have made the change.
+/// The error of a part, or `OUTCOME_UNKNOWN` if another part may have made the change.
 pub(in crate::api) fn all_changed<A>(results: Vec<Result<Response<A>, Status>>) -> Result<Vec<A>, Status> {
     let has_begun = results.iter().any(|result| {
         result.as_ref().err().is_none_or(|error| status::has_reason(error, Reason::OutcomeUnknown))

@@ -1,5 +1,5 @@
-//! Keeps the credentials of a push endpoint from callers who only observe its subscription. The node does
-//! this, and not the gateway, because the native API shows the same annotation.
+//! Masks the credentials of a push endpoint for callers who may only observe its subscription. The node does
+//! this rather than the gateway, because the native API shows the same annotation.
 
 use phalanx_proto::secrets::{ENDPOINT_ANNOTATION, mask_annotation, unmask_annotation};
 use phalanx_proto::v1;
@@ -52,7 +52,8 @@ pub(in crate::api) async fn unmask(
     Ok(())
 }
 
-/// A new subscription has no stored secret that a mask could stand for.
+/// Rejects masks in the annotations of a new subscription, which has no stored secret that a mask could stand
+/// for.
 ///
 /// # Errors
 /// `INVALID_ARGUMENT`.

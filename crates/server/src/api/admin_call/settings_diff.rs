@@ -1,4 +1,5 @@
-//! Says in a line which settings a request changes, by their names in the API.
+//! Describes in one line, for the audit log, which settings a request changes. It uses their names in the
+//! API.
 //!
 //! The settings are read from the descriptors of the proto files, so a new one needs no line here.
 
@@ -11,8 +12,8 @@ use prost::encoding::{WireType, decode_key, decode_varint};
 use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{FieldDescriptorProto, FileDescriptorProto, FileDescriptorSet};
 
-/// Values of a list, such as `dead_letter_on`, that are named. A valid list is shorter, and the request has
-/// not been checked yet.
+/// Maximum number of values that are shown of a list, such as `dead_letter_on`. A valid list is shorter, but
+/// the request has not been validated yet.
 const VALUES_SHOWN_MAX: usize = 8;
 
 /// The messages of settings, and the enums, of `admin.proto`.
@@ -46,8 +47,8 @@ impl SettingsMessage for v1::TopicSettings {
     const NAME: &str = "TopicSettings";
 }
 
-/// `lease_ms: 30000 -> 45000` if the settings before and after are known, else those that were `asked` for:
-/// `lease_ms: 45000`.
+/// Formats the change: `lease_ms: 30000 -> 45000` if the settings before and after are known, and otherwise
+/// the requested ones, `lease_ms: 45000`.
 pub(super) fn describe<S: SettingsMessage>(before_and_after: Option<[S; 2]>, asked: Option<&S>) -> String {
     let encoded = |settings: &S| Bytes::from(settings.encode_to_vec());
     match (before_and_after, asked) {
@@ -112,7 +113,7 @@ fn text(field: &FieldDescriptorProto, mut value: Bytes) -> String {
     numbers.take(count_max).map(number_text).collect::<Vec<_>>().join(" ")
 }
 
-/// `drop_oldest` for `OVERFLOW_DROP_OLDEST` of `Overflow`.
+/// Formats an enum value, for example `drop_oldest` for `OVERFLOW_DROP_OLDEST` of `Overflow`.
 fn enum_text(type_name: &str, number: i32) -> String {
     let known = ADMIN_PROTO.enum_type.iter().filter(|known| known.name() == type_name);
     let Some(value) = known.flat_map(|known| &known.value).find(|value| value.number() == number) else {

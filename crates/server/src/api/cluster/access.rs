@@ -28,13 +28,12 @@ use crate::routing::catalog_reader;
 use crate::routing::node_state::NodeState;
 use crate::status::{self, Reason};
 
-/// A page ends with the entry that brings it to this size, bytes: any client takes an answer of 4 MiB, and no
-/// entry has a quarter of that.
+/// A page ends with the entry that brings it to this size, bytes. Any client accepts a response of 4 MiB, and
+/// no entry has a quarter of that.
 const PAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
-/// Longest wait for the other nodes to have a change. One node that is ill must not keep a key from being
-/// revoked.
+/// Timeout for a change to reach the other nodes. One unhealthy node must not block the revocation of a key.
 const SPREAD_MAX: Duration = Duration::from_secs(3);
-/// Pause before a node that lacks the change is asked again.
+/// Interval at which a node that lacks the change is polled.
 const SPREAD_PAUSE: Duration = Duration::from_millis(50);
 
 #[tonic::async_trait]
@@ -135,13 +134,14 @@ impl AccessControl for AdminApi {
     }
 }
 
-/// Returns the access key of a caller. An administrator without an entry gets an empty one, because a key
-/// belongs to an entry.
+/// Returns the access key of the named caller. An administrator without an access entry gets an empty entry,
+/// because a key belongs to an entry.
 async fn create_key(
     call: &AdminCall<'_, v1::CreateAccessKeyRequest>,
     replica: &Replica,
 ) -> Result<v1::CreateAccessKeyResponse, Status> {
-    let (name, control) = (&call.request.name, &call.state.access);
+    let name = &call.request.name;
+    let control = &call.state.access;
     check_caller_name(name)?;
     let secret = control.cluster_secret().ok_or_else(|| {
         let why =
@@ -211,7 +211,8 @@ async fn put_command(
     let password = if password.is_empty() {
         if access.has_password { hashed } else { String::new() }
     } else if !hashed.is_empty() && control.verify_password(&password, &hashed).await? {
-        // The same password keeps its hash, so that the catalog recognises a repetition, and logins stay.
+        // An unchanged password keeps its hash, so that the catalog recognises a retry, and logins stay
+        // valid.
         hashed
     } else {
         let warning = crate::auth::access::weak_password_warning(&access.name, &password);
@@ -227,15 +228,15 @@ async fn put_command(
     Ok(put_entry(Access { name, version, rules, roles, password, quota, ..Access::default() }))
 }
 
-/// Changes the entries in the catalog. When the call is answered, the change is in force on all nodes that
-/// answer.
+/// Changes the access entries in the catalog. When the call returns, the change is in force on all reachable
+/// nodes.
 async fn change<Q>(call: &AdminCall<'_, Q>, replica: &Replica, command: CommandKind) -> Result<(), Status> {
     match submit(replica, call.deadline, command).await? {
         Reply::Done => _ = call.state.access.load_rules(&replica.group),
         other => return Err(status::unexpected_reply(other)),
     }
-    // The other nodes learn from the next heartbeat that the change is committed. The caller may go to any of
-    // them, so the answer waits for that.
+    // The other nodes learn of the commit from the next heartbeat. The caller's next call may go to any of
+    // them, so the response waits for that.
     tokio::time::sleep(2 * RaftOptions::default().heartbeat).await;
     let others = call.state.peers.all().into_iter().filter(|(node, _)| *node != call.state.node());
     let spread = join_all(others.map(|(node, _)| wait_for_rules(call.state, node)));
@@ -262,7 +263,8 @@ async fn wait_for_rules(state: &NodeState, node: NodeId) {
 fn first_page(mut entries: Vec<&Access>, size: u32) -> v1::ListAccessResponse {
     entries.sort_by(|one, other| one.name.cmp(&other.name));
     let size = page_size(size);
-    let (mut access, mut bytes) = (Vec::<v1::Access>::new(), 0);
+    let mut access = Vec::<v1::Access>::new();
+    let mut bytes = 0;
     let mut next_page_token = String::new();
     for one in entries {
         if access.len() >= size || bytes >= PAGE_BYTES_MAX {

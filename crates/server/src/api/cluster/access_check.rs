@@ -1,4 +1,4 @@
-//! `AccessControl.Check`: who calls, what a caller may do, and by which rule.
+//! `AccessControl.Check`: reports who the caller is, what a caller may do, and which rule decides that.
 
 use phalanx_proto::v1;
 use tonic::Status;
@@ -9,16 +9,19 @@ use crate::auth::access::Decision;
 use crate::auth::authorize::{self, Action, Rule, Target};
 use crate::{convert, status};
 
-/// Questions of one call. Each walks the rules of its subject.
+/// Maximum number of questions in one call. Each walks the rules of its subject.
 const QUESTIONS_MAX: usize = 1_000;
-/// Matching the expressions of a permission is slow, and everybody may ask about its own.
+/// Maximum number of questions about the caller's own permission. Matching its expressions is slow, and any
+/// caller may ask.
 const OWN_PERMISSION_QUESTIONS_MAX: usize = 8;
-/// The rights of others show which names are worth impersonating.
+/// The rule for checking another caller. It needs `Manage`, because others' permissions show which names are
+/// worth impersonating.
 const CHECK_ANOTHER: Rule = Rule { action: Action::Manage, ..authorize::CHECK };
 
-/// Answers by the rules that this node has.
+/// Serves the call with this node's copy of the rules.
 pub(super) fn answer(call: &AdminCall<'_, v1::CheckRequest>) -> Result<v1::CheckResponse, Status> {
-    let (access, own_name) = (&call.state.access, call.caller.principal.subject());
+    let access = &call.state.access;
+    let own_name = call.caller.principal.subject();
     let v1::CheckRequest { subject, questions } = &call.request;
     // A caller that names itself means the token that it calls with.
     let is_own = subject.is_empty() || subject == call.caller.principal.name();

@@ -1,4 +1,4 @@
-//! Passes a call that may be repeated on to one certain node, for what only that node knows or does.
+//! Forwards an idempotent call to one specific node, for information or actions that are local to that node.
 
 use std::time::Duration;
 
@@ -14,15 +14,16 @@ use crate::routing::node_state::NodeState;
 use crate::routing::router;
 use crate::status::{self, Reason};
 
-/// Time that a node has to answer if it answered the last probe. It may have to wait for silent nodes itself.
+/// Timeout for a node that responded to the last probe. It may have to wait for silent nodes itself.
 const ANSWER_DEADLINE: Duration = Duration::from_millis(2_500);
-/// The same if it did not. It is asked all the same, because it may just have come back.
+/// Timeout for a node that did not respond to the last probe. It is still called, because it may just have
+/// come back.
 const SILENT_DEADLINE: Duration = Duration::from_millis(500);
 
-/// Whether a request that names a node is for another one than this; 0 is this one.
+/// Whether a request is addressed to another node. A `node` of 0 means this one.
 ///
 /// # Errors
-/// When there is no such node, or the request was meant to have reached it already.
+/// If there is no such node, or the request was already forwarded and has reached the wrong one.
 pub(super) fn is_for_other<Q>(call: &AdminCall<'_, Q>, node: NodeId) -> Result<bool, Status> {
     let own = call.state.node();
     if node == 0 || node == own {
@@ -37,16 +38,16 @@ pub(super) fn is_for_other<Q>(call: &AdminCall<'_, Q>, node: NodeId) -> Result<b
     Ok(true)
 }
 
-/// How long to wait for what a node knows by itself.
+/// The timeout for a call that `node` serves from its local state.
 pub(in crate::api) fn time_to_answer(state: &NodeState, node: NodeId) -> Duration {
     let is_reachable = state.peers.get(node).is_some_and(|peer| peer.is_reachable());
     if is_reachable { ANSWER_DEADLINE } else { SILENT_DEADLINE }
 }
 
-/// The answer of another node to the same request of the same caller.
+/// Sends the same request to another node on behalf of the same caller, and returns its response.
 ///
 /// # Errors
-/// Its refusal; `PEER_UNREACHABLE` if it does not answer in time, starts or stops.
+/// The node's error, or `PEER_UNREACHABLE` if it times out, is starting or is stopping.
 pub(super) async fn ask<Q, A>(call: &AdminCall<'_, Q>, rule: &Rule, node: NodeId) -> Result<A, Status>
 where
     Q: UnaryMessage,
@@ -57,7 +58,7 @@ where
     match forward::unary(&call.caller, &remote, rule, &call.request, CallKind::Read, deadline).await {
         Ok(answer) => Ok(answer.into_inner()),
         Err(error) if status::is_transient(&error) => {
-            tracing::debug!(node, message = error.message(), "a node did not answer a read");
+            tracing::debug!(node, message = error.message(), "a node did not respond to a read");
             let message = format!("node {node} does not answer node {}", call.state.node());
             Err(status::retry(Reason::PeerUnreachable, message, status::RETRY_LEADER))
         }

@@ -1,7 +1,7 @@
 //! `AccessControl.ReadAudit`: merges the newest audit entries of all nodes.
 //!
-//! Only the node that a client called records its call, so the merge has no duplicates. Each node filters its
-//! own entries by the caller's rights.
+//! Only the node that a client called records the call, so the merge has no duplicates. Each node filters its
+//! own entries by the caller's permissions.
 
 use std::cmp::Reverse;
 
@@ -22,16 +22,17 @@ const PAGE_ENTRIES_DEFAULT: usize = 100;
 const PAGE_ENTRIES_MAX: usize = 1_000;
 // Any client takes an answer of 4 MiB. The other fields of an entry are far shorter than its texts.
 const _: () = assert!(PAGE_ENTRIES_MAX * 2 * ENTRY_TEXT_BYTES_MAX < 4 * 1024 * 1024);
-/// What a caller is refused by who names a queue that it may not manage.
+/// The rule by which a caller is denied when it names a queue that it may not manage.
 const READ_ABOUT_QUEUE: Rule =
     Rule { action: Action::Manage, target: TargetKind::Queue, ..authorize::READ_AUDIT };
 
-/// The entries of all nodes; for a forwarded call, those of this one.
+/// Reads the entries of all nodes, or for a forwarded call only those of this node.
 pub(super) async fn read(call: &ReadAuditCall<'_>) -> Result<v1::ReadAuditResponse, Status> {
-    let (state, name) = (call.state, &call.request.name);
+    let state = call.state;
+    let name = &call.request.name;
     let sees_all = may_manage(call, &Target::Cluster);
     let topic = topic_of(state, &call.namespace, name).unwrap_or_default();
-    // An empty page would read as "nobody has changed it".
+    // Deny the call rather than return an empty page, which would suggest that nobody has changed the queue.
     if !name.is_empty() && !sees_all && !may_manage_queue(call, &call.namespace, [name, topic]) {
         state.admit(&call.caller, &READ_ABOUT_QUEUE, &Target::Queue { namespace: &call.namespace, name })?;
     }
@@ -95,8 +96,8 @@ fn may_manage(call: &ReadAuditCall<'_>, target: &Target<'_>) -> bool {
     call.state.authorizer.authorize(&call.caller.principal, Action::Manage, target).is_ok()
 }
 
-/// Whether the caller manages a queue, or the topic that it belongs to: who creates and deletes subscriptions
-/// reads about them, too.
+/// Whether the caller manages a queue, or the topic that it belongs to. A user who creates and deletes
+/// subscriptions may also read their entries.
 fn may_manage_queue(call: &ReadAuditCall<'_>, namespace: &str, name_and_topic: [&str; 2]) -> bool {
     let mut names = name_and_topic.into_iter().filter(|name| !name.is_empty());
     names.any(|name| may_manage(call, &Target::Queue { namespace, name }))

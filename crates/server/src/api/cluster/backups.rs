@@ -29,7 +29,8 @@ impl Backups for AdminApi {
         let rule = &authorize::CREATE_BACKUP;
         let call = self.admit(request, rule, |_| RequestTarget::Cluster)?;
         let (out, chunks) = mpsc::channel(CHUNKS_AHEAD);
-        let (state, asked) = (Arc::clone(call.state), call.request);
+        let state = Arc::clone(call.state);
+        let asked = call.request;
         tokio::spawn(async move {
             tracing::info!("a backup of the cluster begins");
             let made = state.stop.run_until_cancelled(backup::create(&state, asked, &out)).await;

@@ -26,7 +26,7 @@ use crate::routing::node_state::NodeState;
 use crate::routing::remote_command::run_on_leader;
 use crate::status::{self, Reason};
 
-/// Time the catalog's leader has to decide.
+/// Timeout for the catalog's leader to apply a change.
 const DECIDE_DEADLINE: Duration = Duration::from_secs(10);
 
 fn read_catalog<R>(state: &NodeState, read: impl FnOnce(&Catalog) -> R) -> Option<R> {
@@ -70,8 +70,9 @@ pub(in crate::api) fn nodes(state: &NodeState) -> Vec<v1::NodeStatus> {
     nodes.collect()
 }
 
-/// When replicas of a silent node are created on others. That needs a shard that still has a majority, and a
-/// spare node for it. The catalog's leader decides by its own probes, so the time may be off by seconds.
+/// The time at which the replicas of a silent node will be recreated on other nodes. That needs a shard that
+/// still has a majority, and a spare node for it. The catalog's leader decides by its own probes, so the time
+/// may be off by seconds.
 fn repair_at_ms(state: &NodeState, node: NodeId, silent_since_ms: u64) -> Option<u64> {
     let repair_after_ms = state.config.cluster.repair_after_seconds.saturating_mul(1000);
     let is_reachable = |node| state.peers.get(node).is_some_and(|peer| peer.is_reachable());
@@ -210,10 +211,7 @@ pub(in crate::api) async fn upgrade(state: &NodeState) -> Result<v1::UpgradeResp
         run_on_leader(state, CATALOG, command, DECIDE_DEADLINE).await?;
         // The other nodes learn the level from the next heartbeat, and the caller may go to any of them.
         tokio::time::sleep(2 * RaftOptions::default().heartbeat).await;
-        tracing::warn!(
-            level,
-            "the cluster uses what a newer version brought: no node can go back to an older one"
-        );
+        tracing::warn!(level, "the feature level was raised: no node can go back to an older version");
     }
     Ok(v1::UpgradeResponse {
         feature_level: level.max(crate::api::cluster::members::feature_level(state)),
@@ -237,7 +235,8 @@ pub(in crate::api) async fn move_queue(
                 return Err(lag);
             }
         }
-        let (namespace, name) = (namespace.clone(), name.clone());
+        let namespace = namespace.clone();
+        let name = name.clone();
         let command = CommandKind::MoveQueue(MoveQueue { namespace, name, shard: request.shard });
         run_on_leader(state, CATALOG, Command::from(command), DECIDE_DEADLINE).await?;
     }
@@ -270,7 +269,8 @@ pub(in crate::api) async fn change_node(
     state: &NodeState,
     request: &v1::ChangeNodeRequest,
 ) -> Result<(), Status> {
-    let (node, change) = (request.node, request.change());
+    let node = request.node;
+    let change = request.change();
     let store = match read_id(&request.disk) {
         None if !request.disk.is_empty() => return Err(status::invalid("disk", "is malformed")),
         store => store,
@@ -292,7 +292,7 @@ pub(in crate::api) async fn change_node(
     };
     let command = SetNode { node, state: new_state.into(), is_dead: !is_reachable, disk_id: store };
     run_on_leader(state, CATALOG, Command::from(CommandKind::SetNode(command)), DECIDE_DEADLINE).await?;
-    tracing::warn!(node, change = change.as_str_name(), "what becomes of a node was decided");
+    tracing::warn!(node, change = change.as_str_name(), "the state of a node was changed");
     Ok(())
 }
 

@@ -39,7 +39,8 @@ impl Cluster for AdminApi {
         request: Request<v1::StatusRequest>,
     ) -> Result<Response<v1::StatusResponse>, Status> {
         let call = self.admit(request, &authorize::STATUS, |_| RequestTarget::Cluster)?;
-        let (state, node) = (call.state, call.request.node);
+        let state = call.state;
+        let node = call.request.node;
         if ask_node::is_for_other(&call, node)? {
             return ask_node::ask(&call, &authorize::STATUS, node).await.map(Response::new);
         }

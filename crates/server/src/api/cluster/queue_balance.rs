@@ -1,4 +1,4 @@
-//! `BalanceQueues`, and what the status says about loads and moves.
+//! `Cluster.BalanceQueues`, and the part of the cluster's status about queue loads and moves.
 
 use phalanx_proto::v1;
 use phalanx_state_machine::catalog::QueueEntry;
@@ -28,7 +28,7 @@ pub(super) async fn switch(state: &NodeState, request: v1::BalanceQueuesRequest)
     run_on_leader(state, CATALOG, CommandKind::BalanceQueues(command).into(), LOOKUP_DEADLINE).await.map(drop)
 }
 
-/// `None` below the feature level.
+/// The status of the queue balancer. `None` if the cluster's feature level has no balancer.
 pub(super) fn status(state: &NodeState, caller: &Caller) -> Option<v1::QueueBalance> {
     let mut balance = state.catalog().group.read(|machine| {
         let catalog = machine.catalog_state().filter(|catalog| catalog.level() >= LIVE_MOVES_LEVEL)?;

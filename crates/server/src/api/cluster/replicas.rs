@@ -35,7 +35,7 @@ fn status(state: &NodeState, group: RaftGroupId, conditions: &[NodeCondition]) -
     }
 }
 
-/// The condition that says most about a replica. Older tools see nothing else.
+/// The text of the most relevant condition of a replica. Older tools show only this.
 fn state_text(group: RaftGroupId, conditions: &[NodeCondition]) -> &str {
     let of_kind = |kind| conditions.iter().find(|condition| condition.kind == kind);
     let condition = of_kind(ConditionKind::DiskHangs)

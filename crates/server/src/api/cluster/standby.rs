@@ -24,11 +24,12 @@ use crate::routing::node_state::NodeState;
 use crate::routing::{standbys, succession};
 use crate::status::{self, Reason};
 
-/// Answers standby nodes.
+/// Serves the calls of standby nodes.
 pub(in crate::api) struct RegionApi(pub Arc<NodeState>);
 
 fn no_standby(state: &NodeState) -> Status {
-    let (node, cluster) = (state.node(), state.cluster());
+    let node = state.node();
+    let cluster = state.cluster();
     let why = format!("node {node} is no standby, but a member of cluster {cluster}: call a standby node");
     status::new(Reason::Invalid, why)
 }
@@ -71,7 +72,8 @@ impl Standby for AdminApi {
 #[tonic::async_trait]
 impl Region for RegionApi {
     async fn follow(&self, request: Request<FollowRequest>) -> Result<Response<FollowResponse>, Status> {
-        let (state, request) = (&self.0, request.into_inner());
+        let state = &self.0;
+        let request = request.into_inner();
         let cluster_id = id_bytes(state.cluster());
         if !request.cluster_id.is_empty() && request.cluster_id != cluster_id {
             let why = format!("the standby follows another cluster than {}", state.cluster());
@@ -82,7 +84,7 @@ impl Region for RegionApi {
             return Err(status::new(Reason::Invalid, why));
         }
         standbys::note_call(state, &request).await;
-        // Before the entries, so that these reach the positions.
+        // Read the positions before the entries, so that the entries reach at least these positions.
         let mut positions: Vec<_> = state.groups.all().iter().map(|group| group.position()).collect();
         standbys::compare_pasts(&state.groups, &request.held, &mut positions);
         let entries = standbys::read_entries(&state.groups, &request.wanted).await;

@@ -1,5 +1,5 @@
-//! `Gateways.AttachGateway`: questions go out, and answers come back in parts, so that their size does not
-//! depend on `limits.request_bytes`.
+//! `Gateways.AttachGateway`: the stream over which a node sends questions to a gateway. The responses come
+//! back in chunks, so that `limits.request_bytes` does not limit their size.
 
 use futures::{StreamExt as _, stream};
 use phalanx_proto::{GATEWAY_ANSWER_BYTES_MAX, v1};
@@ -16,10 +16,10 @@ use crate::status;
 
 type Frames = Streaming<v1::AttachGatewayRequest>;
 
-/// What a node's own gateways are checked for. They may not administer the cluster, and their start is
-/// nothing for the audit log.
+/// The rule by which a node's own gateways attach. They lack the permission to administer the cluster, and
+/// their start does not belong in the audit log.
 pub(super) const OWN_GATEWAYS: Rule = Rule { action: Action::Observe, ..ATTACH_GATEWAY };
-/// Protocols of one stream.
+/// Maximum number of protocols on one stream.
 const PROTOCOLS_MAX: usize = 64;
 const _: () = assert!(GATEWAY_ANSWER_BYTES_MAX < GRPC_MESSAGE_BYTES_MAX);
 
@@ -39,7 +39,7 @@ pub(super) async fn open(call: AdminCall<'_, Frames>) -> Result<FrameStream<v1::
     protocols.iter().try_for_each(|name| super::check_protocol(name))?;
     let (attachment, mut questions) = state.gateways.attach(protocols)?;
 
-    // A task, so that answers are read while the gateway takes no questions.
+    // Use a separate task, so that responses are read even while the gateway takes no questions.
     let ended = state.stop.child_token();
     tokio::spawn(ended.clone().run_until_cancelled_owned(read_answers(state.node(), frames, attachment)));
     let end_on_drop = ended.drop_guard();
@@ -54,7 +54,7 @@ async fn read_answers(node: NodeId, mut frames: Frames, attachment: AttachmentGu
     let mut body = Vec::new();
     while let Ok(Some(frame)) = frames.message().await {
         if body.len() + frame.part.len() > GATEWAY_ANSWER_BYTES_MAX {
-            return tracing::warn!("a gateway is detached: its answer is too large");
+            return tracing::warn!("a gateway is detached: its response is too large");
         }
         body.extend_from_slice(&frame.part);
         if frame.is_last {

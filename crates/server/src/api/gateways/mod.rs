@@ -1,7 +1,7 @@
 //! `phalanx.v1.Gateways`: relays questions to running gateways (docs/adr/0066).
 //!
-//! Invariant: the caller that a gateway is told is the one that a node has authenticated. No request can
-//! name one.
+//! Invariant: a gateway is always told the caller that a node has authenticated. No request can name a caller
+//! itself.
 
 mod attach;
 mod relay;
@@ -44,7 +44,8 @@ impl Gateways for AdminApi {
             ));
         }
         let permit = call.state.gateways.permit(&call.caller.principal)?;
-        let (relay, request) = (Relay::of(&call), call.request);
+        let relay = Relay::of(&call);
+        let request = call.request;
         // The gateway works on if the caller hangs up: the question still counts, and is still audited.
         let relayed = tokio::spawn(async move {
             let _permit = permit;

@@ -1,7 +1,7 @@
 //! Finds the gateways that a question is for, here and on other nodes.
 //!
-//! A node is first asked what it serves. So one that is down costs a short wait, and a change is sent only
-//! to where it is answered, and never twice.
+//! Each node is first asked which protocols it serves. So a node that is down costs only a short wait, and a
+//! change is sent only to a node that can serve it, and never twice.
 
 use std::sync::Arc;
 
@@ -49,7 +49,7 @@ impl Relay {
         v1::ListGatewaysResponse { protocols, silent_nodes }
     }
 
-    /// `None`: the node stops.
+    /// Relays the question, and audits its outcome. Returns `None` if the node stops meanwhile.
     pub(super) async fn ask_and_audit(
         &self,
         request: &v1::AskGatewayRequest,
@@ -91,7 +91,8 @@ impl Relay {
         v1::AskGatewayResponse { answers, silent_nodes }
     }
 
-    /// What each other node serves, if it says. Nothing is sent before the stream is polled.
+    /// The protocols that each other node serves, if it responds. Nothing is sent before the stream is
+    /// polled.
     fn protocols_of_others(&self) -> FuturesUnordered<impl Future<Output = (NodeId, Option<Vec<String>>)>> {
         let nodes = self.state.peers.nodes().into_iter();
         let others = nodes.filter(|node| !self.caller.is_forwarded && *node != self.state.node());
@@ -121,7 +122,8 @@ fn no_answer(node: NodeId) -> v1::GatewayAnswer {
     v1::GatewayAnswer { node, ..Default::default() }
 }
 
-/// Of many gateways, one has the object, and the others refuse.
+/// The overall outcome of a question to several gateways. Usually one has the object and the others reject
+/// the question, so any other outcome takes precedence.
 fn outcome_of(response: &v1::AskGatewayResponse) -> v1::GatewayOutcome {
     use v1::GatewayOutcome::{Denied, Done, Refused, Unchanged, Unknown};
     let is_given =

@@ -1,4 +1,4 @@
-//! The life of one hold, on the leader of the queue's shard.
+//! Acquires, renews, reads and releases a hold on an ordering group, on the leader of the queue's shard.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! `phalanx.v1.Holds`: one ordering group for one consumer, and what is kept with groups.
+//! `phalanx.v1.Holds`: locks one ordering group for one consumer, like a session lock of Service Bus, and
+//! reads the state that is stored with groups.
 
 mod hold;
 
@@ -38,7 +39,7 @@ impl Holds for AdminApi {
         let serve = |local| hold::acquire(call.state, local, &command, wait_until, deadline);
         let answer = call.at_known_queue(queue, CallKind::Write, serve);
         let target = queue_target(&call.namespace, queue);
-        call.state.answer_while_allowed((&call.caller, rule), &target, answer).await
+        call.state.respond_while_allowed((&call.caller, rule), &target, answer).await
     }
 
     async fn renew_hold(&self, request: Request<v1::HoldRequest>) -> Result<Response<v1::GroupHold>, Status> {

@@ -1,4 +1,4 @@
-//! `Queues.DeleteMessages` and `Queues.Redrive`.
+//! `Queues.DeleteMessages` and `Queues.Redrive`, which name messages by their sequences.
 
 use futures::future::join_all;
 use phalanx_proto::{parts, v1};
@@ -45,7 +45,7 @@ pub(super) async fn redrive(
         let names_messages = !request.sequences.is_empty();
         keep_own(&mut request.sequences, part);
         if names_messages && request.sequences.is_empty() {
-            // An empty list would stand for all. No message has this sequence.
+            // An empty list would mean all messages. No message of a part has this sequence.
             request.sequences.push(1);
         }
     });

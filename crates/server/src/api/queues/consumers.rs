@@ -1,4 +1,5 @@
-//! Adds to `Queues.GetQueue` what only the leader knows of consumers: who is behind their streams.
+//! Adds to `Queues.GetQueue` what only the leader knows about consumers: the users and addresses of their
+//! streams.
 
 use std::sync::atomic::Ordering;
 
@@ -17,7 +18,8 @@ pub(super) fn add_streams(
     uid: QueueUid,
 ) {
     let term = replica.group.leadership().borrow().term;
-    let (streams, wall) = (directory.streams_of(uid, (replica.id(), term)), replica.clock.wall_clock());
+    let streams = directory.streams_of(uid, (replica.id(), term));
+    let wall = replica.clock.wall_clock();
     for consumer in &mut info.consumers {
         let id = convert::id("consumer_id", &consumer.consumer_id).ok();
         if let Some(record) = id.and_then(|id| streams.by_consumer.get(&id)) {
@@ -26,7 +28,8 @@ pub(super) fn add_streams(
     }
     let has_attached = info.consumers.iter().any(|consumer| consumer.attached);
     if let Some((record, left_ms)) = streams.last_ended.filter(|_| !has_attached) {
-        let (consumer_id, name) = (convert::id_bytes(record.consumer), record.name.clone());
+        let consumer_id = convert::id_bytes(record.consumer);
+        let name = record.name.clone();
         let last = v1::ConsumerInfo { consumer_id, name, ..v1::ConsumerInfo::default() };
         info.last_consumer = Some(with_stream(last, &record, wall));
         info.last_consumer_left_ms = wall.wall_ms(left_ms);

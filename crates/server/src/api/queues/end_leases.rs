@@ -1,7 +1,7 @@
-//! Ends leases for an operator, by giving them the least time that there is.
+//! Ends leases on an operator's request, by shortening them to the minimum.
 //!
-//! They then run out as any other lease does. So their holders are told, and each gateway answers a late
-//! settle in the way of its protocol.
+//! The leases then expire like any others. So their holders are notified, and each gateway handles a late
+//! settle as its protocol requires.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,7 +24,7 @@ use crate::api::messages::limits::PEEK_MESSAGES_MAX;
 use crate::replica::Replica;
 use crate::status;
 
-/// What is left of a lease. 0 would stand for its first length.
+/// The time to which a lease is shortened. 0 would renew it with its original length.
 const REST_MS: u64 = 1;
 
 /// A message in flight.
@@ -37,8 +37,8 @@ struct LeasedMessage {
     group: bytes::Bytes,
 }
 
-/// The first token whose lease the job leaves alone; 0 for other actions. What an earlier page has freed may
-/// be with a healthy consumer by now.
+/// The first token whose lease the job leaves alone, or 0 for other actions. A message that an earlier page
+/// has freed may have been leased to a healthy consumer since.
 pub(super) fn end_token(replica: &Replica, uid: QueueUid, request: &v1::SiftRequest) -> Token {
     match (request.action(), request.end_token) {
         (v1::SiftAction::EndLease, 0) => {
@@ -100,7 +100,8 @@ pub(super) async fn run(
     Ok(())
 }
 
-/// The leases of a hold last as long as the hold, so that is released instead.
+/// Ends the leases of one consumer. The leases of a hold last as long as the hold, so the hold is released
+/// instead.
 async fn end_for(
     replica: &Replica,
     uid: QueueUid,

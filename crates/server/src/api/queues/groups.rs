@@ -44,12 +44,14 @@ pub(super) async fn list_groups(
     })
 }
 
-/// Entries are applied between the reads of a long search.
+/// Finds the groups with the oldest messages. A long search uses several reads, so that entries are applied
+/// in between.
 async fn oldest_groups(replica: &Replica, uid: QueueUid, count_max: usize) -> Result<Vec<GroupInfo>, Status> {
     if let Some(oldest) = replica.group.read(|machine| machine.oldest_groups_at_front(uid, count_max)) {
         return Ok(oldest);
     }
-    let (mut oldest, mut after) = (Vec::new(), None);
+    let mut oldest = Vec::new();
+    let mut after = None;
     loop {
         tokio::task::yield_now().await;
         let page = replica.group.read(|machine| machine.oldest_groups_after(uid, after, count_max));

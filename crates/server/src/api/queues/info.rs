@@ -1,4 +1,4 @@
-//! `Queues.GetQueue`. A partitioned queue has the sums of its parts, and no answer while one is missing.
+//! `Queues.GetQueue`. For a partitioned queue it sums the parts, and fails while one of them is unavailable.
 
 use std::collections::BTreeMap;
 
@@ -80,7 +80,7 @@ fn add(sum: &mut v1::QueueInfo, part: v1::QueueInfo) {
     });
 }
 
-/// A consumer has the same id in all parts.
+/// Merges the consumers of all parts. A consumer has the same id in each part.
 fn merged(of_parts: Vec<v1::ConsumerInfo>) -> Vec<v1::ConsumerInfo> {
     let mut by_id: BTreeMap<_, v1::ConsumerInfo> = BTreeMap::new();
     for consumer in of_parts {

@@ -1,6 +1,6 @@
 //! `phalanx.v1.Queues`: administration of queues.
 //!
-//! The catalog's leader makes changes of the catalog, and answers once the queue's shard has applied them.
+//! The catalog's leader makes changes to the catalog, and responds once the queue's shard has applied them.
 //! Reads are linearizable.
 
 mod by_sequence;
@@ -148,7 +148,8 @@ impl Queues for AdminApi {
         let call =
             self.admit(request, &authorize::PAUSE_SCHEDULE, |asked| queue(&asked.namespace, &asked.queue))?;
         let pause = |uid| {
-            let (name, paused) = (call.request.name.clone(), call.request.paused);
+            let name = call.request.name.clone();
+            let paused = call.request.paused;
             Ok(CommandKind::PauseSchedule(PauseSchedule { uid, name, paused }))
         };
         call.change_queue(&call.request.queue, ExpectedQueue::Any, pause, expect_done).await
@@ -203,7 +204,8 @@ impl Queues for AdminApi {
     ) -> Result<Response<v1::DeletePolicyResponse>, Status> {
         let call = self
             .admit(request, &authorize::DELETE_POLICY, |asked| RequestTarget::Namespace(&asked.namespace))?;
-        let (namespace, name) = (call.namespace.clone(), call.request.name.clone());
+        let namespace = call.namespace.clone();
+        let name = call.request.name.clone();
         let delete = CommandKind::DeletePolicy(DeletePolicy { namespace, name });
         policies::change(&call, &call.request.name, delete, None).await
     }
@@ -223,7 +225,8 @@ impl Queues for AdminApi {
     ) -> Result<Response<v1::LookupResponse>, Status> {
         let call = self.admit(request, &authorize::LOOKUP, |asked| queue(&asked.namespace, &asked.name))?;
         call.read_catalog(|replica| {
-            let (namespace, name) = (&call.namespace, &call.request.name);
+            let namespace = &call.namespace;
+            let name = &call.request.name;
             let found = replica.group.read(|machine| {
                 let catalog = machine.catalog_state()?;
                 let entry = catalog.lookup(namespace, name)?;
@@ -261,7 +264,8 @@ impl Queues for AdminApi {
             self.admit(request, &authorize::LIST_QUEUES, |asked| RequestTarget::Namespace(&asked.namespace))?;
         let size = page_size(call.request.page_size);
         call.read_catalog(|replica| {
-            let (of, from) = ((QueueKind::Queue, &*call.namespace), (&*call.request.page_token, size + 1));
+            let of = (QueueKind::Queue, &*call.namespace);
+            let from = (&*call.request.page_token, size + 1);
             let is_visible = |name: &str| call.is_visible(name);
             let queues =
                 catalog_reader::list_visible(&replica, of, from, convert::queue_to_proto, is_visible);
@@ -286,7 +290,7 @@ impl Queues for AdminApi {
     }
 }
 
-/// The answer of a call that has no result of its own.
+/// Converts the reply to a command that has no result into an empty response.
 fn expect_done<A: Default>(reply: Reply) -> Result<A, Reply> {
     match reply {
         Reply::Done => Ok(A::default()),

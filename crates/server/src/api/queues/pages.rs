@@ -16,7 +16,7 @@ use crate::api::messages::limits::{
 };
 use crate::status;
 
-/// A page of this size does not go on into the next part, which may add a whole page of its own.
+/// A page of this size does not continue into the next part, which may add a whole page of its own.
 const JOINED_BYTES_MAX: usize = 256 * 1024;
 
 pub(super) async fn peek(

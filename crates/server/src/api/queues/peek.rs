@@ -40,12 +40,16 @@ pub(in crate::api) async fn peek(
     let scanned_max = if matcher.matches_all() { count_max } else { PEEK_MESSAGES_MAX as usize };
     // One read fills an answer with whole bodies. Cut ones leave room for further reads.
     let reads_max = if request.body_bytes_max.is_some() { PEEK_READS_MAX } else { 1 };
-    let (mut messages, mut answer_bytes) = (Vec::new(), 0);
-    let (mut next, mut looked_at, mut read_bytes) = (Some(request.from_sequence), 0, 0);
+    let mut messages = Vec::new();
+    let mut answer_bytes = 0;
+    let mut next = Some(request.from_sequence);
+    let mut looked_at = 0;
+    let mut read_bytes = 0;
     for read in 0..reads_max {
         let Some(from) = next else { break };
         let matched = matcher.page(replica, uid, from, scanned_max - looked_at, true).await?;
-        let (now, mut left_out) = (replica.clock.now(), None);
+        let now = replica.clock.now();
+        let mut left_out = None;
         for (message, seen) in matched.messages {
             let peeked = cut_body(peeked_to_proto(seen, message, now), request.body_bytes_max);
             answer_bytes += peeked.encoded_len() as u64;
@@ -65,7 +69,8 @@ pub(in crate::api) async fn peek(
         }
         tokio::task::yield_now().await;
     }
-    let (next_sequence, looked_at) = (next.unwrap_or(0), Some(looked_at as u64));
+    let next_sequence = next.unwrap_or(0);
+    let looked_at = Some(looked_at as u64);
     Ok(v1::PeekResponse { messages, next_sequence, next_page_token: String::new(), looked_at })
 }
 
@@ -91,10 +96,10 @@ async fn peek_delayed(
     count_max: usize,
 ) -> Result<v1::PeekResponse, Status> {
     if request.selection.is_some() {
-        return Err(status::invalid("selection", "does not go with delayed messages"));
+        return Err(status::invalid("selection", "cannot be combined with delayed messages"));
     }
     if request.newest_first {
-        return Err(status::invalid("newest_first", "does not go with delayed messages"));
+        return Err(status::invalid("newest_first", "cannot be combined with delayed messages"));
     }
     let group = (!request.group.is_empty()).then_some(&request.group[..]);
     let query = PeekQuery { from: request.from_sequence, group, count_max, bytes_max: PEEK_BYTES_MAX };
@@ -225,8 +230,9 @@ fn peeked_to_proto(
 }
 
 fn past_delivery_to_proto(past: PastDelivery, wall: WallClock) -> v1::PastDelivery {
-    let (returned, delivered_ms, ended_ms) =
-        (past.reason, wall.wall_ms(past.delivered_ms), wall.wall_ms(past.ended_ms));
+    let returned = past.reason;
+    let delivered_ms = wall.wall_ms(past.delivered_ms);
+    let ended_ms = wall.wall_ms(past.ended_ms);
     let holder = Some(holder_to_proto(Holder { consumer: past.consumer, name: past.name }));
     v1::PastDelivery { holder, delivered_ms, ended_ms, returned }
 }

@@ -1,4 +1,5 @@
-//! A peek whose filter asks for ids reads only the messages that have them.
+//! An optimised peek for filters that name ids: it uses the selectors' id index to read only the messages
+//! that have them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,10 +15,11 @@ use crate::replica::Replica;
 use crate::replica::dispatch::Dispatcher;
 use crate::replica::selectors::SearchKind;
 
-/// If building the index takes longer, this page is read without it, and the next peek builds on.
+/// Timeout for building the index. After it, this page is read without the index, and the next peek continues
+/// to build it.
 const INDEX_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// As [`peek::peek`].
+/// Like [`peek::peek`], using the id index if the filter allows it.
 pub(super) async fn peek(
     dispatcher: &Arc<Dispatcher>,
     replica: &Arc<Replica>,
@@ -38,7 +40,8 @@ pub(super) async fn peek(
     Ok(page)
 }
 
-/// The first matches, and where the peek goes on behind them. `None`: the index does not help.
+/// Returns the first matches, and the position at which the peek continues. `None` if the index does not
+/// help.
 async fn look_up(
     dispatcher: &Arc<Dispatcher>,
     replica: &Arc<Replica>,

@@ -1,4 +1,4 @@
-//! Policies: settings for all queues whose names fit a pattern. See `Queues.PutPolicy`.
+//! Policies: settings for all queues whose names match a pattern. See `Queues.PutPolicy`.
 
 use std::collections::BTreeMap;
 
@@ -50,8 +50,8 @@ fn policy_to_proto(policy: &PutPolicy) -> v1::Policy {
     }
 }
 
-/// Creates, changes or deletes the policy `name`, and answers once the shards of its queues have applied
-/// that.
+/// Creates, changes or deletes the policy `name`, and responds once the shards of its queues have applied the
+/// change.
 pub(in crate::api) async fn change<Q, A>(
     call: &AdminCall<'_, Q>,
     name: &str,

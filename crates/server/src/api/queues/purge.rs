@@ -1,4 +1,5 @@
-//! `Queues.PurgeQueue`. A purge that keeps the messages in flight takes an entry for each page of others.
+//! `Queues.PurgeQueue`. A purge that keeps the messages in flight removes the others page by page, with one
+//! entry for each page.
 
 use futures::future::join_all;
 use phalanx_proto::v1;

@@ -1,4 +1,4 @@
-//! Schedules as clients write and read them: see `Queues.PutSchedule`.
+//! Validates schedules, and converts them from and to their wire format: see `Queues.PutSchedule`.
 
 use phalanx_proto::v1;
 use phalanx_state_machine::command::{CommandKind, PutSchedule};

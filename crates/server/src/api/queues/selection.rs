@@ -35,13 +35,15 @@ pub(in crate::api) struct Matched {
     pub(in crate::api) messages: Vec<(v1::Message, PeekedMessage)>,
     /// The messages that were scanned, in order.
     pub(in crate::api) scanned: Vec<Sequence>,
-    /// Their size, bytes.
+    /// The total size of the scanned messages, bytes.
     pub(in crate::api) scanned_bytes: u64,
     /// Where the next page begins.
     pub(in crate::api) next: Option<Sequence>,
 }
 
 impl<'a> Matcher<'a> {
+    /// Validates a selection, and parses its filter.
+    ///
     /// # Errors
     /// `INVALID_ARGUMENT` for a malformed filter, too many sequences, and a state that cannot be selected.
     pub(in crate::api) fn new(

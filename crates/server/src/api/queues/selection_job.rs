@@ -1,9 +1,9 @@
 //! `Queues.Sift`: deletes, moves or redrives the messages that match a selection and are not in flight, a
 //! page at a time.
 //!
-//! The leader finds the messages, and gives the state machine a list of their sequences. A message that a
-//! consumer got meanwhile is left alone. A call changes only messages that it has scanned. So a caller that
-//! repeats a call, or continues where it ended, changes nothing twice, whichever node leads by then.
+//! The leader finds the messages, and gives the state machine a list of their sequences. A message that was
+//! leased meanwhile is skipped. A call changes only messages that it has scanned. So a caller that retries a
+//! call, or continues where it ended, changes nothing twice, even after a change of leader.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -70,7 +70,8 @@ impl AdminCall<'_, v1::SiftRequest> {
         let sequences = |messages: &[(v1::Message, PeekedMessage)]| -> Vec<Sequence> {
             messages.iter().map(|(_, seen)| seen.sequence).collect()
         };
-        let (uid, sequences) = (entry.uid, sequences(&matched.messages));
+        let uid = entry.uid;
+        let sequences = sequences(&matched.messages);
         match action {
             _ if sequences.is_empty() => {}
             v1::SiftAction::Count | v1::SiftAction::CheckMove => {}
@@ -108,7 +109,7 @@ impl AdminCall<'_, v1::SiftRequest> {
         Ok(answer)
     }
 
-    /// Whether a redrive leaves this message to the program that will ask for it by its sequence.
+    /// Whether a redrive skips this deferred message, which its application will request by sequence.
     fn spares(&self, replica: &Replica, entry: &QueueEntry, seen: &PeekedMessage) -> bool {
         self.request.action() == v1::SiftAction::Redrive
             && seen.park_reason == ParkReason::Deferred
@@ -120,8 +121,9 @@ impl AdminCall<'_, v1::SiftRequest> {
             )
     }
 
-    /// A move takes other messages of a subscription only if it sends them back, or names their state or
-    /// their sequences. Programs clear away parked messages with a move that names nothing.
+    /// Whether a move from a subscription takes only parked messages. It takes others only if it sends them
+    /// back, or names their state or sequences, because applications clear away parked messages with a move
+    /// that names nothing.
     fn moves_only_parked(&self, entry: &QueueEntry) -> bool {
         let selection = self.request.selection.as_ref();
         entry.kind() == QueueKind::Subscription
@@ -166,8 +168,8 @@ impl AdminCall<'_, v1::SiftRequest> {
         Ok(())
     }
 
-    /// Where messages are moved to. `None`: they should return to their origin, which is
-    /// gone or takes no messages.
+    /// Resolves the queue to which messages are moved. `None` if they should return to their origin, and that
+    /// is gone or accepts no messages.
     async fn resolve_target(
         &self,
         name: &str,
@@ -209,7 +211,8 @@ impl AdminCall<'_, v1::SiftRequest> {
         Ok(entry)
     }
 
-    /// The topic stores the messages, so the caller must be allowed to publish to it.
+    /// Authorizes a move to a subscription. Its topic stores the messages, so the caller must be allowed to
+    /// publish to it.
     async fn admit_subscription(&self, entry: &QueueEntry) -> Result<(), Status> {
         let (namespace, name) = topic_of(entry);
         if name.is_empty() {

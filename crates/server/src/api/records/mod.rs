@@ -28,7 +28,7 @@ use crate::status;
 const PAGE_SIZE_DEFAULT: u32 = 100;
 /// Most records of a page.
 const PAGE_SIZE_MAX: u32 = 1_000;
-/// A page ends with the record that brings it to this size, bytes: any client takes an answer of 4 MiB.
+/// A page ends with the record that brings it to this size, bytes. Any client accepts a response of 4 MiB.
 const PAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Most queues that one call of `ListRecords` asks about.
 const QUEUE_UIDS_MAX: usize = 16_384;
@@ -159,7 +159,7 @@ impl Records for RecordsApi {
         let after = match page_token.split_once(TOKEN_SEPARATOR) {
             Some((kind, key)) => Some((kind.to_owned(), key.to_owned())),
             None if page_token.is_empty() => None,
-            None => return Err(status::invalid("page_token", "is not that of an answer")),
+            None => return Err(status::invalid("page_token", "is not from an earlier page")),
         };
         if queue_uids.len() > QUEUE_UIDS_MAX {
             return Err(status::invalid("queue_uids", format!("at most {QUEUE_UIDS_MAX}")));
@@ -182,7 +182,7 @@ impl Records for RecordsApi {
         let selection = selection(&call.namespace, &call.request.kind, &call.request.prefix)?;
         let permit = Arc::clone(&self.watches).try_acquire_owned();
         let permit = permit.map_err(|_| {
-            let why = format!("{WATCHES_MAX} callers watch records through this node, as many as may");
+            let why = format!("this node has reached its limit of {WATCHES_MAX} record watches");
             status::overloaded(why, status::RETRY_FULL)
         })?;
         let frames = watch::open(call.state, &call.caller, call.request.clone(), (selection, permit)).await?;
@@ -199,7 +199,8 @@ impl Records for RecordsApi {
     }
 }
 
-/// Gateways act in the names that their records state, so these records are protected like their queues.
+/// Authorizes access to a kind of record. Gateways act on behalf of the users that their records name, so
+/// those records are protected like the gateways' queues.
 fn admit_kind<Q>(call: &AdminCall<'_, Q>, rule: &Rule, kind: &str) -> Result<(), Status> {
     if !kind.starts_with(GATEWAY_PREFIX) {
         return Ok(());
@@ -227,7 +228,7 @@ fn selection(namespace: &str, kind: &str, prefix: &str) -> Result<RecordSelectio
     Ok(RecordSelection { namespace: namespace.to_owned(), kind: kind.to_owned(), prefix: prefix.to_owned() })
 }
 
-/// The records behind the kind and key `after`, as many as fit a page.
+/// The records after the kind and key `after`, as many as fit a page.
 fn read_page(
     replica: &Replica,
     selection: &RecordSelection,

@@ -1,9 +1,10 @@
-//! `Records.WatchRecords`: the changes of records, from a version on.
+//! `Records.WatchRecords`: streams the changes of records after a given version.
 //!
-//! The catalog's leader answers, because only its copy of the records is known to be new. It reads the next
-//! changes when the caller takes them, and keeps none meanwhile. So a slow caller costs no memory: it gets
-//! only the last change of each record. If it falls so far behind that deletions are forgotten, its stream
-//! ends, and it begins again. Invariant: a frame's version never exceeds what its caller has got.
+//! The catalog's leader serves the stream, because only its copy of the records is known to be current. It
+//! reads the next changes when the caller is ready for them, and buffers none. So a slow caller costs no
+//! memory: it gets only the last change of each record. If it falls so far behind that deletions are
+//! forgotten, its stream ends, and it must start over. Invariant: a frame's version never exceeds what its
+//! caller has received.
 
 use std::sync::Arc;
 
@@ -31,17 +32,17 @@ use crate::routing::node_state::NodeState;
 use crate::routing::router::{self, Leader};
 use crate::status::{self, Reason};
 
-/// Most changes that are looked at before entries are applied again.
+/// Maximum number of changes that are scanned under one lock, which blocks the apply path.
 const SCAN_CHANGES_MAX: usize = 4_096;
 /// A frame ends with the value that brings it to this size, bytes.
 const FRAME_VALUE_BYTES_MAX: usize = 1024 * 1024;
-/// A caller for which there are no changes is told the new version after so many of others. So it can go on
-/// from there, and need not begin again.
+/// Number of irrelevant changes after which a caller is sent the new version anyway. It can then resume from
+/// there, instead of starting over.
 const SILENT_VERSIONS_MAX: u64 = 1_000;
 const _: () = assert!(SILENT_VERSIONS_MAX < RECORD_DELETIONS_MAX as u64);
 
-/// Begins to answer a call, here or on the node that leads. `watched` is what the caller wants to see, and
-/// the permit that it holds until it stops.
+/// Opens a watch, on this node or by forwarding it to the leader. `watched` has the caller's selection, and
+/// the permit that the watch holds until it ends.
 ///
 /// # Errors
 /// `CHANGES_FORGOTTEN`, or why the catalog's leader cannot be asked.
@@ -70,7 +71,7 @@ pub(super) async fn open(
     }
 }
 
-/// A caller that this node answers as the catalog's leader.
+/// A watch that this node serves as the catalog's leader.
 struct RecordWatch {
     replica: Arc<Replica>,
     selection: RecordSelection,
@@ -78,7 +79,8 @@ struct RecordWatch {
     version: u64,
     /// The version of the last frame; `None`: there was none.
     told_version: Option<u64>,
-    /// If the caller began without records: the newest version then. It needs no deletions up to that one.
+    /// If the caller started without records: the newest version at that time. It needs no deletions up to
+    /// that version.
     began_at: u64,
     applied: watch::Receiver<u64>,
     leadership: watch::Receiver<Leadership>,
@@ -108,7 +110,7 @@ impl RecordWatch {
             replica,
             _permit: permit,
         };
-        // So that the answer itself says it, and not only its first frame.
+        // Read once now, so that an error fails the call itself rather than its first frame.
         watch.read().map(|_| watch)
     }
 
@@ -124,7 +126,7 @@ impl RecordWatch {
         frames.boxed()
     }
 
-    /// The next frame, when there is something to tell.
+    /// Waits for the next frame.
     async fn next(&mut self) -> Result<v1::WatchRecordsResponse, Status> {
         loop {
             self.applied.borrow_and_update();
@@ -178,7 +180,7 @@ impl RecordWatch {
     }
 }
 
-/// Resolves when this node does not lead any more: its records may be old then.
+/// Resolves when this node loses leadership, after which its records may be stale.
 async fn leadership_lost(leadership: &mut watch::Receiver<Leadership>, term: u64) {
     // An error means that the group has stopped.
     let _ = leadership.wait_for(|now| !now.is_leader || now.term != term).await;

@@ -1,4 +1,5 @@
-//! `Stats.GetBooks` and `Stats.ListBooks`.
+//! `Stats.GetBooks` and `Stats.ListBooks`. The *books* of a queue count its messages by the reason why they
+//! ended (ADR 0085).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -173,7 +174,7 @@ fn sums_of_parts(mut parts: Vec<v1::Books>) -> Vec<v1::Books> {
     sums.into_values().collect()
 }
 
-/// Both shards of a queue that has just moved may have it.
+/// Removes duplicate rows. A queue that has just moved may be reported by both shards.
 fn keep_each_once(rows: &mut Vec<v1::Books>) {
     rows.sort_by_key(|books| books.uid);
     rows.dedup_by_key(|books| books.uid);

@@ -1,6 +1,6 @@
-//! Collects a page or a history from the leaders of all shards, with one call to each node.
+//! Collects a page of statistics or a history from the leaders of all shards, with one call to each node.
 //!
-//! Invariant: a shard counts in at most one answer, also while its leader changes.
+//! Invariant: a shard counts in at most one response, even while its leader changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -26,20 +26,20 @@ use crate::status::{self, Reason};
 /// `ShardStats.Collect`, which only nodes can call.
 pub(super) const COLLECT: Rule = Rule { path: "/phalanx.raft.v1.ShardStats/Collect", ..LIST_QUEUE_STATS };
 
-/// How long the leaders have to answer. A page without one shard helps more than none.
+/// Timeout for the leaders' responses. A page that lacks one shard is more useful than no page.
 const ANSWER_WAIT: Duration = Duration::from_secs(1);
-/// Their further time for each queue of the cluster, since they may have to walk all that they lead.
+/// Additional timeout for each queue of the cluster, since a leader may have to walk all its queues.
 const ANSWER_WAIT_PER_QUEUE: Duration = Duration::from_micros(4);
-/// Pause before the shards that nobody answered for are asked for again.
+/// Delay before the shards that no response covered are requested again.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// The answers of the leaders.
+/// The responses of the leaders.
 pub(super) struct CollectedStats {
     pub(super) answers: Vec<CollectStatsResponse>,
     pub(super) missing_shards: BTreeSet<RaftGroupId>,
 }
 
-/// Answers `ListQueueStats`.
+/// Serves `ListQueueStats`.
 pub(super) async fn page(
     call: &AdminCall<'_, v1::ListQueueStatsRequest>,
 ) -> Result<v1::ListQueueStatsResponse, Status> {
@@ -49,7 +49,9 @@ pub(super) async fn page(
     let part = if query.offset == 0 { StatsPart::RowsWithTrends } else { StatsPart::Rows };
     let request = CollectStatsRequest { query: Some(query.clone()), part: part.into(), ..Default::default() };
     let collected = collect(call, all_shards(call.state)?, &request).await?;
-    let (mut queues, mut matching, mut totals) = (Vec::new(), 0, v1::QueueTotals::default());
+    let mut queues = Vec::new();
+    let mut matching = 0;
+    let mut totals = v1::QueueTotals::default();
     for row in part_sums::of(collected.answers.iter().flat_map(|answer| answer.parts.clone()).collect()) {
         totals.add_queue(&row);
         query.uncount_if_omitted(&row, &mut totals);
@@ -74,7 +76,7 @@ pub(super) async fn page(
     Ok(v1::ListQueueStatsResponse { queues, matching, totals: Some(totals), missing_shards })
 }
 
-/// Answers `ClusterHistory`.
+/// Serves `ClusterHistory`.
 pub(super) async fn history(call: &AdminCall<'_, v1::ClusterHistoryRequest>) -> Result<v1::History, Status> {
     let query = v1::ListQueueStatsRequest { namespace: call.namespace.clone(), ..Default::default() };
     let request =
@@ -89,7 +91,8 @@ pub(super) async fn history(call: &AdminCall<'_, v1::ClusterHistoryRequest>) -> 
 }
 
 async fn add_trends<Q>(call: &AdminCall<'_, Q>, rows: &mut [v1::QueueStats]) -> Result<(), Status> {
-    let (namespace, limit) = (call.namespace.clone(), rows.len() as u32);
+    let namespace = call.namespace.clone();
+    let limit = rows.len() as u32;
     let request = CollectStatsRequest {
         shards: Vec::new(),
         books: None,
@@ -117,10 +120,10 @@ pub(super) fn all_shards(state: &NodeState) -> Result<BTreeSet<RaftGroupId>, Sta
     shards.ok_or_else(|| status::unavailable("this node does not know the catalog yet"))
 }
 
-/// Asks until every shard is answered for, or the time is over.
+/// Queries the leaders, and retries until every shard is covered or the time is over.
 ///
 /// # Errors
-/// `UNSUPPORTED` if a shard is missing that an older node may lead; the refusal of a leader.
+/// `UNSUPPORTED` if a shard is missing that an older node may lead, or a leader's permanent error.
 pub(super) async fn collect<Q>(
     call: &AdminCall<'_, Q>,
     shards: BTreeSet<RaftGroupId>,
@@ -142,7 +145,7 @@ pub(super) async fn collect<Q>(
             match outcome {
                 Ok(answer) => collected.add(answer),
                 Err(error) if is_refusal(&error) => refusals.push((shards, error)),
-                Err(error) => tracing::debug!(?shards, %error, "no numbers of these shards"),
+                Err(error) => tracing::debug!(?shards, %error, "no statistics for these shards"),
             }
         }
         let is_missing = |shard| collected.missing_shards.contains(shard);
@@ -157,7 +160,7 @@ pub(super) async fn collect<Q>(
 }
 
 impl CollectedStats {
-    /// Takes an answer, unless an earlier one has a shard of it: its other shards are then asked for again.
+    /// Adds a response, unless it overlaps an earlier one. Its other shards are then requested again.
     fn add(&mut self, answer: CollectStatsResponse) {
         if answer.shards.iter().all(|shard| self.missing_shards.contains(shard)) {
             answer.shards.iter().for_each(|shard| _ = self.missing_shards.remove(shard));
@@ -179,7 +182,7 @@ fn possible_leaders(state: &NodeState, shards: &BTreeSet<RaftGroupId>) -> BTreeM
     by_node
 }
 
-/// Asks one node, which may be this one. Gives `shards` back with the answer.
+/// Queries one node, which may be this one. Returns `shards` together with the response.
 async fn ask<Q>(
     call: &AdminCall<'_, Q>,
     node: NodeId,
@@ -200,7 +203,7 @@ async fn ask<Q>(
     (shards, answer.await)
 }
 
-/// Whether the node is there and will not answer this call, however often it is asked.
+/// Whether the error is permanent: the node is reachable, but a retry would fail again.
 fn is_refusal(error: &Status) -> bool {
     status::has_reason(error, Reason::Unsupported)
         || matches!(error.code(), Code::PermissionDenied | Code::InvalidArgument)

@@ -11,7 +11,7 @@ use crate::stats::NodeStats;
 use crate::stats::shard_walk::{ShardView, Viewer};
 use crate::status;
 
-/// Answers for those shards of the request that this node leads, with the queues that the caller may see.
+/// Reports the requested shards that this node leads, with the queues that the caller may see.
 pub(super) async fn answer<Q>(
     call: &AdminCall<'_, Q>,
     request: &CollectStatsRequest,

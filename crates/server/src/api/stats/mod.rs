@@ -1,7 +1,8 @@
-//! `phalanx.v1.Stats`: numbers of many queues at once, their last hour, and the namespaces.
+//! `phalanx.v1.Stats`: the statistics of many queues at once, their history of the last hour, and the list of
+//! namespaces.
 //!
-//! The node that is asked collects from the leaders of all shards. Each of them leaves out the queues that
-//! the caller may not see before it counts, adds or orders anything.
+//! The called node collects them from the leaders of all shards. Each leader omits the queues that the caller
+//! may not see before it counts, sums or sorts anything.
 
 mod books;
 mod collect;

@@ -21,7 +21,7 @@ const NAMES_PER_LOCK: usize = 64;
 /// Replaces a namespace that the caller may not observe by one that it may, if there is one.
 pub(super) async fn choose_for_admission(state: &NodeState, caller: &Caller, namespace: &mut String) {
     let is_allowed = |namespace: &str| may_observe(state, caller, namespace);
-    // Whoever has no name has no rights of its own, and must not make the node search.
+    // An anonymous caller has no permissions of its own, and must not be able to make the node search.
     if caller.principal != Principal::Anonymous
         && convert::namespace(namespace).is_ok_and(|named| !is_allowed(named))
         && let Some(other) = find_name(state, "", namespaces_after, is_allowed).await
@@ -36,8 +36,10 @@ pub(super) async fn list(
     let size = page_size(call.request.page_size);
     call.at_catalog(CallKind::Read, async |replica| {
         catalog_reader::linearize(&replica, time_left(call.deadline)).await?;
-        let (state, caller) = (call.state, &call.caller);
-        let (mut found, mut after) = (Vec::new(), call.request.page_token.clone());
+        let state = call.state;
+        let caller = &call.caller;
+        let mut found = Vec::new();
+        let mut after = call.request.page_token.clone();
         while found.len() <= size
             && let Some(namespace) =
                 find_name(state, &after, namespaces_after, |one| may_observe(state, caller, one)).await
@@ -70,7 +72,7 @@ fn namespaces_after(catalog: &Catalog, after: &str) -> Vec<String> {
     catalog.namespaces_after(after).take(NAMES_PER_LOCK).map(str::to_owned).collect()
 }
 
-/// The first name behind `after` that is wanted, in this node's copy of the catalog.
+/// The first wanted name after `after`, in this node's copy of the catalog.
 async fn find_name(
     state: &NodeState,
     after: &str,

@@ -132,7 +132,7 @@ fn binding_with_state(state: &NodeState, entry: &QueueEntry) -> v1::Binding {
     binding
 }
 
-/// Asks this node's copy of the catalog.
+/// Whether a binding's target was deleted, according to this node's copy of the catalog.
 fn is_target_deleted(state: &NodeState, binding: &QueueEntry) -> bool {
     let target = binding.source.as_ref().map_or(0, |source| source.target);
     state

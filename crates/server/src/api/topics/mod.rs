@@ -101,7 +101,8 @@ impl Topics for AdminApi {
             self.admit(request, &authorize::LIST_TOPICS, |asked| RequestTarget::Namespace(&asked.namespace))?;
         let size = page_size(call.request.page_size);
         call.read_catalog(|replica| {
-            let (of, from) = ((QueueKind::Topic, &*call.namespace), (&*call.request.page_token, size + 1));
+            let of = (QueueKind::Topic, &*call.namespace);
+            let from = (&*call.request.page_token, size + 1);
             let is_visible = |name: &str| call.is_visible(name);
             let topics = catalog_reader::list_visible(&replica, of, from, topics::topic_to_proto, is_visible);
             let (topics, next_page_token) = cut_page(topics, size, |topic| &topic.name);
@@ -168,7 +169,7 @@ impl Topics for AdminApi {
         if asked.topic.is_empty() {
             standalone::admit_conditions(&call, &mut update).await?;
         }
-        // In the request itself, because an older leader would store a mask that is forwarded to it.
+        // Unmask in the request itself, because an older leader would store a mask that is forwarded to it.
         unmask(call.state, (&update.namespace, &update.name), call.request.annotations.as_mut()).await?;
         let asked = &call.request;
         call.update(update, asked.annotations.as_ref(), asked.known, topics::subscription_to_proto).await

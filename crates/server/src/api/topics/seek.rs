@@ -1,4 +1,5 @@
-//! Moves a subscription, and resolves the position at which one is to go on.
+//! `Topics.SeekSubscription`: moves a subscription to another position in its topic. It also resolves the
+//! start position of a new subscription.
 
 use std::sync::Arc;
 
@@ -40,7 +41,8 @@ pub(super) async fn seek(
     call.at_queue(&name, SUBSCRIPTION, CallKind::Write, serve).await
 }
 
-/// `moved` is the name of the subscription that is moved; empty for a new one.
+/// Resolves a `Place` to a position in the topic. `moved` is the name of the subscription that seeks, or
+/// empty for a new one.
 pub(super) async fn position<Q: Sync>(
     call: &AdminCall<'_, Q>,
     field: &'static str,

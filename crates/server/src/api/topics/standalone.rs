@@ -1,4 +1,5 @@
-//! Standalone subscriptions: the rights that they need on their topic, and their lists.
+//! Standalone subscriptions, which have names of their own and may outlive their topic: the permissions that
+//! they need on the topic, and their listings.
 
 use phalanx_proto::v1;
 use phalanx_state_machine::catalog::QueueEntry;
@@ -37,8 +38,8 @@ pub(super) fn admit_source(
     Ok(v1::TopicName { namespace: namespace.clone(), name: source.name.clone() })
 }
 
-/// Who manages the topic decides which of its messages a subscription gets. Ties the update to the row that
-/// was checked.
+/// Authorizes a change of pattern or filter, which is for those who manage the topic. Ties the update to the
+/// row that was checked.
 pub(super) async fn admit_conditions(
     call: &AdminCall<'_, v1::UpdateSubscriptionRequest>,
     update: &mut UpdateQueue,
@@ -58,7 +59,8 @@ pub(super) async fn admit_conditions(
     call.admit_also(Action::Manage, &topic.namespace, &topic.name)
 }
 
-/// A page of those of a namespace. Holds the catalog's lock only for one page of rows at a time.
+/// A page of the standalone subscriptions of a namespace. Holds the catalog's lock only for one page of rows
+/// at a time.
 pub(super) fn of_namespace(call: &ListCall<'_>, replica: &Replica) -> v1::ListSubscriptionsResponse {
     let size = page_size(call.request.page_size);
     let mut after = call.request.page_token.as_str().max("/").to_owned();
@@ -80,7 +82,7 @@ pub(super) fn of_namespace(call: &ListCall<'_>, replica: &Replica) -> v1::ListSu
     v1::ListSubscriptionsResponse { subscriptions, next_page_token }
 }
 
-/// A page of those of a topic. Its token is the last uid.
+/// A page of the standalone subscriptions of a topic. The page token is the last uid.
 pub(super) fn of_topic(
     call: &ListCall<'_>,
     replica: &Replica,
@@ -89,7 +91,7 @@ pub(super) fn of_topic(
     let size = page_size(asked.page_size);
     let after: QueueUid = match asked.page_token.as_str() {
         "" => 0,
-        token => token.parse().map_err(|_| status::invalid("page_token", "is not one of this list"))?,
+        token => token.parse().map_err(|_| status::invalid("page_token", "is not from an earlier page"))?,
     };
     let found = replica.group.read(|machine| {
         let catalog = machine.catalog_state()?;
