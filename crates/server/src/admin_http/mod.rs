@@ -1,8 +1,8 @@
-//! Health checks and metrics over HTTP: `/healthz` (is the process alive?), `/readyz` (does it take its part,
-//! so that another node may stop?) and `/metrics`.
+//! Health checks and metrics over HTTP: `/healthz` (liveness), `/readyz` (readiness: the node does its part,
+//! so another node may stop) and `/metrics`.
 //!
 //! `/healthz` never depends on other nodes, because a restart only helps against problems of this process.
-//! `/readyz` shows what [`crate::health`] has decided.
+//! `/readyz` reports what [`crate::health`] has decided.
 
 pub mod metrics;
 
@@ -27,14 +27,14 @@ use metrics::{Metrics, text};
 
 /// The event loop and the log must make progress within this time. Otherwise the process counts as stuck.
 pub const STALL_MAX: Duration = Duration::from_secs(5);
-/// Time between two signs of life of the event loop.
+/// Interval between the event loop's heartbeats.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The state that the health checks report.
 pub struct Health {
     clock: Arc<dyn Clock>,
     last_progress: Mutex<LastProgress>,
-    /// `None`: the node is ready.
+    /// Why the node is not ready, or `None` if it is.
     unready_reason: Mutex<Option<String>>,
     is_stopping: AtomicBool,
     failure: Mutex<Option<String>>,
@@ -66,17 +66,17 @@ impl Health {
         })
     }
 
-    /// Sets why the node is not ready; `None`: it is.
+    /// Sets why the node is not ready. `None` marks it as ready.
     pub fn set_unready_reason(&self, reason: Option<String>) {
         *self.unready_reason.lock() = reason;
     }
 
-    /// Ends the readiness for good.
+    /// Marks the node as permanently not ready, because it is stopping.
     pub fn begin_stop(&self) {
         self.is_stopping.store(true, Ordering::Release);
     }
 
-    /// Why the node is not ready; `None`: it is.
+    /// Why the node is not ready, or `None` if it is.
     #[must_use]
     pub fn unready_reason(&self) -> Option<String> {
         if self.is_stopping.load(Ordering::Acquire) {
@@ -142,7 +142,7 @@ impl Health {
 /// Serves the health checks and metrics until `stop`.
 ///
 /// # Errors
-/// When the listener fails for good.
+/// When the listener fails permanently.
 pub async fn serve(bound: BoundListener, metrics: Metrics, stop: CancellationToken) -> io::Result<()> {
     let (health, ready) = (Arc::clone(&metrics.health), Arc::clone(&metrics.health));
     let healthz = move || {

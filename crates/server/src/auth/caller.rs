@@ -1,7 +1,7 @@
-//! Who calls, and over which listener.
+//! The identity of a caller, and the listener on which its call arrived.
 //!
-//! Invariant: hop count and principal are read from metadata on the peer listener only. On the client
-//! listener the same names mean nothing, so that nobody can speak for somebody else.
+//! Invariant: the hop count and the principal are read from metadata only on the peer listener. The client
+//! listener ignores these keys, so that no client can impersonate another.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -14,19 +14,19 @@ use crate::auth::audit::AuditContext;
 use crate::auth::authorize::Principal;
 use crate::status;
 
-/// Metadata: how often the request was forwarded. Only 1 exists.
+/// The metadata key for the number of times that a request was forwarded. The only valid value is 1.
 pub const HOP_HEADER: &str = "phalanx-hop";
-/// Metadata: the principal that the forwarding node saw.
+/// The metadata key for the principal that the forwarding node has authenticated.
 pub const PRINCIPAL_HEADER: &str = "phalanx-principal";
-/// Longest time a unary request may take here when the caller named no deadline.
+/// The deadline of a unary call whose caller has set none, and the maximum of any other.
 pub const UNARY_DEADLINE_DEFAULT: Duration = Duration::from_secs(15);
 
 /// Where a service is mounted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Listener {
-    /// Clients: what they claim about themselves is ignored.
+    /// The client listener, which ignores what callers claim about themselves in metadata.
     Client,
-    /// Peers: they pass on the principal of the client that called them.
+    /// The peer listener, on which nodes pass on the principal of their client.
     Peer,
 }
 
@@ -37,12 +37,11 @@ pub(crate) struct Revocation(pub(crate) CancellationToken);
 /// Who made a call, and how it arrived.
 #[derive(Clone, Debug, Default)]
 pub struct Caller {
-    /// The name that was proven, if any.
+    /// The authenticated name, if any.
     pub principal: Principal,
-    /// Cancelled when the password that proved it no longer holds. Only the node that the client called has
-    /// it.
+    /// Cancelled when the caller's credential is revoked. Set only on the node that the client called.
     pub revoked: Option<CancellationToken>,
-    /// Where a consumer's stream comes from, for listings. Other calls have none.
+    /// The client's address, which listings of consumers show. Set only for a consumer's stream.
     pub address: Option<SocketAddr>,
     /// A peer has forwarded the call: it must not be forwarded again.
     pub is_forwarded: bool,
@@ -70,7 +69,7 @@ impl Caller {
     ) -> Result<Self, Status> {
         let timeout = metadata.get("grpc-timeout").and_then(|text| parse_timeout(text.to_str().ok()?));
         if listener == Listener::Client {
-            // The listener has put it there, never the client.
+            // The listener has inserted this extension. A client cannot.
             let principal = extensions.get().cloned().unwrap_or(Principal::Anonymous);
             let audit = extensions.get().cloned().unwrap_or_default();
             let revoked = extensions.get().map(|Revocation(token)| token.clone());
@@ -96,7 +95,7 @@ impl Caller {
         Self::forwarded(principal.unwrap_or_default(), timeout)
     }
 
-    /// The caller whom a peer has named.
+    /// The caller of a forwarded call, as the peer has named it.
     ///
     /// # Errors
     /// `UNAUTHENTICATED` when `principal` is malformed.

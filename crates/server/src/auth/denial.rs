@@ -1,4 +1,4 @@
-//! When the access rules refuse a call, and what its caller is told.
+//! Detects when a running call loses its permission, and builds the errors for denied calls.
 
 use tonic::Status;
 
@@ -6,8 +6,7 @@ use super::authorize::{self, Action, Authorizer, Denied, Principal, Rule, Target
 use super::caller::Caller;
 use crate::status::{self, Reason};
 
-/// Resolves when an admitted call must end: the caller has lost the permission, or the password that proved
-/// it.
+/// Resolves when an admitted call must end, because the caller's permission or credential was revoked.
 pub(crate) async fn wait(
     authorizer: &dyn Authorizer,
     caller: &Caller,
@@ -28,7 +27,7 @@ pub(crate) async fn wait(
     }
 }
 
-/// Checks that the password with which a call began is still that of its caller.
+/// Checks that the password or token key with which a call was authenticated is still valid.
 ///
 /// # Errors
 /// `UNAUTHENTICATED`.
@@ -43,7 +42,7 @@ pub(crate) fn check_password_holds(caller: &Caller) -> Result<(), Status> {
     Ok(())
 }
 
-/// The caller may not do that. The text names the caller, and does not reveal whether the target exists.
+/// The status of a denied call. Its message names the caller, and does not reveal whether the target exists.
 #[must_use]
 pub fn to_status(principal: &Principal, denied: &Denied, target: &Target<'_>) -> Status {
     let what = match denied.action {

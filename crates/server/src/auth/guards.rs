@@ -1,7 +1,8 @@
-//! Guards against accidents with what gateways keep (ADR 0086). Access rules decide who may do it at all.
+//! Guards against accidental changes to the internal objects of gateways (ADR 0086). They do not replace
+//! access rules.
 //!
-//! Gateways, and commands that were forced, make the same calls as any program. So the guards hold for the
-//! calls that ask for them, and the node that the client has called applies them before it forwards.
+//! Gateways and forced commands make the same calls as any other program. So the guards apply only to calls
+//! that request them, and the node that the client called checks them before it forwards the call.
 
 use phalanx_proto::FEEDS_ANNOTATION;
 use phalanx_state_machine::catalog::QueueEntry;
@@ -12,8 +13,8 @@ use tonic::Status;
 use super::authorize::{self, Rule, Target};
 use crate::status;
 
-/// The calls that write into or destroy their target. Operators still redrive, move and delete the messages
-/// of users that are stuck in a gateway's queue.
+/// The calls that write to or destroy their target. Operators can still redrive, move and delete user
+/// messages that are stuck in a gateway's queue.
 const GUARDED_RULES: [Rule; 14] = [
     authorize::SEND,
     authorize::SEND_EACH,
@@ -32,14 +33,14 @@ const GUARDED_RULES: [Rule; 14] = [
 ];
 /// The topic whose routing keys are the topic strings of AMQP 1.0 and IBM MQ.
 const TOPIC_TREE: &str = "amqp.topics";
-/// Begins the name of a deleted topic whose log stays for standalone subscriptions.
+/// The name prefix of a deleted topic whose log is kept for standalone subscriptions.
 const DELETED_PREFIX: &str = "~deleted.";
 const PARTITION_ANNOTATION: &str = "kafka.topic-id";
 const SNAPSHOT_ANNOTATION: &str = "pubsub.snapshot";
 /// Hexadecimal digits in the name of the backlog of an SNS subscription over HTTP.
 const SNS_ID_CHARS: usize = 12;
 
-/// The guards that need only the name of a call's target.
+/// Checks the guards that need only the name of a call's target.
 pub(crate) fn check_call(rule: &Rule, target: &Target<'_>) -> Result<(), Status> {
     let Target::Queue { name, .. } = *target else { return Ok(()) };
     if name == TOPIC_TREE && [authorize::SEND, authorize::DELETE_TOPIC].contains(rule) {
@@ -48,14 +49,15 @@ pub(crate) fn check_call(rule: &Rule, target: &Target<'_>) -> Result<(), Status>
     if name.starts_with(DELETED_PREFIX) && *rule == authorize::DELETE_TOPIC {
         return Err(refusal(name, "holds the messages of standalone subscriptions"));
     }
-    // The rule for a kind of records comes here with another kind of target.
+    // The calls for records pass the kind of record as the target's name, so the kind of target is not
+    // compared.
     if GUARDED_RULES.iter().any(|guarded| guarded.path == rule.path && guarded.action == rule.action) {
         check_not_internal(name)?;
     }
     Ok(())
 }
 
-/// Refuses the name of a queue, topic or kind of records that a gateway keeps for itself.
+/// Rejects the name of a queue, topic or kind of record that is internal to a gateway.
 pub(crate) fn check_not_internal(name: &str) -> Result<(), Status> {
     if name.starts_with(GATEWAY_PREFIX) {
         return Err(refusal(name, "belongs to a gateway, whose clients depend on it"));
@@ -63,7 +65,7 @@ pub(crate) fn check_not_internal(name: &str) -> Result<(), Status> {
     Ok(())
 }
 
-/// Refuses to take one part out of an object that the clients of a gateway have made.
+/// Rejects the deletion of one part of an object that a gateway's clients have created.
 pub(crate) fn check_deletion(entry: &QueueEntry) -> Result<(), Status> {
     let has = |key: &str| entry.annotations.contains_key(key);
     let part = match entry.kind() {

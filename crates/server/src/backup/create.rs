@@ -1,4 +1,4 @@
-//! Makes a backup: reads the groups in their order, and writes frames as fast as the caller takes them.
+//! Creates a backup: reads the groups in order, and streams frames as fast as the caller consumes them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,10 +26,10 @@ use crate::replica::CATALOG;
 use crate::routing::node_state::NodeState;
 use crate::status::{self, Reason};
 
-/// Largest chunk, bytes. Clients may limit the size of messages to less than a frame.
+/// Maximum chunk size, in bytes. A client's limit on gRPC messages may be smaller than a frame.
 const CHUNK_BYTES_MAX: usize = 1024 * 1024;
 
-/// Takes the chunks of a backup.
+/// The channel to which the chunks of a backup are sent.
 pub type ChunkSender = mpsc::Sender<Result<v1::BackupChunk, Status>>;
 
 /// Reads groups for a backup.
@@ -44,12 +44,12 @@ impl GroupReader for NodeState {
     }
 }
 
-/// Most queues that may be created while a backup is made. A restore sets aside a uid for each.
+/// Maximum number of queues that may be created during a backup. A restore reserves a uid for each.
 const CREATED_MEANWHILE_MAX: u64 = 100_000;
 
 /// What goes into a backup.
 pub(crate) struct Scope {
-    /// `None`: all groups are from one moment.
+    /// The order in which to read the groups, or `None` for a cut.
     order: Option<ReadOrder>,
     /// All groups, the catalog's included.
     pub(crate) groups: Vec<RaftGroupId>,
@@ -71,7 +71,7 @@ impl Scope {
         }
     }
 
-    /// What is left of a cluster: its catalog, and what was found in its shards.
+    /// The scope of a backup from disks: the surviving catalog, and the queues that were found in the shards.
     pub(crate) fn of_salvaged(catalog: &Catalog, salvage: SalvagedQueues) -> Self {
         let entries: Vec<QueueEntry> = catalog.queues().map(|entry| salvage.entry(entry)).collect();
         Self { order: Some(ReadOrder::of(entries.iter())), salvage: Some(salvage), ..Self::of(Some(catalog)) }
@@ -126,8 +126,8 @@ pub(crate) async fn create(
     write(state.as_ref(), scope, origin, out).await
 }
 
-/// Refuses to read the shards one after the other where that could miss messages. Leaders check this, too,
-/// because a node of an older version that makes the backup does not.
+/// Fails if reading the shards one after the other could miss messages. Leaders also check this, because the
+/// node that makes the backup may run an older version that does not.
 pub(crate) fn check_ordered_reading(state: &NodeState) -> Result<(), Status> {
     state.catalog().group.read(|machine| match machine.catalog_state() {
         Some(catalog) if !Canary::BackupWithoutCut.is_planted() => check_order_exists(catalog.queues()),
@@ -183,7 +183,7 @@ pub(crate) async fn write(
         backup.saved = is_checked.then(SavedQueues::default);
         backup.write_shards(&mut shards).await?;
         let saved = backup.saved.take();
-        // Last, so that it has every queue that the shards had.
+        // The catalog is read last, so that it has every queue that the shards had.
         backup.write_group(CATALOG, 0).await?;
         backup.check_unchanged()?;
         if let Some(saved) = saved {
@@ -191,7 +191,7 @@ pub(crate) async fn write(
             saved.check(source, &shards, &backup.entries).await?;
         }
     } else {
-        // First, because it says which of two shards has a queue that moves.
+        // The catalog is read first, because it says which of two shards owns a moving queue.
         backup.write_group(CATALOG, 0).await?;
         backup.order = ReadOrder::of_cut(backup.entries.iter());
         backup.write_shards(&mut shards).await?;
@@ -211,7 +211,7 @@ impl Backup<'_> {
         while !bytes.is_empty() {
             let data = bytes.split_to(bytes.len().min(CHUNK_BYTES_MAX));
             let sending = self.out.send(Ok(v1::BackupChunk { data, ..v1::BackupChunk::default() }));
-            // Nothing waits for a backup from disks.
+            // A backup from disks needs no timeout, because it holds up no running cluster.
             let patience = if self.salvage.is_some() { Duration::MAX } else { PART_DEADLINE };
             match tokio::time::timeout(patience, sending).await {
                 Ok(Ok(())) => {}

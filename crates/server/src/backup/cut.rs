@@ -1,7 +1,8 @@
-//! Takes a *cut*: the state of all groups at one moment (ADR 0023).
+//! Coordinates a *cut*: a consistent snapshot of all groups at one moment (ADR 0023).
 //!
-//! It leads the nodes through the steps of [`super::cut_holder`], each step on all of them before the next.
-//! So there is a moment at which all leaders have paused. Clients wait for one round trip between the nodes.
+//! The coordinator takes the nodes through the steps of [`super::cut_holder`], and completes each step on all
+//! nodes before it starts the next. So there is a moment at which all leaders are paused. Clients wait for
+//! one round trip between the nodes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,20 +28,20 @@ use crate::status;
 
 /// No further attempt begins after this time.
 const RETRY_DEADLINE: Duration = Duration::from_secs(30);
-/// Shortest time between two attempts.
+/// Minimum delay before a retry.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
-/// Longest time that checkpoints wait in the first attempt, ms.
+/// How long checkpoints may be held back in the first attempt, in milliseconds.
 const PREPARE_MS: u64 = 1_000;
-/// Longest time that clients wait in the first attempt, ms.
+/// How long clients may be paused in the first attempt, in milliseconds.
 const PAUSE_MS: u64 = 100;
-/// Each attempt that gets that far adds the first limit to it, up to this multiple. So a slow cluster can
-/// make backups, too.
+/// The two limits grow linearly with each attempt that reaches all leaders, up to this multiple, so that a
+/// slow cluster can also make backups.
 const LIMIT_FACTOR_MAX: u64 = 10;
 
 /// The groups of a cut, each with the node that holds its rows.
 pub(super) struct Cut(BTreeMap<RaftGroupId, Arc<Mutex<Holder>>>);
 
-/// The call to one node.
+/// The stream to one node that holds a part of the cut.
 struct Holder {
     node: NodeId,
     groups: Vec<RaftGroupId>,
@@ -49,10 +50,10 @@ struct Holder {
 }
 
 impl Cut {
-    /// `None`: a leader runs an older version.
+    /// Takes a cut. Returns `None` if a leader runs an older version that does not support cuts.
     ///
     /// # Errors
-    /// When some group has had no steady leader for [`RETRY_DEADLINE`].
+    /// When some group has had no stable leader for [`RETRY_DEADLINE`].
     pub(super) async fn take(state: &Arc<NodeState>, groups: &[RaftGroupId]) -> Result<Option<Self>, Status> {
         let until = Instant::now() + RETRY_DEADLINE;
         let mut limit_factor = 0;
@@ -68,7 +69,7 @@ impl Cut {
             match taken {
                 Err(error) if status::is_transient(&error) && Instant::now() < until => {
                     tracing::debug!(message = error.message(), "the cut of a backup is tried again");
-                    // Two backups that have been in each other's way must not meet again.
+                    // Add jitter, so that two backups that have collided do not collide again.
                     let spread = state.clock.monotonic().subsec_micros() % 1_000;
                     tokio::time::sleep(RETRY_PAUSE + RETRY_PAUSE * spread / 1_000).await;
                 }
@@ -153,7 +154,8 @@ impl Holder {
     }
 
     fn send(&self, request: CutRequest) {
-        // The last request was answered, so there is room. If the call has ended, its response says why.
+        // The channel has room, because the previous request got its response. If the call has ended, the
+        // next response says why.
         let _ = self.requests.try_send(request);
     }
 

@@ -1,6 +1,8 @@
-//! A node's part in a [cut](super::cut): it holds the state of the groups that it leads, until it is read.
+//! A node's part in a [cut](super::cut): it pins the state of the groups that it leads until that has been
+//! read.
 //!
-//! Invariant: whatever becomes of the caller, groups and checkpoints wait no longer than it has said.
+//! Invariant: even if the coordinator fails, groups and checkpoints are held no longer than the limits it has
+//! sent.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,9 +24,9 @@ use crate::net::frames::FrameStream;
 use crate::routing::node_state::NodeState;
 use crate::{platform, status};
 
-/// Old values of changed rows that the groups of one cut keep in a node's memory together, bytes.
+/// Memory for the old values of changed rows, in bytes, for all groups of one cut on one node.
 const SAVED_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// Time that a leader has to confirm that it leads, before a cut.
+/// Timeout for a leader to confirm its leadership before a cut.
 const LEADERSHIP_DEADLINE: Duration = Duration::from_secs(2);
 
 struct Caller {
@@ -32,7 +34,7 @@ struct Caller {
     responses: mpsc::Sender<Result<CutResponse, Status>>,
 }
 
-/// Answers the requests of one cut. All is let go when they end, or the responses are dropped.
+/// Serves the requests of one cut. Everything is released when the requests end or the responses are dropped.
 pub(crate) fn hold_cut(state: Arc<NodeState>, requests: FrameStream<CutRequest>) -> FrameStream<CutResponse> {
     let (responses, receiver) = mpsc::channel(1);
     let mut caller = Caller { requests, responses: responses.clone() };
@@ -65,14 +67,14 @@ impl Caller {
         self.send_rows(state, ids.into_iter().zip(parts).collect()).await
     }
 
-    /// Returns when the caller asks for the pause, with the limit of that.
+    /// Prepares the groups, and waits for the request to pause. Also returns the time limit of the pause.
     async fn prepare(&mut self, groups: Vec<Arc<Group>>) -> Result<(Vec<PreparedCut>, u64), Status> {
         let prepared = join_all(groups.into_iter().map(Group::prepare_cut)).await;
         self.respond(None).await?;
         Ok((prepared, self.expect(CutStep::Pause).await?.limit_ms))
     }
 
-    /// Returns when all nodes have paused.
+    /// Pauses the groups, and returns when all nodes have paused.
     async fn pause(&mut self, prepared: Vec<PreparedCut>) -> Result<Vec<PausedCut>, Status> {
         let saved_bytes_max = SAVED_BYTES_MAX / prepared.len().max(1);
         let paused = join_all(prepared.into_iter().map(|cut| cut.pause(saved_bytes_max))).await;

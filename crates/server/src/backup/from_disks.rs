@@ -1,8 +1,8 @@
-//! Makes a backup from the remaining disks of a cluster that lost too many to serve again.
+//! Makes a backup from the surviving disks of a cluster that has permanently lost its quorum.
 //!
-//! For each group it takes the replica with the newest last entry, as an election among the remaining ones
-//! would. Before anything is read, every disk is marked so that no node can use it again. Otherwise two
-//! clusters could deliver the same messages: the old one and the restored one.
+//! For each group it uses the replica with the newest last entry, as an election among the survivors would.
+//! Before anything is read, every disk is marked so that no node can use it again. Otherwise the old cluster
+//! and the restored one could both deliver the same messages.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -35,7 +35,7 @@ use crate::replica::CATALOG;
 use crate::replica::remains::RemainsFolder;
 use crate::status;
 
-/// Most payload bytes that each disk's groups keep in memory.
+/// The payload cache for the groups of each disk, in bytes.
 const PAYLOAD_BYTES: u64 = 64 * 1024 * 1024;
 
 /// Why no backup can be made from these disks.
@@ -65,7 +65,7 @@ pub enum RecoverError {
     Storage {
         /// Data directory.
         dir: PathBuf,
-        /// The error.
+        /// The underlying error.
         source: phalanx_storage::Error,
     },
     /// No thread could be started.
@@ -79,7 +79,7 @@ pub enum RecoverError {
     NoCatalog(String),
 }
 
-/// What the disks have.
+/// A report of what the disks contain, and what is lost.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryReport {
     /// Id of the old cluster.
@@ -92,7 +92,7 @@ pub struct RecoveryReport {
     /// Groups with at most half of their voters usable. The missing ones may have had newer acknowledged
     /// entries.
     pub incomplete: Vec<RaftGroupId>,
-    /// Shards of which damaged pages were given up. Their messages are in the backup without bodies.
+    /// Shards in which damaged pages were marked as lost. Those messages are in the backup without bodies.
     pub salvaged: Vec<RaftGroupId>,
     /// Queues and topics that the newest remaining catalog does not have yet. They are not in the backup.
     pub unknown_queues: Vec<String>,
@@ -187,7 +187,7 @@ impl OpenDisk {
         Some(self.groups.read_offline(self.spec_of(group)?).await)
     }
 
-    /// Returns whether damaged pages were given up.
+    /// Marks the shard's damaged pages as lost. Returns whether that succeeded.
     async fn salvage(&self, shard: RaftGroupId) -> bool {
         let Some(spec) = self.spec_of(shard) else { return false };
         let keep = RemainsFolder::new(Arc::new(RealDisk), &self.dir).keeper(shard);
@@ -255,7 +255,8 @@ impl Recovery {
         Ok(recovery)
     }
 
-    /// As [`Self::choose_replica`]. If no replica is sound, damaged pages are given up instead of the shard.
+    /// Like [`Self::choose_replica`]. If no replica is intact, only the damaged pages are sacrificed, not the
+    /// whole shard.
     async fn choose_or_salvage(
         &mut self,
         shard: RaftGroupId,
@@ -336,7 +337,7 @@ impl Recovery {
         })
     }
 
-    /// What the disks have.
+    /// What the disks contain, and what is lost.
     #[must_use]
     pub fn report(&self) -> &RecoveryReport {
         &self.report
@@ -357,7 +358,7 @@ impl Recovery {
     }
 }
 
-/// Whether most replicas that may vote are usable. Those that are to leave the group may still vote.
+/// Whether a majority of the voters are usable. Replicas that are leaving the group may still be voters.
 fn has_majority(row: &GroupRow, usable: &[ReplicaId]) -> bool {
     let slots: Vec<u64> = usable.iter().map(|replica| replica_slot(*replica)).collect();
     let voters: Vec<&ReplicaRow> =

@@ -1,4 +1,4 @@
-//! Writes down which queues a restore continues: see [`phalanx_proto::lineage`].
+//! Records which queues of the former cluster a restore continues: see [`phalanx_proto::lineage`].
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,8 @@ use phalanx_state_machine::ids::{QueueUid, Sequence};
 use phalanx_state_machine::rows::{self, QueueRow};
 use prost::Message as _;
 
-/// Older gateways would give the same message another id than newer ones.
+/// The feature level from which a restore records its lineage. Older gateways would give the same message a
+/// different id than newer ones.
 pub(super) const LINEAGE_LEVEL: u32 = 9;
 
 pub(crate) struct RestoredLineage {
@@ -31,7 +32,7 @@ impl RestoredLineage {
         }
     }
 
-    /// Takes note of the translated row of a queue.
+    /// Records the next sequence from the translated row of a queue.
     pub(super) fn add(&mut self, row: &RestoredRow) {
         if let (Some(uid), Ok(queue)) = (rows::row_uid_of(&row.key), QueueRow::decode(row.value.clone())) {
             self.sequence_ends.insert(uid, queue.next_sequence);

@@ -1,8 +1,8 @@
 //! Backups: the state of all groups of a running cluster, as a file that any other cluster can restore.
 //!
-//! A backup is a `cut`: all groups as they were at one moment. Where there is none to be had, from the disks
-//! of a lost cluster or from nodes of an older version, the groups are read in an `order` that loses least. A
-//! restore goes through the logs of the other cluster, like every change.
+//! A backup is normally a `cut`: a consistent snapshot of all groups at one moment. No cut is possible from
+//! the disks of a lost cluster, or while nodes run an older version. Then the groups are read in the `order`
+//! that loses least. A restore is replicated through the logs of the target cluster, like any other change.
 
 mod create;
 mod cut;

@@ -1,14 +1,15 @@
-//! The order in which queues are read if the groups are not from one moment, so that no message between two
+//! The order in which queues are read when no cut is possible, so that no message in transit between two
 //! shards is lost.
 //!
-//! A topic drops a message when the target of its binding has it. If the target were read first, the message
-//! would be in neither of them. So a topic is read before its targets, or at the same log entry. That means
-//! an earlier pass over all shards, or an earlier shard in the same pass. One pass is almost always enough. A
-//! target may then have messages that its topic still has; the restore drops these duplicates. The same
-//! applies to queues and their dead-letter targets, and to what a program relays, unless these form a cycle.
+//! A topic drops a message once the target of its binding has it. If the target were read first, the message
+//! would be in neither. So a topic is read before its targets, or at the same log entry. That means in an
+//! earlier pass over all shards, or on an earlier shard in the same pass. One pass is almost always enough. A
+//! target may then have messages that its topic still has, and the restore drops these duplicates. The same
+//! applies to queues and their dead-letter targets, and to messages that a program relays, unless these form
+//! a cycle.
 //!
 //! A gateway's journal holds positions in other topics, such as the offsets that consumers have committed. A
-//! position behind the end of its restored topic would skip new messages, so shards with a journal come
+//! position beyond the end of its restored topic would skip new messages, so shards with a journal are read
 //! first.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,7 +27,7 @@ use crate::status;
 
 /// A gateway keeps the messages of an open transaction in a topic `~gateway.NAME.stage.*`.
 const STAGE_KIND: &str = "stage";
-/// It routes delayed messages from a queue `~gateway.NAME.delayed`.
+/// A gateway routes delayed messages from a queue `~gateway.NAME.delayed`.
 const DELAYED_KIND: &str = "delayed";
 
 /// The pass in which each queue is read.
@@ -41,14 +42,14 @@ pub(super) struct ReadOrder {
     journal_shards: BTreeSet<RaftGroupId>,
 }
 
-/// Whether it is a compacted topic in which a gateway keeps its state.
+/// Whether the entry is a compacted topic in which a gateway keeps its state.
 pub(super) fn is_journal(entry: &QueueEntry) -> bool {
     entry.is_internal() && entry.settings.compact
 }
 
-/// A queue whose messages can go to any shard, so that no order is safe for them: the outbox of
-/// transactions, a gateway's stage of a transaction, or one from which a gateway routes dead letters or
-/// delayed messages.
+/// Finds a queue whose messages can go to any shard, so that no read order is safe. That is the outbox of
+/// transactions, a gateway's staging topic for a transaction, or a queue from which a gateway routes dead
+/// letters or delayed messages.
 pub(super) fn find_router<'a>(mut entries: impl Iterator<Item = &'a QueueEntry> + Clone) -> Option<QueueUid> {
     let shards: BTreeSet<RaftGroupId> = entries.clone().map(|entry| entry.group).collect();
     let targets: BTreeSet<QueueUid> = entries.clone().map(|entry| entry.settings.dead_letter_uid).collect();
@@ -74,7 +75,8 @@ impl FeedEdge {
         Self::with_those_of_cycles(entries).0
     }
 
-    /// A queue from which messages go to another shard and come back. No order is safe for these.
+    /// Finds a queue from which messages go to another shard and come back. No read order is safe for such a
+    /// cycle.
     pub(super) fn find_cycle<'a>(entries: impl Iterator<Item = &'a QueueEntry> + Clone) -> Option<QueueUid> {
         let (edges, closing) = Self::with_those_of_cycles(entries.clone());
         let mut order = ReadOrder::of_cut(entries);
@@ -125,7 +127,7 @@ impl FeedEdge {
     }
 }
 
-/// The ways from topics to the queues that their subscriptions name in [`FEEDS_ANNOTATION`]. A transaction
+/// The edges from topics to the queues that their subscriptions name in [`FEEDS_ANNOTATION`]. A transaction
 /// goes through the outbox of the topic's shard.
 fn relayed<'a>(entries: impl Iterator<Item = &'a QueueEntry> + Clone) -> BTreeSet<(QueueUid, QueueUid)> {
     let by_name: BTreeMap<(&str, &str), &QueueEntry> =
@@ -169,7 +171,7 @@ impl ReadOrder {
         order
     }
 
-    /// One pass: it only says which shard has the rows of each queue.
+    /// The order for a cut. It has a single pass, and only says which shard owns the rows of each queue.
     pub(super) fn of_cut<'a>(entries: impl Iterator<Item = &'a QueueEntry> + Clone) -> Self {
         let shards =
             entries.clone().map(|entry| (entry.uid, (entry.group, entry.last_migration_id))).collect();
@@ -233,7 +235,7 @@ pub(super) struct PassFilter<'a> {
     order: &'a ReadOrder,
     group: RaftGroupId,
     pass: u32,
-    /// The queue whose rows are being read, and whether they are selected.
+    /// The queue whose rows are being read, and whether its rows are selected.
     current: (QueueUid, bool),
     /// Queues that a restore is bringing to this shard. They do not exist yet.
     hidden: Option<RestoreRow>,
@@ -277,7 +279,7 @@ impl<'a> PassFilter<'a> {
                     let shard = self.order.shards.get(&own).or_else(|| self.order.shards.get(&of));
                     shard.is_none_or(|(shard, _)| *shard == self.group) && self.order.pass(of) == self.pass
                 }
-                // Rows that are being deleted have no such row, and belong to no queue.
+                // Rows that are being deleted have no queue row, and belong to no queue.
                 None => self.order.passes.is_empty(),
             };
             self.current = (uid, is_selected);

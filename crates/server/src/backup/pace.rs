@@ -1,19 +1,20 @@
-//! Lets a backup give way to clients: while a node's log is busy, it reads only a small part of the time.
+//! Throttles a backup in favour of clients: while a node's log is busy, the backup reads for only a small
+//! fraction of the time.
 //!
-//! A fixed rate would be too high for one machine and too low for another. The time that a read takes
-//! follows the machine, and grows when the node is short of processors or of disk.
+//! A fixed rate would be too high for one machine and too low for another. The duration of a read adapts to
+//! the machine, and grows when the node is short of CPU or disk bandwidth.
 
 use std::time::Duration;
 
 use crate::replica::log_load::{BUSY_BYTES_PER_SECOND, LogLoad};
 
-/// The pause is this multiple of a read. Sending, checking and storing the rows cost several times as much
-/// as reading them.
+/// The pause is this multiple of the read time. Sending, checking and storing rows costs several times as
+/// much as reading them.
 const PAUSE_PER_READ: u32 = 12;
 /// Longest pause, so that a backup ends even on an overloaded node.
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 
-/// See the module.
+/// Computes the pauses between the reads of a backup.
 pub(super) struct BackupPace(LogLoad);
 
 impl BackupPace {
@@ -21,7 +22,8 @@ impl BackupPace {
         Self(LogLoad::new(logged_bytes))
     }
 
-    /// The pause after a read that took `read_time`, if the log has taken `logged_bytes` by now.
+    /// The pause after a read that took `read_time`. `logged_bytes` is the total that has been written to the
+    /// log.
     pub(super) fn pause_after(&mut self, read_time: Duration, logged_bytes: u64) -> Option<Duration> {
         let is_busy = self.0.bytes_per_second(logged_bytes) > BUSY_BYTES_PER_SECOND;
         is_busy.then(|| PAUSE_MAX.min(read_time * PAUSE_PER_READ))

@@ -1,4 +1,5 @@
-//! Reads one group by itself, on whichever node its leader is: for a backup while some node knows no cuts.
+//! Reads a single group from its leader, local or remote. Backups use this while some node does not support
+//! cuts.
 
 use std::time::Duration;
 
@@ -19,10 +20,10 @@ use crate::routing::node_state::NodeState;
 use crate::routing::router::{self, Leader};
 use crate::status;
 
-/// Time that a leader has to confirm its leadership, and to get access to its checkpoint.
+/// Timeout for a leader to confirm its leadership and get access to its checkpoint.
 pub(super) const BEGIN_DEADLINE: Duration = Duration::from_secs(20);
-/// Time that the caller has to take the next part. After that the backup is dropped, because the state that
-/// it reads takes disk space.
+/// Timeout for the caller to consume the next part. After it the backup is aborted, because the pinned state
+/// takes disk space.
 pub(super) const PART_DEADLINE: Duration = Duration::from_secs(60);
 /// How long a group may be without a leader before the backup fails.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -53,7 +54,7 @@ pub(crate) async fn read_local(replica: &Replica) -> Result<SnapshotPartStream, 
     Ok(ReceiverStream::new(receiver).boxed())
 }
 
-/// Reads a group at its leader. Tries again while there is none.
+/// Reads a group from its leader. Retries while there is none.
 pub(super) async fn read_group(state: &NodeState, group: RaftGroupId) -> Result<SnapshotPartStream, Status> {
     let until = Instant::now() + LEADER_TIMEOUT;
     loop {

@@ -1,10 +1,10 @@
-//! Restores a backup in this cluster.
+//! Restores a backup into this cluster.
 //!
-//! The rows go to the shards first. Then the catalog adds the queues, and the shards confirm and open them,
-//! like those of any new queue.
+//! The rows go to the shards first. Then the catalog adds the queues, and the shards confirm and open them as
+//! for any new queue.
 //!
-//! Every command may be repeated, and is repeated until it is answered. A restore that fails before the
-//! catalog has added the queues is given up, and the shards delete its rows. After that point the restore
+//! Every command is idempotent, and is retried until it gets a response. A restore that fails before the
+//! catalog has added the queues is aborted, and the shards delete its rows. After that point the restore
 //! completes even if this node fails.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,7 +39,7 @@ pub(crate) async fn restore(
     state: &NodeState,
     mut chunks: FrameStream<v1::BackupChunk>,
 ) -> Result<v1::RestoreBackupResponse, Status> {
-    // The beginning of a move would end the restore.
+    // Pause the queue balancer, because starting a move would abort the restore.
     let _no_moves = state.balancer.hold_for_backup();
     let has_cluster = state.catalog().wait_until(|machine| machine.catalog_state()?.cluster());
     has_cluster.await.ok_or_else(|| status::unavailable("the node is stopping"))?;
@@ -55,7 +55,7 @@ pub(crate) async fn restore(
     };
     let outcome = match outcome {
         Ok(()) => match progress.catalog.add(progress.after, &progress.lineage).await {
-            // The catalog may have added the queues. Then the restore goes on.
+            // The catalog may have added the queues, in which case the restore must not be aborted.
             Err(error) if status::has_reason(&error, Reason::OutcomeUnknown) => return Err(error),
             outcome => outcome,
         },
@@ -114,7 +114,7 @@ struct RestoreProgress<'a> {
     group: RaftGroupId,
     targets: BTreeMap<RaftGroupId, ShardRows>,
     catalog: RestoredCatalog<'a>,
-    /// Queues that do not go to the shard of the others from their former shard.
+    /// Queues that go to a different shard than the other queues of their former shard.
     displaced: BTreeMap<QueueUid, RaftGroupId>,
     lineage: RestoredLineage,
 }
@@ -236,8 +236,8 @@ impl<'a> RestoreProgress<'a> {
         Ok(())
     }
 
-    /// Tells the shards to delete the rows. Shards that cannot be reached do that when the next restore
-    /// begins.
+    /// Aborts the restore, and tells the shards to delete its rows. Unreachable shards do so when the next
+    /// restore begins.
     async fn give_up(&mut self) {
         let groups: Vec<RaftGroupId> = self.targets.keys().copied().collect();
         for group in groups {

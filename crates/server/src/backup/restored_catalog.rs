@@ -25,10 +25,10 @@ use crate::routing::node_state::NodeState;
 use crate::routing::remote_command::{CommandRoom, run_with_retry};
 use crate::status;
 
-/// The catalog adds everything in one command, so that it has all or nothing, unless the rows are larger than
-/// this, or than an entry of the log.
+/// The catalog adds everything atomically in one command, unless the rows exceed this size or that of a log
+/// entry.
 const COMMAND_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// More changes of records than a cluster makes after its last backup.
+/// An upper bound on the changes of records that a cluster makes after its last backup.
 const RECORD_CHANGES_SINCE_BACKUP_MAX: u64 = 1 << 32;
 
 pub(super) struct RestoredCatalog<'a> {
@@ -38,7 +38,7 @@ pub(super) struct RestoredCatalog<'a> {
     policies: Vec<PutPolicy>,
     access: Vec<Access>,
     records: Vec<RecordRow>,
-    /// The newest version of a record in the backup; 0: it has none.
+    /// The newest version of any record in the backup, or 0 if it has no records.
     record_version: u64,
     /// The backup was made at feature level 9.
     is_of_level_9: bool,
@@ -95,12 +95,12 @@ impl<'a> RestoredCatalog<'a> {
         Ok(())
     }
 
-    /// See [`spread_parts`].
+    /// Spreads the parts of partitioned queues over the shards: see [`spread_parts`].
     pub(super) fn spread_parts(&mut self, shards: RaftGroupId) -> BTreeMap<QueueUid, RaftGroupId> {
         spread_parts(&mut self.entries, shards)
     }
 
-    /// Checks what the catalog must not refuse halfway, and returns the uids of all queues.
+    /// Validates in advance what the catalog must not reject halfway through. Returns the uids of all queues.
     pub(super) fn check(&self) -> Result<BTreeSet<QueueUid>, Status> {
         // A catalog that does not know records would leave them out.
         if !self.records.is_empty() && feature_level(self.state) < RECORDS_LEVEL {
@@ -126,8 +126,8 @@ impl<'a> RestoredCatalog<'a> {
         lineage: &RestoredLineage,
     ) -> Result<v1::RestoreBackupResponse, Status> {
         let response = self.response();
-        // A running gateway begins to work off its queues as soon as they have names. What they refer to must
-        // have its name by then.
+        // A running gateway starts to process its queues as soon as they are in the catalog, so everything
+        // that they refer to must be added first.
         self.entries.sort_by_key(|entry| {
             let is_with_gateway = entry.name.starts_with(GATEWAY_PREFIX);
             (is_with_gateway, is_with_gateway && entry.source.is_some(), is_journal(entry))
@@ -181,8 +181,8 @@ impl<'a> RestoredCatalog<'a> {
         confirmed.await.ok_or_else(|| status::outcome_unknown("the node is stopping"))
     }
 
-    /// The records of the backup, and its lineage. That must not keep a nearly full catalog from being
-    /// restored.
+    /// The records of the backup, plus its lineage. The lineage is omitted if the records would exceed their
+    /// limits.
     fn with_lineage(&self, lineage: &RestoredLineage) -> Vec<RecordRow> {
         let mut all = self.records.clone();
         if feature_level(self.state) >= LINEAGE_LEVEL {
@@ -196,7 +196,7 @@ impl<'a> RestoredCatalog<'a> {
         all
     }
 
-    /// Call it before anything is added.
+    /// Builds the response. Call it before anything is added to the catalog.
     fn response(&self) -> v1::RestoreBackupResponse {
         let is_listed = |entry: &&QueueEntry| entry.part().is_none();
         let count = |kind: QueueKind| {
@@ -227,8 +227,8 @@ impl<'a> RestoredCatalog<'a> {
     }
 }
 
-/// Gives the parts of a partitioned queue different shards, as far as there are enough. Returns those that
-/// have got another one. Parts that are pinned or colocated stay with the queues of their former shard.
+/// Puts the parts of a partitioned queue on different shards, as far as there are enough shards. Returns the
+/// parts that were reassigned. Parts that are pinned or colocated stay with the queues of their former shard.
 fn spread_parts(entries: &mut [QueueEntry], shards: RaftGroupId) -> BTreeMap<QueueUid, RaftGroupId> {
     let anchors: BTreeSet<QueueUid> = entries.iter().map(|entry| entry.colocated_with).collect();
     let mut by_whole: BTreeMap<QueueUid, Vec<&mut QueueEntry>> = BTreeMap::new();

@@ -1,9 +1,9 @@
-//! Makes the shards of a backup from disks consistent, though each is from a different time.
+//! Makes the shards of a backup from disks consistent, although each is from a different time.
 //!
 //! The catalog may be older than the shards, and some shards may be lost. So each queue is assigned to the
-//! shard that has its rows, with the settings in the catalog. Targets forget the sequences that they have
-//! received from lost queues: these start again from the beginning, and their first messages would be dropped
-//! as duplicates.
+//! shard that has its rows, with the settings from the catalog. Targets forget the sequences that they have
+//! received from lost queues. Those queues restart their sequences, so their first messages would otherwise
+//! be dropped as duplicates.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,9 @@
-//! Finds the transfers that a backup without a cut has missed.
+//! Detects transfers that a backup without a cut has missed.
 //!
-//! No setting announces that an operator will move messages, so the order of reading cannot allow for it. But
-//! each queue remembers how far it has taken the messages of each source. So all groups are read once more.
-//! If a queue has taken more since it was saved, its source must have been saved no later, and be restored.
+//! The read order cannot account for messages that an operator moves, because no setting announces such a
+//! move. But each queue remembers how far it has received the messages of each source, so all groups are read
+//! a second time. If a queue has received more since it was saved, the backup is complete only if the source
+//! was saved no later than the queue, and will be restored.
 
 use std::collections::BTreeMap;
 
@@ -20,11 +21,11 @@ use super::order::decode_queue_row;
 use crate::status;
 
 struct SavedQueue {
-    /// The number of the read that has saved it.
+    /// The number of the read in which the queue was saved.
     read: u64,
-    /// In the order of their sources.
+    /// The queue's inboxes, sorted by source.
     inboxes: Vec<InboxRow>,
-    /// Where it sends as a binding, for dead letters, and by forwarding; 0 = nowhere.
+    /// The queue's binding target, dead-letter target and forwarding target. 0 means none.
     targets: [QueueUid; 3],
 }
 
@@ -39,7 +40,7 @@ pub(super) struct SavedQueues {
 type Restored<'a> = BTreeMap<QueueUid, &'a QueueEntry>;
 
 impl SavedQueues {
-    /// The queues that follow are from a later moment.
+    /// Starts a new read. The queues that are added afterwards are from a later moment.
     pub(super) fn begin_read(&mut self) {
         self.read_count += 1;
     }
@@ -50,10 +51,11 @@ impl SavedQueues {
         self.queues.insert(uid, SavedQueue { read: self.read_count, inboxes: row.inboxes, targets });
     }
 
-    /// Call it when the catalog is saved, with its `entries`.
+    /// Checks that no transfer was missed. Call it after the catalog has been saved, with the catalog's
+    /// `entries`.
     ///
     /// # Errors
-    /// The backup may lack messages, or a group was not read.
+    /// The backup may lack messages, or a group could not be read.
     pub(super) async fn check(
         mut self,
         source: &dyn GroupReader,
@@ -77,7 +79,7 @@ impl SavedQueues {
 
     fn keep_only(&mut self, restored: &Restored<'_>) -> Result<(), Status> {
         let mut deleted = self.queues.extract_if(.., |uid, _| !restored.contains_key(uid));
-        // Its targets have forgotten what they have taken of it.
+        // The targets of a deleted queue have forgotten how far they have received its messages.
         if deleted.any(|(_, queue)| queue.targets.iter().any(|uid| restored.contains_key(uid))) {
             return Err(changed_meanwhile("a binding, or a queue that feeds another, was deleted"));
         }
@@ -86,7 +88,8 @@ impl SavedQueues {
 
     /// Whether the queue with this current row has messages that may be nowhere in the backup.
     fn may_lack_messages_of(&self, uid: QueueUid, row: &QueueRow) -> bool {
-        // A queue that is not saved was created after its shard was read, which was the first one at best.
+        // A queue that was not saved was created after its shard was read. Assume the earliest case, the
+        // first read.
         let (read, saved) = self.queues.get(&uid).map_or((1, &[][..]), |one| (one.read, &one.inboxes));
         row.inboxes.iter().any(|inbox| {
             let place = saved.binary_search_by_key(&inbox.source, |saved| saved.source);
@@ -96,9 +99,10 @@ impl SavedQueues {
     }
 }
 
-/// The second read may have missed a queue that has left its shard since the catalog was saved.
+/// Fails if a queue was deleted or moved since the catalog was saved, because the second read may have missed
+/// it.
 async fn check_all_were_seen(source: &dyn GroupReader, mut unseen: Restored<'_>) -> Result<(), Status> {
-    // These come and go all the time, and their messages go with them.
+    // Temporary queues come and go all the time, and their messages go with them.
     unseen.retain(|_, entry| !entry.settings.auto_delete && !entry.settings.exclusive);
     visit_rows(source, CATALOG, |key, value| {
         let now = decode_queue_entry(key, value).map_err(|error| status::internal(error.to_string()))?;

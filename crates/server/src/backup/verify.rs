@@ -36,15 +36,15 @@ pub enum VerifyError {
     /// The file is undamaged, but its rows do not load.
     #[error("group {group}: {why}")]
     Machine {
-        /// The group.
+        /// The Raft group whose rows do not load.
         group: u64,
-        /// The error.
+        /// The underlying error.
         why: LoadError,
     },
     /// The rows load as another state than the one that was backed up.
     #[error("group {group} has the digest {found:016x}, not {expected:016x}")]
     Digest {
-        /// The group.
+        /// The Raft group whose digest differs.
         group: u64,
         /// Digest of the loaded state.
         found: u64,
@@ -129,7 +129,7 @@ fn load_group<R: Read>(
     // A new shard has no rows before its first command.
     let is_new = group.group != CATALOG && all_rows.peek().is_none();
     let machine = if is_new { Ok(Machine::new(kind)) } else { Machine::load_within(kind, all_rows, 0) };
-    // An error of the file is reported before one of the rows, which may be its consequence.
+    // Report a file error before a load error, which it may have caused.
     let end = ended.transpose()?.unwrap_or_default();
     let machine = machine.map_err(|why| VerifyError::Machine { group: group.group, why })?;
     let (found, expected) = (machine.digest(), group.digest);

@@ -1,4 +1,4 @@
-//! `[console]`: the web console that a node serves, with its rules.
+//! `[console]`: the web console that a node serves, and the validation of that section.
 
 use std::path::PathBuf;
 
@@ -7,27 +7,27 @@ use serde::Deserialize;
 use super::NodeConfig;
 use super::rules::{ConfigError, check_listener, is_loopback, require, split_address};
 
-/// `console.listen` unless configured.
+/// The default of `console.listen`.
 const LISTEN_DEFAULT: &str = "127.0.0.1:7720";
 /// The value of `console.listen` that turns the console off.
 const OFF: &str = "off";
-/// Longest `console.name`, characters: it must fit into the head of a page.
+/// Maximum length of `console.name`, in characters. It must fit into the header of a page.
 const NAME_CHARS_MAX: usize = 64;
 
-/// `[console]`.
+/// `[console]`: the web console.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(from = "WrittenSection")]
 pub struct ConsoleSection {
-    /// `console.listen`. `None`: off.
+    /// `console.listen`: the address to bind, or `None` if the console is off.
     pub listen: Option<String>,
-    /// Whether `listen` was configured. Several nodes of one machine share the default, so only a configured
-    /// address that is taken is an error.
+    /// Whether `listen` was configured. Nodes on one machine share the default address, so an address in use
+    /// is an error only if it was configured.
     pub is_listen_explicit: bool,
-    /// `console.name`: the cluster's name for people. May be empty.
+    /// `console.name`: the cluster's display name. May be empty.
     pub name: String,
-    /// `console.certificate`: one that browsers trust. Empty: `tls.certificate`.
+    /// `console.certificate`: a certificate that browsers trust. If empty, `tls.certificate` is used.
     pub certificate: PathBuf,
-    /// `console.key`: its private key. Empty: `tls.key`.
+    /// `console.key`: the private key of that certificate. If empty, `tls.key` is used.
     pub key: PathBuf,
 }
 
@@ -45,7 +45,7 @@ impl From<WrittenSection> for ConsoleSection {
     fn from(WrittenSection { listen, name, certificate, key }: WrittenSection) -> Self {
         let is_listen_explicit = listen.is_some();
         let listen = listen.unwrap_or_else(|| LISTEN_DEFAULT.to_owned());
-        // An empty address turns a gateway off, so it does here.
+        // An empty address turns the console off, as it does for a gateway.
         let listen = Some(listen).filter(|address| address != OFF && !address.is_empty());
         Self { listen, is_listen_explicit, name, certificate, key }
     }
@@ -77,7 +77,7 @@ impl ConsoleSection {
     }
 }
 
-/// Checks the rules of the console.
+/// Validates `[console]`.
 pub(super) fn check(config: &NodeConfig) -> Result<(), ConfigError> {
     let console = &config.console;
     let name = &console.name;
@@ -89,7 +89,8 @@ pub(super) fn check(config: &NodeConfig) -> Result<(), ConfigError> {
         "console.certificate and console.key must be set together".to_owned()
     })?;
     let Some(address) = &console.listen else { return Ok(()) };
-    // `insecure` does not lift this: any web page that a colleague opens could reach an open console.
+    // `insecure` does not waive this rule: any web page that a colleague opens could reach an unprotected
+    // console.
     let is_protected = config.access.enabled && config.tls.is_enabled();
     let is_open = split_address(address).is_some() && !console.is_on_loopback();
     require(is_protected || !is_open, "console.access", || {

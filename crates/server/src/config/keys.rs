@@ -1,13 +1,13 @@
-//! The keys that exist, and how an environment variable names one.
+//! The list of configuration keys, and how environment variables override them.
 
 use super::rules::ConfigError;
 
-/// Type of a key's value.
+/// The type of a key's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ValueKind {
-    /// Text.
+    /// A string.
     Text,
-    /// A number, at least 0.
+    /// A non-negative integer.
     Number,
     /// `true` or `false`.
     Boolean,
@@ -18,9 +18,9 @@ pub enum ValueKind {
 /// One key of the configuration.
 #[derive(Clone, Copy, Debug)]
 pub struct Key<'a> {
-    /// As in the file, with dots.
+    /// The key's dotted name, such as `node.data_dir`.
     pub name: &'a str,
-    /// Type of its value.
+    /// The type of the key's value.
     pub kind: ValueKind,
 }
 
@@ -105,16 +105,16 @@ pub const KEYS: &[Key<'static>] = &[
     key("traces.endpoint", ValueKind::Text),
 ];
 
-/// The variables that set a key: `node.data_dir` is `PHALANX_NODE_DATA_DIR` and, with the nesting made
-/// visible, `PHALANX_NODE__DATA_DIR`.
+/// The two environment variables that set a key. For `node.data_dir` they are `PHALANX_NODE_DATA_DIR` and,
+/// with explicit nesting, `PHALANX_NODE__DATA_DIR`.
 #[must_use]
 pub fn environment_names(key: &str) -> [String; 2] {
     let upper = key.to_uppercase();
     [format!("PHALANX_{}", upper.replace('.', "_")), format!("PHALANX_{}", upper.replace('.', "__"))]
 }
 
-/// Puts the variables that name a key over the file's values. A variable that begins like a section and names
-/// no key of it is an error: it is a typing mistake. Other `PHALANX_` variables belong to other commands.
+/// Overrides the file's values with environment variables. A variable that has the prefix of a section but
+/// matches none of its keys is rejected as a typo. Other `PHALANX_` variables belong to other commands.
 pub(super) fn overlay(
     table: &mut toml::Table,
     environment: Vec<(String, String)>,
@@ -176,7 +176,7 @@ fn parse_peers(text: &str) -> Option<toml::Value> {
     Some(toml::Value::Array(list))
 }
 
-/// Sets the value of a key. The sections before its last part are created where they are missing.
+/// Sets the value of a dotted key, and creates any missing sections.
 pub(super) fn set(table: &mut toml::Table, name: &str, value: toml::Value) -> Result<(), ConfigError> {
     let Some((section, rest)) = name.split_once('.') else {
         table.insert(name.to_owned(), value);

@@ -1,4 +1,5 @@
-//! `[kubernetes]`: what a node in a pod asks the API server, and how it stops. Nothing is found by itself.
+//! `[kubernetes]`: what a node in a pod reads from the API server, and how it stops. Nothing is
+//! auto-detected.
 
 use std::path::PathBuf;
 
@@ -7,26 +8,28 @@ use serde::Deserialize;
 use super::NodeConfig;
 use super::rules::{ConfigError, is_loopback, require, split_address};
 
-/// Longest zone or machine that the catalog stores, bytes.
+/// Maximum length of a zone or machine name in the catalog, in bytes.
 const NAME_BYTES_MAX: usize = 255;
-/// Longest `kubernetes.stop_seconds`.
+/// The maximum of `kubernetes.stop_seconds`.
 const STOP_SECONDS_MAX: u64 = 7 * 24 * 3600;
 
-/// `[kubernetes]`.
+/// `[kubernetes]`: integration with Kubernetes.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct KubernetesSection {
-    /// `kubernetes.api`: URL of the API server. Empty: it is never called.
+    /// `kubernetes.api`: the URL of the API server. If empty, the API server is never called.
     pub api: String,
-    /// `kubernetes.credentials_dir`: has the service account's `token`, `ca.crt` and `namespace`.
+    /// `kubernetes.credentials_dir`: the directory with the service account's `token`, `ca.crt` and
+    /// `namespace`.
     pub credentials_dir: PathBuf,
-    /// `kubernetes.node_name`: the machine that runs the pod.
+    /// `kubernetes.node_name`: the name of the Kubernetes node (the machine) that runs the pod.
     pub node_name: String,
-    /// `kubernetes.zone_label`: the machine's label that names its zone. Empty: it is not read.
+    /// `kubernetes.zone_label`: the label of the Kubernetes node that holds its zone. If empty, no label is
+    /// read.
     pub zone_label: String,
     /// `kubernetes.stateful_set`: the StatefulSet in which `node.id` is the pod's ordinal.
     pub stateful_set: String,
-    /// `kubernetes.stop_seconds`: how long a stop may wait for a drain or for other nodes.
+    /// `kubernetes.stop_seconds`: how long a shutdown may wait for a drain or for other nodes.
     pub stop_seconds: u64,
 }
 
@@ -44,7 +47,7 @@ impl Default for KubernetesSection {
 }
 
 impl NodeConfig {
-    /// The machine of this node; empty: it shares none with another node.
+    /// The name of this node's machine. If empty, the node is assumed to share it with no other node.
     #[must_use]
     pub fn machine(&self) -> &str {
         if self.node.machine.is_empty() { &self.kubernetes.node_name } else { &self.node.machine }
@@ -66,7 +69,7 @@ pub(super) fn check(config: &NodeConfig) -> Result<(), ConfigError> {
     require(section.stop_seconds <= STOP_SECONDS_MAX, "kubernetes.stop_seconds", || {
         format!("kubernetes.stop_seconds is {}, must be 0 to {STOP_SECONDS_MAX}", section.stop_seconds)
     })?;
-    // They become parts of a URL.
+    // These names become parts of a URL.
     for (key, name) in [("node_name", &section.node_name), ("stateful_set", &section.stateful_set)] {
         let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte));
         require(is_name && !name.starts_with('.'), "kubernetes.names", || {

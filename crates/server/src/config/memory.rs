@@ -3,15 +3,17 @@
 use super::Limits;
 
 const MIB: u64 = 1024 * 1024;
-/// Least `limits.memory_bytes`. A smaller container counts as this, so that its node still starts.
+/// The minimum of `limits.memory_bytes`. A smaller container is treated as this large, so that its node still
+/// starts.
 pub(super) const BUDGET_BYTES_MIN: u64 = 128 * MIB;
-/// The budget if nobody has asked the system, as in the simulation, or if the system does not tell.
+/// The budget if the system's limit was not detected, as in the simulation, or is unavailable.
 const BUDGET_BYTES_ASSUMED: u64 = 4096 * MIB;
-/// The program, the caches of log and checkpoint store, and changes that no checkpoint has yet.
+/// Memory for the program itself, the caches of the log and the checkpoint store, and changes that are not
+/// checkpointed yet.
 const BASE_BYTES: u64 = 192 * MIB;
 
 impl Limits {
-    /// Takes the limit of the container or the machine, unless `limits.memory_bytes` is set.
+    /// Sets the budget to the memory limit of the container or machine, unless `limits.memory_bytes` is set.
     pub fn detect_memory(&mut self) {
         if self.memory_bytes == 0 {
             self.memory_bytes =
@@ -19,7 +21,7 @@ impl Limits {
         }
     }
 
-    /// The memory of the whole node, bytes.
+    /// The memory budget of the whole node, in bytes.
     #[must_use]
     pub fn memory_budget_bytes(&self) -> u64 {
         if self.memory_bytes == 0 { BUDGET_BYTES_ASSUMED } else { self.memory_bytes }
@@ -28,7 +30,8 @@ impl Limits {
     /// The memory for remembered ids and group states of all replicas of the node, bytes.
     #[must_use]
     pub fn id_memory_bytes(&self) -> u64 {
-        // That holds about as many ids as the whole budget did in release 0.2, so an upgrade refuses none.
+        // A quarter holds about as many ids as the whole budget did in release 0.2, so an upgrade rejects
+        // none.
         self.memory_budget_bytes() / 4
     }
 
@@ -38,15 +41,16 @@ impl Limits {
         self.memory_budget_bytes() / 16
     }
 
-    /// The memory for all gateways and the console, bytes. What they and the engine leave is for
-    /// the indexes of backlogs, short-lived copies, and the allocator.
+    /// The memory for all gateways and the console, in bytes. Whatever they and the engine leave over is for
+    /// the indexes of backlogs, temporary copies, and allocator overhead.
     #[must_use]
     pub fn gateway_memory_bytes(&self) -> u64 {
         let budget = self.memory_budget_bytes();
         budget.saturating_sub(self.engine_memory_bytes()).clamp(budget / 4, budget / 3)
     }
 
-    /// What the node may take without its gateways, bytes. In a small container it exceeds the budget.
+    /// The memory that the node may use without its gateways, in bytes. In a small container it exceeds the
+    /// budget.
     #[must_use]
     pub fn engine_memory_bytes(&self) -> u64 {
         self.engine_memory_parts().iter().fold(0, |sum, (_, bytes)| sum.saturating_add(*bytes))

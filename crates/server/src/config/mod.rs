@@ -1,8 +1,9 @@
-//! The configuration of one node: a file, overlaid by `PHALANX_` variables, checked as a whole before
-//! anything is opened.
+//! The configuration of a node. It is read from a TOML file, overridden by `PHALANX_` environment variables,
+//! and validated as a whole before anything is opened.
 //!
-//! Every key is described in docs/operating/configuration.md (a test compares it with [`KEYS`]). Invariant: a
-//! [`NodeConfig`] that came out of [`load`] satisfies every rule of `rules`.
+//! Every key is described in docs/operating/configuration.md (a test compares that page with [`KEYS`]).
+//!
+//! Invariant: a [`NodeConfig`] returned by [`load`] satisfies every rule in `rules`.
 
 mod console;
 mod keys;
@@ -26,22 +27,22 @@ pub use rules::{ConfigError, split_address};
 pub use scrub::ScrubSection;
 pub use tls::TlsSection;
 
-/// Largest gRPC message between nodes, bytes: a whole log entry with room for its frame.
+/// Maximum size of a gRPC message between nodes, in bytes. It holds a whole log entry and its framing.
 pub const GRPC_MESSAGE_BYTES_MAX: usize = 24 * 1024 * 1024;
-/// Largest request of a client unless configured, bytes: the largest batch, and what a frame adds to it.
+/// The default of `limits.request_bytes`: the largest batch, plus the overhead of its frame.
 pub const REQUEST_BYTES_DEFAULT: u64 = 21 * 1024 * 1024;
-/// Most nodes of a cluster: each holds a replica of the catalog.
+/// Maximum number of nodes in `peers`. Each of them holds a replica of the catalog.
 pub const NODES_MAX: usize = 7;
-/// Most shards.
+/// The maximum of `cluster.shards`.
 pub const SHARDS_MAX: u64 = 256;
 
 /// The configuration of a node.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct NodeConfig {
-    /// `insecure`: listeners may be reached from elsewhere without TLS.
+    /// `insecure`: allows listeners without TLS on addresses other than loopback.
     pub insecure: bool,
-    /// `[node]`.
+    /// `[node]`: the node's id, data directory and failure domain.
     pub node: NodeSection,
     /// `[client]`: the listener for clients.
     pub client: ClientListener,
@@ -51,43 +52,45 @@ pub struct NodeConfig {
     pub admin: AdminListener,
     /// `[console]`: the web console.
     pub console: ConsoleSection,
-    /// `[tls]`: certificates. Without it, no listener is encrypted.
+    /// `[tls]`: certificates. Without this section, no listener is encrypted.
     pub tls: TlsSection,
-    /// `[access]`: who may do what; without it everybody may do everything.
+    /// `[access]`: authentication and authorization. Without this section, every caller may do everything.
     pub access: AccessSection,
-    /// `[audit]`.
+    /// `[audit]`: the audit log.
     pub audit: AuditSection,
-    /// `[gateway.NAME]`: sections of other protocols. The node does not read them; its host does.
+    /// `[gateway.NAME]`: the sections of the gateways. The node ignores them, and its host program reads
+    /// them.
     pub gateway: toml::Table,
-    /// `[[peers]]`: every node of the cluster, this one included. Empty: a cluster of one.
+    /// `[[peers]]`: every node of the cluster, including this one. If empty, the cluster has a single node.
     pub peers: Vec<PeerConfig>,
-    /// `[cluster]`: read at the first start of a cluster only.
+    /// `[cluster]`: how the cluster is created, joined and balanced.
     pub cluster: ClusterSection,
-    /// `[kubernetes]`.
+    /// `[kubernetes]`: integration with Kubernetes.
     pub kubernetes: KubernetesSection,
-    /// `[wal]`.
+    /// `[wal]`: the write-ahead log.
     pub wal: WalSection,
-    /// `[checkpoint]`.
+    /// `[checkpoint]`: the checkpoint store.
     pub checkpoint: CheckpointSection,
-    /// `[scrub]`.
+    /// `[scrub]`: background checks of stored data.
     pub scrub: ScrubSection,
-    /// `[limits]`.
+    /// `[limits]`: limits on memory, requests, connections and disk space.
     pub limits: Limits,
-    /// `[metrics]`.
+    /// `[metrics]`: Prometheus metrics.
     pub metrics: MetricsSection,
-    /// `[traces]`.
+    /// `[traces]`: OpenTelemetry tracing.
     pub traces: TracesSection,
-    /// No section: the program that starts the node sets it.
+    /// Not part of the file: the program that starts the node sets it.
     #[serde(skip)]
     pub host: HostInfo,
 }
 
-/// What a node must know of the program that runs it.
+/// What a node needs to know about the program that runs it.
 #[derive(Clone, Debug)]
 pub struct HostInfo {
-    /// The version that operators are shown, with whatever tells its builds apart.
+    /// The version that is shown to operators, including anything that identifies the build.
     pub version: String,
-    /// Listeners that the program may open for gateways. Each has file descriptors kept for it.
+    /// The number of listeners that the program may open for gateways. File descriptors are reserved for
+    /// each.
     pub gateway_listeners: u64,
 }
 
@@ -97,19 +100,20 @@ impl Default for HostInfo {
     }
 }
 
-/// `[node]`.
+/// `[node]`: the node's id, data directory and failure domain.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct NodeSection {
-    /// `node.id`: 1–65,535, unique in the cluster. There is no default.
+    /// `node.id`: the node's id, from 1 to 65,535 and unique in the cluster. Required.
     pub id: u64,
-    /// `node.data_dir`. There is no default.
+    /// `node.data_dir`: the directory for the node's identity, log and checkpoints. Required.
     pub data_dir: PathBuf,
-    /// `node.zone`: failure domain. Empty: this node's `zone` in `peers`.
+    /// `node.zone`: the node's failure domain. If empty, this node's `zone` in `peers` is used.
     pub zone: String,
-    /// `node.machine`: the same for nodes that share one. Empty: `kubernetes.node_name`.
+    /// `node.machine`: the name of the machine, which is equal for nodes that share one. If empty,
+    /// `kubernetes.node_name` is used.
     pub machine: String,
-    /// `node.preallocate`: the log and the reserve for checkpoints take their disk space ahead of need.
+    /// `node.preallocate`: whether disk space is allocated in advance for the log and the checkpoint reserve.
     pub preallocate: bool,
 }
 
@@ -125,13 +129,14 @@ impl Default for NodeSection {
     }
 }
 
-/// `[client]`.
+/// `[client]`: the listener for clients.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ClientListener {
-    /// `client.listen`.
+    /// `client.listen`: the address to bind, as `host:port`.
     pub listen: String,
-    /// `client.advertise`: what clients are told. Empty: this node's `client` in `peers`, or `listen`.
+    /// `client.advertise`: the address that clients are told to use. If empty, it is this node's `client` in
+    /// `peers`, or else `listen`.
     pub advertise: String,
 }
 
@@ -141,13 +146,14 @@ impl Default for ClientListener {
     }
 }
 
-/// `[peer]`.
+/// `[peer]`: the listener for other nodes.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct PeerListener {
-    /// `peer.listen`.
+    /// `peer.listen`: the address to bind, as `host:port`.
     pub listen: String,
-    /// `peer.advertise`: what other nodes are told. Empty: this node's `peer` in `peers`, or `listen`.
+    /// `peer.advertise`: the address that other nodes are told to use. If empty, it is this node's `peer` in
+    /// `peers`, or else `listen`.
     pub advertise: String,
 }
 
@@ -157,11 +163,11 @@ impl Default for PeerListener {
     }
 }
 
-/// `[admin]`.
+/// `[admin]`: the HTTP listener for health checks and metrics.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct AdminListener {
-    /// `admin.listen`.
+    /// `admin.listen`: the address to bind, as `host:port`.
     pub listen: String,
 }
 
@@ -171,43 +177,45 @@ impl Default for AdminListener {
     }
 }
 
-/// One of `[[peers]]`.
+/// An entry of `[[peers]]`, which describes one node of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct PeerConfig {
-    /// Its `node.id`.
+    /// The node's `node.id`.
     pub id: u64,
-    /// Where the other nodes reach it, `host:port`.
+    /// The address at which other nodes reach the node, as `host:port`.
     pub peer: String,
-    /// Where clients reach it, `host:port`.
+    /// The address at which clients reach the node, as `host:port`.
     pub client: String,
-    /// Failure domain; may be empty.
+    /// The node's failure domain. May be empty.
     pub zone: String,
 }
 
-/// `[cluster]`.
+/// `[cluster]`: how the cluster is created, joined and balanced.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ClusterSection {
-    /// `cluster.shards`: groups that hold queues, at the first start.
+    /// `cluster.shards`: the number of shards (Raft groups that hold queues) of a new cluster.
     pub shards: u64,
-    /// `cluster.replicas` of each; 0: three, or as many as there are nodes.
+    /// `cluster.replicas`: the number of replicas per shard of a new cluster. 0 means three, or one if there
+    /// are fewer than three nodes.
     pub replicas: u64,
-    /// `cluster.join`: peer addresses of nodes of a cluster, separated by commas. An empty node joins it
-    /// instead of founding one.
+    /// `cluster.join`: comma-separated peer addresses of an existing cluster. An empty node joins that
+    /// cluster instead of bootstrapping a new one.
     pub join: String,
-    /// `cluster.standby_of`: peer addresses of nodes of a cluster, separated by commas. This node and its
-    /// peers follow it until they are promoted.
+    /// `cluster.standby_of`: comma-separated peer addresses of a cluster in another region. This node and its
+    /// peers replicate that cluster until they are promoted.
     pub standby_of: String,
-    /// `cluster.repair_after_seconds`: after a node has not answered for this long, its replicas are replaced
-    /// on others; 0: never.
+    /// `cluster.repair_after_seconds`: how long a node may be unreachable before its replicas are rebuilt on
+    /// other nodes. 0 disables this.
     pub repair_after_seconds: u64,
-    /// `cluster.auto_balance`: replicas and leaders are spread without `cluster rebalance`.
+    /// `cluster.auto_balance`: whether replicas and leaders are balanced automatically, without
+    /// `cluster rebalance`.
     pub auto_balance: bool,
-    /// `cluster.auto_shards`: as nodes join, shards are added until there is one for each node. A
-    /// configuration that names `cluster.shards` has to ask for that.
+    /// `cluster.auto_shards`: whether shards are added as nodes join, until there is one per node. The
+    /// default is `true`, unless `cluster.shards` is set.
     pub auto_shards: bool,
-    /// `cluster.idle_shards_sleep`: idle shards stop their timers and heartbeats.
+    /// `cluster.idle_shards_sleep`: whether idle shards stop their timers and heartbeats.
     pub idle_shards_sleep: bool,
 }
 
@@ -226,13 +234,14 @@ impl Default for ClusterSection {
     }
 }
 
-/// `[wal]`.
+/// `[wal]`: the write-ahead log.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct WalSection {
-    /// `wal.segment_bytes`: a multiple of 4,096.
+    /// `wal.segment_bytes`: the size of a log segment, which must be a multiple of 4,096.
     pub segment_bytes: u64,
-    /// `wal.budget_bytes`: disk that the log may use, at least five segments; pre-written.
+    /// `wal.budget_bytes`: the disk space that the log may use, which must hold at least five segments. It is
+    /// written in advance unless `node.preallocate` is off.
     pub budget_bytes: u64,
 }
 
@@ -242,13 +251,13 @@ impl Default for WalSection {
     }
 }
 
-/// Which store holds the checkpoints.
+/// The storage engine that holds the checkpoints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum EngineKind {
-    /// sled: the default on Linux, and refused elsewhere.
+    /// sled: the default on Linux, and unsupported elsewhere.
     Sled,
-    /// redb: less disk, checksummed pages.
+    /// redb: uses less disk space, and has checksummed pages.
     Redb,
 }
 
@@ -258,35 +267,38 @@ impl Default for EngineKind {
     }
 }
 
-/// `[checkpoint]`.
+/// `[checkpoint]`: the checkpoint store.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct CheckpointSection {
-    /// `checkpoint.engine`: fixed once the data directory exists.
+    /// `checkpoint.engine`: the storage engine. It cannot be changed once the data directory exists.
     pub engine: EngineKind,
 }
 
-/// `[access]`. The same on all nodes.
+/// `[access]`: authentication and authorization. It must be the same on all nodes.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct AccessSection {
-    /// `access.enabled`: only what a rule allows is allowed.
+    /// `access.enabled`: whether access rules are enforced. If so, everything that no rule allows is denied.
     pub enabled: bool,
-    /// `access.administrators`: names, separated by commas, of those who may do everything without a rule.
+    /// `access.administrators`: comma-separated names of the principals that have all permissions without a
+    /// rule.
     pub administrators: String,
-    /// `access.password_file`: holds the password of `user:administrator`, who may do everything, too.
+    /// `access.password_file`: a file with the password of `user:administrator`, who also has all
+    /// permissions.
     pub password_file: PathBuf,
-    /// `access.token_keys`: public keys of those who sign tokens, read again while the node runs. Empty: no
-    /// tokens are accepted.
+    /// `access.token_keys`: a file with the public keys that verify tokens. It is reloaded while the node
+    /// runs. If empty, only tokens from `[access.oidc]` are accepted.
     pub token_keys: PathBuf,
-    /// `access.token_audience`: the audience that tokens must name. Empty: `phalanx`.
+    /// `access.token_audience`: the audience that tokens must name. If empty, it is `phalanx`.
     pub token_audience: String,
-    /// `access.token_issuer`: the issuer that tokens must name. Empty: any that signs with one of the keys.
+    /// `access.token_issuer`: the issuer that tokens must name. If empty, any issuer that signs with one of
+    /// the keys is accepted.
     pub token_issuer: String,
-    /// `access.key_secret`: a file with the secret from which those of access keys follow. Empty: there are
-    /// no access keys.
+    /// `access.key_secret`: a file with the master secret from which the secrets of access keys are derived.
+    /// If empty, access keys are disabled.
     pub key_secret: PathBuf,
-    /// `[access.oidc]`.
+    /// `[access.oidc]`: single sign-on with OpenID Connect.
     pub oidc: OidcSection,
 }
 
@@ -297,39 +309,41 @@ impl AccessSection {
     }
 }
 
-/// `[audit]`.
+/// `[audit]`: the audit log.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct AuditSection {
-    /// `audit.file`: administration and refusals are appended to it. Empty: they are in the node's log.
+    /// `audit.file`: the file to which administrative calls and denied calls are appended. If empty, they go
+    /// to the node's log.
     pub file: PathBuf,
-    /// `audit.browse`: calls that read messages without receiving them are recorded, too.
+    /// `audit.browse`: whether calls that read messages without receiving them are also recorded.
     pub browse: bool,
 }
 
-/// `[limits]`.
+/// `[limits]`: limits on memory, requests, connections and disk space.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Limits {
-    /// `limits.memory_bytes`: the memory of the whole node. 0: see [`Self::detect_memory`].
+    /// `limits.memory_bytes`: the memory budget of the whole node. 0 means that it is detected: see
+    /// [`Self::detect_memory`].
     pub memory_bytes: u64,
-    /// `limits.request_bytes`: largest request or stream frame of a client.
+    /// `limits.request_bytes`: the maximum size of a client's request or stream frame.
     pub request_bytes: u64,
-    /// `limits.request_memory_bytes`: memory for the large requests of all clients together, from their
-    /// arrival until they are carried out.
+    /// `limits.request_memory_bytes`: the total memory for the large requests of all clients, from their
+    /// arrival until they have been processed.
     pub request_memory_bytes: u64,
-    /// `limits.payload_memory_bytes`: payloads that the node keeps in memory. Others are read back when they
-    /// are delivered.
+    /// `limits.payload_memory_bytes`: the memory for caching message payloads. Other payloads are read from
+    /// disk when they are delivered.
     pub payload_memory_bytes: u64,
-    /// `limits.connections`: most client connections.
+    /// `limits.connections`: the maximum number of client connections.
     pub connections: u64,
-    /// `limits.streams`: most concurrent calls of one connection.
+    /// `limits.streams`: the maximum number of concurrent calls per connection.
     pub streams: u32,
-    /// `limits.copy_bytes_per_second`: what this node sends to empty replicas, all of them together; 0:
-    /// unlimited.
+    /// `limits.copy_bytes_per_second`: the total rate at which this node sends snapshots to empty replicas. 0
+    /// means unlimited.
     pub copy_bytes_per_second: u64,
-    /// `limits.disk_free_bytes`: messages are refused while less is free on the data directory's file system;
-    /// 0: 256 MiB, or a sixteenth of a small one.
+    /// `limits.disk_free_bytes`: sends are rejected while the data directory's file system has less free
+    /// space than this. 0 means 256 MiB, or a sixteenth of the file system if that is less.
     pub disk_free_bytes: u64,
 }
 
@@ -348,30 +362,32 @@ impl Default for Limits {
     }
 }
 
-/// `[metrics]`.
+/// `[metrics]`: Prometheus metrics.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct MetricsSection {
-    /// `metrics.queues_max`: queues with series of their own. 0: only sums over all queues.
+    /// `metrics.queues_max`: the maximum number of queues that get their own time series. With 0, only the
+    /// totals over all queues are exported.
     pub queues_max: u64,
 }
 
-/// `[traces]`.
+/// `[traces]`: OpenTelemetry tracing.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TracesSection {
-    /// `traces.endpoint`: a collector that speaks OTLP over gRPC, `http://` or `https://`. Empty: no traces.
+    /// `traces.endpoint`: the `http://` or `https://` URL of a collector for OTLP over gRPC. If empty,
+    /// tracing is disabled.
     pub endpoint: String,
 }
 
 impl NodeConfig {
-    /// Where clients reach this node.
+    /// The address at which clients reach this node.
     #[must_use]
     pub fn client_address(&self) -> String {
         self.advertised_address(&self.client.advertise, |peer| &peer.client, &self.client.listen)
     }
 
-    /// Where other nodes reach this node.
+    /// The address at which other nodes reach this node.
     #[must_use]
     pub fn peer_address(&self) -> String {
         self.advertised_address(&self.peer.advertise, |peer| &peer.peer, &self.peer.listen)
@@ -397,7 +413,7 @@ impl NodeConfig {
         self.peers.iter().find(|peer| peer.id == self.node.id).map_or(listen, |peer| listed(peer)).to_owned()
     }
 
-    /// This node's addresses and zone, as other nodes learn them.
+    /// This node's addresses and zone, as they are announced to other nodes.
     #[must_use]
     pub fn own_member(&self) -> PeerConfig {
         let listed = self.peers.iter().find(|peer| peer.id == self.node.id);
@@ -410,7 +426,8 @@ impl NodeConfig {
         }
     }
 
-    /// Peer addresses of the cluster to join. Empty: this node founds a cluster with its peers.
+    /// The peer addresses of the cluster to join. If there are none, this node bootstraps a cluster with its
+    /// peers.
     pub fn seeds(&self) -> impl Iterator<Item = &str> {
         self.cluster.join.split(',').map(str::trim).filter(|seed| !seed.is_empty())
     }
@@ -431,7 +448,7 @@ impl NodeConfig {
         members
     }
 
-    /// Replicas of each shard: as configured, or three where there are as many nodes.
+    /// The number of replicas per shard. Unless configured, it is three, or one with fewer than three nodes.
     #[must_use]
     pub fn replicas(&self) -> usize {
         let nodes = self.peers.len().max(1);
@@ -442,15 +459,15 @@ impl NodeConfig {
         }
     }
 
-    /// Checks the address of a listener that the node's host opens.
+    /// Validates the address of a listener that the host program opens.
     ///
     /// # Errors
-    /// It is malformed, or can be reached from elsewhere without TLS although `insecure` is not set.
+    /// The address is malformed, or is not on loopback although neither TLS nor `insecure` is set.
     pub fn check_listener(&self, key: &str, address: &str) -> Result<(), ConfigError> {
         rules::check_listener(self, key, address)
     }
 
-    /// Checks every rule; [`load`] has done so.
+    /// Checks all validation rules. [`load`] already does this.
     ///
     /// # Errors
     /// The first rule that fails.
@@ -459,10 +476,10 @@ impl NodeConfig {
     }
 }
 
-/// Makes the configuration from the text of a TOML file (may be empty) and the environment, and checks it.
+/// Builds and validates the configuration from a TOML string, which may be empty, and the environment.
 ///
 /// # Errors
-/// What could not be read, or the rule that failed.
+/// The parse error, or the rule that failed.
 pub fn load(
     toml_text: &str,
     environment: impl IntoIterator<Item = (String, String)>,
@@ -471,11 +488,11 @@ pub fn load(
     read(table, environment.into_iter().collect(), KEYS)
 }
 
-/// Like [`load`], for a file that the host has read: `values` has the full names of keys. Those of `keys`
+/// Like [`load`], for a file that the host program has parsed. `values` is keyed by full key names. The keys
 /// that belong to gateways end up in [`NodeConfig::gateway`].
 ///
 /// # Errors
-/// What could not be read, or the rule that failed.
+/// The parse error, or the rule that failed.
 pub fn load_values(
     values: BTreeMap<String, toml::Value>,
     environment: Vec<(String, String)>,

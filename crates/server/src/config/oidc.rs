@@ -1,4 +1,4 @@
-//! `[access.oidc]`: single sign-on with an OpenID Connect issuer, with its rules.
+//! `[access.oidc]`: single sign-on with an OpenID Connect issuer, and the validation of that section.
 
 use std::path::PathBuf;
 
@@ -8,39 +8,40 @@ use serde::Deserialize;
 use super::AccessSection;
 use super::rules::{ConfigError, require};
 
-/// The claim that names a caller, unless configured. No other one is unique and stable at every issuer.
+/// The default of `name_claim`. No other claim is unique and stable at every issuer.
 const NAME_CLAIM_DEFAULT: &str = "sub";
-/// Largest `refresh_seconds`.
+/// The maximum of `refresh_seconds`.
 const REFRESH_SECONDS_MAX: u64 = 86_400;
 
-/// `[access.oidc]`. Lists are separated by commas or spaces.
+/// `[access.oidc]`: single sign-on with OpenID Connect. Lists are separated by commas or spaces.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq)]
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct OidcSection {
-    /// The URL of the issuer, exactly as its tokens name it. Empty: no single sign-on.
+    /// The issuer's URL, exactly as it appears in its tokens. If empty, single sign-on is disabled.
     pub issuer: String,
-    /// The authorities of the issuer's certificate. Empty: those of the system.
+    /// A file with the CA certificates that verify the issuer's certificate. If empty, the system's CAs are
+    /// used.
     pub ca: PathBuf,
-    /// The audiences of which a token must name one, in addition to the two client ids.
+    /// The accepted audiences, in addition to the two client ids. A token must name at least one.
     pub audience: String,
-    /// The claim that names the caller.
+    /// The claim that holds the caller's name.
     pub name_claim: String,
-    /// Stands between `token:` and the value of `name_claim`.
+    /// A prefix that is inserted between `token:` and the value of `name_claim` in the caller's name.
     pub name_prefix: String,
     /// The claims whose values are roles.
     pub role_claims: String,
-    /// Time between two fetches of the issuer's keys.
+    /// The interval between fetches of the issuer's keys.
     pub refresh_seconds: u64,
-    /// The scopes that the console asks for. Empty: they are chosen by what the issuer offers.
+    /// The scopes that the console requests. If empty, they are chosen from those that the issuer supports.
     pub scopes: String,
-    /// The console's client at the issuer. Empty: the console offers no single sign-on.
+    /// The console's client id at the issuer. If empty, the console offers no single sign-on.
     pub console_client_id: String,
-    /// Holds the secret of the console's client. Empty: it is a public client.
+    /// A file with the console's client secret. If empty, the console is a public client.
     pub console_client_secret_file: PathBuf,
-    /// The console as browsers reach it. Empty: as the request names it.
+    /// The URL at which browsers reach the console. If empty, it is taken from the request.
     pub console_url: String,
-    /// The command line's client at the issuer.
+    /// The command line's client id at the issuer.
     pub cli_client_id: String,
 }
 
@@ -52,7 +53,7 @@ impl Default for OidcSection {
             audience: "phalanx".to_owned(),
             name_claim: NAME_CLAIM_DEFAULT.to_owned(),
             name_prefix: String::new(),
-            // Scopes are left out, because many issuers give each user any scope that it asks for.
+            // Scopes are not roles by default, because many issuers grant a user any scope that it requests.
             role_claims: "groups,roles,realm_access.roles".to_owned(),
             refresh_seconds: 60,
             scopes: String::new(),
@@ -77,17 +78,17 @@ impl OidcSection {
         items(&self.scopes).map(str::to_owned).collect()
     }
 
-    /// A client for the issuer. It makes no call yet.
+    /// Creates a client for the issuer, without sending a request.
     ///
     /// # Errors
-    /// Why `ca` cannot be used.
+    /// The reason why `ca` cannot be used.
     pub fn client(&self) -> Result<IssuerClient, String> {
         let ca = (!self.ca.as_os_str().is_empty()).then(|| std::fs::read(&self.ca)).transpose();
         let ca = ca.map_err(|error| error.to_string())?;
         IssuerClient::new(&self.issuer, ca.as_deref()).map_err(|error| error.to_string())
     }
 
-    /// The client ids count, because ID tokens have them as their audience.
+    /// All accepted audiences. They include the client ids, because those are the audience of ID tokens.
     pub(crate) fn audiences(&self) -> Vec<&str> {
         let clients = [self.console_client_id.as_str(), self.cli_client_id.as_str()];
         items(&self.audience).chain(clients).filter(|audience| !audience.is_empty()).collect()
@@ -102,7 +103,7 @@ fn items(list: &str) -> impl Iterator<Item = &str> {
     list.split([',', ' ']).filter(|item| !item.is_empty())
 }
 
-/// Checks the rules of single sign-on.
+/// Validates `[access.oidc]`.
 pub(super) fn check(access: &AccessSection) -> Result<(), ConfigError> {
     let oidc = &access.oidc;
     let rule = |holds: bool, text: &str| require(holds, "access.oidc", || format!("access.oidc.{text}"));

@@ -1,4 +1,4 @@
-//! The rules a configuration must satisfy, each with a name that its error carries.
+//! The validation rules of a configuration. Each rule has a name, which appears in its error.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -7,27 +7,27 @@ use std::net::IpAddr;
 use super::memory::BUDGET_BYTES_MIN;
 use super::{GRPC_MESSAGE_BYTES_MAX, NODES_MAX, NodeConfig, SHARDS_MAX, console};
 
-/// Largest `node.id`.
+/// The maximum of `node.id`.
 const NODE_ID_MAX: u64 = 65_535;
 /// Block size of the log, bytes. Segments are whole numbers of blocks.
 const WAL_BLOCK_BYTES: u64 = 4096;
-/// Smallest segment: the largest entry must fit with its headers.
+/// Minimum segment size. The largest entry must fit into a segment with its headers.
 const WAL_SEGMENT_BYTES_MIN: u64 = 1024 * 1024;
-/// Largest segment.
+/// Maximum segment size.
 const WAL_SEGMENT_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 /// Segments that the budget must hold: one in use, three free, one that checkpoints pin.
 const WAL_SEGMENTS_MIN: u64 = 5;
-/// Least memory for payloads: less would read back every message.
+/// Minimum memory for payloads. With less, every message would be read back from disk.
 const PAYLOAD_MEMORY_BYTES_MIN: u64 = 1024 * 1024;
-/// Slowest copy, bytes a second: each part of a snapshot must arrive within its deadline.
+/// Minimum snapshot rate, in bytes per second. Each part of a snapshot must arrive within its deadline.
 const COPY_BYTES_PER_SECOND_MIN: u64 = 1024 * 1024;
-/// What a log entry needs beside a request of the largest size, bytes.
+/// The overhead of a log entry on top of the largest request, in bytes.
 const ENTRY_MARGIN_BYTES: u64 = 256 * 1024;
 
-/// Most queues with metrics of their own: each has twelve series on the node that leads it.
+/// The maximum of `metrics.queues_max`. Each such queue has twelve time series on the node that leads it.
 const METRICS_QUEUES_MAX: u64 = 10_000;
 
-/// A configuration that cannot be used.
+/// An invalid configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("configuration rule {rule} failed: {message}")]
 pub struct ConfigError {
@@ -55,7 +55,7 @@ pub(super) fn require(
     if holds { Ok(()) } else { Err(ConfigError::new(rule, message())) }
 }
 
-/// Host and port of `host:port` or `[v6]:port`.
+/// Splits `host:port` or `[v6]:port` into host and port.
 #[must_use]
 pub fn split_address(address: &str) -> Option<(&str, u16)> {
     let (host, port) = address.rsplit_once(':')?;
@@ -108,7 +108,7 @@ fn check_listeners(config: &NodeConfig) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// Checks the address of a listener: beyond loopback it needs TLS, unless `insecure` is set.
+/// Validates the address of a listener. Except on loopback it requires TLS, unless `insecure` is set.
 pub(super) fn check_listener(config: &NodeConfig, key: &str, address: &str) -> Result<(), ConfigError> {
     let parsed = split_address(address);
     let (host, _) = parsed
@@ -174,7 +174,7 @@ pub(super) fn is_loopback(host: &str) -> bool {
     host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
-/// Checks that an address can be given to others.
+/// Checks that an address can be advertised to clients or other nodes.
 fn check_advertised(key: &str, address: &str) -> Result<(), ConfigError> {
     let parsed = split_address(address);
     let (host, port) = parsed.ok_or_else(|| {
@@ -230,7 +230,8 @@ fn check_cluster(config: &NodeConfig) -> Result<(), ConfigError> {
     require((1..=SHARDS_MAX).contains(&shards), "cluster.shards", || {
         format!("cluster.shards is {shards}, must be 1 to {SHARDS_MAX}")
     })?;
-    // As from a template whose variables are not set. The node would found a cluster, and serve clients.
+    // A value such as "," comes from a template with unset variables. Without this check the node would
+    // bootstrap a cluster and serve clients.
     let standby_of = &config.cluster.standby_of;
     require(
         standby_of.is_empty() || config.standby_sources().next().is_some(),
@@ -254,7 +255,7 @@ fn check_cluster(config: &NodeConfig) -> Result<(), ConfigError> {
     require(matches!(replicas, 0 | 1 | 3 | 5), "cluster.replicas", || {
         format!("cluster.replicas is {replicas}, must be 1, 3 or 5")
     })?;
-    // A node that joins learns from the cluster about the others, not from its file.
+    // A joining node learns about the other nodes from the cluster, not from its configuration.
     let joins = config.peers.is_empty() && config.seeds().next().is_some();
     require(replicas <= nodes || joins, "cluster.replicas", || {
         format!("cluster.replicas is {replicas}, but there are only {nodes} nodes in peers")

@@ -1,31 +1,32 @@
-//! The section `[tls]`.
+//! `[tls]`: the certificates of a node.
 
 use std::path::PathBuf;
 
 use serde::Deserialize;
 
-/// `[tls]`: files in the PEM format, read again while the node runs.
+/// `[tls]`: paths of PEM files, which are reloaded while the node runs.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TlsSection {
-    /// `tls.ca`: certificates that sign those of nodes and clients.
+    /// `tls.ca`: the CA certificates that sign the certificates of nodes and clients.
     pub ca: PathBuf,
-    /// `tls.certificate`: that of this node, followed by intermediate certificates.
+    /// `tls.certificate`: this node's certificate, followed by any intermediate certificates.
     pub certificate: PathBuf,
     /// `tls.key`: the private key of this node's certificate.
     pub key: PathBuf,
-    /// `tls.client_certificates`: clients must have a certificate, too.
+    /// `tls.client_certificates`: whether clients must present a certificate (mutual TLS).
     pub client_certificates: bool,
-    /// `tls.gateway_certificate`: the chain that gateways show in place of the node's. Any CA may sign it.
+    /// `tls.gateway_certificate`: the certificate chain that gateways present instead of the node's. Any CA
+    /// may sign it.
     pub gateway_certificate: PathBuf,
     /// `tls.gateway_key`: the private key of the gateways' certificate.
     pub gateway_key: PathBuf,
-    /// `tls.crl`: the lists of revoked certificates.
+    /// `tls.crl`: the certificate revocation lists.
     pub crl: PathBuf,
 }
 
 impl TlsSection {
-    /// Whether the listeners speak TLS.
+    /// Whether the listeners use TLS.
     #[must_use]
     pub fn is_enabled(&self) -> bool {
         !self.certificate.as_os_str().is_empty()

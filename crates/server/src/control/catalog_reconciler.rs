@@ -1,8 +1,9 @@
-//! The catalog's leader: writes the catalog's first entry, and carries out changes of its rows in the shards.
+//! The reconciler on the catalog's leader. It writes the catalog's first entry, and applies changes of the
+//! catalog's queue rows to the shards.
 //!
-//! A row is pending while its queue is being created, deleted or moved, or has new settings, until its shard
-//! has confirmed. Every step is idempotent (by uid and version), so a new leader goes through all pending
-//! rows again.
+//! A row is pending from the time its queue is created, deleted, moved or given new settings until its shard
+//! has confirmed the change. Every step is idempotent (by uid and version), so a new leader simply processes
+//! all pending rows again.
 
 use std::collections::BTreeSet;
 use std::panic::AssertUnwindSafe;
@@ -27,13 +28,14 @@ use crate::routing::node_state::NodeState;
 use crate::routing::remote_command::{reply_result, run_on_leader};
 use crate::status;
 
-/// Rows that are worked on at the same time.
+/// Maximum number of rows that are processed concurrently.
 const ROWS_AT_ONCE: usize = 128;
-/// Rows that have a task. A policy can make a million rows pending at once; they take turns.
+/// Maximum number of rows that have a task. A policy can make a million rows pending at once, so they take
+/// turns.
 const TASKS_MAX: usize = 8 * ROWS_AT_ONCE;
-/// Pause before a failed row is tried again.
+/// Delay before a failed row is retried.
 const ROW_RETRY: Duration = Duration::from_millis(100);
-/// Time that a shard's leader has for one row.
+/// Timeout for a shard's leader to apply one row.
 const ROW_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Runs while this node leads the catalog, until the node stops.
@@ -42,8 +44,8 @@ pub async fn run(state: Arc<NodeState>) {
     state.stop.run_until_cancelled(work).await;
 }
 
-/// Works on pending rows. Returns only when the group has stopped. The caller drops it when the leadership
-/// ends, which ends all tasks that it has started.
+/// Processes pending rows. Returns only when the group has stopped. The caller drops this future when the
+/// leadership ends, which cancels all tasks that it has started.
 async fn run_as_leader(state: &Arc<NodeState>) {
     write_first_entry(state).await;
     let mut applied = state.catalog().applied_index.clone();
@@ -51,7 +53,8 @@ async fn run_as_leader(state: &Arc<NodeState>) {
     let (mut turns, mut tasks) = (Turns::default(), tokio::task::JoinSet::new());
     loop {
         applied.borrow_and_update();
-        // One pass over the pending rows for all tasks that have ended, not one for each.
+        // Collect all finished tasks first, so that the pending rows are scanned once instead of once per
+        // task.
         while let Some(ended) = tasks.try_join_next() {
             ended.into_iter().for_each(|uid| turns.end(uid));
         }
@@ -73,7 +76,7 @@ async fn run_as_leader(state: &Arc<NodeState>) {
     }
 }
 
-/// The rows that have a task. The others follow in a circle, so rows that keep failing starve none.
+/// Schedules the pending rows round-robin, so that rows that keep failing cannot starve the others.
 #[derive(Default)]
 struct Turns {
     busy: BTreeSet<QueueUid>,
@@ -99,7 +102,7 @@ impl Turns {
 async fn write_first_entry(state: &NodeState) {
     let catalog = state.catalog();
     let command = Command::from(CommandKind::Bootstrap(bootstrap(&state.identity.plan)));
-    // The first attempt usually comes before the new leader takes commands.
+    // The first attempt usually comes before the new leader accepts commands.
     let mut pause = Duration::ZERO;
     loop {
         let has_cluster = catalog
@@ -144,15 +147,15 @@ pub(crate) fn bootstrap(plan: &ClusterPlan) -> Bootstrap {
 enum AttemptResult {
     /// Nothing is pending for the row.
     Done,
-    /// Something may still be pending: try again at once.
+    /// Something may still be pending: retry immediately.
     TryAgain,
-    /// The attempt failed: try again later.
+    /// The attempt failed: retry after a delay.
     Failed,
 }
 
-/// Works on one row until nothing is pending for it, or an attempt has failed and its pause is over. Each
-/// attempt takes a permit of its own, so that rows of a shard without a leader do not hold up those of other
-/// shards. An attempt that panics has failed.
+/// Processes one row until nothing is pending for it, or until an attempt has failed and the retry delay has
+/// passed. Each attempt acquires its own permit, so that the rows of a leaderless shard do not block those of
+/// other shards. A panic counts as a failed attempt.
 async fn take_turn<F: Future<Output = AttemptResult>>(permits: &Semaphore, mut attempt: impl FnMut() -> F) {
     loop {
         let step = {
@@ -191,7 +194,7 @@ async fn apply_row(state: &NodeState, entry: &QueueEntry) -> Result<(), Status> 
         if !is_open {
             return queue_migration::resume(state, entry, moving).await;
         }
-        // The source's leader copies it. Meanwhile it takes new settings as usual.
+        // In a live move, the source shard's leader copies the queue. Meanwhile new settings apply as usual.
         if entry.confirmed_version == entry.version {
             let changed = state.catalog().wait_until(|machine| {
                 (machine.catalog_state()?.queue(entry.uid) != Some(entry)).then_some(())
@@ -200,8 +203,8 @@ async fn apply_row(state: &NodeState, entry: &QueueEntry) -> Result<(), Status> 
         }
     }
     if let Some(left) = entry.previous_shard {
-        // A standby that lags can hold up the end for long. That must cost no entries, nor delay new
-        // settings.
+        // A lagging standby can delay the end of a move for a long time. Waiting for it must neither write
+        // log entries nor delay new settings.
         let is_confirmed = entry.state() == QueueState::Live && entry.confirmed_version == entry.version;
         let may_end = is_confirmed || entry.state() == QueueState::Deleting;
         if may_end && queue_migration::has_live_queue(state, entry) {
@@ -214,20 +217,20 @@ async fn apply_row(state: &NodeState, entry: &QueueEntry) -> Result<(), Status> 
     }
     let dropped = entry.state == QueueState::Deleting as i32;
     if dropped {
-        // The binding goes first: after that nothing comes from it, and its target can be told.
+        // Drop the binding first. After that it sends nothing, and its target's inbox can be closed.
         queue_drop::run(state, entry).boxed().await?;
         tell_target(state, entry, CommandKind::CloseInbox).await?;
     } else {
         // A target that is younger than its binding has inherited it from a deleted queue.
         let is_inherited = entry.source.as_ref().is_some_and(|source| source.target > entry.uid);
         if entry.confirmed_version == 0 || is_inherited {
-            // The target first: it must know the binding before messages come from it. It need not know
-            // queues whose dead letters it gets.
+            // Open the target's inbox first: the target must know a binding before its messages arrive. A
+            // dead-letter target needs no such notice.
             if entry.kind() == QueueKind::Binding {
                 tell_target(state, entry, CommandKind::OpenInbox).await?;
             }
         }
-        // These come first, because the new settings may name another target for the same messages.
+        // Apply the arrivals before the new settings, which may name another target for the same messages.
         for arrival in &entry.arrivals {
             queue_drop::tell_source(state, entry, *arrival).boxed().await?;
         }
@@ -263,8 +266,8 @@ async fn run_on_shard(state: &NodeState, group: RaftGroupId, kind: CommandKind) 
     run_on_leader(state, group, Command::from(kind), ROW_DEADLINE).await.map(drop)
 }
 
-/// Tells the target of a binding about its creation or end, and the targets of a queue about its end. Skips a
-/// target that is gone.
+/// Notifies a binding's target that the binding was created or deleted, or a queue's targets that the queue
+/// was deleted. Skips a target that does not exist any more.
 async fn tell_target(
     state: &NodeState,
     entry: &QueueEntry,

@@ -1,19 +1,19 @@
-//! Keeps the copy of a moving queue from taking the disk space that clients need.
+//! Prevents the copy of a moving queue from using the disk space that clients need.
 
 use phalanx_state_machine::ids::RaftGroupId;
 
 use crate::routing::node_state::NodeState;
 
-/// Room that must stay beside a large copy, bytes: what is written until the nodes have said that they have
-/// none.
+/// Disk space that must stay free during a large copy, in bytes. It covers what is written before the nodes
+/// report that they are full.
 const MARGIN_BYTES_MAX: u64 = 16 * 1024 * 1024;
-/// A small copy needs its size divided by this.
+/// For a small copy, the margin is the copied size divided by this.
 const MARGIN_DIVISOR: u64 = 4;
 
-/// Checks that all nodes of a shard have room for the rest of a copy of about `total_bytes`.
+/// Checks that all nodes of a shard have disk space for the rest of a copy of about `total_bytes`.
 ///
 /// # Errors
-/// Which one has not.
+/// A message that names the node without enough space.
 pub(super) fn check_room(
     state: &NodeState,
     shard: RaftGroupId,

@@ -1,4 +1,5 @@
-//! What the catalog's leader does with queues, nodes and replicas, and how every node follows the catalog.
+//! The control plane: how the catalog's leader manages queues, nodes and replicas, and how every node applies
+//! the catalog's decisions.
 
 pub mod catalog_reconciler;
 mod copy_room;

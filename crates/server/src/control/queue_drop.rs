@@ -1,10 +1,12 @@
-//! Drops a deleted queue or topic, once its sources know which of their messages it has taken.
+//! Drops a deleted queue or topic, once its sources know which of their messages it has received.
 //!
-//! Only its inboxes can tell. Without them, a source would park, dead-letter or forward again a message that
-//! was already consumed. Sources stop transferring when they see the deletion, and keep their messages in the
-//! outbox until its end. If a transfer arrives meanwhile, the drop is refused and all begins again.
+//! Only the deleted queue's inboxes have that information. Without it, a source would park, dead-letter or
+//! forward a message that was already consumed. Sources stop transferring when they see the deletion, and
+//! keep their messages in the outbox until it is complete. If a transfer still arrives, the drop is rejected
+//! and starts over.
 //!
-//! A deletion does not wait for a source whose shard is down. The catalog keeps an [`Arrival`] for that one.
+//! A deletion does not wait for a source whose shard is down. The catalog keeps an [`Arrival`] for that
+//! source.
 
 use std::time::Duration;
 
@@ -26,15 +28,15 @@ use crate::routing::remote_command::{reply_result, run_on_leader};
 use crate::routing::router::{self, Leader};
 use crate::status::{self, Reason};
 
-/// Time that a shard's leader has for one step.
+/// Timeout for a shard's leader to complete one step.
 const STEP_DEADLINE: Duration = Duration::from_secs(5);
 /// How long a deletion waits for all its sources together.
 const SOURCES_WAIT_MAX: Duration = Duration::from_millis(500);
-/// Sources that are told at the same time.
+/// Maximum number of sources that are notified concurrently.
 const SOURCES_AT_ONCE: usize = 64;
 
 pub(super) async fn run(state: &NodeState, entry: &QueueEntry) -> Result<(), Status> {
-    // Most queues have no sources, and go at the first attempt.
+    // Most queues have no sources, so the first attempt succeeds.
     let without_sources = (known_level(state) >= Some(NAMED_TARGETS_LEVEL)).then_some(0);
     match drop_queue(state, entry, without_sources).await {
         Err(error) if status::has_reason(&error, Reason::VersionMismatch) => {}
@@ -44,7 +46,8 @@ pub(super) async fn run(state: &NodeState, entry: &QueueEntry) -> Result<(), Sta
     drop_queue(state, entry, Some(digest)).await
 }
 
-/// For a deleted topic that keeps its log. Call it when its shard knows that, and so takes no more messages.
+/// Notifies the sources of a deleted topic that keeps its log. Call it once the topic's shard knows of the
+/// deletion, and so accepts no more messages.
 pub(super) async fn close_log(state: &NodeState, entry: &QueueEntry) -> Result<(), Status> {
     if known_level(state) >= Some(NAMED_TARGETS_LEVEL) {
         tell_sources(state, entry).await?;
@@ -52,7 +55,7 @@ pub(super) async fn close_log(state: &NodeState, entry: &QueueEntry) -> Result<(
     Ok(())
 }
 
-/// Removes the messages that have arrived from their source.
+/// Tells a source to remove the messages that have arrived at its target.
 pub(super) async fn tell_source(
     state: &NodeState,
     source: &QueueEntry,
@@ -67,7 +70,7 @@ pub(super) async fn tell_source(
     }
 }
 
-/// Answers for a shard that this node leads.
+/// Reads the inboxes of a queue on a shard that this node leads.
 pub(crate) async fn read_inboxes(replica: &Replica, uid: QueueUid) -> Result<ReadInboxesResponse, Status> {
     dependencies::read_index(replica).await?;
     let (taken, digest) = replica.group.read(|machine| machine.inboxes(uid));
@@ -85,7 +88,7 @@ async fn drop_queue(
     run_on_leader(state, entry.group, command.into(), STEP_DEADLINE).await.map(drop)
 }
 
-/// Returns the digest of the inboxes.
+/// Tells all sources how far the queue has received their messages. Returns the digest of its inboxes.
 async fn tell_sources(state: &NodeState, entry: &QueueEntry) -> Result<u64, Status> {
     let taken = match router::find_leader_for_node(state, entry.group).await? {
         Leader::Local(replica) => read_inboxes(&replica, entry.uid).await?,
@@ -115,7 +118,7 @@ async fn tell_source_or_catalog(
     let source = state.catalog().group.read(|machine| {
         let catalog = machine.catalog_state()?;
         let row = catalog.queue(uid).filter(|row| !row.is_deleted())?;
-        // The messages of other bindings can go nowhere else.
+        // Other bindings need not be told, because their messages cannot go anywhere else.
         let must_know = row.kind() != QueueKind::Binding || catalog.feeds_by_name(row);
         must_know.then(|| row.clone())
     });

@@ -2,16 +2,17 @@
 //!
 //! The catalog's leader runs these steps ([`crate::control::catalog_reconciler`]):
 //! 1. The old shard closes the queue. Callers are told to look it up again.
-//! 2. Its rows go to the new shard, page by page.
-//! 3. The catalog says that the queue is on the new shard.
+//! 2. The queue's rows are copied to the new shard, page by page.
+//! 3. The catalog assigns the queue to the new shard.
 //! 4. The new shard opens the queue.
 //! 5. The old shard deletes its rows.
 //!
-//! From feature level 9 on, [`super::live_move`] takes the place of the first three.
+//! From feature level 9 on, [`super::live_move`] replaces the first three steps.
 //!
-//! Each attempt starts from the beginning with a new number, so that rows of an earlier attempt do not count.
-//! A migration that is refused or takes too long is given up, and the queue opens again on the old shard.
-//! Invariant: a shard opens a queue only when the catalog can no longer assign it to another shard.
+//! Each attempt starts from scratch with a new migration id, so that rows of an earlier attempt are ignored.
+//! A migration that is rejected or takes too long is aborted, and the queue reopens on the old shard.
+//!
+//! Invariant: a shard opens a queue only when the catalog cannot assign it to another shard any more.
 
 use std::time::Duration;
 
@@ -38,9 +39,9 @@ use crate::routing::remote_command::{reply_result, run_on_leader, run_with_retry
 use crate::routing::router::{self, Leader};
 use crate::status::{self, Reason};
 
-/// Longest time that a queue may be closed, ms. After that the migration is given up.
+/// The longest time that a queue may be closed before its migration is aborted, in milliseconds.
 const CLOSED_MS_MAX: u64 = 5 * 60 * 1_000;
-/// Time that a leader has for one page, or to open or close a queue.
+/// Timeout for a leader to return one page, or to open or close a queue.
 const PAGE_DEADLINE: Duration = Duration::from_secs(10);
 /// Approximate size of a page, bytes of rows. A larger row is a page of its own.
 const PAGE_BYTES: usize = 512 * 1024;
@@ -48,7 +49,7 @@ const PAGE_BYTES: usize = 512 * 1024;
 /// Continues a migration from its current state.
 ///
 /// # Errors
-/// Why it could not continue now. The next attempt starts from the beginning.
+/// The reason why it cannot continue at the moment. The next attempt starts from scratch.
 pub(crate) async fn resume(state: &NodeState, entry: &QueueEntry, moving: Migration) -> Result<(), Status> {
     if moving.given_up {
         return give_up(state, entry, moving).await;
@@ -104,9 +105,9 @@ pub(crate) async fn open_on_target(
     run_step(state, entry.group, entry.uid, left.migration_id, HandOverStep::Open).await
 }
 
-/// Deletes the queue's rows on its old shard, once the new one serves it. The migration ends when the catalog
-/// knows that for everything that moved with the queue, so that the next migration is not refused because of
-/// this one.
+/// Deletes the queue's rows on its old shard, once the new shard serves it. The migration ends only when the
+/// catalog has that confirmation for everything that moved with the queue, so that the next migration is not
+/// rejected because of this one.
 ///
 /// # Errors
 /// Like [`resume`].
@@ -134,7 +135,7 @@ pub(crate) async fn clean_up(
         tokio::select! {
             biased;
             current = crate::routing::standbys::wait_until_current(state) => current?,
-            // New settings must not wait for a standby. The caller comes back.
+            // New settings must not wait for a standby. The reconciler calls this again after applying them.
             _ = changed => return Ok(()),
         }
     }
@@ -151,14 +152,14 @@ pub(crate) fn has_live_queue(state: &NodeState, entry: &QueueEntry) -> bool {
         })
 }
 
-/// Gives a migration up: the queue opens again on its old shard.
+/// Aborts a migration, and reopens the queue on its old shard.
 async fn give_up(state: &NodeState, entry: &QueueEntry, moving: Migration) -> Result<(), Status> {
     let Migration { shard, id: number, row_uids_through: through, .. } = moving;
     if number > 0 {
         run_step(state, entry.group, entry.uid, number, HandOverStep::Reopen).await?;
         let next = RestoreNext::GiveUp.into();
         let forget = Restore { uids_above: number, uids_through: through, next, ..Restore::default() };
-        // The first step ends an earlier attempt, if this one has not reached the shard.
+        // Step 1 discards an earlier attempt, in case this attempt never reached the shard.
         for step in [1, u64::MAX] {
             let command = CommandKind::Restore(Restore { step, ..forget.clone() });
             if tokio::time::timeout(PAGE_DEADLINE, run_with_retry(state, shard, command)).await.is_err() {
@@ -249,11 +250,11 @@ async fn read_page(state: &NodeState, request: ReadQueueRequest) -> Result<ReadQ
     }
 }
 
-/// Reads a page of a closed queue from the checkpoint of this leader.
+/// Reads a page of a closed queue from this leader's checkpoint.
 ///
 /// # Errors
-/// `NOT_LEADER`, also if another replica returned the page before: its checkpoint may have other rows.
-/// `INVALID_ARGUMENT` if the queue is not closed.
+/// `NOT_LEADER`, also if another replica returned the previous page, since its checkpoint may have different
+/// rows. `INVALID_ARGUMENT` if the queue is not closed.
 pub(crate) async fn read_page_local(
     replica: &Replica,
     request: ReadQueueRequest,
@@ -285,7 +286,8 @@ pub(crate) async fn read_page_local(
     let found = replica.group.rows_from(first, PAGE_BYTES).await.map_err(failed)?;
     let queue_rows: Vec<_> = found.iter().take_while(|(key, _)| *key < end).collect();
     let new_row_uid = request.number + 1 + u64::from(position.member);
-    // The other shard has another machine time, but the same time of day.
+    // The other shard has a different machine time but the same time of day, so times travel as wall-clock
+    // times.
     let wall = replica.group.read(Machine::wall_clock);
     let moved = queue_rows
         .iter()

@@ -1,10 +1,12 @@
-//! Replaces a replica whose log was damaged by a new one on the same disk.
+//! Replaces a replica whose log is damaged with a new replica on the same disk.
 //!
-//! The old replica may have forgotten a vote or an entry that it acknowledged, so its id must never act
-//! again. The new replica starts empty, gets its data from the leader, and gets a vote once it has caught up.
+//! The old replica may have forgotten a vote or an entry that it acknowledged, so its id must never be used
+//! again. The new replica starts empty, gets its data from the leader, and becomes a voter once it has caught
+//! up.
 //!
-//! Invariant: ids are never reused. The lower 32 bits are the slot of the planned replica, and the upper ones
-//! count the successors. The identity file names the new replica before anything of the old one is deleted.
+//! Invariant: replica ids are never reused. The lower 32 bits are the slot of the planned replica, and the
+//! upper bits count its successors. The identity file names the new replica before any data of the old one is
+//! deleted.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,11 +21,11 @@ use crate::identity::store::IdentityStore;
 use crate::identity::{Identity, ReplicaRecord};
 use crate::net::peers::Peers;
 
-/// Time between two checks whether a log has its first entry.
+/// Interval between checks whether a log has its first entry.
 const LOG_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// Pause before the leader is asked for the vote again.
+/// Delay before the request to become a voter is retried.
 const VOTE_RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// Time that the leader has to bring the new replica up to date and to give it a vote.
+/// Timeout for the leader to bring the new replica up to date and make it a voter.
 const REPLACE_DEADLINE: Duration = Duration::from_secs(330);
 
 /// The id of the successor of `replica`, in the same slot.
@@ -38,13 +40,13 @@ pub fn is_successor(replica: ReplicaId) -> bool {
     replica >> SUCCESSOR_SHIFT > 0
 }
 
-/// Sorts the replicas of one node and group by age: by slot, then by succession.
+/// A sort key that orders the replicas of one node and group by age: by slot, then by succession.
 #[must_use]
 pub fn age_of(replica: ReplicaId) -> (u64, u64) {
     (replica_slot(replica), replica >> SUCCESSOR_SHIFT)
 }
 
-/// All ids that `replica` has succeeded in its slot, the first one first.
+/// The ids of all earlier replicas in the slot of `replica`, oldest first.
 pub fn predecessors(replica: ReplicaId) -> impl Iterator<Item = ReplicaId> {
     let planned = replica_slot(replica);
     (0..replica >> SUCCESSOR_SHIFT).map(move |count| planned + (count << SUCCESSOR_SHIFT))
@@ -66,14 +68,14 @@ pub async fn record_log_started(
             && let Err(error) =
                 identity_store.set_replica_record(ReplicaRecord { has_log: true, ..replica_record })
         {
-            // The next start tries it again.
+            // The next start retries.
             tracing::error!(group_id = replica_record.group, %error, "could not record that the new replica has a log");
         }
     };
     stop.run_until_cancelled(noted).await;
 }
 
-/// Asks the group's leader for a vote until the new replica has one, and records that.
+/// Asks the group's leader to make the new replica a voter, retries until it is one, and records that.
 pub async fn acquire_vote(
     peers: Arc<Peers>,
     identity_store: Arc<IdentityStore>,
@@ -97,7 +99,7 @@ pub async fn acquire_vote(
                 replica = replica_record.replica,
                 "the new replica votes"
             ),
-            // The next start asks again, and the leader then answers at once.
+            // The next start asks again, and the leader then confirms immediately.
             Err(error) => {
                 tracing::error!(group_id = replica_record.group, %error, "the new vote could not be stored")
             }

@@ -26,17 +26,18 @@ use crate::replica::remains::RemainsFolder;
 use crate::replica::traces::{TracedLog, Traces};
 use crate::replica::{CATALOG, Replica, ReplicaFields};
 
-/// Pause before a failed attempt to open a replica is repeated.
+/// Delay before opening a replica is retried.
 const OPEN_RETRY: Duration = Duration::from_secs(1);
-/// The same for a replica without peers. Each attempt reads its whole checkpoint.
+/// The retry delay for a replica without peers. It is longer, because each attempt reads the whole
+/// checkpoint.
 const SALVAGE_RETRY: Duration = Duration::from_secs(30);
-/// Attempts between two log lines about them.
+/// Number of failed attempts between log lines.
 const ROUNDS_PER_LOG_LINE: u64 = 30;
-/// How much longer each further replica waits before it initializes a new group itself.
+/// How much longer each replica waits than the one before it, until it initializes a new group itself.
 const INITIALIZE_STAGGER: Duration = Duration::from_secs(1);
-/// Pause before a failed attempt to initialize a new group is repeated.
+/// Delay before initializing a new group is retried.
 const INITIALIZE_RETRY: Duration = Duration::from_secs(1);
-/// Time between two checks whether a log has entries.
+/// Interval between checks whether a log has entries.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Holds what is needed to open replicas.
@@ -53,7 +54,7 @@ pub struct ReplicaManager {
     pub identity: Identity,
     /// Records the replicas of this disk.
     pub identity_store: Arc<IdentityStore>,
-    /// Takes what is left of damaged pages.
+    /// Stores what is left of damaged pages.
     pub remains: RemainsFolder,
     /// The other nodes.
     pub peers: Arc<Peers>,
@@ -77,11 +78,11 @@ pub enum OpenReplicaError {
 /// A replica of this node, and how far its log was committed when the node started.
 #[derive(Clone, Copy, Debug)]
 pub struct HostedReplica {
-    /// The group.
+    /// The replica's Raft group.
     pub group: RaftGroupId,
     /// Id of this node's replica.
     pub replica: ReplicaId,
-    /// Last index that the log knew as committed; 0 if there was none.
+    /// The last index that the log recorded as committed, or 0 if there was none.
     pub committed_at_start: u64,
 }
 
@@ -107,7 +108,7 @@ impl ReplicaManager {
     /// be refilled from its peers. If the log is damaged, a successor with a new id is opened instead.
     ///
     /// # Errors
-    /// An error that another attempt would not solve.
+    /// An error that a retry would not fix.
     pub async fn open(&self, hosted: &HostedReplica) -> Result<Arc<Replica>, OpenReplicaError> {
         let group = hosted.group;
         let kind = if group == CATALOG { MachineKind::Catalog } else { MachineKind::Shard(group) };
@@ -129,7 +130,8 @@ impl ReplicaManager {
                     );
                     tokio::time::sleep(OPEN_RETRY).await;
                 }
-                // No node is known of a shard that was added, until a damaged catalog has caught up.
+                // The count can be 0: the nodes of an added shard are unknown until a damaged catalog has
+                // caught up.
                 Err(OpenError::LogDamaged { why, .. }) if self.peers.nodes_of_group(group).len() != 1 => {
                     tracing::error!(
                         group_id = group,
@@ -150,7 +152,8 @@ impl ReplicaManager {
         Ok(self.start_replica(opened))
     }
 
-    /// Gives up the damaged pages of a replica that has no peer, or else pauses before the next attempt.
+    /// Marks the damaged pages of a replica without peers as lost, so that it can open. If that fails, waits
+    /// before the next attempt.
     async fn salvage(&self, spec: &GroupSpec) {
         let keep = self.remains.clone().keeper(spec.group);
         if let Err(error) = self.groups.give_up_pages(spec.clone(), SalvageMode::OnlyMember, keep).await {
@@ -177,8 +180,8 @@ impl ReplicaManager {
         });
     }
 
-    /// Initializes a shard that was added, if this replica is one of its founders and has no log yet. A disk
-    /// or a log that replaces a founder's has another id, and waits for the group's leader.
+    /// Initializes an added shard, if this replica is one of its founders and has no log yet. A replica that
+    /// replaces a founder has a different id, and waits for the group's leader instead.
     pub fn found(&self, replica: &Replica, founders: &[Founder]) {
         let own = replica.group.replica();
         let Some(position) = founders.iter().position(|founder| founder.replica == own) else { return };
@@ -194,8 +197,8 @@ impl ReplicaManager {
         });
     }
 
-    /// Completes the record of a replica that started empty. One that succeeded a damaged replica asks for
-    /// its vote itself. For all others, the catalog's leader does that.
+    /// Completes the record of a replica that started empty. The successor of a damaged replica asks to
+    /// become a voter itself. For all other replicas, the catalog's leader requests that.
     fn complete_record(&self, group: RaftGroupId) {
         let Some(replica_record) = self.identity_store.replica_record(group).filter(|entry| !entry.has_log)
         else {
@@ -337,7 +340,7 @@ impl ReplicaManager {
 
 /// Initializes a new group with its members after `wait`, unless another replica was faster. The first
 /// replica does not wait, so that leaders are spread over the nodes. The others step in if it is slow or
-/// missing. All of them propose the same members, so it does no harm if several do.
+/// missing. All of them propose the same members, so it is harmless if several do.
 async fn initialize_group(
     group: Arc<Group>,
     wal: Arc<Wal>,

@@ -1,4 +1,4 @@
-//! Puts an open replica to work, and takes it out of work again.
+//! Starts and stops the background tasks of an open replica.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::leader_tasks::{due_messages, outbox, queue_tasks};
 use crate::replica::{Replica, leader_loop};
 use crate::routing::node_state::NodeState;
 
-/// Runs the tasks of a replica until it is closed, or the node stops. They end if this is dropped.
+/// Runs the tasks of a replica until it is closed or the node stops. Dropping the future cancels them.
 pub fn run(state: Arc<NodeState>, replica: Arc<Replica>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let mut tasks = JoinSet::new();
@@ -23,13 +23,13 @@ pub fn run(state: Arc<NodeState>, replica: Arc<Replica>) -> BoxFuture<'static, (
     })
 }
 
-/// Takes a replica from those that calls can reach. Only the one who gets it may [`close`] it.
+/// Unregisters a replica, so that no new call can reach it. Only the caller that gets it may [`close`] it.
 #[must_use]
 pub fn take(state: &NodeState, group: RaftGroupId) -> Option<Arc<Replica>> {
     state.replicas.write().remove(&group)
 }
 
-/// Shuts down a replica that was taken. Its data is kept.
+/// Shuts down an unregistered replica. Its data is kept.
 pub async fn close(manager: &ReplicaManager, replica: &Replica) {
     manager.groups.close(replica.id()).await;
     replica.stop.cancel();

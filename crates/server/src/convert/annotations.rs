@@ -1,4 +1,4 @@
-//! Annotations between `phalanx.v1` and the catalog.
+//! Converts annotations between `phalanx.v1` and the catalog.
 
 use phalanx_proto::v1;
 use phalanx_state_machine::catalog::QueueEntry;

@@ -1,7 +1,8 @@
-//! Converts between `phalanx.v1` and the state machine's types, and checks names and ids that clients send.
+//! Converts between `phalanx.v1` and the state machine's types, and validates the names and ids that clients
+//! send.
 //!
-//! Invariant: names and ids that passed here are within the state machine's limits. It checks the ranges of
-//! settings itself.
+//! Invariant: names and ids that pass this validation are within the state machine's limits. The state
+//! machine checks the ranges of settings itself.
 
 use bytes::Bytes;
 use phalanx_proto::v1;
@@ -35,8 +36,8 @@ pub fn namespace(text: &str) -> Result<&str, Status> {
     if text.is_empty() { Ok(NAMESPACE_DEFAULT) } else { check_name("namespace", text) }
 }
 
-/// The first half of the id's SHA-256. It is stored, so it must never change. Nobody must be able to make two
-/// ids with the same hash, because that would suppress a message.
+/// The first half of the SHA-256 of a deduplication id. It is stored, so it must never change. It must also
+/// be collision-resistant, because a collision would suppress a message.
 pub fn dedup_hash(id: &str) -> Option<Id128> {
     if id.is_empty() {
         return None;
@@ -46,8 +47,8 @@ pub fn dedup_hash(id: &str) -> Option<Id128> {
     Some(Id128::from_bytes(half))
 }
 
-/// The hash of a deduplication id in a partitioned queue. Another ordering group may be in another part, so
-/// an id counts within its group, wherever that is. It is stored, too.
+/// The hash of a deduplication id in a partitioned queue. Ordering groups may be in different parts, so an id
+/// is scoped to its group. This hash is also stored.
 #[must_use]
 pub fn dedup_hash_in_group(id: Id128, group: &[u8]) -> Id128 {
     let hash = Sha256::new().chain_update(id.to_bytes()).chain_update(group).finalize();
@@ -120,7 +121,7 @@ pub fn id_bytes(id: Id128) -> Bytes {
     Bytes::copy_from_slice(&id.to_bytes())
 }
 
-/// A catalog row as clients read it.
+/// Converts a queue's catalog row to the API's type.
 #[must_use]
 pub fn queue_to_proto(entry: &QueueEntry) -> v1::Queue {
     v1::Queue {
@@ -157,7 +158,7 @@ pub(crate) fn state_text(state: i32) -> &'static str {
     }
 }
 
-/// What is known of a queue, as clients read it.
+/// Converts a queue's state to the API's type.
 #[must_use]
 pub fn queue_info_to_proto(
     entry: &QueueEntry,

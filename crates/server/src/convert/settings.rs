@@ -1,13 +1,13 @@
-//! Settings between `phalanx.v1` and the stored type, which is one for queues, subscriptions and topics.
+//! Converts settings between `phalanx.v1` and the stored type, which queues, subscriptions and topics share.
 //!
-//! Only the state machine checks the ranges of settings, so that all nodes decide the same.
+//! Only the state machine checks the ranges of settings, so that all nodes make the same decision.
 
 use phalanx_proto::v1;
 use phalanx_state_machine::command::{Backoff, QueueSettings};
 use phalanx_state_machine::copy_settings;
 use phalanx_state_machine::reply::LeaveReason;
 
-/// A queue's settings as clients write them.
+/// Converts a queue's settings from the API's type.
 #[must_use]
 pub fn settings_from_proto(settings: Option<v1::QueueSettings>) -> QueueSettings {
     let settings = settings.unwrap_or_default();
@@ -18,7 +18,7 @@ pub fn settings_from_proto(settings: Option<v1::QueueSettings>) -> QueueSettings
     })
 }
 
-/// A queue's settings as clients read them.
+/// Converts a queue's settings to the API's type.
 #[must_use]
 pub fn settings_to_proto(settings: &QueueSettings) -> v1::QueueSettings {
     copy_settings!(of queues: settings => v1::QueueSettings {
@@ -27,7 +27,7 @@ pub fn settings_to_proto(settings: &QueueSettings) -> v1::QueueSettings {
     })
 }
 
-/// A subscription's settings as clients write them.
+/// Converts a subscription's settings from the API's type.
 #[must_use]
 pub fn subscription_settings_from_proto(settings: v1::SubscriptionSettings) -> QueueSettings {
     copy_settings!(of consumers: settings => QueueSettings {
@@ -39,7 +39,7 @@ pub fn subscription_settings_from_proto(settings: v1::SubscriptionSettings) -> Q
     })
 }
 
-/// A subscription's settings as clients read them.
+/// Converts a subscription's settings to the API's type.
 #[must_use]
 pub fn subscription_settings_to_proto(settings: &QueueSettings) -> v1::SubscriptionSettings {
     copy_settings!(of consumers: settings => v1::SubscriptionSettings {
@@ -50,7 +50,7 @@ pub fn subscription_settings_to_proto(settings: &QueueSettings) -> v1::Subscript
     })
 }
 
-/// A topic's settings as clients write them.
+/// Converts a topic's settings from the API's type.
 #[must_use]
 pub fn topic_settings_from_proto(settings: v1::TopicSettings) -> QueueSettings {
     QueueSettings {
@@ -74,7 +74,7 @@ pub fn topic_settings_from_proto(settings: v1::TopicSettings) -> QueueSettings {
     }
 }
 
-/// A topic's settings as clients read them.
+/// Converts a topic's settings to the API's type.
 #[must_use]
 pub fn topic_settings_to_proto(settings: &QueueSettings) -> v1::TopicSettings {
     v1::TopicSettings {
@@ -106,7 +106,8 @@ fn backoff_to_proto(backoff: Backoff) -> v1::Backoff {
     v1::Backoff { delay_ms, growth, delay_max_ms, jitter_percent }
 }
 
-/// Reasons have the same numbers in the API. An unknown one becomes a bit that the catalog refuses.
+/// Converts reasons to a bit set. They have the same numbers in the API. An unknown one becomes a bit that
+/// the catalog rejects.
 fn reasons_from_proto(reasons: &[i32]) -> u32 {
     let bit = |reason: i32| LeaveReason::try_from(reason).unwrap_or(LeaveReason::Unspecified).bit();
     reasons.iter().fold(0, |bits, reason| bits | bit(*reason))

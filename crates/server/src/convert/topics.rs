@@ -1,4 +1,4 @@
-//! Topics and subscriptions between `phalanx.v1` and the catalog's rows.
+//! Converts topics, subscriptions and bindings between `phalanx.v1` and the catalog's rows.
 
 use phalanx_proto::v1;
 use phalanx_state_machine::catalog::QueueEntry;
@@ -77,7 +77,7 @@ pub fn full_name(topic: &str, name: &str) -> Result<String, Status> {
     Ok(full)
 }
 
-/// A topic's row as clients read it.
+/// Converts a topic's catalog row to the API's type.
 #[must_use]
 pub fn topic_to_proto(entry: &QueueEntry) -> v1::Topic {
     v1::Topic {
@@ -95,7 +95,7 @@ pub fn topic_to_proto(entry: &QueueEntry) -> v1::Topic {
     }
 }
 
-/// What is known of a topic, as clients read it.
+/// Converts a topic's state to the API's type.
 #[must_use]
 pub fn topic_info_to_proto(
     entry: &QueueEntry,
@@ -118,7 +118,7 @@ pub fn topic_info_to_proto(
     }
 }
 
-/// A subscription's row as clients read it.
+/// Converts a subscription's catalog row to the API's type.
 #[must_use]
 pub fn subscription_to_proto(entry: &QueueEntry) -> v1::Subscription {
     // The catalog makes sure that a subscription's own name has no slash.
@@ -147,7 +147,7 @@ pub fn subscription_to_proto(entry: &QueueEntry) -> v1::Subscription {
     }
 }
 
-/// A binding's row as clients read it.
+/// Converts a binding's catalog row to the API's type.
 #[must_use]
 pub fn binding_to_proto(entry: &QueueEntry) -> v1::Binding {
     let (topic, name) = entry.name.rsplit_once('/').unwrap_or_default();
@@ -172,7 +172,7 @@ pub fn binding_to_proto(entry: &QueueEntry) -> v1::Binding {
 /// State of a binding whose target is gone.
 pub const TARGET_DELETED: &str = "target-deleted";
 
-/// What is known of a binding, as clients read it.
+/// Converts a binding's state to the API's type.
 #[must_use]
 pub fn binding_info_to_proto(binding: v1::Binding, info: &QueueInfo, now_ms: u64) -> v1::BindingInfo {
     v1::BindingInfo {

@@ -1,16 +1,16 @@
-//! Tells a disk that hangs from one that is slow: on a slow one, some write ends now and then.
+//! Distinguishes a hung disk from a slow one, on which writes still complete from time to time.
 
 use std::time::Duration;
 
 use phalanx_proto::health::{ConditionKind, NodeCondition};
 
-/// The checkpoint store hangs when checkpoints are due and no replica has finished one for this long. One may
-/// have tens of megabytes, so this is longer than for the log.
+/// The checkpoint store counts as hung when checkpoints are due and no replica has finished one for this
+/// long. A checkpoint may have tens of megabytes, so this is longer than the limit for the log.
 const CHECKPOINT_STALL_MAX: Duration = Duration::from_secs(10);
 /// A disk that hung must work this long before its node may lead again.
 const RECOVERY_TIME: Duration = Duration::from_secs(10);
 
-/// What one look at the disk shows.
+/// One observation of the disk.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct DiskSample {
     /// One write to the log has lasted too long.
@@ -32,7 +32,7 @@ pub(super) enum DiskState {
     },
 }
 
-/// Follows the disk of a node.
+/// Tracks the state of a node's disk across observations.
 #[derive(Debug, Default)]
 pub(super) struct DiskWatch {
     state: DiskState,

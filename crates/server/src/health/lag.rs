@@ -1,32 +1,32 @@
-//! Whether a replica keeps up with its leader.
+//! Detects whether a replica keeps up with its leader.
 //!
-//! Lag is measured in time, since an entry may hold one small message or megabytes: how long does the replica
-//! take to apply what its leader has committed?
+//! Lag is measured as the time that the replica takes to apply what its leader has committed. Counting
+//! entries would not work, since an entry may hold one small message or megabytes.
 
 use std::time::Duration;
 
-/// A replica that takes longer than this is catching up.
+/// A replica that takes longer than this to apply a committed entry counts as behind.
 const BEHIND_AFTER: Duration = Duration::from_secs(5);
-/// It has caught up when it takes at most this long. The distance to [`BEHIND_AFTER`] prevents flapping.
+/// A replica has caught up when it takes at most this long. The gap to [`BEHIND_AFTER`] prevents flapping.
 const LEVEL_WITHIN: Duration = Duration::from_secs(2);
 
-/// How a replica stands to its leader.
+/// Whether a replica has caught up with its leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Lag {
-    /// It has just been opened.
+    /// The replica has just been opened.
     #[default]
     Unknown,
     Level,
     Behind,
 }
 
-/// Follows one replica.
+/// Tracks the lag of one replica.
 #[derive(Debug, Default)]
 pub(super) struct LagWatch {
     lag: Lag,
     /// A committed entry that the replica has not applied.
     awaited_index: Option<u64>,
-    /// How long it has waited for that entry, or for a leader.
+    /// How long the replica has waited for that entry, or for a leader.
     waited: Duration,
 }
 
@@ -35,7 +35,8 @@ impl LagWatch {
         self.lag
     }
 
-    /// `committed` is `None` while the replica hears no leader. It may miss any number of entries then.
+    /// Takes one sample. `committed` is `None` while the replica has no leader, when it may be missing any
+    /// number of entries.
     pub(super) fn observe(&mut self, applied: u64, committed: Option<u64>, passed: Duration) {
         self.waited = self.waited.saturating_add(passed);
         if self.waited > BEHIND_AFTER {

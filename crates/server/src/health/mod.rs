@@ -1,8 +1,9 @@
-//! What is wrong with this node: the one place where that is decided.
+//! The health of this node. This is the only place that decides what is wrong with it.
 //!
-//! `Cluster.Status`, `/readyz`, the metrics, the answers to peers and the hand-over of leaderships all use
-//! [`NodeHealth::conditions`]. What each kind leads to is in [`ConditionKind`]. To add a condition that
-//! cannot be seen from here, report it to [`NodeHealth::reported`].
+//! `Cluster.Status`, `/readyz`, the metrics, the responses to peers and leadership transfers all use
+//! [`NodeHealth::conditions`]. [`ConditionKind`] defines the consequences of each condition. To add a
+//! condition that cannot be detected here, report it to [`NodeHealth::reported`].
+//!
 //! Invariant: nothing here waits for a disk, a Raft task or another node, since any of them may hang.
 
 mod disk_watch;
@@ -29,9 +30,9 @@ use disk_watch::{DiskSample, DiskState, DiskWatch};
 use lag::{Lag, LagWatch};
 pub use replica_conditions::has_leader;
 
-/// See the module.
+/// Derives the node's health conditions from its disk, its peers and its replicas.
 pub struct NodeHealth {
-    /// Conditions that others have found, such as damage.
+    /// Conditions that other components have detected, such as damage.
     pub reported: Arc<ReportedConditions>,
     node: NodeId,
     peers: Arc<Peers>,
@@ -41,7 +42,7 @@ pub struct NodeHealth {
     history: Mutex<History>,
 }
 
-/// What one look cannot tell.
+/// The state that is carried from one observation to the next.
 #[derive(Default)]
 struct History {
     /// The replicas that the node had at its start are open.
@@ -53,7 +54,7 @@ struct History {
 }
 
 impl NodeHealth {
-    /// A node that is starting.
+    /// Creates the health state of a node that is starting.
     #[must_use]
     pub fn new(
         node: NodeId,
@@ -83,8 +84,8 @@ impl NodeHealth {
         self.history.lock().disk.state() == DiskState::LogHangs
     }
 
-    /// All that is wrong now, the whole node's conditions first. `replicas`: the open ones, the catalog's
-    /// first.
+    /// All current conditions, those of the whole node first. `replicas` lists the open replicas, the
+    /// catalog's first.
     #[must_use]
     pub fn conditions(&self, replicas: &[Arc<Replica>]) -> Vec<NodeCondition> {
         let mut conditions = self.lasting_conditions(replicas);
@@ -96,8 +97,9 @@ impl NodeHealth {
         conditions
     }
 
-    /// Follows the disk, the replicas and the start. Call it regularly. `pause` is the time that the caller
-    /// meant to sleep since the last call, so that a process that was stopped does not blame its disk.
+    /// Samples the disk, the replicas and the progress of startup. Call it periodically. `pause` is the time
+    /// that the caller intended to sleep since the last call. Elapsed time is not used, so that a suspended
+    /// process does not blame its disk.
     pub fn observe(&self, replicas: &[Arc<Replica>], is_log_stalled: bool, pause: Duration) {
         let mut sample = DiskSample { is_log_stalled, ..DiskSample::default() };
         let mut history = self.history.lock();
@@ -124,7 +126,7 @@ impl NodeHealth {
         }
     }
 
-    /// Whether a node probably has space for what it is sent.
+    /// Whether a node probably has disk space for more messages.
     #[must_use]
     pub fn has_space(&self, node: NodeId) -> bool {
         if node == self.node {
@@ -133,7 +135,7 @@ impl NodeHealth {
         self.peers.get(node).is_some_and(|peer| peer.is_reachable() && !peer.disk_is_low())
     }
 
-    /// The largest copy that the disk of a node has room for, bytes; `None`: not known.
+    /// The size of the largest copy that fits on a node's disk, in bytes, if known.
     #[must_use]
     pub fn room_bytes(&self, node: NodeId) -> Option<u64> {
         if Canary::MoveWithoutRoom.is_planted() {
@@ -158,7 +160,7 @@ impl NodeHealth {
         self.tls.as_deref().map(Tls::failures).unwrap_or_default()
     }
 
-    /// All conditions but that of the start.
+    /// All conditions except `Starting`.
     fn lasting_conditions(&self, replicas: &[Arc<Replica>]) -> Vec<NodeCondition> {
         let hosted = self.peers.groups_on(self.node);
         let mut of_replicas = self.reported.all();
@@ -189,7 +191,8 @@ impl NodeHealth {
     fn network_condition(&self, hears_a_leader: bool) -> Option<NodeCondition> {
         let others = self.peers.others();
         let in_contact = others.iter().filter(|(_, peer)| peer.contact().is_mutual()).count();
-        // Not "no majority": one of two nodes is not cut off by the loss of the other.
+        // This is stricter than "no majority": in a cluster of two, the loss of one node does not cut off the
+        // other.
         if !hears_a_leader && (in_contact + 1) * 2 < others.len() + 1 {
             return Some(NodeCondition::of_node(ConditionKind::CutOff));
         }
@@ -227,7 +230,7 @@ impl NodeHealth {
     }
 }
 
-/// A condition for people, with its group if it has one.
+/// A human-readable description of a condition, with its group if it has one.
 #[must_use]
 pub fn describe(condition: &NodeCondition) -> String {
     match condition.group {

@@ -1,4 +1,4 @@
-//! The conditions of one replica.
+//! The health conditions of one replica.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,20 +14,22 @@ use crate::replica::{CATALOG, Replica};
 /// A follower without a heartbeat for this long has no leader. An election would have ended by then.
 const LEADER_SILENCE_MAX: Duration = Duration::from_secs(2);
 
-/// Whether, by these conditions of its node, an open replica leads with a quorum or hears from its leader.
+/// Whether, according to its node's conditions, an open replica leads with a quorum or has contact with its
+/// leader.
 #[must_use]
 pub fn has_leader(conditions: &[NodeCondition], group: RaftGroupId) -> bool {
     !concerns(conditions, group, |kind| matches!(kind, ConditionKind::NoLeader | ConditionKind::NoQuorum))
 }
 
-/// `None`: the replica leads with a quorum, or hears from its leader.
+/// The replica's problem with leadership, or `None` if it leads with a quorum or has contact with its leader.
 pub(super) fn leader_trouble(replica: &Replica, progress: &ReplicaProgress) -> Option<ConditionKind> {
     let leadership = replica.group.leadership().borrow().clone();
     let hears = progress.leader_silent_for.is_some_and(|silence| silence < LEADER_SILENCE_MAX);
     match leadership.leader {
         _ if leadership.is_leader => None,
         Some((leader, _)) if leader == replica.group.replica() => Some(ConditionKind::NoQuorum),
-        // A new replica cannot name its leader before it has the members, which come with its copy.
+        // Only for voters: a new replica cannot name its leader until a snapshot has brought it the
+        // membership.
         None if progress.is_voter => Some(ConditionKind::NoLeader),
         _ => (!hears).then_some(ConditionKind::NoLeader),
     }
@@ -73,14 +75,16 @@ impl NodeHealth {
         }
     }
 
-    /// A leader counts itself for the quorum of its heartbeats, also while its own log stores nothing.
+    /// Whether a hung log prevents commits. The heartbeat quorum does not show that, because a leader counts
+    /// itself even while its own log stores nothing.
     fn cannot_commit(&self, leader: &Replica) -> bool {
         let stores = |node| node != self.node && self.peers.get(node).is_some_and(|peer| peer.is_reachable());
         self.log_hangs() && !is_majority(leader, stores)
     }
 }
 
-/// Whether a replica has no vote on purpose. All nodes have a copy of the catalog, but not all of them vote.
+/// Whether a replica is meant to be a learner. All nodes have a replica of the catalog, but not all are
+/// voters.
 fn is_learner(replicas: &[Arc<Replica>], replica: &Replica) -> bool {
     // The catalog does not know the successors of damaged replicas, which keep their slot.
     let slot = replica_slot(replica.group.replica());

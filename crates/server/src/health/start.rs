@@ -1,7 +1,8 @@
-//! When a node is ready for the first time: when the next node of a rolling restart may stop.
+//! Decides when a node first becomes ready, which is when the next node of a rolling restart may stop.
 //!
-//! That asks more than staying ready. A node that has just started must show that it takes part. Later, the
-//! same trouble may be the fault of a peer, which must not take the healthy nodes out of service.
+//! Becoming ready is stricter than staying ready. A node that has just started must prove that it takes part
+//! in its groups. Later, the same symptom may be a peer's fault, which must not take healthy nodes out of
+//! service.
 
 use std::sync::Arc;
 
@@ -12,13 +13,13 @@ use super::{Lag, NodeHealth, describe};
 use crate::replica::{CATALOG, Replica};
 
 impl NodeHealth {
-    /// What the node waits for; `None`: nothing.
+    /// What the node is waiting for before it becomes ready, if anything.
     pub(super) fn start_obstacle(
         &self,
         replicas: &[Arc<Replica>],
         conditions: &[NodeCondition],
     ) -> Option<String> {
-        // This is why a replica is not open, or has no vote.
+        // Damage is reported first, because it explains why a replica is not open or not a voter.
         if let Some(damage) = conditions.iter().find(|condition| condition.kind == ConditionKind::Damaged) {
             return Some(describe(damage));
         }
@@ -46,13 +47,13 @@ impl NodeHealth {
         if let Some(behind) = awaited.find(|replica| self.lag_of(replica) != Lag::Level) {
             return Some(format!("group {}: catching up", behind.id()));
         }
-        // The gateways refuse every login until then, and some clients do not retry a login.
+        // Gateways reject every login until the rules are current, and some clients do not retry a login.
         let awaits_rules = self.access.check_rules_are_current().is_err() && self.can_be_served(CATALOG);
         awaits_rules.then(|| "it waits for the current access rules".to_owned())
     }
 
-    /// Whether most nodes of a group answer. A group that has lost them must not keep this node from serving
-    /// its other groups.
+    /// Whether a majority of a group's nodes respond. A group without a majority must not keep this node from
+    /// serving its other groups.
     fn can_be_served(&self, group: RaftGroupId) -> bool {
         let nodes = self.peers.nodes_of_group(group);
         let answers =

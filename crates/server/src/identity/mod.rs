@@ -1,11 +1,14 @@
 //! The node's identity: a small file that decides whether this disk may take part in a cluster.
 //!
-//! It holds the node's id, the id of this disk (random, made at the first start) and, once the node belongs
-//! to a cluster, the cluster's plan. The file is stored twice, so that the node survives a damaged copy.
+//! It holds the node's id, the id of this disk (generated randomly at the first start) and, once the node
+//! belongs to a cluster, the cluster's plan. The file is stored twice, so that the node survives a damaged
+//! copy.
 //!
-//! Invariants: a file is replaced atomically (write a new file, sync it, rename it, sync the directory)
-//! before anything that relies on it is answered. The copy is replaced first, so it is never older than the
-//! main file. If both are damaged, the node does not start; it never makes a new identity in their place.
+//! Invariants:
+//! - A file is replaced atomically (write a new file, sync it, rename it, sync the directory) before any
+//!   response that relies on it is sent.
+//! - The copy is replaced first, so it is never older than the main file.
+//! - If both files are damaged, the node does not start. It never replaces them with a new identity.
 
 mod plan;
 pub mod standby;
@@ -34,7 +37,7 @@ const MAGIC: [u8; 4] = *b"PHXI";
 const VERSION: u32 = 1;
 /// Magic, version, length of the body, crc32c; 4 bytes each.
 pub(crate) const HEADER_BYTES: usize = 16;
-/// Largest size that is accepted, bytes. The plan of the largest cluster is far smaller.
+/// Maximum file size, in bytes. The plan of the largest cluster is far smaller.
 const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 /// The content of the file. Fields are only ever added.
@@ -56,11 +59,11 @@ struct StoredIdentity {
     recovered: bool,
 }
 
-/// What this disk recorded about its replica of one group. It takes precedence over the plan, for a replica
-/// that succeeded one with a damaged log, started empty here, or was moved to another node. Stored.
+/// This disk's stored record of its replica of one group. It overrides the plan for a replica that has
+/// replaced one with a damaged log, started empty on this node, or was moved to another node.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct ReplicaRecord {
-    /// The group.
+    /// The replica's Raft group.
     #[prost(uint64, tag = "1")]
     pub group: RaftGroupId,
     /// This node's newest replica of the group.
@@ -106,19 +109,19 @@ pub struct Identity {
     pub store_id: Id128,
     /// The node's cluster.
     pub plan: ClusterPlan,
-    /// See [`IdentityRecord::slots_above`].
+    /// The replicas of this disk have slots above this one: see [`IdentityRecord::slots_above`].
     pub slots_above: u64,
 }
 
 /// Why the identity file cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    /// An error of the disk.
+    /// An I/O error.
     #[error("identity file in {dir}: {source}")]
     Disk {
         /// Data directory.
         dir: PathBuf,
-        /// The error.
+        /// The underlying error.
         source: phalanx_storage::Error,
     },
     /// The content of the file is damaged. Nothing was changed.
@@ -127,9 +130,9 @@ pub enum IdentityError {
          data directory and replace the node as docs/operating describes"
     )]
     Damaged {
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// What is wrong with the file.
         why: String,
     },
     /// Another cluster was restored from this disk, and may have delivered its messages already.
@@ -200,7 +203,7 @@ impl IdentityRecord {
         holds_it(FILE) && holds_it(COPY)
     }
 
-    /// Writes each file again that is missing, damaged or different; durable on return.
+    /// Rewrites each file that is missing, damaged or different. The change is durable when this returns.
     ///
     /// # Errors
     /// When the disk failed.

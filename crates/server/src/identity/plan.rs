@@ -1,20 +1,21 @@
-//! The plan of a cluster: its nodes and groups, as the identity file and the founding nodes have them.
+//! The plan of a cluster: its nodes and groups, as they are exchanged during bootstrap and stored in the
+//! identity file.
 
 use phalanx_proto::raft::v1;
 use phalanx_state_machine::ids::{Id128, NodeId, RaftGroupId, ReplicaId};
 
 use super::read_id;
 
-/// A cluster: its groups when this disk joined it, and its nodes as last seen.
+/// A cluster's groups as of the time this disk joined it, and its nodes as last seen.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClusterPlan {
     /// Id of the cluster.
     pub cluster: Id128,
-    /// Its nodes, sorted by id.
+    /// The cluster's nodes, sorted by id.
     pub nodes: Vec<PlanNode>,
-    /// Its groups, the catalog first.
+    /// The cluster's groups, the catalog first.
     pub groups: Vec<PlanGroup>,
-    /// The feature level that all its nodes know; 0 means 1.
+    /// The feature level that all nodes support. 0 means level 1.
     pub level: u32,
 }
 
@@ -23,7 +24,7 @@ pub struct ClusterPlan {
 pub struct PlanNode {
     /// Id of the node.
     pub node: NodeId,
-    /// Id of its disk.
+    /// Id of the node's disk.
     pub store_id: Id128,
     /// Address for clients.
     pub client_address: String,
@@ -38,7 +39,7 @@ pub struct PlanNode {
 pub struct PlanGroup {
     /// Id of the group; 0 is the catalog.
     pub group: RaftGroupId,
-    /// Its replicas, each with its node.
+    /// The group's replicas, each with its node.
     pub replicas: Vec<(ReplicaId, NodeId)>,
 }
 

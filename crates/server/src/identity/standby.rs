@@ -1,7 +1,7 @@
-//! The file that marks the disk of a standby node, and holds its promotion.
+//! The file that marks the disk of a standby node, and stores its promotion.
 //!
-//! It is a checksum and a [`StandbyRecord`], and is replaced atomically. It stays after a promotion, for
-//! nodes that have missed the decision, and for operators who ask for the report again.
+//! It holds a checksum and a [`StandbyRecord`], and is replaced atomically. It is kept after a promotion, for
+//! nodes that have missed the decision, and for operators who request the report again.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ const FILE_NEW: &str = "standby.new";
 /// First bytes of the file. The last one is the version of the format.
 const MAGIC: &[u8] = b"PHXS\x01";
 
-/// See the module. All methods block.
+/// Reads and writes the standby file. All methods block.
 #[derive(Clone)]
 pub struct StandbyFile {
     disk: Arc<dyn Disk>,
@@ -25,7 +25,7 @@ pub struct StandbyFile {
 }
 
 impl StandbyFile {
-    /// That of a data directory.
+    /// The standby file in the data directory `dir`.
     #[must_use]
     pub fn new(disk: &Arc<dyn Disk>, dir: &Path) -> Self {
         Self { disk: Arc::clone(disk), dir: dir.to_owned() }
@@ -39,7 +39,7 @@ impl StandbyFile {
         Ok(self.disk.list(&self.dir).map_err(|error| self.failure(error))?.iter().any(|name| name == FILE))
     }
 
-    /// An empty record if there is no file.
+    /// Reads the record. Returns an empty one if there is no file.
     pub(crate) fn load(&self) -> Result<StandbyRecord, IdentityError> {
         if !self.exists()? {
             return Ok(StandbyRecord::default());
@@ -53,7 +53,7 @@ impl StandbyFile {
             .ok_or_else(|| IdentityError::Damaged { path, why: "checksum or version".to_owned() })
     }
 
-    /// Durable on return.
+    /// Replaces the file. The change is durable when this returns.
     pub(crate) fn save(&self, record: &StandbyRecord) -> Result<(), IdentityError> {
         let new = self.dir.join(FILE_NEW);
         let saved = self.disk.create(&new).and_then(|file| {

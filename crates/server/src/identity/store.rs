@@ -1,7 +1,8 @@
-//! The identity of a running node: kept in memory and on disk, and changed in both together.
+//! The identity of a running node, which is kept in memory and on disk and changed in both together.
 //!
-//! It answers other nodes' questions about this node before any group is open. Invariant: an identity that
-//! this store returns is on disk.
+//! The store responds to other nodes' `Hello` requests before any group is open.
+//!
+//! Invariant: any identity that this store returns is already on disk.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -117,12 +118,12 @@ impl IdentityStore {
         }))
     }
 
-    /// Writes the identity's files again unless both are sound. Returns whether it has. Blocks.
+    /// Rewrites the identity files unless both are intact, and returns whether it did. Blocks.
     ///
     /// # Errors
     /// When the disk failed.
     pub fn repair_files(&self) -> Result<bool, IdentityError> {
-        // Without the lock at first: other nodes' questions need it, and the disk may be slow.
+        // Check without the lock first: requests of other nodes need the lock, and the disk may be slow.
         let record = self.record.lock().clone();
         if record.is_stored(self.disk.as_ref(), &self.dir) {
             return Ok(false);
@@ -192,11 +193,10 @@ impl IdentityStore {
             .collect()
     }
 
-    /// Stores the plan of the cluster that this disk has joined; durable on return. All its replicas start
-    /// empty.
+    /// Durably stores the plan of the cluster that this disk has joined. All its replicas start empty.
     ///
     /// # Errors
-    /// Why this node refuses the plan, as text for people.
+    /// A human-readable reason why this node rejects the plan.
     pub fn store_joined_plan(&self, plan: &ClusterPlan, slots_above: u64) -> Result<(), String> {
         let _one_at_a_time = self.plan_lock.lock();
         if self.record.lock().plan.is_some() || has_data(&self.wal) {
@@ -215,12 +215,13 @@ impl IdentityStore {
         self.change(|record| *record = next).map_err(|error| error.to_string())
     }
 
-    /// A standby founds no cluster with a peer whose configuration lacks `cluster.standby_of`.
+    /// Marks this node as a standby. It then reports that it has data, so that a peer whose configuration
+    /// lacks `cluster.standby_of` cannot bootstrap a cluster with it.
     pub(crate) fn set_standby(&self, is_standby: bool) {
         self.is_standby.store(is_standby, Ordering::Relaxed);
     }
 
-    /// Makes a standby whose replicas were promoted a member of their cluster; durable on return.
+    /// Durably makes a promoted standby a member of its new cluster.
     pub(crate) fn store_promoted_plan(&self, plan: &ClusterPlan) -> Result<(), IdentityError> {
         self.change(|record| {
             record.plan = Some(plan.clone());
@@ -268,10 +269,10 @@ impl IdentityStore {
         Ok(())
     }
 
-    /// Stores the plan of a new cluster; durable on return. The same plan may be stored again.
+    /// Durably stores the plan of a new cluster. Storing the same plan again is allowed.
     ///
     /// # Errors
-    /// Why this node refuses the plan, as text for people.
+    /// A human-readable reason why this node rejects the plan.
     pub fn store_new_plan(&self, plan: &ClusterPlan) -> Result<(), String> {
         let _one_at_a_time = self.plan_lock.lock();
         let record = self.record.lock().clone();
@@ -305,7 +306,7 @@ impl IdentityStore {
         self.change(|record| record.plan = Some(plan.clone())).map_err(|error| error.to_string())
     }
 
-    /// Tells a peer who this node is.
+    /// Responds to a peer's `Hello` with this node's identity.
     #[must_use]
     pub fn hello(&self, request: &HelloRequest) -> HelloResponse {
         let record = self.record.lock().clone();
@@ -326,7 +327,7 @@ impl IdentityStore {
             refusal: String::new(),
             level: LEVEL,
             process_stamp_ms: Some(phalanx_os::process_stamp::get()),
-            // The caller adds the version, and how the node is.
+            // The caller adds the version and the node's health.
             ..HelloResponse::default()
         }
     }

@@ -1,5 +1,5 @@
-//! A unary call without the types of its request and answer, so that the code that routes, repeats and
-//! forwards calls is compiled once for all RPCs (docs/adr/0026).
+//! Type-erased unary calls, so that the code that routes, retries and forwards calls is compiled once for all
+//! RPCs (docs/adr/0026).
 
 use std::any::Any;
 use std::future::Future;
@@ -9,9 +9,9 @@ use futures::future::BoxFuture;
 use phalanx_proto::any_message::UnaryMessage;
 use tonic::{Response, Status};
 
-/// The answer of any RPC.
+/// The response of any RPC.
 pub type AnyAnswer = Box<dyn Any + Send>;
-/// An answer that this node is working on.
+/// A response that this node is computing.
 pub type LocalAnswer<'a> = BoxFuture<'a, Result<AnyAnswer, Status>>;
 /// The future response to a call, from this node or another one.
 pub type Responding<'a, A> = BoxFuture<'a, Result<Response<A>, Status>>;
@@ -24,20 +24,20 @@ pub struct AnyRequest<'a> {
 }
 
 impl<'a> AnyRequest<'a> {
-    /// A request whose answer is an `A`.
+    /// Wraps a request whose response has the type `A`.
     pub fn new<A: UnaryMessage>(message: &'a dyn UnaryMessage) -> Self {
         Self { message, decode_answer: |data| Ok(Box::new(A::from_bytes(data)?)) }
     }
 }
 
-/// Hides the type of an answer.
+/// Erases the type of a response.
 pub fn erase<'a, A: UnaryMessage>(
     answer: impl Future<Output = Result<A, Status>> + Send + 'a,
 ) -> LocalAnswer<'a> {
     Box::pin(async move { Ok(Box::new(answer.await?) as AnyAnswer) })
 }
 
-/// Gives a response its type back.
+/// Downcasts a response to its original type.
 ///
 /// # Panics
 /// If it is not the type that [`AnyRequest::new`] and [`erase`] were given.

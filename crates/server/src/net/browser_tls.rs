@@ -1,4 +1,5 @@
-//! TLS with a certificate that browsers trust, for the console. Unlike that of a node, it may be of any CA.
+//! TLS for the console, with a certificate that browsers trust. Unlike a node's certificate, it may be signed
+//! by any CA.
 
 use std::io;
 use std::path::PathBuf;
@@ -19,7 +20,7 @@ use crate::net::tls_verifier::parse_certificates;
 use crate::net::transport::{AcceptedConnection, BoundListener};
 use crate::platform::reread_timer::RereadTimer;
 
-/// The certificate of the console. Its files are read again from time to time, so that it can be renewed.
+/// The console's certificate. Its files are reloaded periodically, so that it can be renewed.
 pub(crate) struct BrowserTls {
     files: (PathBuf, PathBuf),
     config: Mutex<Arc<ServerConfig>>,
@@ -44,7 +45,8 @@ impl BrowserTls {
         BoundListener { incoming: incoming.boxed(), ..bound }
     }
 
-    /// `None` if the handshake failed, as it does whenever a browser does not trust the certificate.
+    /// Performs the TLS handshake. Returns `None` if it fails, as it does whenever a browser distrusts the
+    /// certificate.
     async fn handshake(
         self: Arc<Self>,
         socket: io::Result<AcceptedConnection>,

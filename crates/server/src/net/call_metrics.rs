@@ -1,4 +1,4 @@
-//! What a node counts about its clients: connections, streams, and calls that ended with an error.
+//! Metrics about a node's clients: connections, streams, and failed calls.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,8 +15,8 @@ use crate::net::frames::FrameStream;
 use crate::platform::slow_log::SlowLog;
 use crate::status::{self, Reason};
 
-/// The reason under which errors without one are counted: an unknown method, a malformed message, a frame
-/// over the limit.
+/// The label for errors without a reason, such as an unknown method, a malformed message or an oversized
+/// frame.
 const OTHER: &str = "OTHER";
 
 /// Counters of client calls.
@@ -26,7 +26,7 @@ pub struct ClientCalls {
     pub connections: Arc<AtomicU64>,
     streams: AtomicU64,
     slow: SlowLog,
-    /// In the order of [`Reason::ALL`]; last: [`OTHER`].
+    /// Error counts in the order of [`Reason::ALL`], followed by [`OTHER`].
     errors: [AtomicU64; Reason::ALL.len() + 1],
 }
 
@@ -38,7 +38,7 @@ impl Default for ClientCalls {
 }
 
 impl ClientCalls {
-    /// Streams of producers, consumers and readers of records that are open, forwarded ones included.
+    /// The number of open streams of producers, consumers and record watchers, including forwarded ones.
     #[must_use]
     pub fn streams(&self) -> u64 {
         self.streams.load(Ordering::Relaxed)
@@ -50,8 +50,7 @@ impl ClientCalls {
         names.zip(&self.errors).map(|(name, count)| (name, count.load(Ordering::Relaxed)))
     }
 
-    /// Records how long a call took until its answer, or until its stream began. Calls that may wait for a
-    /// message do not count.
+    /// Records how long a call took until its response, or until its stream began. Long polls are ignored.
     pub(crate) fn record_duration(&self, path: &str, duration: Duration) {
         if path == authorize::RECEIVE.path || path == authorize::WAIT_FOR_RECORDS.path {
             return;
@@ -62,7 +61,7 @@ impl ClientCalls {
         }
     }
 
-    /// Counts the error in the headers of an answer. It is there if no message came before it.
+    /// Counts the error in the headers of a response. gRPC puts an error there if no message preceded it.
     pub(crate) fn record_headers(&self, headers: &HeaderMap) {
         if !headers.contains_key(Status::GRPC_STATUS) {
             return;
@@ -72,8 +71,8 @@ impl ClientCalls {
         }
     }
 
-    /// Counts a stream while it is open, and the errors in it: one that ends it, and those that `refusals`
-    /// finds in a frame.
+    /// Counts a stream while it is open. Also counts its errors: the one that ends it, and those that
+    /// `refusals` finds in a frame.
     pub(crate) fn count_stream<A: Send + 'static>(
         self: &Arc<Self>,
         frames: FrameStream<A>,
@@ -113,8 +112,8 @@ impl Drop for OpenStream {
     }
 }
 
-/// Reports the batches that were refused while their stream goes on. The one that ends it is counted as the
-/// stream's error.
+/// Reports the batches that were rejected without ending their stream. A batch that ends the stream is
+/// counted as the stream's error.
 pub(crate) fn refused_batches(frame: &v1::SendStreamResponse, report: &mut dyn FnMut(&str)) {
     for confirmation in &frame.confirmations {
         if let Some(confirmation::Result::Failure(failure)) = &confirmation.result

@@ -1,47 +1,47 @@
-//! Whether this node and another one reach each other.
+//! Tracks connectivity between this node and a peer, in each direction.
 //!
-//! Each node greets all others once a second. An answer shows that this node reaches the other one, and a
-//! greeting shows the opposite direction, which may fail alone: a node that came back under a new address
-//! reaches its peers long before their resolvers have it.
+//! Each node sends `Hello` to all others once a second. A response shows that this node reaches the peer, and
+//! the peer's own `Hello` shows the opposite direction. One direction can fail alone: a node that restarts
+//! with a new address reaches its peers long before their DNS resolvers return that address.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// A direction works while it has worked within this time. Single greetings fail on a busy machine.
+/// A direction counts as working if it has worked within this time. Single probes fail on a busy machine.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
-/// See the module. Only what has happened since this node's start counts.
+/// The recent contact with one peer. Only events since this node's start count.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Contact {
     answered_at: Option<Instant>,
-    /// Since when it has answered every greeting as a node that greets, too.
+    /// Since when the peer has responded to every probe while it should have been sending probes itself.
     expected_since: Option<Instant>,
-    /// It has not opened its catalog, and so greets nobody.
+    /// The peer has not opened its catalog yet, and so sends no probes.
     is_opening: bool,
     greeted_at: Option<Instant>,
 }
 
 impl Contact {
-    /// Whether this node reaches the other one.
+    /// Whether this node reaches the peer.
     #[must_use]
     pub fn answers(&self) -> bool {
         is_recent(self.answered_at)
     }
 
-    /// Whether both reach each other.
+    /// Whether the two nodes reach each other.
     #[must_use]
     pub fn is_mutual(&self) -> bool {
         self.answers() && is_recent(self.greeted_at)
     }
 
-    /// Whether the other node has been running for a while, and does not reach this one.
+    /// Whether the peer has been running for a while, but does not reach this node.
     #[must_use]
     pub fn is_one_way(&self) -> bool {
         self.expected_since.is_some() && !is_recent(self.expected_since) && !is_recent(self.greeted_at)
     }
 
-    /// Whether the other node runs, and has never reached this one.
+    /// Whether the peer is running, but has never reached this node.
     #[must_use]
     pub fn owes_hello(&self) -> bool {
         self.answers() && !self.is_opening && !self.has_greeted()

@@ -1,11 +1,12 @@
 //! The certificate revocation lists (RFC 5280) in `tls.crl`.
 //!
-//! Invariant: a file that is damaged, forged or older never replaces the lists in use, and a list that is
-//! past its next update still revokes what it names, and nothing else.
+//! Invariants: a damaged, forged or older file never replaces the lists in use. A list that is past its
+//! `nextUpdate` still revokes the certificates that it names, and no others.
 //!
-//! rustls's webpki reads and searches the lists, but its verifier does not get them. That picks a list by the
-//! issuer's name alone, so during the rotation of a CA it would refuse every certificate of one of two CAs
-//! with the same name. Nor can it tell whether a certificate that has expired in use is also revoked.
+//! rustls's webpki parses and searches the lists, but they are not passed to its verifier. The verifier picks
+//! a list by the issuer's name alone, so during a CA rotation it would reject every certificate from one of
+//! two CAs with the same name. It also cannot tell whether a certificate that has expired while in use is
+//! revoked.
 
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
@@ -15,17 +16,18 @@ use x509_parser::{parse_x509_certificate, parse_x509_crl};
 
 /// The lists of one file.
 pub(super) struct CrlSet {
-    /// What the lists were read from.
+    /// The content of the file.
     pem: Vec<u8>,
     authorities: Vec<CertificateDer<'static>>,
     lists: Vec<VerifiedCrl>,
-    /// The names of revoked authorities. A client need not show an intermediate CA that `tls.ca` has.
+    /// The names of revoked CAs. They are needed because a client may omit an intermediate CA that `tls.ca`
+    /// contains.
     revoked_issuers: Vec<Vec<u8>>,
 }
 
 struct VerifiedCrl {
     entries: CertRevocationList<'static>,
-    /// The certificates of its CA. A CA that was renewed with the same key has several.
+    /// The certificates of the CA that signed the list. A CA that was renewed with the same key has several.
     signers: Vec<CertificateDer<'static>>,
     /// Orders the lists of one CA: the length and bytes of the CRL number, then the time of issue.
     edition: (usize, Vec<u8>, i64),
@@ -51,7 +53,7 @@ impl CrlSet {
         Ok(Self { pem, authorities, lists, revoked_issuers })
     }
 
-    /// The lists that replace these; `None` if nothing has changed.
+    /// Parses the lists that replace these. Returns `None` if nothing has changed.
     pub(super) fn successor(
         &self,
         pem: Vec<u8>,
@@ -70,7 +72,8 @@ impl CrlSet {
         Ok(Some(next))
     }
 
-    /// Whether a certificate of the chain is revoked. One that webpki cannot read has proven nothing.
+    /// Whether any certificate of the chain is revoked. One that webpki cannot parse is skipped, since it has
+    /// authenticated nothing.
     pub(super) fn revokes(&self, chain: &[CertificateDer<'_>]) -> bool {
         chain.iter().filter_map(|der| EndEntityCert::try_from(der).ok()).any(|certificate| {
             self.lists.iter().any(|list| list.names(&certificate))
@@ -78,7 +81,7 @@ impl CrlSet {
         })
     }
 
-    /// Whether a CA has promised a newer list by now.
+    /// Whether any list is past its `nextUpdate`.
     pub(super) fn is_overdue(&self) -> bool {
         self.lists.iter().any(|list| list.next_update_s < ASN1Time::now().timestamp())
     }

@@ -1,8 +1,8 @@
-//! One budget of file descriptors for all listeners of a process (docs/adr/0050).
+//! One file descriptor budget for all listeners of a process (docs/adr/0050).
 //!
-//! Invariants: a connection takes a descriptor of the budget as soon as it is accepted, before any handshake,
-//! and holds it until its socket is closed. All shares together stay below the limit of the process, so that
-//! storage and connections to peers always find descriptors.
+//! Invariants: a connection takes a descriptor from the budget as soon as it is accepted, before any
+//! handshake, and holds it until its socket is closed. The sum of all shares stays below the process's limit,
+//! so that storage and connections to peers never run out of descriptors.
 
 use std::collections::VecDeque;
 use std::io;
@@ -19,23 +19,24 @@ use tokio_util::sync::{CancellationToken, DropGuard, WaitForCancellationFutureOw
 
 use super::transport::BoundListener;
 
-/// Kept for the process itself: standard streams, listeners, the checkpoint store, certificates.
+/// Descriptors reserved for the process itself: standard streams, listeners, the checkpoint store,
+/// certificates.
 const PROCESS_DESCRIPTORS: u64 = 128;
-/// Connections from peers, connections to peers, and probes each get this fraction of the limit ...
+/// Incoming peer connections, outgoing peer connections and health probes each get the limit divided by this.
 const NODE_SHARE_DIVISOR: u64 = 16;
-/// ... but no fewer descriptors than this, and no more than the next.
+/// The lower bound of each of those three shares. `NODE_SHARE_MAX` is the upper bound.
 const NODE_SHARE_MIN: u64 = 64;
 const NODE_SHARE_MAX: u64 = 1024;
-/// With fewer descriptors for clients, a process refuses to start.
+/// The process does not start if fewer descriptors than this are left for clients.
 const CLIENTS_MIN: u64 = 128;
-/// Listeners for clients beside those of gateways: gRPC and the console.
+/// The number of client listeners other than those of gateways: gRPC and the console.
 const OWN_CLIENT_LISTENERS: u64 = 2;
-/// Each listener for clients has this fraction of their descriptors for itself, so that a flood at one port
-/// does not close the others ...
+/// Each client listener has the clients' share divided by this reserved for itself, so that a flood on one
+/// port does not lock out the others.
 const LISTENER_RESERVE_DIVISOR: u64 = 16;
-/// ... but no more descriptors than this.
+/// The upper bound of a listener's reserve.
 const LISTENER_RESERVE_MAX: u64 = 256;
-/// A higher limit of the process, or none, counts as this one.
+/// A process limit that is higher than this, or unlimited, is treated as this.
 const LIMIT_MAX: u64 = 1 << 24;
 
 /// The limit of open files is too low to work.
@@ -49,45 +50,45 @@ pub struct TooFewDescriptors {
     needed: u64,
 }
 
-/// Who connects to a listener.
+/// A share of the budget, named after who connects to the listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Share {
     /// Clients of any protocol, and browsers. When the share is used up, new connections are closed.
     Clients,
-    /// Other nodes. Likewise.
+    /// Other nodes. When the share is used up, new connections are closed.
     Peers,
-    /// Health probes and scrapes. They cannot prove who they are, and a probe that fails has the node killed.
-    /// So the oldest connection makes room for a new one.
+    /// Health probes and metric scrapes. They are unauthenticated, and a failed probe gets the node killed.
+    /// So the oldest connection is evicted to make room for a new one.
     Admin,
 }
 
-/// The figures of one share.
+/// The size and usage of one share.
 #[derive(Debug)]
 pub struct ShareUsage {
     /// `clients`, `peers` or `admin`.
     pub name: &'static str,
-    /// Descriptors that it has.
+    /// The number of descriptors in the share.
     pub budget: u64,
-    /// Those that connections hold.
+    /// The number of descriptors that connections hold.
     pub used: AtomicU64,
-    /// Connections that were closed because none was free.
+    /// The number of connections that were closed because no descriptor was free.
     pub refused: AtomicU64,
     log_limit: LogLimit,
 }
 
-/// See the module.
+/// Divides the process's file descriptors among its listeners.
 #[derive(Debug)]
 pub struct DescriptorBudget {
     limit: u64,
-    /// In the order of [`Share`].
+    /// The usage of each share, in the order of [`Share`].
     shares: [Arc<ShareUsage>; 3],
-    /// The descriptors of each share that no listener has for itself.
+    /// The descriptors of each share that are not reserved for a listener.
     pools: [Arc<Semaphore>; 3],
     listener_reserve: u64,
     client_listeners: u64,
 }
 
-/// The descriptor of one connection. Dropping it gives it back.
+/// The descriptor of one connection. Dropping the lease returns it to the budget.
 pub(super) struct DescriptorLease {
     usage: Arc<ShareUsage>,
     eviction: Option<Eviction>,
@@ -107,13 +108,13 @@ struct Admission {
     usage: Arc<ShareUsage>,
     reserve: Arc<Semaphore>,
     pool: Arc<Semaphore>,
-    /// Connections that may have to make room, oldest first.
+    /// The connections that may be evicted, oldest first.
     evictable: VecDeque<CancellationToken>,
 }
 
 impl DescriptorBudget {
-    /// Raises the limit of this process to its hard limit, and divides it. `log_descriptors` are kept for the
-    /// segments of a log, and a reserve for each of `gateway_listeners`.
+    /// Raises this process's limit to its hard limit, and divides it. `log_descriptors` are set aside for the
+    /// log's segments, and each of `gateway_listeners` gets a reserve.
     ///
     /// # Errors
     /// See [`TooFewDescriptors`].
@@ -140,7 +141,7 @@ impl DescriptorBudget {
         }
         let clients = limit - kept(limit);
         let client_listeners = OWN_CLIENT_LISTENERS + gateway_listeners;
-        // However many listeners there are, half of the descriptors go to whichever needs them.
+        // However many listeners there are, at least half of the descriptors stay in the shared pool.
         let divisor = LISTENER_RESERVE_DIVISOR.max(2 * client_listeners);
         let listener_reserve = (clients / divisor).min(LISTENER_RESERVE_MAX);
         let common = clients - client_listeners * listener_reserve;
@@ -164,7 +165,7 @@ impl DescriptorBudget {
         self.limit
     }
 
-    /// The figures of all shares.
+    /// The size and usage of all shares.
     pub fn shares(&self) -> impl Iterator<Item = &ShareUsage> {
         self.shares.iter().map(Arc::as_ref)
     }
@@ -184,7 +185,8 @@ impl DescriptorBudget {
         }
     }
 
-    /// Lets each connection of a listener take a descriptor of `share`. TLS must be added after this.
+    /// Makes each connection of a listener take a descriptor from `share`. TLS must be layered on top of
+    /// this.
     #[must_use]
     pub fn guard(&self, bound: BoundListener, share: Share) -> BoundListener {
         let reserve = if share == Share::Clients { self.listener_reserve } else { 0 };
@@ -213,7 +215,7 @@ impl DescriptorBudget {
 }
 
 impl Admission {
-    /// `None`: the connection is to be closed.
+    /// Acquires a descriptor for a new connection. Returns `None` if the connection must be closed.
     async fn admit(&mut self) -> Option<DescriptorLease> {
         self.evictable.retain(|connection| !connection.is_cancelled());
         let free =
@@ -248,7 +250,8 @@ impl Admission {
 }
 
 impl DescriptorLease {
-    /// Fails once the connection has to make room. Until then, the task of `cx` is woken when it has to.
+    /// Fails once the connection has been evicted. Until then, it registers the task of `cx` to be woken on
+    /// eviction.
     pub(super) fn check_kept(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         let is_evicted = self.eviction.as_mut().is_some_and(|own| own.signal.as_mut().poll(cx).is_ready());
         if is_evicted { Err(io::ErrorKind::ConnectionAborted.into()) } else { Ok(()) }

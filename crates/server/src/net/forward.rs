@@ -1,8 +1,9 @@
-//! Forwards a request to the node that leads: once, never twice.
+//! Forwards a request to the leader's node. A request is forwarded at most once.
 //!
 //! The peer gets the same RPC on its peer listener, with the principal that this node has authenticated.
-//! Invariant: a transport error means "nothing was written" only if no connection could be made. For a write,
-//! the outcome of any other transport error is unknown.
+//!
+//! Invariant: a transport error means "nothing was written" only if no connection could be made. After any
+//! other transport error, the outcome of a write is unknown.
 
 use std::future::Future;
 use std::net::SocketAddr;
@@ -31,7 +32,7 @@ use crate::net::listener::response_budget::{reserve_response, try_reserve_respon
 use crate::net::shared_calls::SharedCalls;
 use crate::status::{self, Reason};
 
-/// Metadata: the address of the client whose stream is forwarded. Older nodes send none.
+/// The metadata key for the address of the client whose stream is forwarded. Older nodes do not send it.
 const ADDRESS_HEADER: &str = "phalanx-address";
 
 /// Another node that leads a group.
@@ -43,12 +44,13 @@ pub struct RemoteLeader {
     pub channel: Channel,
     /// The streams that small calls share on this connection.
     pub shared_calls: Arc<SharedCalls>,
-    /// Who leads the group, as this node's replica knows it. `None`: there is no such replica.
+    /// The group's leadership as this node's replica sees it, or `None` if this node has no replica of the
+    /// group.
     pub leadership: Option<watch::Receiver<Leadership>>,
 }
 
 impl RemoteLeader {
-    /// For calls that this node makes by itself.
+    /// A client for calls that this node makes on its own behalf.
     #[must_use]
     pub fn client(&self) -> NodeClient {
         NodeClient::new(self.channel.clone())
@@ -56,31 +58,32 @@ impl RemoteLeader {
             .max_encoding_message_size(GRPC_MESSAGE_BYTES_MAX)
     }
 
-    /// After a call has failed, waits until another node leads, at most `limit`. This node hears of an
-    /// election at once, while a caller could only guess how long to pause.
+    /// After a failed call, waits up to `limit` until another node leads. This node learns of an election
+    /// immediately, whereas a client could only guess how long to back off.
     pub async fn wait_for_successor(&self, limit: Duration) {
         let Some(mut leadership) = self.leadership.clone() else { return };
         let elected = leadership.wait_for(|now| now.leader.is_some_and(|(_, node)| node != self.node));
-        // If there is none, the next attempt finds out why.
+        // If no leader was elected, the next attempt reports that.
         let _ = tokio::time::timeout(limit, elected).await;
     }
 }
 
-/// Whether a call writes: this decides what a lost answer means.
+/// Whether a call writes, which determines what a lost response means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CallKind {
-    /// It may have written: the outcome is unknown.
+    /// The call may have written, so its outcome is unknown.
     Write,
-    /// It may have written, and the leader recognises a repetition by the id of the request.
+    /// The call may have written, but the leader recognizes a retry by its request id.
     IdempotentWrite,
-    /// It only reads, so it can always be repeated.
+    /// The call only reads, so it can always be retried.
     Read,
 }
 
-/// Forwards a unary call and waits for the answer, at most `deadline`.
+/// Forwards a unary call, and waits up to `deadline` for the response.
 ///
 /// # Errors
-/// The peer's status, or `PEER_UNREACHABLE`, `OUTCOME_UNKNOWN`, `DEADLINE_EXCEEDED` by the rule above.
+/// The peer's status, or `PEER_UNREACHABLE`, `OUTCOME_UNKNOWN` or `DEADLINE_EXCEEDED`, depending on `kind`
+/// and on whether a connection was made.
 pub async fn unary<A: UnaryMessage>(
     caller: &Caller,
     remote: &RemoteLeader,
@@ -120,7 +123,8 @@ pub async fn any_unary(
                 call::unary_bytes(&mut grpc, rule.path, request).await
             };
             let bytes = response.as_ref().map_or(0, |response| response.get_ref().len());
-            // Only a read can be fetched again when there is memory for it.
+            // A response that exceeds the memory budget is dropped and fetched again later. That is safe only
+            // for a read.
             if try_reserve_response(bytes) || kind != CallKind::Read {
                 break response;
             }
@@ -141,11 +145,11 @@ pub async fn any_unary(
     }
 }
 
-/// Waits for the answer to a call that this node makes by itself, at most `deadline`. All of these calls may
-/// be repeated.
+/// Waits up to `deadline` for the response to a call that this node makes on its own behalf. All such calls
+/// are safe to retry.
 ///
 /// # Errors
-/// The peer's status, or `PEER_UNREACHABLE`, `DEADLINE_EXCEEDED`.
+/// The peer's status, `PEER_UNREACHABLE` or `DEADLINE_EXCEEDED`.
 pub async fn node_call<A>(
     remote: &RemoteLeader,
     deadline: Duration,
@@ -158,12 +162,12 @@ pub async fn node_call<A>(
     }
 }
 
-/// Forwards a stream in both directions. The caller's frames are passed on as they come. When the answer
-/// stream is dropped, the peer's ends, too.
+/// Forwards a bidirectional stream. The caller's frames are passed on as they arrive. Dropping the response
+/// stream also ends the peer's stream.
 ///
 /// # Errors
-/// The peer's status before its first frame, or `PEER_UNREACHABLE`. Later errors come in the answer stream:
-/// pass them through [`stream_error`].
+/// The peer's status before its first frame, or `PEER_UNREACHABLE`. Later errors arrive in the response
+/// stream: pass them through [`stream_error`].
 pub async fn streaming<Q, A, S>(
     caller: &Caller,
     remote: &RemoteLeader,
@@ -184,18 +188,18 @@ where
         .map_err(|error| stream_error(remote, error))
 }
 
-/// Where the client of a stream is. Only a peer may say that, never the client itself.
+/// The address of a stream's client. The metadata is trusted only from a peer, never from the client itself.
 #[must_use]
 pub fn client_address<T>(caller: &Caller, request: &Request<T>) -> Option<SocketAddr> {
     if caller.is_forwarded {
         return request.metadata().get(ADDRESS_HEADER)?.to_str().ok()?.parse().ok();
     }
-    // A gateway names the client of a consumer when it attaches, since several may share one.
+    // A gateway's connection is shared by several clients, so it states the address when a consumer attaches.
     request.extensions().get::<ClientConnection>().filter(|client| client.stated_caller.is_none())?.address
 }
 
-/// Converts an error of a forwarded stream for its client. The outcome of what was not answered is unknown:
-/// clients find it out after they reconnect, by batch numbers and tokens.
+/// Converts the error of a forwarded stream for its client. The outcome of unconfirmed requests is unknown.
+/// Clients resolve it after they reconnect, using batch numbers and tokens.
 #[must_use]
 pub fn stream_error(remote: &RemoteLeader, error: Status) -> Status {
     if let Some(unknown) = unknown_call_error(remote, &error) {
@@ -211,8 +215,8 @@ pub fn stream_error(remote: &RemoteLeader, error: Status) -> Status {
     )
 }
 
-/// Holds back the error of a stream whose leader cannot be reached, for the pause that the error asks for or
-/// until another node leads. The client may then open its stream again at once.
+/// Delays the error of a stream whose leader is unreachable, until another node leads or the error's retry
+/// delay has passed. The client may then reopen its stream immediately.
 pub async fn hold_for_successor(remote: &RemoteLeader, error: Status) -> Status {
     if remote.leadership.is_none() || !status::has_reason(&error, Reason::PeerUnreachable) {
         return error;

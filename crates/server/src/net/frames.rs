@@ -1,10 +1,10 @@
-//! The answer of a streaming call.
+//! The response stream of a streaming call.
 
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use tonic::Status;
 
-/// The frames of an answer.
+/// The frames of a streaming response.
 pub type FrameStream<A> = BoxStream<'static, Result<A, Status>>;
 
 /// The frames of a stream, until `failure` ends it with a status.

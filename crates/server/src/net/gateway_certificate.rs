@@ -1,6 +1,8 @@
-//! The certificate that gateways show in place of the node's. It may be of any CA, such as a public one.
+//! The certificate that gateways present instead of the node's. It may be signed by any CA, such as a public
+//! one.
 //!
-//! It is read apart from the node's files, so that a mistake in one does not block the renewal of the other.
+//! It is loaded separately from the node's files, so that a mistake in one does not block the renewal of the
+//! other.
 
 use std::fmt::Display;
 use std::io;
@@ -38,14 +40,14 @@ impl GatewayCertificate {
         }
         let read = [&section.gateway_certificate, &section.gateway_key].map(std::fs::read);
         let chain = GatewayChain::parse(section, read)?;
-        // The node starts all the same, because its cluster needs it.
+        // The node starts anyway, because its cluster needs it.
         if !chain.is_valid_now() {
             tracing::error!("{CERTIFICATE_KEY}: {OUT_OF_DATE}");
         }
         Ok(Some(Arc::new(Self(Mutex::new(chain)))))
     }
 
-    /// Uses the files if they are valid and fit together.
+    /// Reloads the files, and uses them if the certificate is valid and matches the key.
     pub(super) async fn reread(&self, section: &TlsSection) -> Result<(), TlsError> {
         let pem = tokio::fs::read(&section.gateway_certificate).await;
         let key = tokio::fs::read(&section.gateway_key).await;

@@ -1,5 +1,5 @@
-//! Sockets, TLS, HTTP/2: listeners with their limits, connections to the other nodes, calls that are
-//! forwarded.
+//! Networking: sockets, TLS and HTTP/2, listeners with their limits, connections to other nodes, and
+//! forwarding of calls.
 
 pub mod any_call;
 pub(crate) mod browser_tls;

@@ -1,5 +1,5 @@
-//! The other nodes, with one connection to each for questions and forwarded calls. A connection is made when
-//! it is first needed.
+//! The other nodes of the cluster, with one connection to each for control requests and forwarded calls.
+//! Connections are made lazily.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,11 +30,11 @@ use crate::net::presence::Presence;
 use crate::net::shared_calls::SharedCalls;
 use crate::status;
 
-/// Time that a node has to answer a question.
+/// Timeout of a control request to a peer, such as a probe.
 const ASK_DEADLINE: Duration = Duration::from_millis(500);
 /// Time between two probes of all peers.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
-/// The same when a peer that has just started asks for one.
+/// The minimum interval between probes, when a peer that has just started requests one.
 const PROBE_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
 /// All nodes of the cluster, this one included: at first those of the identity file, then those of the
@@ -52,22 +52,22 @@ pub struct Peers {
 /// The leaderships that a node must not be given.
 #[derive(Clone, Debug, Default)]
 pub struct Unfitness {
-    /// None at all.
+    /// The node must not lead any group.
     pub is_for_all: bool,
-    /// Not those of these groups.
+    /// The groups that the node must not lead.
     pub groups: Vec<RaftGroupId>,
 }
 
-/// What a node can take, as of its last answer. `None`: it has not told.
+/// A node's capacity, as of its last response. A field is `None` if the node has not reported it.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Capacity {
-    /// The largest entry of its log, bytes.
+    /// The maximum size of an entry in the node's log, in bytes.
     pub entry_bytes_max: Option<usize>,
-    /// The largest copy that its disk has room for, bytes.
+    /// The size of the largest copy that fits on the node's disk, in bytes.
     pub room_bytes: Option<u64>,
-    /// The memory that it allows one kind of remembered ids in one queue, bytes.
+    /// The node's memory limit for one kind of remembered id in one queue, in bytes.
     pub id_room_bytes: Option<u64>,
-    /// Whether its configuration lets the cluster add shards unasked.
+    /// Whether the node's configuration allows shards to be added automatically.
     pub allows_new_shards: Option<bool>,
 }
 
@@ -80,19 +80,19 @@ struct Membership {
 
 /// What is known of a node.
 pub struct Peer {
-    /// Where peers reach it.
+    /// The node's address for other nodes.
     pub peer_address: String,
-    /// Where clients reach it.
+    /// The node's address for clients.
     pub client_address: String,
-    /// Whether it is ready, and what it leads.
+    /// Whether the node is ready, and which groups it leads.
     pub presence: Arc<Mutex<Presence>>,
-    /// Id of its disk.
+    /// Id of the node's disk.
     pub store: Id128,
     reachable: AtomicBool,
-    /// When it last answered. Until then: when this node began to ask it.
+    /// When the node last responded, or when probing began if it never has.
     last_answer_at: Mutex<Instant>,
     unanswered_since: Mutex<Option<Instant>>,
-    /// Version of its program; empty until it has answered.
+    /// The node's software version. Empty until it has responded.
     version: Mutex<String>,
     disk_is_low: AtomicBool,
     capacity: Mutex<Capacity>,
@@ -102,19 +102,19 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// Whether it answered the last probe.
+    /// Whether the node responded to the last probe.
     #[must_use]
     pub fn is_reachable(&self) -> bool {
         self.reachable.load(Ordering::Relaxed)
     }
 
-    /// How long it has not answered.
+    /// How long the node has been unreachable.
     #[must_use]
     pub fn silent_for(&self) -> Duration {
         if self.is_reachable() { Duration::ZERO } else { self.last_answer_at.lock().elapsed() }
     }
 
-    /// When the first probe behind its last answer was sent. `None` until such a probe has failed.
+    /// When the first probe after the node's last response was sent. `None` until such a probe has failed.
     #[must_use]
     pub fn unanswered_since(&self) -> Option<Instant> {
         *self.unanswered_since.lock()
@@ -125,36 +125,36 @@ impl Peer {
             && (&self.peer_address, &self.client_address) == (&node.peer_address, &node.client_address)
     }
 
-    /// The version of its program, as of its last answer.
+    /// The node's software version, as of its last response.
     #[must_use]
     pub fn version(&self) -> String {
         self.version.lock().clone()
     }
 
-    /// Whether its disk had too little space for more messages, as of its last answer.
+    /// Whether the node's disk had too little space for more messages, as of its last response.
     #[must_use]
     pub fn disk_is_low(&self) -> bool {
         self.disk_is_low.load(Ordering::Relaxed)
     }
 
-    /// What it can take.
+    /// The node's capacity, as of its last response.
     #[must_use]
     pub fn capacity(&self) -> Capacity {
         *self.capacity.lock()
     }
 
-    /// Whether only third nodes reach both it and this node.
+    /// The state of the link to the node, which shows a partial partition.
     pub fn link(&self) -> MutexGuard<'_, Link> {
         self.link.lock()
     }
 
-    /// Whether it and this node reach each other.
+    /// The connectivity between the node and this one, in each direction.
     #[must_use]
     pub fn contact(&self) -> Contact {
         *self.contact.lock()
     }
 
-    /// The leaderships that it must not be given, as of its last answer.
+    /// The leaderships that the node must not be given, as of its last response.
     #[must_use]
     pub fn unfitness(&self) -> Unfitness {
         self.unfitness.lock().clone()
@@ -168,7 +168,7 @@ impl Peer {
         *self.last_answer_at.lock() = Instant::now();
         self.version.lock().clone_from(&answer.version);
         self.disk_is_low.store(answer.disk_is_low, Ordering::Relaxed);
-        // Until then it knows only its identity.
+        // A node that is still opening knows only its identity, and reports no capacity.
         if !answer.is_opening {
             *self.capacity.lock() = Capacity {
                 entry_bytes_max: Some(answer.entry_bytes_max as usize).filter(|bytes| *bytes > 0),
@@ -184,7 +184,7 @@ impl Peer {
 }
 
 impl Peers {
-    /// The nodes of a plan.
+    /// Starts with the nodes of a cluster plan.
     #[must_use]
     pub fn new(dialer: Arc<dyn Dialer>, plan: &ClusterPlan, own_node: NodeId) -> Self {
         let peers = Self {
@@ -261,7 +261,7 @@ impl Peers {
         })
     }
 
-    /// What this node tells the others of itself.
+    /// The status that this node reports to the others.
     pub fn own_presence(&self) -> MutexGuard<'_, Presence> {
         self.own_presence.lock()
     }
@@ -280,7 +280,7 @@ impl Peers {
         }
     }
 
-    /// Puts into this node's answer whom it reaches, and whom it misses.
+    /// Adds to this node's `Hello` response which nodes it reaches, and which only others reach.
     pub fn tell_links(&self, answer: &mut HelloResponse) {
         for (node, peer) in self.others() {
             answer.reached_nodes.extend(peer.is_reachable().then_some(node));
@@ -299,7 +299,7 @@ impl Peers {
         }
     }
 
-    /// Whether all nodes have been asked once since the start.
+    /// Whether all nodes have been probed at least once since startup.
     #[must_use]
     pub fn has_probed(&self) -> bool {
         self.has_probed.load(Ordering::Relaxed)
@@ -335,7 +335,7 @@ impl Peers {
             .collect()
     }
 
-    /// What a node answers to a hello. `None`: nothing, or it has another disk than expected.
+    /// Sends `Hello` to a node. Returns `None` if it does not respond, or has a different disk than expected.
     pub async fn hello(&self, node: NodeId, hello: HelloRequest) -> Option<HelloResponse> {
         let (peer, channel) = (self.get(node)?, self.channel(node)?);
         let mut client = NodeClient::new(channel);
@@ -360,7 +360,7 @@ impl Peers {
         self.remote(node).map(|remote| remote.channel)
     }
 
-    /// A node, for calls that are forwarded to it.
+    /// The connection for forwarding calls to a node.
     #[must_use]
     pub fn remote(&self, node: NodeId) -> Option<RemoteLeader> {
         let address = &self.get(node)?.peer_address;
@@ -377,10 +377,11 @@ impl Peers {
         Some(remote)
     }
 
-    /// The leader of a group without a replica here: asks the nodes that have one, one after the other.
+    /// Finds the leader of a group that has no replica on this node, by asking the group's nodes in turn.
     pub async fn ask_leader(&self, group: RaftGroupId) -> Option<NodeId> {
         let mut nodes = self.nodes_of_group(group);
-        // A node whose address has vanished refuses nothing: each question to it takes the whole deadline.
+        // Ask reachable nodes first. An address that has vanished does not refuse connections, so each
+        // request to it takes the whole timeout.
         nodes.sort_by_cached_key(|node| {
             self.get(*node).is_none_or(|peer| !peer.is_reachable() || peer.presence.lock().is_stopping)
         });
@@ -403,8 +404,8 @@ impl Peers {
         Some(self.ask_leadership(node, group).await?.leader_node).filter(|leader| *leader > 0)
     }
 
-    /// What a node knows about the leader of a group, and what that one does about the members. `None`: no
-    /// answer.
+    /// Asks a node who leads a group, and which membership change is in progress. Returns `None` without a
+    /// response.
     pub async fn ask_leadership(&self, node: NodeId, group: RaftGroupId) -> Option<LeaderResponse> {
         let mut request = Request::new(LeaderRequest { group });
         request.set_timeout(ASK_DEADLINE);
@@ -413,7 +414,7 @@ impl Peers {
         Some(answer.into_inner())
     }
 
-    /// The time of a group, as a node's replica has it; `None`: no answer.
+    /// Asks a node for its replica's time of a group. Returns `None` without a response.
     pub async fn ask_time(&self, node: NodeId, group: RaftGroupId) -> Option<TimeResponse> {
         let mut request = Request::new(TimeRequest { group });
         request.set_timeout(ASK_DEADLINE);
@@ -422,10 +423,10 @@ impl Peers {
         Some(answer.into_inner())
     }
 
-    /// Asks the catalog's leader for the row under a name.
+    /// Asks the catalog's leader for the row with a name.
     ///
     /// # Errors
-    /// Its status, or that it did not answer.
+    /// The leader's status, or an error if it did not respond.
     pub async fn ask_entry(
         &self,
         remote: &RemoteLeader,
@@ -443,8 +444,8 @@ impl Peers {
         QueueEntry::decode(entry).map(Some).map_err(|_| status::internal("a catalog row does not decode"))
     }
 
-    /// Asks all nodes again and again whether they answer, for the cluster's status and for repairs. Returns
-    /// only when a peer says that this node is no longer a member, with the reason.
+    /// Probes all nodes periodically, for the cluster's status and for repairs. Returns only when a peer says
+    /// that this node is not a member any more, with the reason.
     pub async fn probe(&self, hello: HelloRequest) -> String {
         loop {
             let others = self.others();
@@ -466,7 +467,7 @@ impl Peers {
         }
     }
 
-    /// Asks one node. Returns its refusal, if it has one.
+    /// Probes one node. Returns its reason for rejecting this node, if it has one.
     async fn probe_one(&self, node: NodeId, peer: &Peer, hello: &HelloRequest) -> Option<String> {
         let hello = HelloRequest { wants_hello: !peer.contact().has_greeted(), ..hello.clone() };
         let mut client = NodeClient::new(self.channel(node)?);

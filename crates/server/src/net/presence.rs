@@ -1,4 +1,5 @@
-//! What a node tells in each greeting so that others can balance, and take turns to stop. Nothing is stored.
+//! The status that a node reports in each `Hello` response, so that the others can balance leaders and take
+//! turns to stop. None of it is persisted.
 
 use std::time::Duration;
 
@@ -6,31 +7,31 @@ use phalanx_proto::raft::v1::HelloResponse;
 use phalanx_state_machine::ids::RaftGroupId;
 use tokio::time::Instant;
 
-/// How long leaders are not spread automatically after an operator has moved one.
+/// How long automatic leader balancing is suspended after an operator has moved a leader.
 const LEADER_HOLD: Duration = Duration::from_secs(600);
 
-/// Another node as of its last answer, or this one as it is now.
+/// The status of a peer as of its last response, or the current status of this node.
 #[derive(Clone, Debug, Default)]
 pub struct Presence {
-    /// Since when it has been ready without a break; `None`: it is not, or does not answer.
+    /// Since when the node has been continuously ready. `None` if it is not ready, or does not respond.
     ready_since: Option<Instant>,
-    /// It stops, or is finding out whether it may.
+    /// The node is stopping, or is checking whether it may stop.
     pub is_stopping: bool,
-    /// The groups that it leads. Empty for this node, and for one of an older version.
+    /// The groups that the node leads. Empty for this node, and for a node of an older version.
     pub led_groups: Vec<RaftGroupId>,
-    /// The size of each of these, bytes.
+    /// The size of each group in `led_groups`, in bytes.
     pub led_bytes: Vec<u64>,
     holds_leaders_until: Option<Instant>,
 }
 
 impl Presence {
-    /// Whether it has been ready for this long, and is to stay.
+    /// Whether the node has been ready for at least `span`, and is not stopping.
     #[must_use]
     pub fn is_steady_for(&self, span: Duration) -> bool {
         !self.is_stopping && self.ready_since.is_some_and(|since| since.elapsed() >= span)
     }
 
-    /// Whether an operator has lately moved a leader through it.
+    /// Whether an operator has recently moved a leader through this node.
     #[must_use]
     pub fn holds_leaders(&self) -> bool {
         self.holds_leaders_until.is_some_and(|until| Instant::now() < until)
@@ -41,12 +42,12 @@ impl Presence {
         self.holds_leaders_until = Some(Instant::now() + LEADER_HOLD);
     }
 
-    /// Records whether it is ready.
+    /// Records whether the node is ready.
     pub fn set_ready(&mut self, is_ready: bool) {
         self.ready_since = is_ready.then(|| self.ready_since.unwrap_or_else(Instant::now));
     }
 
-    /// Puts this node's presence into its answer.
+    /// Adds this node's status to its `Hello` response.
     pub fn tell(&self, answer: &mut HelloResponse) {
         answer.is_unready = self.ready_since.is_none();
         answer.is_stopping = self.is_stopping;

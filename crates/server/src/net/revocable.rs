@@ -1,4 +1,5 @@
-//! Ends an open connection when the certificate of its other end is revoked, whatever protocol it carries.
+//! Closes an open connection when the remote certificate is revoked, whatever protocol the connection
+//! carries.
 
 use std::io;
 use std::pin::Pin;

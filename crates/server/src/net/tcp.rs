@@ -21,16 +21,17 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(1000);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(1000);
 /// The peer has this long to answer the ping. After that the connection is closed.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_millis(1000);
-/// What a peer may send ahead on one call, bytes. So much waits here for a client that does not read.
+/// The HTTP/2 flow control window of one call to a peer, in bytes. This much is buffered here for a client
+/// that does not read.
 const STREAM_WINDOW_BYTES: u32 = 512 * 1024;
-/// The most that HTTP/2 allows, so that thousands of unread streams leave room for the other calls.
+/// The largest window that HTTP/2 allows, so that thousands of unread streams leave room for other calls.
 const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
-/// Connections that wait to be accepted, as after a restart. The kernel lowers it to `net.core.somaxconn`.
+/// The listen backlog, which fills up after a restart. The kernel caps it at `net.core.somaxconn`.
 const BACKLOG: u32 = 65_535;
-/// What the kernel keeps for a client that does not read, bytes. Its default is megabytes, which count
-/// against the limit of the container.
+/// Maximum unsent bytes that the kernel buffers for a client that does not read. The default is megabytes,
+/// which count against the container's memory limit.
 const UNSENT_BYTES_MAX: u32 = 128 * 1024;
-/// Pause after a failed accept. Without a free file descriptor, the next one would fail at once, too.
+/// Back-off after a failed accept. Without a free file descriptor, the next one would fail immediately too.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
 
 /// TCP listeners of the operating system.
@@ -46,7 +47,7 @@ impl Listen for TcpListen {
 /// Listens on the first address of a name that can be bound.
 ///
 /// # Errors
-/// That of the last address.
+/// The error of the last address that was tried.
 pub async fn bind(address: impl ToSocketAddrs) -> io::Result<BoundListener> {
     let mut failure = io::Error::new(io::ErrorKind::InvalidInput, "the name has no address");
     for address in tokio::net::lookup_host(address).await? {
@@ -106,7 +107,7 @@ impl Dialer for TcpDialer {
 /// An endpoint with the timeouts and keepalive of every connection between nodes.
 #[must_use]
 pub fn peer_endpoint(address: &str) -> Endpoint {
-    // Configured addresses were checked. A malformed address in a catalog row gives a channel that never
+    // Configured addresses are validated. A malformed address in a catalog row gives a channel that never
     // connects.
     let endpoint = Endpoint::from_shared(format!("http://{address}"));
     endpoint

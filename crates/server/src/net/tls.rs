@@ -1,9 +1,12 @@
-//! TLS for the listeners and between nodes, when the configuration names certificates. It is version 1.3,
-//! except that gateways also take 1.2.
+//! TLS for the listeners and between nodes, if the configuration names certificates. Only TLS 1.3 is used,
+//! except that gateways also accept 1.2.
 //!
-//! Invariants: the peer listener accepts only certificates with [`NODE_NAME`], and this node takes only such
-//! a certificate for that of a peer. A client whose certificate has expired or is revoked can connect, but
-//! each of its calls is answered with that error. Files that cannot be used never replace those that work.
+//! Invariants:
+//! - The peer listener accepts only certificates with [`NODE_NAME`], and this node requires such a
+//!   certificate of every peer that it dials.
+//! - A client whose certificate has expired or is revoked can connect, but each of its calls fails with that
+//!   reason.
+//! - Unusable files never replace the certificates in use.
 
 mod reread;
 
@@ -45,16 +48,17 @@ use crate::net::tls_verifier::{
 use crate::net::transport::{AcceptedConnection, BoundListener};
 use crate::platform::reread_timer::RereadTimer;
 
-/// The DNS name in the certificate of every node, and of nobody else. Nodes check this name, not that of a
-/// host, so that they may move.
+/// The DNS name that is in every node's certificate, and in no other. Nodes verify this name instead of a
+/// host name, so that they can change their addresses.
 pub const NODE_NAME: &str = "node.phalanx.internal";
-/// Time for a handshake, once a connection is accepted.
+/// Timeout of a TLS handshake, from the time the connection is accepted.
 pub(super) const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
-/// Handshakes of one listener at once, some 30 KB each; further connections wait to be accepted.
+/// Maximum concurrent handshakes per listener. Each takes about 30 KB. Further connections wait to be
+/// accepted.
 pub(super) const HANDSHAKES_MAX: usize = 2048;
 const OWN_REVOKED: &str = "tls.crl revokes it, so other nodes refuse it (`phalanx cert node` makes another)";
 
-/// Certificates that cannot be used.
+/// A certificate, key or revocation list cannot be used.
 #[derive(Debug, thiserror::Error)]
 #[error("{key} = {path:?}: {why}")]
 pub struct TlsError {
@@ -69,20 +73,22 @@ impl TlsError {
     }
 }
 
-/// Which listener a connection came to.
+/// The kind of listener that has accepted a connection, which determines its TLS settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ListenerKind {
-    /// For clients.
+    /// The listener for native clients.
     Clients,
-    /// For nodes.
+    /// The listener for other nodes.
     Peers,
-    /// For health checks and metrics.
+    /// The listener for health checks and metrics.
     Admin,
-    /// For clients of another protocol, through a gateway.
+    /// A gateway's listener for a protocol on HTTP.
     Gateway,
-    /// The same for a protocol other than HTTP, whose clients may log in by a certificate.
+    /// A gateway's listener for a protocol other than HTTP, whose clients may authenticate with a
+    /// certificate.
     GatewayWithCertificates,
-    /// The same for gRPC beside HTTP/1.1.
+    /// A gateway's listener for gRPC in addition to HTTP/1.1, whose clients may authenticate with a
+    /// certificate.
     GrpcGateway,
 }
 
@@ -94,9 +100,9 @@ pub struct Tls {
     loaded: Mutex<LoadedFiles>,
     gateway_certificate: Option<Arc<GatewayCertificate>>,
     crls: Option<watch::Sender<CrlSet>>,
-    /// The first listener starts the task that follows the files.
+    /// The first listener starts the task that reloads the files.
     reread_task: Once,
-    /// What that task has found wrong at its last look.
+    /// The problems that the last reload has found.
     failures: Mutex<Vec<String>>,
     reread_timer: RereadTimer,
     failed_handshakes: LogLimit,
@@ -107,7 +113,7 @@ struct LoadedFiles {
     configs: TlsConfigs,
 }
 
-/// What is in the files.
+/// The contents of the files.
 #[derive(PartialEq, Eq)]
 struct Files {
     ca: Vec<u8>,
@@ -158,7 +164,7 @@ impl Tls {
         })))
     }
 
-    /// The authorities that are in use, in PEM.
+    /// The CA certificates that are in use, in PEM.
     #[must_use]
     pub fn authorities_pem(&self) -> Vec<u8> {
         self.loaded.lock().files.ca.clone()
@@ -175,7 +181,7 @@ impl Tls {
         pem
     }
 
-    /// What new connections use.
+    /// The TLS settings for new connections.
     async fn configs(&self) -> TlsConfigs {
         if self.reread_timer.is_due() {
             // `follow_files` reports the failures.
@@ -188,7 +194,8 @@ impl Tls {
         self.crls.as_ref().is_some_and(|crls| crls.borrow().revokes(chain))
     }
 
-    /// Adds a TLS handshake before each connection of a listener. A refused certificate is a failed login.
+    /// Adds a TLS handshake to each connection of a listener. A rejected certificate is audited as a failed
+    /// login.
     #[must_use]
     pub fn guard(
         self: Arc<Self>,
@@ -208,7 +215,7 @@ impl Tls {
         BoundListener { incoming: incoming.boxed(), ..bound }
     }
 
-    /// `None` if the handshake failed.
+    /// Performs the TLS handshake. Returns `None` if it fails.
     async fn handshake(
         &self,
         socket: AcceptedConnection,
@@ -232,7 +239,7 @@ impl Tls {
         let local_address = socket.local_address;
         let done =
             tokio::time::timeout(HANDSHAKE_MAX, TlsAcceptor::from(Arc::clone(config)).accept(socket)).await;
-        // Whoever has revoked a stolen certificate wants to know whether that one is still in use.
+        // An operator who has revoked a stolen certificate wants to know whether it is still being used.
         let record_revoked = |chain: &[CertificateDer<'_>]| {
             let uri = chain.first().and_then(uri_in);
             let name = format!("cert:{}", uri.as_deref().unwrap_or_default());
@@ -247,7 +254,7 @@ impl Tls {
             }
             Ok(Ok(stream)) => {
                 let chain = chain_of(stream.get_ref().1).to_vec();
-                // The connection of a client stays open to tell it why its calls are refused.
+                // A native client's connection stays open, so that it can be told why its calls are rejected.
                 let is_told = door == ListenerKind::Clients && self.is_revoked(&chain);
                 let (certificate, refusal) = if is_told {
                     record_revoked(&chain);
@@ -289,7 +296,7 @@ impl TlsConfigs {
 }
 
 impl Files {
-    /// Empty if the file is damaged, which [`Self::configs`] reports.
+    /// This node's certificate chain. It is empty if the file is damaged, which [`Self::configs`] reports.
     fn chain(&self) -> Vec<CertificateDer<'static>> {
         parse_certificates(&self.certificate).unwrap_or_default()
     }
@@ -353,7 +360,7 @@ impl Files {
         let accepting_expired = |verifier| {
             Arc::new(PolicyVerifier { verifier, policy: accept_expired }) as Arc<dyn ClientCertVerifier>
         };
-        // A certificate that other nodes would refuse is refused here, where the operator sees why.
+        // Reject a certificate that other nodes would reject, here where the operator sees the reason.
         nodes_only.verify_client_cert(&chain[0], &chain[1..], UnixTime::now()).map_err(|error| {
             own(&format!(
                 "other nodes would refuse it: {error} (`phalanx cert node` makes one for {NODE_NAME})"
@@ -363,13 +370,14 @@ impl Files {
             let config = listener_config(&provider, verifier, protocols, (chain.clone(), key()?));
             config.map_err(|error| own(&error))
         };
-        // A gateway cannot tell its client why calls are refused, so it takes no expired certificate.
+        // A gateway cannot tell its client why calls are rejected, so it fails the handshake for an expired
+        // certificate.
         let gateway_verifier = section.client_certificates.then(|| Arc::clone(&verifier));
         Ok(TlsConfigs {
             clients: listener(client_verifier.clone().map(accepting_expired), (&[&TLS13], &[b"h2"]))?,
             peers: listener(Some(nodes_only), (&[&TLS13], &[b"h2"]))?,
             admin: listener(None, (&[&TLS13], &[b"http/1.1"]))?,
-            // Programs that exist may have TLS libraries without version 1.3.
+            // Existing applications may have TLS libraries without version 1.3.
             gateways: listener(gateway_verifier, (&[&TLS13, &TLS12], &[b"http/1.1", b"h2"]))?,
             grpc_gateways: listener(client_verifier.clone(), (&[&TLS13, &TLS12], &[b"h2", b"http/1.1"]))?,
             gateways_with_certificates: listener(client_verifier, (&[&TLS13, &TLS12], &[]))?,
@@ -380,8 +388,8 @@ impl Files {
     }
 }
 
-/// Versions of TLS, and the protocols above it in the order of preference. A client that names none may speak
-/// any.
+/// The TLS versions, and the ALPN protocols in order of preference. A client without ALPN may speak any
+/// protocol.
 pub(super) type Protocols<'a> = (&'a [&'static SupportedProtocolVersion], &'a [&'a [u8]]);
 
 /// The settings of a listener.

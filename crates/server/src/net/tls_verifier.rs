@@ -1,4 +1,4 @@
-//! Which certificates a listener accepts, and whom they name.
+//! Verifies the certificates of clients and peers, and extracts the identity from them.
 
 use std::io;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use tokio_rustls::rustls::{
 
 use crate::net::tls::NODE_NAME;
 
-/// The certificates that the other end has shown.
+/// The certificate chain that the remote side has presented.
 pub(super) fn chain_of(connection: &CommonState) -> &[CertificateDer<'static>] {
     connection.peer_certificates().unwrap_or_default()
 }
@@ -26,7 +26,7 @@ pub(super) fn parse_certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'stati
     if all.is_empty() { Err("no certificate in it".to_owned()) } else { Ok(all) }
 }
 
-/// The URI in a certificate. `None` if there are several, because then it names nobody in particular.
+/// The URI in a certificate. Returns `None` if there are several, because the identity is then ambiguous.
 pub(super) fn uri_in(certificate: &CertificateDer<'_>) -> Option<Arc<str>> {
     let certificate = webpki::EndEntityCert::try_from(certificate).ok()?;
     let mut uris = certificate.valid_uri_names();
@@ -57,8 +57,8 @@ pub(super) fn accept_nodes(
     Ok(verified)
 }
 
-/// Also accepts a certificate that was valid until it expired: a client cannot tell a failed handshake from a
-/// lost connection. [`identify_client`] checks it again.
+/// Also accepts a certificate whose only fault is that it has expired. A client cannot tell a failed
+/// handshake from a lost connection, so [`identify_client`] checks again and its calls fail with the reason.
 pub(super) fn accept_expired(
     verifier: &dyn ClientCertVerifier,
     (certificate, chain): Chain<'_>,
@@ -83,7 +83,7 @@ fn has_expired(error: &Error) -> bool {
     matches!(why, CertificateError::Expired | CertificateError::ExpiredContext { .. })
 }
 
-/// The URI in the certificate of a client, or the reason why its calls are refused.
+/// The URI in a client's certificate, or the reason why the client's calls are rejected.
 pub(super) fn identify_client(
     chain: &[CertificateDer<'_>],
     verifier: &dyn ClientCertVerifier,

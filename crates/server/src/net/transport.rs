@@ -1,4 +1,5 @@
-//! How a node listens, on any kind of network: [`tcp`](super::tcp), pipes in memory, or the simulation's.
+//! The listener abstraction over any kind of network: [`tcp`](super::tcp), in-memory pipes, or the
+//! simulation.
 
 use std::convert::Infallible;
 use std::io;
@@ -28,7 +29,8 @@ pub struct AcceptedConnection {
     pub address: Option<std::net::SocketAddr>,
     /// Address of this end. A listener on all interfaces has several.
     pub local_address: Option<std::net::SocketAddr>,
-    /// Its part of the budget. Fields are dropped in order, so the socket is closed before this is free.
+    /// The connection's descriptor lease. Fields are dropped in order, so the socket is closed before it is
+    /// released.
     pub(super) descriptor: Option<DescriptorLease>,
 }
 
@@ -49,7 +51,7 @@ impl AcceptedConnection {
         self.descriptor.as_mut().map_or(Ok(()), |descriptor| descriptor.check_kept(cx))
     }
 
-    /// The client as access rules name it, if it has shown a valid certificate.
+    /// The client's name in access rules, if it has presented a valid certificate.
     #[must_use]
     pub fn certificate_name(&self) -> Option<String> {
         self.client.certificate.as_ref().map(|uri| format!("cert:{uri}"))
@@ -101,12 +103,12 @@ pub struct BoundListener {
     pub calls: Option<Box<dyn CallTransport>>,
 }
 
-/// Answers calls, whether they come over a socket or not.
+/// A service that handles calls, whether or not they arrive over a socket.
 pub type CallService = BoxCloneSyncService<http::Request<Body>, http::Response<Body>, Infallible>;
 
 /// Delivers whole calls to a service, without a socket.
 pub trait CallTransport: Send {
-    /// Passes calls to `service`, and its answers back, until `ending`.
+    /// Passes calls to `service` and returns its responses, until `ending` is signalled.
     fn serve(self: Box<Self>, service: CallService, ending: ShutdownSignals) -> BoxFuture<'static, ()>;
 }
 

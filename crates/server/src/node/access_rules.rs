@@ -1,4 +1,4 @@
-//! Keeps this node's table of access rules equal to the catalog.
+//! Keeps this node's table of access rules in sync with the catalog.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,19 +8,19 @@ use crate::replica::{CATALOG, Replica};
 use crate::routing::catalog_reader;
 use crate::routing::node_state::NodeState;
 
-/// Pause between two checks whether this node has the rules of the catalog's leader.
+/// Interval between checks whether this node has caught up with the rules of the catalog's leader.
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(200);
-/// Longest wait for an answer of the catalog.
+/// Timeout for a linearizable read of the catalog.
 const CATCH_UP_DEADLINE: Duration = Duration::from_secs(2);
 
-/// Loads the rules again whenever they or the names of objects change, until the node stops.
+/// Reloads the rules whenever they or the names of objects change, until the node stops.
 pub(super) async fn follow(access: Arc<AccessControl>, catalog: Arc<Replica>) {
     while catalog.wait_until(|machine| access.is_behind(machine).then_some(())).await.is_some() {
         access.load_rules(&catalog.group);
     }
 }
 
-/// Waits until the rules here are those that the catalog's leader has.
+/// Waits until the local rules equal those of the catalog's leader.
 pub(super) async fn catch_up(state: Arc<NodeState>) {
     let all = async {
         while !has_caught_up(&state).await {

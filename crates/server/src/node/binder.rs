@@ -10,7 +10,7 @@ use crate::net::transport::{BoundListener, Listen};
 use crate::node::platform::Platform;
 use crate::node::{Addresses, StartError};
 
-/// Opens listeners within the budget of descriptors, with TLS if the node has certificates.
+/// Opens listeners within the file descriptor budget, with TLS if the node has certificates.
 pub(super) struct Binder {
     listen: Arc<dyn Listen>,
     pub(super) tls: Option<Arc<Tls>>,
@@ -28,7 +28,7 @@ impl Binder {
         }
     }
 
-    /// The listeners for clients, peers and health checks.
+    /// Binds the listeners for clients, peers and health checks, in that order.
     pub(super) async fn bind_all(
         &self,
         config: &NodeConfig,
@@ -43,7 +43,7 @@ impl Binder {
         ])
     }
 
-    /// Binds the `address` that `key` of the configuration names. Without a `kind`, the listener has no TLS.
+    /// Binds `address`, the value of the configuration key `key`. Without a `kind`, the listener has no TLS.
     pub(super) async fn bind(
         &self,
         key: &'static str,

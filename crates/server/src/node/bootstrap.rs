@@ -1,10 +1,13 @@
-//! The first start of a cluster, and the refusal of disks that do not belong to it.
+//! Bootstraps a new cluster, and rejects disks that do not belong to an existing one.
 //!
-//! An empty node asks all configured nodes. Only when every one of them answers, and every one is empty, does
-//! the lowest of them make a plan; every node keeps the plan on disk before it answers `Prepare`; groups are
-//! opened only when all nodes are known to have kept it. Invariants: a plan names each disk by its store id,
-//! so that a wiped node never passes for its old self; two empty nodes of three found nothing; every step may
-//! be repeated after a crash.
+//! An empty node polls all configured nodes. Only when all of them respond and all are empty does the node
+//! with the lowest id make a cluster plan. Each node persists the plan before it responds to `Prepare`.
+//! Groups are opened only when all nodes are known to have stored the plan.
+//!
+//! Invariants:
+//! - A plan identifies each disk by its store id, so a wiped node is never mistaken for its former self.
+//! - Two empty nodes out of three never bootstrap a cluster.
+//! - Every step can be retried after a crash.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,105 +28,105 @@ use crate::identity::store::IdentityStore;
 use crate::identity::{ClusterPlan, Identity, PlanGroup, PlanNode, read_id};
 use crate::platform::Entropy;
 
-/// Time a node has to answer one question.
+/// Timeout of a `Hello` or `Prepare` request.
 const ASK_DEADLINE: Duration = Duration::from_secs(2);
-/// Pause between two rounds of questions.
+/// Interval between polling rounds.
 const ROUND_PAUSE: Duration = Duration::from_millis(200);
-/// Time a cluster has to admit a disk: its catalog may have to find a leader.
+/// Timeout of a `Join` request. The cluster's catalog may have to elect a leader first.
 const JOIN_DEADLINE: Duration = Duration::from_secs(12);
-/// A disk that may be refused asks this long whether it may replace another one, while nobody can decide
-/// that: a catalog without a leader soon has one.
+/// How long an unknown disk retries its request to replace another disk while no node can decide. A catalog
+/// without a leader usually elects one soon.
 pub const ADMISSION_RETRY_MAX: Duration = Duration::from_secs(10);
-/// Pause before a pod that was refused asks again.
+/// Delay before a pod that was rejected retries.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(3);
-/// Rounds between two log lines about who is still missing.
+/// Number of rounds between log lines that list the missing nodes.
 const ROUNDS_PER_LOG_LINE: u64 = 25;
 
-/// This node must not take part.
+/// Why this node is not allowed to take part in the cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum BootstrapError {
-    /// The cluster knows this node with another disk.
+    /// The cluster knows this node id with a different disk.
     #[error(
         "this disk is empty or new (store {own}), but node {node} of cluster {cluster} had store {recorded}: its data are gone, and it is refused \
          under its old identity. The cluster goes on without it as long as a majority of each group's replicas is left. Put the old disk back, or, if it is \
          gone for good, run `phalanx cluster replace {node}` and start this node again; do not wipe further nodes"
     )]
     Wiped {
-        /// This node.
+        /// This node's id.
         node: NodeId,
-        /// The cluster that knows it.
+        /// The id of the cluster that knows the node.
         cluster: Id128,
-        /// The disk it had.
+        /// The store id that the cluster has recorded.
         recorded: Id128,
-        /// The disk it has.
+        /// The store id of the current disk.
         own: Id128,
     },
-    /// The configured peers are a cluster without this node.
+    /// The configured peers form a cluster that does not include this node.
     #[error(
         "node {asked} belongs to cluster {cluster}, which does not know node {node}: check node.id and peers, or start it with \
          --join to let it join as a new node"
     )]
     NotMember {
-        /// This node.
+        /// This node's id.
         node: NodeId,
-        /// Who answered.
+        /// The peer that responded.
         asked: NodeId,
-        /// Its cluster.
+        /// The id of the peer's cluster.
         cluster: Id128,
     },
-    /// The node belongs to another cluster than a peer.
+    /// This node and a peer belong to different clusters.
     #[error("this node belongs to cluster {own}, node {asked} to cluster {other}: check peers")]
     OtherCluster {
-        /// Who answered.
+        /// The peer that responded.
         asked: NodeId,
-        /// Its cluster.
+        /// The id of the peer's cluster.
         other: Id128,
-        /// This node's.
+        /// The id of this node's cluster.
         own: Id128,
     },
-    /// An address leads to another node than configured.
+    /// The node at an address has a different id than configured.
     #[error(
         "{address} is configured as node {expected}, but answers as node {found}: check node.id and peers"
     )]
     WrongNode {
-        /// The address.
+        /// The configured peer address.
         address: String,
-        /// Configured.
+        /// The configured node id.
         expected: NodeId,
-        /// Found.
+        /// The node id in the response.
         found: NodeId,
     },
-    /// The cluster does not let this disk in.
+    /// The cluster rejected this disk's request to join.
     #[error("the cluster does not admit this node: {why}")]
     NotAdmitted {
-        /// The reason it gave.
+        /// The cluster's reason.
         why: String,
     },
-    /// A peer would not keep the plan.
+    /// A peer rejected the cluster plan.
     #[error("node {asked} refuses the plan of the new cluster: {why}")]
     Refused {
-        /// The node that refused it.
+        /// The peer's node id.
         asked: NodeId,
-        /// The reason it gave.
+        /// The peer's reason.
         why: String,
     },
-    /// This node could not keep the plan.
+    /// This node could not store the cluster plan.
     #[error("keep the plan of the new cluster: {0}")]
     StorePlan(String),
 }
 
-/// Makes this node a member of a cluster, by rounds of questions to the configured nodes.
+/// Makes this node a member of a cluster, by polling the configured nodes in rounds.
 pub struct Bootstrapper {
     config: NodeConfig,
     identity_store: Arc<IdentityStore>,
     entropy: Arc<dyn Entropy>,
     channels: BTreeMap<NodeId, (String, Channel)>,
-    /// Nodes of the cluster to join.
+    /// The nodes in `cluster.join`.
     seeds: Vec<(String, Channel)>,
 }
 
 impl Bootstrapper {
-    /// Asks nobody yet.
+    /// Creates the bootstrapper without sending any request.
     #[must_use]
     pub fn new(
         config: &NodeConfig,
@@ -142,14 +145,15 @@ impl Bootstrapper {
         Self { config: config.clone(), channels: channels.collect(), seeds, identity_store, entropy }
     }
 
-    /// Makes this node a member: at once if its disk already is one, otherwise by a first start together with
-    /// all other nodes.
+    /// Makes this node a member. Returns immediately if its disk already belongs to a cluster. Otherwise it
+    /// joins a cluster, or bootstraps one together with all other nodes.
     ///
     /// # Errors
-    /// When this node must not take part. If no other node answers, that is no error: this one waits.
+    /// When this node is not allowed to take part. Unresponsive peers are no error: this node waits for them.
     pub async fn join(&self) -> Result<Identity, BootstrapError> {
         use BootstrapError::{NotAdmitted, Wiped, WrongNode};
-        // A pod that exits is started again ever later, up to minutes after `cluster replace`.
+        // Kubernetes restarts a failing pod with exponential back-off, so a pod that exits might come back
+        // only minutes after `cluster replace`.
         let is_pod = !self.config.kubernetes.stateful_set.is_empty();
         loop {
             match self.join_unless_refused().await {
@@ -169,7 +173,8 @@ impl Bootstrapper {
                     return Ok(identity);
                 }
             } else {
-                // A node that lists peers may be a founder of a new cluster, or late for it: the peers know.
+                // A node with `peers` may be a founder of a new cluster, or that cluster may exist already.
+                // Only the peers can tell.
                 if self.seeds.is_empty() || !self.channels.is_empty() {
                     self.try_found(round).await?;
                 } else {
@@ -184,7 +189,7 @@ impl Bootstrapper {
         unreachable!("the rounds have no end")
     }
 
-    /// One round of an empty node that was told to join a cluster.
+    /// One round for an empty node that is configured to join an existing cluster.
     async fn join_existing(&self, round: u64) -> Result<(), BootstrapError> {
         for (address, channel) in &self.seeds {
             match self.ask_admission(channel, true).await? {
@@ -198,7 +203,7 @@ impl Bootstrapper {
         Ok(())
     }
 
-    /// Asks a member to admit this disk. `Some`: nobody could decide, for this reason.
+    /// Asks a member to admit this disk. Returns `Some` with the reason if no decision could be made.
     async fn ask_admission(&self, channel: &Channel, is_new: bool) -> Result<Option<String>, BootstrapError> {
         let own = self.config.own_member();
         let request = JoinRequest {
@@ -233,8 +238,8 @@ impl Bootstrapper {
         Ok(None)
     }
 
-    /// For a disk that does not belong to the cluster it has found: it may replace one that was given up, or
-    /// join if the configuration says so.
+    /// Handles a disk that is unknown to the cluster that it has found. The disk may replace one that was
+    /// declared lost, or join as a new node if the configuration allows that.
     async fn replace_or_join(&self, asked: NodeId, refused: BootstrapError) -> Result<(), BootstrapError> {
         let Some((_, channel)) = self.channels.get(&asked) else { return Err(refused) };
         let is_new = !self.seeds.is_empty();
@@ -254,7 +259,7 @@ impl Bootstrapper {
         Ok(())
     }
 
-    /// Whether members answer, and none of them has heard that this node gets a new disk.
+    /// Whether some members respond, and none of them may be expecting a new disk for this node.
     async fn is_unexpected(&self) -> Result<bool, BootstrapError> {
         let answers = self.ask_all().await?;
         let mut members = answers.values().filter(|answer| answer.plan.is_some()).peekable();
@@ -263,7 +268,7 @@ impl Bootstrapper {
         Ok(members.peek().is_some() && !members.any(may_expect))
     }
 
-    /// One round of an empty node that may found a cluster.
+    /// One round for an empty node that may bootstrap a cluster.
     async fn try_found(&self, round: u64) -> Result<(), BootstrapError> {
         let answers = self.ask_all().await?;
         for (asked, answer) in &answers {
@@ -296,15 +301,15 @@ impl Bootstrapper {
         Ok(())
     }
 
-    /// Whether the cluster lives on in a node that joined later, though all its founders are empty.
+    /// Whether the cluster survives on a node that joined later, although all its founders are empty.
     async fn has_seed_with_cluster(&self) -> bool {
         let request = self.identity_store.hello_request();
         let asked = self.seeds.iter().map(|(_, channel)| say_hello(channel.clone(), request.clone()));
         join_all(asked).await.into_iter().flatten().any(|answer| answer.plan.is_some())
     }
 
-    /// Checks the cluster that a peer belongs to. If its plan names this very disk, this node has missed the
-    /// plan, and stores it now.
+    /// Checks the cluster that a peer belongs to. If the peer's plan names this disk, this node has missed
+    /// the plan, and stores it.
     async fn check_cluster_of(&self, asked: NodeId, answer: &HelloResponse) -> Result<(), BootstrapError> {
         let Some(plan) = answer.plan.as_ref().and_then(ClusterPlan::from_proto) else { return Ok(()) };
         let (node, own) = (self.config.node.id, self.identity_store.store_id());
@@ -317,8 +322,8 @@ impl Bootstrapper {
                 let (cluster, recorded) = (plan.cluster, row.store_id);
                 self.replace_or_join(asked, BootstrapError::Wiped { node, cluster, recorded, own }).await
             }
-            // A cluster has data only after all founders have its plan. So this disk was admitted later,
-            // and has missed the response. The plan's replicas are those of its predecessor.
+            // A cluster has data only after all founders have stored its plan. So this disk was admitted
+            // later, and has missed the response. The replicas in the plan belong to its predecessor.
             Some(_) if answer.has_data && self.identity_store.identity().is_none() => {
                 self.ask_admission(&self.channels[&asked].1, !self.seeds.is_empty()).await.map(drop)
             }
@@ -326,8 +331,8 @@ impl Bootstrapper {
         }
     }
 
-    /// Whether every node has stored the plan. Sends it to those that have not. A node with data has seen
-    /// before that all have it.
+    /// Returns whether every node has stored the plan, and sends it to those that have not. A peer with data
+    /// proves that all nodes have stored it.
     async fn all_prepared(&self, identity: &Identity, round: u64) -> Result<bool, BootstrapError> {
         let answers = self.ask_all().await?;
         let mut stored_count = 0;
@@ -363,7 +368,7 @@ impl Bootstrapper {
     ) -> Result<bool, BootstrapError> {
         let planned = plan.node(asked).map(|row| row.store_id);
         if planned != read_id(&answer.store_id) {
-            // This node stays up, because the other one learns from it why it is refused.
+            // This node keeps running, because the other node learns from it why it is rejected.
             if round.is_multiple_of(ROUNDS_PER_LOG_LINE) {
                 tracing::error!(
                     node = asked,
@@ -384,7 +389,7 @@ impl Bootstrapper {
         }
     }
 
-    /// Asks all nodes at the same time. Those that do not answer are left out.
+    /// Sends `Hello` to all nodes concurrently. Nodes that do not respond are omitted.
     async fn ask_all(&self) -> Result<BTreeMap<NodeId, HelloResponse>, BootstrapError> {
         let request = self.identity_store.hello_request();
         let answers = join_all(self.channels.iter().map(|(node, (address, channel))| {
@@ -403,8 +408,8 @@ impl Bootstrapper {
         Ok(heard)
     }
 
-    /// Plans the cluster. Replica ids are unique over all groups. The first replica of each group founds it,
-    /// so that leaders are spread from the start.
+    /// Plans the cluster. Replica ids are unique across all groups. The first replica of each group
+    /// initializes it, and that replica's node rotates, so that leaders are balanced from the start.
     fn plan(&self, answers: &BTreeMap<NodeId, HelloResponse>) -> ClusterPlan {
         let members = self.config.members();
         let store_of = |node: NodeId| match answers.get(&node) {
@@ -446,7 +451,7 @@ async fn say_hello(channel: Channel, request: HelloRequest) -> Option<HelloRespo
 }
 
 impl IdentityStore {
-    /// How this node introduces itself.
+    /// The `Hello` request with which this node introduces itself.
     #[must_use]
     pub fn hello_request(&self) -> HelloRequest {
         let cluster = self.identity().map(|identity| id_bytes(identity.plan.cluster));

@@ -1,10 +1,11 @@
-//! Compares the wall clocks of the nodes, to find the time of day, and whether this node's clock is right.
+//! Detects clock skew by comparing the wall clocks of all nodes.
 //!
-//! Each node asks the others for their clocks from time to time, and as soon as its own was set. The median
-//! of all is the time of day ([`crate::platform::time_of_day`]). A node that is further than `TOLERANCE_MS`
-//! from it hands over its leaderships to nodes that are not. Invariant: order, leases and delays do not
-//! depend on the result. Without a majority of answers, or without a better node that can be reached, a node
-//! goes on as it is.
+//! Each node reads the other nodes' clocks periodically, and immediately after its own clock has been
+//! stepped. The median is the time of day ([`crate::platform::time_of_day`]). A node that is more than
+//! `TOLERANCE_MS` away from the median transfers its leaderships to nodes that are within the tolerance.
+//!
+//! Invariant: ordering, leases and delays do not depend on the result. A node changes nothing unless a
+//! majority responds, and keeps its leaderships unless a node with a correct clock is reachable.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,23 +19,23 @@ use crate::platform::time_of_day::difference_ms;
 use crate::replica::CATALOG;
 use crate::routing::node_state::NodeState;
 
-/// Time between two comparisons with the others.
+/// Interval between comparisons with the other nodes.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(5);
-/// Time between two checks whether this node's clock was set.
+/// Interval between checks whether this node's clock has been stepped.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// A wall clock that is further than this from the median of all is wrong, ms.
+/// A wall clock counts as wrong if it differs from the median by more than this, in milliseconds.
 const TOLERANCE_MS: i64 = phalanx_proto::health::CLOCK_AHEAD_MS_MAX.cast_signed();
-/// An answer that took longer is not accurate enough.
+/// A response with a longer round trip is too inaccurate, and is ignored.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 
-/// Compares clocks from time to time, until the node stops.
+/// Compares clocks periodically, until the node stops.
 pub async fn run(state: Arc<NodeState>) {
     let stop = state.stop.clone();
     stop.run_until_cancelled(watch(&state)).await;
 }
 
 async fn watch(state: &NodeState) {
-    // Monotonic time of the last comparison with a majority, and the wall clock's distance from it then.
+    // The monotonic time of the last comparison with a majority, and the wall clock's offset at that time.
     let mut last_comparison: Option<(Duration, i64)> = None;
     let mut was_wrong = false;
     loop {
@@ -66,7 +67,8 @@ fn log_change(verdict: &ClockComparison, was_wrong: bool) {
     }
 }
 
-/// Asks the others for their clocks, and updates the time of day. `None`: too few have answered.
+/// Reads the other nodes' clocks, and updates the time of day. Returns `None` if too few nodes have
+/// responded.
 async fn compare_clocks(state: &NodeState, wall_ms: u64, now: Duration) -> Option<ClockComparison> {
     let time_of_day = state.catalog().clock.time_of_day();
     let (offsets, took) = ask_offsets(state).await;
@@ -85,7 +87,7 @@ fn wall_offset_ms(wall_ms: u64, monotonic: Duration) -> i64 {
     difference_ms(wall_ms, u64::try_from(monotonic.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// How far the others' wall clocks are ahead of this one's, and how long the slowest answer took.
+/// Returns how far each other node's wall clock is ahead of the local one, and the longest round trip.
 async fn ask_offsets(state: &NodeState) -> (Vec<(NodeId, i64)>, Duration) {
     let own = state.node();
     let others = state.peers.nodes().into_iter().filter(|node| *node != own);
@@ -104,10 +106,10 @@ async fn ask_offsets(state: &NodeState) -> (Vec<(NodeId, i64)>, Duration) {
 /// The result of a comparison.
 #[derive(Debug, PartialEq, Eq)]
 struct ClockComparison {
-    /// How far the median is ahead of this node's clock. With two clocks in the middle, the one that is
-    /// nearer to the current time of day counts.
+    /// How far the median is ahead of this node's clock. With an even number of clocks, the median is
+    /// whichever of the middle two is closer to the current time of day.
     median_ms: i64,
-    /// The others whose clocks are near the median.
+    /// The other nodes whose clocks are within the tolerance.
     right_nodes: Vec<NodeId>,
 }
 
@@ -117,8 +119,8 @@ impl ClockComparison {
     }
 }
 
-/// `None` without the answers of a majority of `nodes`, this one included. `expected_ms`: how far the current
-/// time of day is ahead of this node's clock.
+/// Compares the local clock with the median. Returns `None` unless a majority of `nodes`, including this one,
+/// have responded. `expected_ms` is how far the current time of day is ahead of this node's clock.
 fn judge(offsets: &[(NodeId, i64)], nodes: usize, expected_ms: i64) -> Option<ClockComparison> {
     let mut sorted: Vec<i64> = offsets.iter().map(|(_, offset)| *offset).chain([0]).collect();
     if sorted.len() * 2 <= nodes {

@@ -1,11 +1,14 @@
-//! A node leaves its cluster by itself: it drains, is removed, and joins as a new disk if it starts again.
+//! Self-removal of a node: it drains itself, leaves the cluster, and joins as a new disk if it is started
+//! again.
 //!
-//! The name of a file in the data directory says how far it has got. A node that starts before it was
-//! removed takes the drain back. Invariant: a data directory is only cleared after its node has seen that
-//! all its replicas are on other nodes, and that it was removed.
+//! The name of a marker file in the data directory records the progress. A node that restarts before it has
+//! been removed cancels the drain.
 //!
-//! The file is written at every feature level, so a version that does not know it may run in between, and
-//! may make the directory a new member. That is why the file holds the id of the disk that has left.
+//! Invariant: a data directory is cleared only after its node has seen that all its replicas are on other
+//! nodes, and that it has been removed.
+//!
+//! The marker holds the id of the disk that has left. It is written at every feature level, so a version that
+//! ignores it may run in between and turn the directory into a new member, which must not be cleared.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -27,14 +30,14 @@ use crate::replica::CATALOG;
 use crate::routing::node_state::NodeState;
 use crate::routing::remote_command::run_on_leader;
 
-/// Time that the catalog's leader has to decide.
+/// Timeout of one request to the catalog's leader.
 const DECIDE_DEADLINE: Duration = Duration::from_secs(3);
-/// Time for all attempts to remove a drained node.
+/// Total time for removing a drained node, including retries.
 const REMOVE_DEADLINE: Duration = Duration::from_secs(10);
-/// Pause between two attempts, or two looks at a drain.
+/// Delay between retries, and between checks of the drain's progress.
 const POLL_PAUSE: Duration = Duration::from_millis(200);
 
-/// How far a departure has got.
+/// The progress of a departure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     Draining,
@@ -69,7 +72,7 @@ impl Departure {
         Ok(Arc::new(Self { disk, dir: dir.to_owned(), stage, begun: CancellationToken::new() }))
     }
 
-    /// Takes back the drain of a departure that an earlier process did not finish.
+    /// Cancels the drain of a departure that an earlier process left unfinished.
     pub(super) async fn take_back(self: Arc<Self>, state: Arc<NodeState>) {
         if self.stage.lock().is_none() {
             return;
@@ -84,7 +87,8 @@ impl Departure {
         }
     }
 
-    /// Notes why a peer refuses this node. Returns whether this process has asked for that itself.
+    /// Handles a peer's rejection of this node. Returns `true` if it is the removal that this process
+    /// requested.
     pub(super) fn accepts_refusal(&self, state: &NodeState, refusal: &str) -> bool {
         let was_drained = matches!(*self.stage.lock(), Some(Stage::Drained | Stage::Removed));
         was_drained
@@ -115,10 +119,11 @@ impl Departure {
 }
 
 impl RunningNode {
-    /// Moves this node's replicas and votes away while it serves, in a cluster that keeps its lowest ids.
+    /// Moves this node's replicas and votes to other nodes while it keeps serving. Meant for scaling down,
+    /// where the nodes with the lowest ids stay.
     ///
     /// # Errors
-    /// Why the cluster cannot do without this node.
+    /// The reason why the cluster cannot do without this node.
     pub fn drain(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async move {
             let (state, departure) = (self.state(), &self.runtime.departure);
@@ -137,7 +142,7 @@ impl RunningNode {
             set_own_state(state, Life::Draining).await?;
             while !holds(is_drained) {
                 tokio::time::sleep(POLL_PAUSE).await;
-                // The node stops in any case, so `cluster resume` cannot keep it.
+                // The node will stop in any case, so a `cluster resume` is undone.
                 if holds(|now, state| now.node(state.node()).is_some_and(|row| row.state() == Life::Up)) {
                     set_own_state(state, Life::Draining).await?;
                 }
@@ -149,7 +154,7 @@ impl RunningNode {
     /// Removes this node from its cluster, after [`Self::drain`]. Shut it down next.
     ///
     /// # Errors
-    /// Why it may still be a member.
+    /// The reason why the node may still be a member.
     pub fn leave(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async move {
             let departure = &self.runtime.departure;
@@ -163,7 +168,8 @@ impl RunningNode {
     }
 }
 
-/// Without this check, a node that should stay could win the race against one with a higher id.
+/// Whether this node is among the lowest ids that are needed to hold a shard's replicas. Without this check,
+/// a node that should stay could win the race to leave against one with a higher id.
 fn is_indispensable(catalog: &Catalog, state: &NodeState) -> bool {
     let members = || catalog.nodes().filter(|row| row.state() != Life::Removed);
     let shards = catalog.groups().filter(|row| row.group != CATALOG);
@@ -186,7 +192,7 @@ fn is_drained(catalog: &Catalog, state: &NodeState) -> bool {
         })
 }
 
-/// Repeats the command until the catalog has decided.
+/// Sets this node's state in the catalog. Retries until the catalog has accepted or rejected the change.
 async fn set_own_state(state: &NodeState, life: Life) -> Result<(), String> {
     let disk_id = Some(state.identity.store_id);
     let change = SetNode { node: state.node(), state: life.into(), is_dead: false, disk_id };
@@ -202,8 +208,8 @@ async fn set_own_state(state: &NodeState, life: Life) -> Result<(), String> {
     }
 }
 
-/// Empties the data directory of a node that has left its cluster by itself. Call it before anything there
-/// is opened. Files that the node did not write stay.
+/// Empties the data directory of a node that has removed itself from its cluster. Call it before anything in
+/// the directory is opened. Files that the node did not write are kept.
 ///
 /// # Errors
 /// The directory is in use, or a file cannot be deleted.
@@ -219,12 +225,13 @@ pub fn clear_after_departure(dir: &Path) -> io::Result<()> {
         tracing::info!("this node has left its cluster, and joins again as a new disk");
         clear(dir)?;
     }
-    // If the mark came back after a loss of power, it could clear the data of a member.
+    // Sync the removal: a marker that reappeared after a power loss could wipe the data of a member.
     std::fs::remove_file(mark)?;
     RealDisk.sync_dir(dir).map_err(io::Error::other)
 }
 
-/// The mark of release f1fe735b is empty, and an interrupted clearing has left no identity.
+/// Whether the marker names a different disk than the one in `dir`. It does not if it is empty, as release
+/// 0.2.0 wrote it, or if an interrupted clearing has already deleted the identity file.
 fn is_of_other_disk(mark: &Path, dir: &Path) -> io::Result<bool> {
     let departed = std::fs::read_to_string(mark)?;
     let present = IdentityRecord::load_any(&RealDisk, dir).ok().flatten();
@@ -232,7 +239,7 @@ fn is_of_other_disk(mark: &Path, dir: &Path) -> io::Result<bool> {
 }
 
 fn clear(dir: &Path) -> io::Result<()> {
-    // The folders themselves may be mount points.
+    // Delete only the contents of the directories, which may be mount points.
     let mut paths = vec![dir.join("identity"), dir.join("identity.copy"), dir.join("standby")];
     let folders: Vec<_> =
         ["wal", "checkpoint"].iter().map(|name| dir.join(name)).filter(|at| at.exists()).collect();

@@ -1,9 +1,9 @@
-//! Watches whether the disks have space for more messages.
+//! Applies back-pressure when disks run out of space.
 //!
-//! While less than `limits.disk_free_bytes` is free, messages are refused. Consumers go on, in space that the
-//! log and the checkpoint store keep back. A leader also looks at its followers: a majority of the replicas
-//! must have space for what it accepts. A node that is short of space while the others are not hands over its
-//! leaderships, so that one full disk of three stops nobody.
+//! While less than `limits.disk_free_bytes` is free, sends are rejected. Consumers keep working, using space
+//! that the log and the checkpoint store have reserved. A leader also considers its followers: a majority of
+//! the replicas must have space for what it accepts. If only this node is short of space, it transfers its
+//! leaderships, so that one full disk out of three causes no outage.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,9 +13,9 @@ use tokio::time::Instant;
 use super::shutdown::hand_over_leadership;
 use crate::routing::node_state::NodeState;
 
-/// Time between two checks of the disk.
+/// Interval between checks of the free space.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// Wait before a node hands over its leaderships. Nodes that share a disk all notice a lack of space within
+/// Delay before a node transfers its leaderships. Nodes that share a disk all notice a lack of space within
 /// this time.
 const HAND_OVER_AFTER: Duration = Duration::from_secs(3);
 

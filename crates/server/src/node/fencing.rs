@@ -1,7 +1,8 @@
-//! Stops a cluster whose standby region was promoted, as soon as either region reaches the other.
+//! Fences a cluster whose standby region has been promoted: it stops as soon as either region reaches the
+//! other.
 //!
-//! The new cluster keeps calling the addresses of the old one. The old one asks standbys that have fallen
-//! silent whether they were promoted, and at a start asks all of them before it serves.
+//! The new cluster keeps calling the addresses of the old one. The old cluster asks standbys that have
+//! stopped polling whether they were promoted. At startup, a node asks all standbys before it serves.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,17 +23,17 @@ use crate::routing::node_state::NodeState;
 use crate::routing::standbys;
 use crate::routing::succession::{Predecessor, REPLACED_FILE, note_replacement, replacement_notice};
 
-/// Time that a node of the other region has to answer. A start may wait so long.
+/// Timeout of a request to a node of the other region. It can delay startup by this much.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(1);
-/// Time that it has to send its promotion, which may be large.
+/// Timeout for reading the promotion decision, which may be large.
 const PROMOTION_DEADLINE: Duration = Duration::from_secs(10);
-/// Time that the other nodes of a replaced cluster get to hear of it, before this one stops.
+/// How long this node tries to notify the other nodes of its replaced cluster before it stops.
 const FAREWELL_DEADLINE: Duration = Duration::from_millis(200);
-/// Time between two calls to one address.
+/// Interval between calls to the same address.
 const CALL_INTERVAL: Duration = Duration::from_secs(1);
-/// The same after an answer. The node may come back from an earlier copy of its disk.
+/// Interval between calls to a node that has confirmed. It may be restored from an earlier copy of its disk.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(30);
-/// A standby that has not called for this long is asked.
+/// A standby that has not polled for this long is asked whether it was promoted.
 const SILENCE_MIN: Duration = Duration::from_secs(1);
 
 const REPLACED: StandbyError = StandbyError::Refused(
@@ -41,21 +42,22 @@ const REPLACED: StandbyError = StandbyError::Refused(
      stops\" in docs/operating/standby.md",
 );
 
-/// Refuses the disk of a replaced cluster. `names` are those in its data directory.
+/// Rejects the disk of a replaced cluster. `names` lists the files in its data directory.
 pub(super) fn check_disk(names: &[String]) -> Result<(), StandbyError> {
     if names.iter().any(|name| name == REPLACED_FILE) { Err(REPLACED) } else { Ok(()) }
 }
 
-/// See the module.
+/// The task that stops this node if its cluster was replaced, and stops the cluster that this one has
+/// replaced.
 pub(super) struct Fencing {
     state: Arc<NodeState>,
     platform: Platform,
-    /// The connections to the standbys that were asked last.
+    /// The connections to the standbys that were asked in the last round, by address.
     asked: BTreeMap<String, RegionClient>,
 }
 
 impl Fencing {
-    /// Call it before the node serves.
+    /// Asks the standbys whether they were promoted, and fails if one was. Call it before the node serves.
     pub(super) async fn begin(state: &Arc<NodeState>, platform: &Platform) -> Result<Self, StandbyError> {
         let mut this = Self { state: Arc::clone(state), platform: platform.clone(), asked: BTreeMap::new() };
         state.catalog().group.read(|machine| find_predecessor(state, machine));
@@ -80,7 +82,7 @@ impl Fencing {
             ((), ()) = join(asking, stop_predecessor(&state, &platform)) => None,
         };
         let Some(successor) = successor else { return };
-        // The other region may reach no node but this one.
+        // Notify the other nodes, because the other region may be unable to reach any node but this one.
         let request = &ReplaceRequest { replaced: state.cluster().to_string(), successor };
         let others = state.peers.others().into_iter().filter_map(|(node, _)| state.peers.channel(node));
         let telling = others.map(async |channel| RegionClient::new(channel).replace(request.clone()).await);
@@ -103,7 +105,7 @@ impl Fencing {
     }
 }
 
-/// The id of the cluster that the called node has founded in the place of this one.
+/// The id of the cluster that has replaced this one, if the called node is a member of it.
 async fn ask_successor(state: &NodeState, mut client: RegionClient) -> Option<String> {
     let survey = tokio::time::timeout(ANSWER_DEADLINE, client.survey(SurveyRequest::default())).await;
     survey.ok()?.ok().filter(|survey| survey.get_ref().is_member)?;
@@ -113,7 +115,7 @@ async fn ask_successor(state: &NodeState, mut client: RegionClient) -> Option<St
     (report.former_cluster_id == id_bytes(state.cluster())).then_some(successor)
 }
 
-/// From then on, clients are told of it.
+/// Finds the cluster that this one has replaced, and stores its id for the responses to clients.
 fn find_predecessor(
     state: &NodeState,
     machine: &phalanx_state_machine::machine::Machine,
@@ -125,7 +127,7 @@ fn find_predecessor(
 }
 
 async fn stop_predecessor(state: &NodeState, platform: &Platform) {
-    // The record is as old as the cluster, so a catalog that has its id has that, too.
+    // The record is created with the cluster, so once the catalog has a cluster id it has the record too.
     let found = state
         .catalog()
         .wait_until(|machine| machine.catalog_state()?.cluster().map(|_| find_predecessor(state, machine)));

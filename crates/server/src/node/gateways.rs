@@ -1,5 +1,5 @@
-//! What a running node gives to gateways, which speak other protocols with their clients. They run in the
-//! same process, and use the node through its public API.
+//! The interface of a running node for gateways, which serve the clients of other protocols. Gateways run in
+//! the same process, and use the node through its public API.
 
 use std::io;
 use std::sync::Arc;
@@ -14,19 +14,18 @@ use crate::net::transport::BoundListener;
 use crate::node::{RunningNode, StartError};
 
 impl RunningNode {
-    /// Answers calls of `phalanx.v1` in this process.
+    /// An in-process transport for calls of `phalanx.v1`.
     ///
-    /// A call says in whose name it is made: `authorization: Bearer PRINCIPAL`, where `PRINCIPAL` is
-    /// `anonymous` or `name:NAME`, such as `name:user:ann`. Access rules, quotas, limits of requests and the
-    /// audit log apply as on the client listener; only the quota of connections does not. Nothing of this can
-    /// be reached over a socket. When the node stops, new calls fail as if no connection could be made, and
-    /// those that have begun are drained.
+    /// A call states its principal as `authorization: Bearer PRINCIPAL`, where `PRINCIPAL` is `anonymous` or
+    /// `name:NAME`, such as `name:user:ann`. Access rules, quotas, request limits and the audit log apply as
+    /// on the client listener, except for the connection quota. This API cannot be reached over a socket.
+    /// When the node stops, new calls fail with a connection error, and calls in progress are drained.
     #[must_use]
     pub fn local_api(&self) -> LocalApi {
         self.local_calls.api()
     }
 
-    /// The cluster's access keys, with which clients of gateways prove who they are.
+    /// The cluster's access keys, with which the clients of gateways authenticate.
     #[must_use]
     pub fn access_keys(&self) -> AccessKeys {
         AccessKeys::new(Arc::clone(&self.state().access))
@@ -50,9 +49,9 @@ impl RunningNode {
         self.binder.tls.clone()
     }
 
-    /// Binds a listener for a gateway, with the node's TLS if it has any. `key` is the key of the
-    /// configuration that has the address. The listener yields connections while there are file descriptors
-    /// for clients; any other limit, and to end them, is up to the gateway.
+    /// Binds a listener for a gateway, with the node's TLS if that is configured. `key` is the configuration
+    /// key that holds the address. The listener accepts connections while file descriptors for clients are
+    /// left. The gateway is responsible for any other limit, and for closing connections.
     ///
     /// # Errors
     /// [`StartError::Listen`] when the address cannot be bound.
@@ -60,8 +59,8 @@ impl RunningNode {
         self.binder.bind(key, address, Share::Clients, Some(ListenerKind::Gateway)).await
     }
 
-    /// Binds the listener of the console: with its own certificate if it has one, else with that of the
-    /// gateways beyond loopback.
+    /// Binds the console's listener. It uses the console's own certificate if there is one. Otherwise it uses
+    /// the gateways' certificate, except on loopback.
     ///
     /// # Errors
     /// [`StartError::Listen`] when the address cannot be bound, or the certificate cannot be used.

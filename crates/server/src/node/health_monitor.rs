@@ -1,9 +1,11 @@
-//! Acts on the node's conditions: sets its readiness, tells the peers what it must not lead, and hands over
-//! the leaderships of a node whose disk hangs and of replicas that are damaged.
+//! Acts on the node's health conditions. It sets the node's readiness, tells the peers which groups the node
+//! must not lead, and transfers leadership away from a hung disk and from damaged replicas.
 //!
-//! Such a replica still takes part in elections, because it may have the only complete log. If it wins, it
-//! hands over again. Invariant: a leadership goes only to a node that is fit, so a cluster whose disks are
-//! all slow keeps its leaders.
+//! An unhealthy replica still takes part in elections, because it may have the only complete log. If it wins,
+//! it transfers the leadership again.
+//!
+//! Invariant: leadership is transferred only to a healthy node, so a cluster whose disks are all slow keeps
+//! its leaders.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,13 +24,13 @@ use crate::net::peers::Unfitness;
 use crate::platform::start_poll;
 use crate::routing::node_state::NodeState;
 
-/// Time between two looks at the node, once it has been ready.
+/// Interval between health checks, once the node has been ready.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Runs until the node stops.
 pub(super) async fn run(state: Arc<NodeState>, probes: Arc<Health>, reporter: HealthReporter) {
     let must_hand_over = Notify::new();
-    // A hand-over takes seconds when the disk hangs, so it runs beside the checks.
+    // A leadership transfer takes seconds when the disk hangs, so it runs concurrently with the checks.
     let work = async {
         tokio::join!(watch(&state, &probes, &reporter, &must_hand_over), hand_over(&state, &must_hand_over))
     };
@@ -67,8 +69,9 @@ async fn watch(state: &NodeState, probes: &Health, reporter: &HealthReporter, mu
     }
 }
 
-/// Skips some looks at a node whose many replicas all sleep. A write or a lost peer wakes one of them.
-/// Returns the time that counts for a stall: none after a wake-up, since the stall can only have begun then.
+/// Skips some checks on a node with many replicas that are all asleep. A write or a lost peer wakes one of
+/// them. Returns the time to count towards a stall, which is zero after a wake-up, because a stall cannot
+/// have begun earlier.
 async fn rest_while_asleep(state: &NodeState, probes: &Health) -> Duration {
     let mut rested = Duration::ZERO;
     while state.groups.are_all_asleep() && !probes.is_log_stalled() {
@@ -103,8 +106,8 @@ fn unfitness(conditions: &[NodeCondition]) -> Unfitness {
     }
 }
 
-/// Whether leaderships are handed over here. A full disk and a wrong clock have rules of their own for when
-/// and to whom.
+/// Whether this module transfers leaderships because of a condition. A full disk and a wrong clock are
+/// handled by `disk_pressure` and `clock_skew`, which have their own rules for the timing and the target.
 fn is_illness(kind: ConditionKind) -> bool {
     kind.bars_leading() && !matches!(kind, ConditionKind::DiskFull | ConditionKind::ClockWrong)
 }
@@ -113,7 +116,8 @@ async fn hand_over(state: &NodeState, must_hand_over: &Notify) {
     loop {
         must_hand_over.notified().await;
         let (replicas, conditions) = (state.replicas(), state.conditions());
-        // Without a quorum nobody could be elected, and the group would stay without a leader for longer.
+        // Skip groups without a quorum: no successor could be elected, and they would be leaderless for
+        // longer.
         let ill = replicas.iter().filter(|replica| {
             replica.is_leader()
                 && health::has_leader(&conditions, replica.id())

@@ -1,24 +1,26 @@
-//! Shares out the node's memory for remembered ids and group states among the queues.
+//! Divides the node's memory budget for remembered ids and group states among the queues.
 //!
-//! A queue may grow to a multiple of what is still free. So the largest queues are refused first, and they
-//! always leave room for smaller ones. Each node tells that bound to its peers, and a leader writes the
-//! lowest one of its group into each entry. The state machine refuses, since only it can tell a retry from a
-//! new call.
+//! A queue may grow to a multiple of the memory that is still free. So the largest queues hit their limit
+//! first, and always leave room for smaller ones. Each node reports that limit to its peers, and a leader
+//! writes the lowest limit in its group into each entry. The state machine enforces it, because only the
+//! state machine can tell a retry from a new call.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::routing::node_state::NodeState;
 
-/// Time between two counts. Queues that grow together can pass the share by what they add until their
-/// leaders hear of the next count.
+/// Interval between measurements. Queues that grow at the same time can exceed the budget by what they add
+/// until their leaders learn of the next measurement.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// A queue may have so many times what is free. One that grows alone stops at three quarters of the share.
+/// A queue may use this multiple of the free memory. A queue that grows alone stops at three quarters of the
+/// budget.
 const FREE_FACTOR: u64 = 3;
-/// Each queue may have the share divided by this, even if nothing is free. Thousands of queues could take
-/// all memory that way, so the guarantee falls to [`ROOM_BYTES_MIN`] on the way to twice the share.
+/// Each queue is guaranteed the budget divided by this, even if nothing is free. Thousands of queues could
+/// exhaust the memory that way, so the guarantee shrinks to [`ROOM_BYTES_MIN`] as usage approaches twice the
+/// budget.
 const GUARANTEE_DIVISOR: u64 = 128;
-/// Enough for four calls a second.
+/// The smallest limit of a queue. It is enough for four calls a second.
 const ROOM_BYTES_MIN: u64 = 16 * 1024;
 
 /// Runs until the node stops.
@@ -37,7 +39,8 @@ fn update(state: &NodeState) {
     state.peers.set_own_id_room(own_bytes);
     for replica in state.replicas() {
         let told = state.peers.nodes_of_group(replica.id()).into_iter().filter_map(|node| {
-            // A node that is gone or hangs forgets no ids, so its last figure would stop senders for good.
+            // Ignore a node that is down or hung: it frees no ids, so its last limit would block senders
+            // permanently.
             let peer = state.peers.get(node).filter(|peer| peer.is_reachable())?;
             peer.capacity().id_room_bytes.filter(|_| !state.peers.is_unfit(node, replica.id()))
         });
@@ -45,9 +48,9 @@ fn update(state: &NodeState) {
     }
 }
 
-/// What one kind of ids in one queue may grow to.
+/// The memory limit for one kind of id in one queue.
 fn room_bytes(share_bytes: u64, used_bytes: u64) -> u64 {
-    // Without this bound, a queue that grows fast could take everything between two counts.
+    // Without this cap, a fast-growing queue could take the whole budget between two measurements.
     let free_bytes = share_bytes.saturating_sub(used_bytes).min(share_bytes / (FREE_FACTOR + 1));
     let excess_bytes = used_bytes.saturating_sub(share_bytes);
     let guaranteed_bytes = share_bytes.saturating_sub(excess_bytes) / GUARANTEE_DIVISOR;

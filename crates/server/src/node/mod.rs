@@ -1,10 +1,11 @@
 //! Starts and stops a node.
 //!
-//! A start opens the identity file and the log, then the listeners for peers and health checks. It makes the
-//! node a member, which may have to wait for the other nodes on a first start. Then it opens the catalog, the
-//! listener for clients, and the other groups. Invariants: clients are accepted only when the catalog's
-//! replica is open. A node that is dropped breaks its connections and stops its tasks, as if its process had
-//! been killed.
+//! Startup opens the identity file and the log, and then serves peers and health checks. Next the node
+//! becomes a cluster member, for which it may have to wait for the other nodes on a first start. Finally it
+//! opens the catalog, the client listener, and the other groups.
+//!
+//! Invariants: clients are accepted only once the catalog's replica is open. Dropping a node closes its
+//! connections and stops its tasks, as if its process had been killed.
 
 mod access_rules;
 mod binder;
@@ -47,43 +48,43 @@ use bootstrap::BootstrapError;
 use departure::Departure;
 use runtime::NodeRuntime;
 
-/// Largest batch of the log, bytes, where segments allow it.
+/// Maximum size of a log write batch, in bytes. It is also limited to a quarter of a segment.
 const WAL_BATCH_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// The node did not start.
+/// Why a node failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The configuration.
+    /// The configuration is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// A listener.
+    /// A listener could not be bound.
     #[error("listen on {address} ({key})")]
     Listen {
-        /// Key of the configuration.
+        /// The configuration key that holds the address.
         key: &'static str,
-        /// Its value.
+        /// The configured address.
         address: String,
-        /// Why not.
+        /// The underlying error.
         source: io::Error,
     },
-    /// The disk.
+    /// The data directory could not be opened.
     #[error("open the data directory {dir}")]
     Storage {
-        /// Data directory.
+        /// The path of the data directory.
         dir: String,
-        /// What failed.
+        /// The underlying error.
         source: phalanx_storage::Error,
     },
-    /// The identity file, or what it says about the log.
+    /// The identity file is unusable, or does not match the log.
     #[error(transparent)]
     IdentityStore(#[from] IdentityStoreError),
-    /// This node must not take part.
+    /// The node is not allowed to take part in the cluster.
     #[error(transparent)]
     Bootstrap(#[from] BootstrapError),
-    /// The node cannot be a standby, or stop being one.
+    /// The node failed as a standby, or during its promotion.
     #[error(transparent)]
     Standby(#[from] standby::StandbyError),
-    /// The catalog's replica.
+    /// The catalog's replica could not be opened.
     #[error("open the catalog")]
     Host(#[from] OpenReplicaError),
 }
@@ -91,7 +92,7 @@ pub enum StartError {
 /// Starts nodes.
 pub struct Node;
 
-/// A node that takes part in its cluster.
+/// A started node that is a member of its cluster.
 pub struct RunningNode {
     state: Arc<NodeState>,
     addresses: Addresses,
@@ -103,19 +104,19 @@ pub struct RunningNode {
 /// The addresses on which the listeners accept connections.
 #[derive(Clone, Debug)]
 pub struct Addresses {
-    /// Clients.
+    /// The client listener.
     pub client: String,
-    /// Peers.
+    /// The listener for other nodes.
     pub peer: String,
-    /// Health.
+    /// The listener for health checks and metrics.
     pub admin: String,
 }
 
 type OnFatal = Arc<dyn Fn(String) + Send + Sync>;
 
 impl Node {
-    /// Starts a node. On a first start this waits until all configured nodes are there. For a standby, it
-    /// waits until the promotion.
+    /// Starts a node. On a first start this waits until all configured nodes respond. For a standby, it waits
+    /// until the promotion.
     ///
     /// # Errors
     /// See [`StartError`].
@@ -190,24 +191,24 @@ impl Node {
 }
 
 impl RunningNode {
-    /// What its RPC handlers share.
+    /// The state that the node's RPC handlers share.
     #[must_use]
     pub fn state(&self) -> &Arc<NodeState> {
         &self.state
     }
 
-    /// Where it listens.
+    /// The addresses that the node listens on.
     #[must_use]
     pub fn addresses(&self) -> &Addresses {
         &self.addresses
     }
 
-    /// Tells the cluster a zone that was not known at the start. A known one stays.
+    /// Announces a zone that was unknown at startup. Has no effect if the zone is already known.
     pub fn set_zone(&self, zone: String) {
         self.runtime.zone.get_or_init(|| zone);
     }
 
-    /// Its health, as `/healthz` and `/readyz` show it.
+    /// The node's health, as `/healthz` and `/readyz` report it.
     #[must_use]
     pub fn health(&self) -> &Arc<Health> {
         &self.runtime.health
@@ -219,7 +220,7 @@ fn wal_options(config: &NodeConfig) -> WalOptions {
     WalOptions {
         segment_bytes: section.segment_bytes,
         budget_bytes: section.budget_bytes,
-        // The log must not allocate space in advance that this node needs to accept messages.
+        // The log must not preallocate space that this node needs in order to accept messages.
         free_bytes_min: 2 * disk_monitor::free_bytes_min(config.limits.disk_free_bytes, u64::MAX),
         batch_bytes_max: WAL_BATCH_BYTES_MAX.min(section.segment_bytes as usize / 4),
         is_sparse: !config.node.preallocate,
@@ -227,7 +228,7 @@ fn wal_options(config: &NodeConfig) -> WalOptions {
     }
 }
 
-/// Handles fatal errors: logs the first one and passes it on, and ignores the others.
+/// Creates the handler of fatal errors, which logs and forwards the first error and ignores later ones.
 fn fatal_once(health: &Arc<Health>, platform: &Platform) -> OnFatal {
     let (health, on_fatal) = (Arc::clone(health), Arc::clone(&platform.on_fatal));
     let is_reported = Mutex::new(false);

@@ -1,4 +1,4 @@
-//! `phalanx.raft.v1.Node` on the peer listener: what nodes ask each other beside Raft.
+//! The service `phalanx.raft.v1.Node` on the peer listener: the RPCs between nodes that are not part of Raft.
 
 use std::sync::{Arc, OnceLock};
 
@@ -33,7 +33,7 @@ use crate::routing::router::LOOKUP_DEADLINE;
 use crate::routing::{catalog_reader, remote_command, target_room};
 use crate::status::{self, Reason};
 
-/// Answers the other nodes: only from the identity file until the groups are open.
+/// Handles the requests of other nodes. Until the groups are open, it responds from the identity file alone.
 #[derive(Clone)]
 pub struct NodeService {
     identity_store: Arc<IdentityStore>,
@@ -42,7 +42,7 @@ pub struct NodeService {
 }
 
 impl NodeService {
-    /// `state` is filled when the groups are open.
+    /// Creates the service. The caller sets `state` when the groups are open.
     #[must_use]
     pub fn new(
         identity_store: Arc<IdentityStore>,
@@ -158,7 +158,8 @@ impl Node for NodeService {
         let doing = self.state()?.membership_steps.lock().get(&request.get_ref().group).cloned();
         let doing = doing.filter(|_| leader.is_some_and(|(_, node)| node == own)).unwrap_or_default();
         let leads_catalog = request.get_ref().group == CATALOG && leader.is_some_and(|(_, node)| node == own);
-        // The leader tells a starting node which rules it needs. The others tell which rules are in force.
+        // The leader reports the rules that a starting node must reach. Other nodes report the rules they
+        // enforce.
         let access_digest = if leads_catalog {
             Some(self.state()?.catalog().group.read(rules_digest))
         } else {
@@ -250,7 +251,7 @@ impl Node for NodeService {
             } else if let Some(&old) =
                 learners.keys().find(|one| replica_slot(**one) == replica_slot(request.replica))
             {
-                // It had no vote: the new replica takes its place as a learner.
+                // The old replica was not a voter, so the new one replaces it as a learner.
                 let moved = shard.group.replace_learner(old, request.replica, peer).await;
                 moved
                     .map(|()| Response::new(ReplaceReplicaResponse {}))

@@ -1,7 +1,8 @@
 //! The node's platform: clocks, randomness, disk, checkpoint store, network and threads, as traits.
 //!
-//! Production uses the operating system's ([`Platform::production`]), the simulation brings its own. Nothing
-//! else in this crate may open a file or a socket, start a thread, or ask for the time or for random bytes.
+//! Production uses the operating system ([`Platform::production`]), and the simulation has its own
+//! implementations. Nothing else in this crate may open a file or a socket, start a thread, read a clock or
+//! generate random bytes.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -26,7 +27,7 @@ use crate::platform::{Entropy, SystemEntropy, resident_bytes};
 use crate::replica::remains::REMAINS_DIR;
 use crate::replica::traces::SpanSink;
 
-/// Everything that a node needs from outside: see the module.
+/// Everything that a node needs from its environment. The simulation replaces each part.
 #[derive(Clone)]
 pub struct Platform {
     /// Wall clock and monotonic clock.
@@ -43,7 +44,7 @@ pub struct Platform {
     pub tls: Option<Arc<Tls>>,
     /// Opens listeners.
     pub listen: Arc<dyn Listen>,
-    /// The file descriptors that connections may take; `None`: this network needs none.
+    /// The file descriptor budget for connections. `None` if the network uses no descriptors.
     pub descriptors: Option<Arc<DescriptorBudget>>,
     /// Runs the blocking jobs of the groups.
     pub executor: Arc<dyn Executor>,
@@ -55,12 +56,12 @@ pub struct Platform {
     pub authorizer: Arc<dyn Authorizer>,
     /// Receives the spans of traced messages; `None`: no traces are made.
     pub span_sink: Option<Arc<dyn SpanSink>>,
-    /// Measures the resident memory of the process, bytes; `None`: not known.
+    /// Measures the resident memory of the process in bytes, or returns `None` if that is unknown.
     pub resident_bytes: fn() -> Option<u64>,
     /// Limits and intervals of the Raft groups.
     pub raft: RaftOptions,
-    /// Called once when the node must not go on, for example after a failed sync. The binary exits with an
-    /// error. A function that returns must make sure that nothing is acknowledged afterwards.
+    /// Called once after a fatal error, such as a failed sync. The binary exits with an error. A handler that
+    /// returns must make sure that nothing is acknowledged afterwards.
     pub on_fatal: Arc<dyn Fn(String) + Send + Sync>,
 }
 
@@ -70,12 +71,12 @@ pub enum PlatformError {
     /// The checkpoint store could not be opened.
     #[error("open the checkpoint store in {dir}")]
     Checkpoint {
-        /// Its directory.
+        /// The store's directory.
         dir: String,
-        /// Why.
+        /// The underlying error.
         source: phalanx_storage::Error,
     },
-    /// The process may open too few files.
+    /// The process's limit of open files is too low.
     #[error(transparent)]
     Descriptors(#[from] TooFewDescriptors),
     /// The certificates could not be loaded.
@@ -130,7 +131,7 @@ impl Platform {
     }
 }
 
-/// Connections to peers over TCP, with TLS or without.
+/// Creates the dialer that connects to peers over TCP, with TLS if it is given.
 #[must_use]
 pub fn dialer(tls: Option<&Arc<Tls>>) -> Arc<dyn Dialer> {
     match tls {
@@ -139,14 +140,16 @@ pub fn dialer(tls: Option<&Arc<Tls>>) -> Arc<dyn Dialer> {
     }
 }
 
-/// Closes the folders with messages, which earlier releases created by the umask. The data directory itself
-/// is the operator's, and Kubernetes changes the whole volume if its mode differs.
+/// Removes other users' permissions from the directories that hold messages, which earlier releases created
+/// according to the umask. The data directory itself is left alone: it belongs to the operator, and
+/// Kubernetes changes the permissions of the whole volume if its mode differs.
 fn close_to_others(data_dir: &Path) {
     const SET_GROUP_ID: u32 = 0o2000;
     for dir in ["wal", "checkpoint", REMAINS_DIR].map(|name| data_dir.join(name)) {
         let Ok(metadata) = fs::metadata(&dir) else { continue };
         let mode = metadata.permissions().mode() & 0o7777;
-        // That bit marks a folder which is shared with its group on purpose, as by `fsGroup`.
+        // The setgid bit marks a directory that is shared with its group on purpose, for example by
+        // `fsGroup`.
         let unwanted = if mode & SET_GROUP_ID == 0 { 0o077 } else { 0o007 };
         if mode & unwanted != 0
             && let Err(error) = fs::set_permissions(&dir, Permissions::from_mode(mode & !unwanted))
@@ -156,12 +159,13 @@ fn close_to_others(data_dir: &Path) {
     }
 }
 
-/// Opens the checkpoint store. In a cluster, a damaged store is quarantined and filled again from the peers.
-/// A single node has no peers, so it refuses to start instead.
+/// Opens the checkpoint store. In a cluster, a damaged store is quarantined and refilled from the peers. A
+/// single node has no peers, so it fails to start instead.
 fn open_engine(disk: &dyn Disk, config: &NodeConfig, dir: &Path) -> Result<Arc<dyn Engine>, PlatformError> {
     let wrap = |source| PlatformError::Checkpoint { dir: dir.display().to_string(), source };
     disk.create_dir_all(dir).map_err(wrap)?;
-    // A directory from Linux gets sled's refusal. An empty store beside its own would pass for lost data.
+    // For a sled directory that was copied from Linux, let sled report that it is unsupported here. Creating
+    // an empty redb store next to it would look like data loss.
     let is_foreign = phalanx_os::system().sled_barrier().is_none() && dir.join("sled").exists();
     let kind = if is_foreign { EngineKind::Sled } else { config.checkpoint.engine };
     let (name, open): (_, fn(&Path) -> _) = match kind {

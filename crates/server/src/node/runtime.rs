@@ -1,5 +1,5 @@
-//! The tasks of a node, in the order in which they start: first those that answer before the node is a
-//! member, then the catalog, the listener for clients, and the other groups.
+//! Starts the tasks of a node, in this order: the services that respond before the node is a member, the
+//! catalog, the client listener, and the other groups.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -53,7 +53,7 @@ use crate::routing::standbys::Standbys;
 use crate::routing::succession::Succession;
 use crate::stats::NodeStats;
 
-/// What exists before the node is a member. Dropping it stops everything at once.
+/// The parts of a node that exist before it is a member. Dropping this stops all tasks immediately.
 pub(crate) struct NodeRuntime {
     pub(crate) health: Arc<Health>,
     pub(crate) clients: ShutdownSignals,
@@ -82,7 +82,7 @@ impl Drop for NodeRuntime {
 }
 
 impl NodeRuntime {
-    /// Makes the node a member, and starts everything that a member does.
+    /// Joins or bootstraps the cluster, and then starts all tasks of a member.
     pub(super) async fn join(
         &mut self,
         config: NodeConfig,
@@ -122,7 +122,7 @@ impl NodeRuntime {
         let effect_router = EffectRouter::new(Arc::clone(&platform.clock), Arc::clone(&dispatcher));
         let groups =
             Groups::new(context(&identity, &wal, platform, &effect_router, &config, Arc::clone(&on_fatal)));
-        // These cells are set only here, and this runs once.
+        // `set` cannot fail: these cells are set only here, and this runs once.
         let _ = late_routes.raft.set(listener::raft_routes(&groups));
         let peers = Arc::new(Peers::new(Arc::clone(&platform.dialer), &identity.plan, identity.node));
         let stop = self.stop.clone();
@@ -149,7 +149,7 @@ impl NodeRuntime {
         let fencing = match Fencing::begin(&state, platform).await {
             Ok(fencing) => fencing,
             Err(replaced) => {
-                // The catalog runs already, and holds the log.
+                // The catalog's replica is already running, and keeps the log open.
                 manager.groups.shutdown().await;
                 return Err(replaced.into());
             }
@@ -167,7 +167,7 @@ impl NodeRuntime {
         self.tasks.spawn(task.boxed());
     }
 
-    /// Starts what answers before the node is a member.
+    /// Starts the services that must respond before the node is a member.
     fn start_early_services(
         &mut self,
         peer: BoundListener,
@@ -192,8 +192,7 @@ impl NodeRuntime {
         self.spawn(async move { health.run_heartbeat(committer).await });
     }
 
-    /// Starts the client listener, and everything that runs in the background. Returns what answers calls
-    /// from this process.
+    /// Starts the client listener and all background tasks. Returns the handler of in-process calls.
     async fn start_services(
         &mut self,
         client: BoundListener,
@@ -208,7 +207,7 @@ impl NodeRuntime {
         let (ending, done) = (self.clients.clone(), self.clients_done.clone());
         let local_calls = LocalCalls::new(routes.for_gateways(&limits), ending.clone());
         let draining = Arc::clone(&local_calls);
-        // The rules must be there before the first client is accepted.
+        // The access rules must be loaded before the first client is accepted.
         state.access.load_rules(&state.catalog().group);
         self.spawn(access_rules::follow(Arc::clone(&state.access), Arc::clone(state.catalog())));
         self.spawn(access_rules::catch_up(Arc::clone(state)));
@@ -249,7 +248,7 @@ impl NodeRuntime {
         local_calls
     }
 
-    /// Greets the other nodes, and keeps this node's row in the catalog right.
+    /// Starts the tasks that probe the other nodes and keep this node's row in the catalog up to date.
     fn keep_membership(&mut self, state: &Arc<NodeState>, on_fatal: OnFatal) {
         let (probing, departure) = (Arc::clone(state), Arc::clone(&self.departure));
         self.spawn(async move {
@@ -273,8 +272,8 @@ impl NodeRuntime {
         listener::with_reflection(api::routes(state, Listener::Client).add_service(health))
     }
 
-    /// Opens the other groups at the same time. The node cannot be ready before all have applied what was
-    /// committed before its start.
+    /// Opens the other groups concurrently. The node is not ready until all of them have applied the entries
+    /// that were committed before its start.
     fn open_other_groups(
         &mut self,
         state: &Arc<NodeState>,
@@ -314,7 +313,7 @@ impl NodeRuntime {
     }
 }
 
-/// Opens one replica and makes it known. `None` for the catalog, which is open and driven already.
+/// Opens and registers one replica. Returns `None` for the catalog, whose replica is already running.
 async fn open_one(
     state: Arc<NodeState>,
     manager: Arc<ReplicaManager>,

@@ -1,7 +1,7 @@
-//! Graceful shutdown: hands over leaderships, lets calls finish, and stops.
+//! Graceful shutdown: transfers leaderships, drains client calls, and stops.
 //!
-//! It is bounded in time: what is not done within [`HANDOVER_MAX`] and [`DRAIN_MAX`] is cut off. Nothing that
-//! was acknowledged depends on it.
+//! Whatever is not done within [`HANDOVER_MAX`] and [`DRAIN_MAX`] is aborted. No acknowledged data depends on
+//! a graceful shutdown.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,21 +13,22 @@ use crate::node::RunningNode;
 use crate::replica::Replica;
 use crate::routing::node_state::NodeState;
 
-/// Time to hand over all leaderships.
+/// Timeout for transferring all leaderships.
 pub const HANDOVER_MAX: Duration = Duration::from_secs(3);
-/// Time for clients' calls to finish after that.
+/// Timeout for client calls to finish, after the leaderships have been transferred.
 pub const DRAIN_MAX: Duration = Duration::from_secs(2);
-/// Time for the groups to stop.
+/// Timeout for the Raft groups to stop.
 const STOP_MAX: Duration = Duration::from_secs(3);
-/// Time to wait until the log is released. Cancelled tasks and disk jobs that have begun still hold it until
-/// they end, which may be late on a busy machine. A program that starts the node again in the same process
-/// needs them gone.
+/// Timeout for the log's lock to be released. Cancelled tasks and running disk jobs hold it until they end,
+/// which can take a while on a busy machine. A program that restarts the node in the same process needs the
+/// lock.
 const LOG_RELEASE_MAX: Duration = Duration::from_secs(15);
-/// Time between two checks whether the log is released.
+/// Interval between checks whether the log's lock has been released.
 const LOG_RELEASE_POLL: Duration = Duration::from_millis(5);
 
 impl RunningNode {
-    /// Stops accepting, hands leaderships to peers that are up to date, lets calls finish, stops.
+    /// Stops accepting connections, transfers leaderships to up-to-date peers, drains calls, and stops the
+    /// node.
     pub fn shutdown(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let state = Arc::clone(self.state());
@@ -36,7 +37,7 @@ impl RunningNode {
             self.runtime.reporter.set_service_status("", tonic_health::ServingStatus::NotServing).await;
             self.runtime.clients.drain.cancel();
             hand_over_all(&state).await;
-            // Streams and waits end now; their clients find the new leaders through the other nodes.
+            // This ends streams and long polls. Their clients find the new leaders through the other nodes.
             self.runtime.stop.cancel();
             if tokio::time::timeout(DRAIN_MAX, self.runtime.clients_done.cancelled()).await.is_err() {
                 tracing::info!("calls of clients are cut off");
@@ -48,8 +49,8 @@ impl RunningNode {
         })
     }
 
-    /// Stops at once, handing nothing over: what a crash leaves, but with the data directory free again when
-    /// this returns.
+    /// Stops immediately without transferring leaderships, like a crash. Unlike after a drop, the data
+    /// directory is unlocked when this returns.
     pub fn abort(self) -> BoxFuture<'static, ()> {
         Box::pin(self.stop_all())
     }
@@ -82,7 +83,7 @@ pub(super) async fn hand_over_all(state: &NodeState) {
     hand_over_leaderships(state, |_| true).await;
 }
 
-/// Hands over every group that this node leads, all at the same time, to nodes for which `may_lead` is true.
+/// Transfers all of this node's leaderships concurrently, to nodes for which `may_lead` is true.
 pub(crate) async fn hand_over_leaderships(state: &NodeState, may_lead: impl Fn(NodeId) -> bool) {
     let shards = state.replicas();
     let led: Vec<_> = shards.iter().filter(|shard| shard.is_leader()).collect();
@@ -92,7 +93,7 @@ pub(crate) async fn hand_over_leaderships(state: &NodeState, may_lead: impl Fn(N
     }
 }
 
-/// Hands over one group that this node leads to a node for which `may_lead` is true, and that is fit to lead.
+/// Transfers the leadership of one group to a healthy node for which `may_lead` is true.
 pub(crate) async fn hand_over_leadership(
     state: &NodeState,
     shard: &Replica,
@@ -101,7 +102,7 @@ pub(crate) async fn hand_over_leadership(
     let own = state.node();
     let reachable = |node: NodeId| state.peers.get(node).is_some_and(|known| known.is_reachable());
     let mut voters: Vec<_> = shard.group.status().voters.into_iter().collect();
-    // A node that stops too, or still catches up, is the last resort.
+    // A node that is also stopping, or is still catching up, is the last resort.
     voters.sort_by_cached_key(|(_, voter)| {
         !state.peers.get(voter.node).is_some_and(|peer| peer.presence.lock().is_steady_for(Duration::ZERO))
     });

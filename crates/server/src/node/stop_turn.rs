@@ -1,7 +1,8 @@
-//! Nodes that are told to stop at the same time take turns, so that every group keeps its quorum.
+//! Serializes the shutdowns of nodes that are told to stop at the same time, so that every group keeps its
+//! quorum.
 //!
-//! A node first says that it stops, and then asks the others. Of two that do so at once, at least one sees
-//! the other, takes its word back, and tries again later.
+//! A node first announces that it is stopping, and then queries the others. If two nodes do so concurrently,
+//! at least one sees the other's announcement, withdraws its own, and retries later.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,13 +15,13 @@ use super::shutdown::hand_over_all;
 use crate::control::placement::catalog_watch::hello_request;
 use crate::routing::node_state::NodeState;
 
-/// Pause between two attempts.
+/// Delay before a retry.
 const RETRY_PAUSE: Duration = Duration::from_millis(300);
-/// Added to it for each node with a lower id, so that two nodes do not meet again.
+/// Added to the delay for each node with a lower id, so that two nodes do not collide again.
 const RETRY_STAGGER: Duration = Duration::from_millis(70);
 
 impl RunningNode {
-    /// Serves on until the other nodes can do without this one. They count it as stopping from then on.
+    /// Keeps serving until every group has a quorum without this node. Its peers then treat it as stopping.
     pub fn wait_for_turn_to_stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let state = self.state();
@@ -35,12 +36,13 @@ impl RunningNode {
         })
     }
 
-    /// One attempt of [`Self::wait_for_turn_to_stop`]. Returns a group that needs this node.
+    /// One attempt of [`Self::wait_for_turn_to_stop`]. Returns a group that needs this node, or `None` if the
+    /// node may stop.
     pub fn try_turn_to_stop(&self) -> BoxFuture<'_, Option<RaftGroupId>> {
         Box::pin(async move {
             let state = self.state();
             state.peers.own_presence().is_stopping = true;
-            // A node that stores nothing helps no quorum, and a restart may heal it.
+            // A node that cannot write contributes to no quorum, and a restart may fix it.
             if self.health().restart_reason().is_some() {
                 return None;
             }
@@ -50,21 +52,21 @@ impl RunningNode {
         })
     }
 
-    /// Ends the node's readiness and hands over its leaderships. It still answers clients.
+    /// Marks the node as not ready and transfers its leaderships. It still serves clients.
     pub fn step_back(&self) -> BoxFuture<'_, ()> {
         self.health().begin_stop();
         Box::pin(hand_over_all(self.state()))
     }
 }
 
-/// A group that has a quorum with this node, and none that is sure to stay without it.
+/// Finds a group that has a quorum with this node, but may lose it if this node stops.
 async fn dependent_group(state: &NodeState) -> Option<RaftGroupId> {
     let asked = state.peers.others().into_iter().map(|(node, peer)| async move {
         (node, state.peers.hello(node, hello_request(state)).await, peer.contact())
     });
     let (mut running, mut staying) = (BTreeSet::from([state.node()]), BTreeSet::new());
     for (node, answer, contact) in join_all(asked).await {
-        // One late answer must not make a group pass for stopped already.
+        // One slow response must not make a group look as if it had already lost its quorum.
         if answer.is_some() || contact.answers() {
             running.insert(node);
         }

@@ -1,15 +1,16 @@
-//! Clocks: the node's injected clocks, and the machine time of a group, which is derived from them.
+//! The node's injected clocks, and the machine time of a group, which is derived from them.
 //!
-//! Machine time = time of the last entry + monotonic time since then. Invariant: [`MachineClock::now_ms`]
-//! never goes back while this replica leads, and runs at most 5 % fast. It does so only to regain what a
-//! change of leaders has lost. (Below feature level 3 entries carry no time of day, and the wall clock slews
-//! machine time in both directions.)
+//! Machine time is the time of the last entry plus the monotonic time since then.
 //!
-//! Each entry carries the time of day as its distance from machine time. That distance may jump: see
+//! Invariant: [`MachineClock::now_ms`] never goes back while this replica leads, and runs at most 5 % fast.
+//! It runs fast only to regain what a leader change has lost. (Below feature level 3, entries carry no time
+//! of day, and the wall clock slews machine time in both directions.)
+//!
+//! Each entry carries the time of day as an offset from machine time. That offset may jump: see
 //! [`crate::platform::time_of_day`].
 //!
 //! A follower estimates machine time from the entries that it applies. A replica that has just started does
-//! not know how long it was away, so it is not *in step*: [`crate::replica::clock_sync`] asks the others for
+//! not know how long it was down, so it is not *in step*: [`crate::replica::clock_sync`] asks the others for
 //! the time before such a replica leads.
 
 use std::sync::Arc;
@@ -110,7 +111,7 @@ pub struct MachineClock {
     time_of_day: Arc<TimeOfDay>,
     /// This node's wall clock is wrong and must not slew machine time: see [`crate::node::clock_skew`].
     is_wall_distrusted: AtomicBool,
-    /// See [`Batch::memory_bytes_max`].
+    /// The value for [`Batch::memory_bytes_max`] in the next entry.
     memory_bytes_max: AtomicU64,
     state: Mutex<State>,
 }
@@ -195,7 +196,7 @@ impl MachineClock {
     pub fn new(clock: Arc<dyn Clock>, level: Arc<FeatureLevel>, time_of_day: Arc<TimeOfDay>) -> Self {
         let mode = Mode::Following(OffsetWindow::at(0, clock.monotonic()));
         let state = Mutex::new(State { in_step: false, mode, wall: WallClock::default() });
-        // A replica that has just opened must not refuse calls before the node has counted its memory.
+        // A replica that has just opened must not reject calls before the node has measured its memory.
         let memory_bytes_max = AtomicU64::new(KIND_MEMORY_BYTES_MAX);
         Self {
             clock,
@@ -215,8 +216,8 @@ impl MachineClock {
         let wall = state.wall;
         match &mut state.mode {
             Mode::Following(window) => window.observe(entry_us, mono),
-            // Its own entries only confirm a leader's time. Entries of the term before may still be applied
-            // in its own term, and may be ahead.
+            // A leader's own entries only confirm its time. But entries of the previous term may still be
+            // applied in its term, and may be ahead.
             Mode::Leading(running) => {
                 let now = self.advanced(*running, mono, wall);
                 *running = RunningTime { value_us: now.value_us.max(entry_us), ..now };
@@ -242,7 +243,7 @@ impl MachineClock {
         &self.time_of_day
     }
 
-    /// Distance of the time of day from machine time that the next entry will carry, ms.
+    /// The offset of the time of day from machine time that the next entry will carry, in milliseconds.
     fn wall_offset_ms(&self, now_ms: TimestampMs) -> i64 {
         let known_ms = self.wall_clock().offset_ms();
         let wall_ms = self.time_of_day.at(self.clock.monotonic());
@@ -265,8 +266,8 @@ impl MachineClock {
         self.state.lock().in_step
     }
 
-    /// Continues machine time by the time of day, after a start of the whole cluster. That was `wall_ms` at
-    /// the monotonic time `mono`.
+    /// Continues machine time from the time of day, after the whole cluster has restarted. The time of day
+    /// was `wall_ms` at the monotonic time `mono`.
     pub fn adopt_wall(&self, wall_ms: TimestampMs, mono: Duration) {
         self.adopt(self.wall_clock().machine_ms(wall_ms), mono);
     }
@@ -332,7 +333,7 @@ impl MachineClock {
         self.memory_bytes_max.store(bytes, Ordering::Relaxed);
     }
 
-    /// Makes an entry of `commands` that is to be proposed now.
+    /// Builds the log entry for `commands`, stamped with the current time and feature level.
     #[must_use]
     pub fn batch(&self, commands: Vec<Command>) -> Batch {
         let (now_ms, level) = (self.now_ms(), self.level.batch_level());
@@ -362,8 +363,8 @@ impl MachineClock {
     /// A leader's machine time at `mono`.
     ///
     /// A new leader is behind by the time that entries took to reach it. Messages would then seem older than
-    /// the calls that sent them, so machine time catches up. A new offset would do that too, but it would
-    /// also move the times of all stored messages.
+    /// the calls that sent them, so machine time catches up. A new offset would have the same effect, but
+    /// would also shift the times of all stored messages.
     fn advanced(&self, running: RunningTime, mono: Duration, wall: WallClock) -> RunningTime {
         let even = running.advanced(mono, self.wall_us());
         let Some(day_ms) = self.time_of_day.at(mono).filter(|_| wall.is_known()) else { return even };

@@ -1,4 +1,4 @@
-//! Measures the free space of the disk, and keeps some back for checkpoints.
+//! Monitors the disk's free space, and reserves some for checkpoints.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,19 +11,19 @@ use tokio::sync::oneshot;
 
 use crate::config::NodeConfig;
 
-/// Default of `limits.disk_free_bytes`: messages are refused while less is free.
+/// The default of `limits.disk_free_bytes`, below which sends are rejected.
 const FREE_BYTES_MIN: u64 = 256 * 1024 * 1024;
 /// On a small file system, the default is its size divided by this.
 const FREE_DIVISOR: u64 = 16;
-/// Space that is kept back for checkpoints, bytes.
+/// The disk space that is reserved for checkpoints, in bytes.
 const RESERVE_BYTES: u64 = 64 * 1024 * 1024;
-/// On a small file system, its size divided by this is kept back.
+/// On a small file system, the reserve is its size divided by this.
 const RESERVE_DIVISOR: u64 = 32;
-/// Messages are accepted again when there is more free than the limit: by the limit divided by this.
-/// Otherwise the first ones would reach it again.
+/// Hysteresis: sends are accepted again only when the free space exceeds the limit by the limit divided by
+/// this. Otherwise the first new messages would hit the limit again.
 const RESUME_DIVISOR: u64 = 8;
 
-/// The checkpoint store is measured at one check of so many, because that reads its directories.
+/// The checkpoint store's size is measured once in this many checks, because that reads its directories.
 const CHECKS_PER_STORE_SIZE: u64 = 10;
 
 /// Watches the disk of this node.
@@ -46,15 +46,15 @@ pub struct DiskMonitor {
 
 /// The result of one check.
 struct DiskCheck {
-    /// `None`: the disk does not report it.
+    /// The file system's size and free space, if the disk reports them.
     space: Option<DiskSpace>,
-    /// All of the space for checkpoints is kept back.
+    /// Whether the whole reserve for checkpoints is allocated.
     is_reserve_complete: bool,
-    /// `None`: not measured this time.
+    /// The size of the checkpoint store, if this check has measured it.
     checkpoint_bytes: Option<u64>,
 }
 
-/// Free space below which messages are refused, bytes.
+/// The free space below which sends are rejected, in bytes.
 #[must_use]
 pub fn free_bytes_min(configured_bytes: u64, total_bytes: u64) -> u64 {
     if configured_bytes > 0 { configured_bytes } else { FREE_BYTES_MIN.min(total_bytes / FREE_DIVISOR) }
@@ -67,7 +67,8 @@ fn is_low(was_low: bool, free_bytes: u64, min_bytes: u64, is_reserve_complete: b
     free_bytes < min_bytes
 }
 
-/// A copy goes through the log, so it takes its size twice, until the log has its full size.
+/// The size of the largest copy that fits. A copy passes through the log, so it needs twice its size until
+/// the log has reached its maximum.
 fn room_bytes(free_bytes: u64, min_bytes: u64, log_bytes_max: u64) -> u64 {
     let spare_bytes = free_bytes.saturating_sub(min_bytes.saturating_add(min_bytes / RESUME_DIVISOR));
     spare_bytes - log_bytes_max.min(spare_bytes / 2)
@@ -99,19 +100,19 @@ impl DiskMonitor {
         })
     }
 
-    /// Whether messages are refused because too little space is free.
+    /// Whether sends are rejected because too little space is free.
     #[must_use]
     pub fn is_low(&self) -> bool {
         self.is_low.load(Ordering::Relaxed)
     }
 
-    /// Free bytes of its file system; `None`: not known.
+    /// The free bytes of the file system, if known.
     #[must_use]
     pub fn free_bytes(&self) -> Option<u64> {
         Some(self.free_bytes.load(Ordering::Relaxed)).filter(|bytes| *bytes < u64::MAX)
     }
 
-    /// The largest copy of a queue or a replica after which messages are still accepted, bytes; `None`: not
+    /// The size of the largest copy of a queue or replica after which sends are still accepted, in bytes, if
     /// known.
     #[must_use]
     pub fn room_bytes(&self) -> Option<u64> {
@@ -120,7 +121,7 @@ impl DiskMonitor {
         Some(if self.is_low() { 0 } else { room_bytes })
     }
 
-    /// Size of its file system, bytes; 0: not known.
+    /// The size of the file system in bytes, or 0 if it is unknown.
     #[must_use]
     pub fn total_bytes(&self) -> u64 {
         self.total_bytes.load(Ordering::Relaxed)

@@ -15,7 +15,7 @@ pub use phalanx_os::process::resident_bytes;
 use futures::FutureExt as _;
 use phalanx_state_machine::ids::Id128;
 
-/// Like `tokio::spawn`, whose code is compiled for each type of future. Here all have the same type.
+/// Like `tokio::spawn`, but boxes the future, so that tokio's task code is not compiled for each type.
 pub(crate) fn spawn(task: impl Future<Output = ()> + Send + 'static) {
     tokio::spawn(task.boxed());
 }

@@ -1,12 +1,11 @@
-//! Says when a file of the configuration is read again, such as certificates that are replaced while the node
-//! runs.
+//! Decides when a configured file is reloaded, such as a certificate that is replaced while the node runs.
 
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Time between two reads, while the file is used.
+/// Interval between reloads, while the file is in use.
 pub(crate) const REREAD_INTERVAL: Duration = Duration::from_secs(10);
 
 /// When a file was last read.
@@ -14,14 +13,14 @@ pub(crate) const REREAD_INTERVAL: Duration = Duration::from_secs(10);
 pub struct RereadTimer(Mutex<Instant>);
 
 impl RereadTimer {
-    /// For a file that was read just now.
+    /// Creates the timer of a file that has just been read.
     #[must_use]
     pub fn start() -> Self {
         Self(Mutex::new(Instant::now()))
     }
 
-    /// Whether the caller is to read the file again. That is the first caller after ten seconds; the others
-    /// go on with what was read before.
+    /// Whether the caller must reload the file. Only the first caller after each interval gets `true`, and
+    /// the others keep using the previous content.
     #[must_use]
     pub fn is_due(&self) -> bool {
         let mut read_at = self.0.lock();

@@ -1,5 +1,5 @@
-//! Limits the log lines about slow operations: an operation is slow if it takes a second, and at most one
-//! line a second is written.
+//! Rate-limits log lines about slow operations. An operation is slow if it takes at least a second, and at
+//! most one line per second is written.
 
 use std::time::Duration;
 
@@ -19,8 +19,8 @@ impl Default for SlowLog {
 }
 
 impl SlowLog {
-    /// Records an operation that has ended. `Some` if a line is to be written, with the number of slow
-    /// operations since the last line that were not logged.
+    /// Records a finished operation. If a line is to be written, returns the number of slow operations that
+    /// were suppressed since the last line.
     pub fn record(&self, took: Duration) -> Option<u64> {
         if took < SLOW_MIN {
             return None;

@@ -1,5 +1,5 @@
-//! The pauses of a wait that belongs to a node's start. An empty node is ready within milliseconds, while one
-//! that waits for its peers may wait for hours.
+//! Exponential back-off for polling during a node's startup. An empty node is ready within milliseconds,
+//! while one that waits for its peers may wait for hours.
 
 use std::time::Duration;
 

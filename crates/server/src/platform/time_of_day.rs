@@ -1,7 +1,7 @@
 //! The time of day: the median of the nodes' wall clocks, as of the last comparison.
 //!
-//! It is kept as a distance from the monotonic clock. When this node's wall clock is set, nothing changes
-//! here until the other nodes have been asked ([`crate::node::clock_skew`]).
+//! It is stored as an offset from the monotonic clock. So when this node's wall clock is stepped, the time of
+//! day does not change until the other nodes have been asked ([`crate::node::clock_skew`]).
 
 use std::time::Duration;
 
@@ -9,10 +9,11 @@ use parking_lot::Mutex;
 use phalanx_state_machine::limits::WALL_STEP_MIN_MS;
 use tokio::sync::watch;
 
-/// Smaller changes of the time of day are ignored, ms. Well-kept clocks differ by as much.
+/// Changes of the time of day below this many milliseconds are ignored. Synchronized clocks differ by as
+/// much.
 pub const CORRECTION_MIN_MS: u64 = 100;
 
-/// See the module.
+/// The cluster's time of day, as this node estimates it.
 #[derive(Debug, Default)]
 pub struct TimeOfDay {
     /// Time of day minus monotonic time, ms; `None` until the first comparison.
@@ -52,7 +53,7 @@ impl TimeOfDay {
         error_ms: u64,
     ) -> Option<ClockStep> {
         let before = *self.offset_ms.borrow();
-        // The delay of slow answers must not pass for a difference between the clocks.
+        // Network delay must not be mistaken for clock skew.
         let is_own_as_good = ahead_ms.unsigned_abs() <= error_ms;
         let at_ms =
             if is_own_as_good { wall_ms } else { wall_ms.saturating_add_signed(ahead_ms.saturating_neg()) };

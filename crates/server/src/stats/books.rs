@@ -1,4 +1,5 @@
-//! Reads the books of a shard, as the API and the metrics show them.
+//! Reads the books of a shard (how many messages were accepted, and why each has ended) for the API and the
+//! metrics.
 
 use phalanx_proto::v1;
 use phalanx_state_machine::books::{QueueBooks, RECENT_PERIOD_MS};
@@ -43,7 +44,7 @@ impl NodeStats {
     }
 }
 
-/// The time of day by the clock that dates the ends of this shard's messages.
+/// The time of day by the clock that timestamps the ends of this shard's messages.
 pub(crate) fn time_of_day_ms(replica: &Replica) -> TimestampMs {
     let (now_ms, wall) = replica.clock.now();
     wall.wall_ms(now_ms)

@@ -1,4 +1,5 @@
-//! Which queues take dead letters. Their sources may be on any shard, so only the catalog knows.
+//! Finds the queues that are dead-letter targets. Their sources may be on any shard, so only the catalog
+//! knows.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ pub(super) struct DeadLetterTargets {
     uids: Arc<BTreeSet<QueueUid>>,
     /// The last entry that the catalog had applied before the walk.
     applied_index: u64,
-    /// Until then it is used even if the catalog has changed.
+    /// Until this time the result is used even if the catalog has changed.
     kept_until_ms: MonotonicMs,
 }
 

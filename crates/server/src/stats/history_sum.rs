@@ -1,4 +1,4 @@
-//! The last hour of many queues together: of those on this node, and of the sums of several nodes.
+//! Sums the last hour of many queues: first on each node, and then across nodes.
 
 use std::collections::VecDeque;
 
@@ -9,13 +9,13 @@ use super::queue_history::Round;
 use super::shard_walk::ShardView;
 use super::{NodeStats, QUEUES_PER_LOCK};
 
-/// Most sums that are remembered.
+/// Maximum number of cached sums.
 const RECENT_SUMS_MAX: usize = 16;
 
-/// The newest sums, oldest first. Samples change only with a round, and pages ask every few seconds.
+/// The cached sums, oldest first. Samples change only once per round, but the console asks every few seconds.
 pub(super) type RecentSums = VecDeque<(SumKey, Vec<HistorySample>)>;
 
-/// All that a sum depends on.
+/// The cache key of a sum: everything that it depends on.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct SumKey {
     rounds: Vec<Round>,
@@ -102,7 +102,7 @@ pub fn merge(mut parts: Vec<Vec<HistorySample>>) -> Vec<HistorySample> {
     merged
 }
 
-/// The sample for now, without its time.
+/// The current sample of a row, without its time.
 pub(super) fn sample_of(row: &QueueStats) -> HistorySample {
     HistorySample {
         at_ms: 0,

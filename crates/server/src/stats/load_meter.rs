@@ -1,6 +1,6 @@
-//! Measures the load of shards for the balancer.
+//! Measures the load of shards for the queue balancer.
 //!
-//! A *load* is the messages sent and acknowledged per second, plus the stored MiB.
+//! A *load* is the number of messages sent and acknowledged per second, plus the stored MiB.
 
 use std::collections::BTreeMap;
 
@@ -43,7 +43,7 @@ impl LoadMeter {
     }
 }
 
-/// By uid, without queues that were never used.
+/// The usage of a shard's queues, sorted by uid. Queues that were never used are omitted.
 async fn read_usage(shard: &Replica) -> Vec<QueueUsage> {
     let mut all = Vec::new();
     let mut first = 0;
@@ -56,7 +56,7 @@ async fn read_usage(shard: &Replica) -> Vec<QueueUsage> {
     }
 }
 
-/// The loads that are not 0, times 1,000, so that many small ones add up.
+/// The non-zero loads in thousandths, so that many small loads add up instead of being rounded away.
 fn thousandths(before: &[QueueUsage], now: &[QueueUsage], span_ms: u64) -> Vec<(QueueUid, u64)> {
     let load = |queue: &QueueUsage| {
         // A queue that has just arrived brings its totals along.

@@ -1,8 +1,10 @@
-//! The numbers of all queues on this node, and their last hour.
+//! Statistics of all queues on this node, with one hour of history.
 //!
-//! Every replica samples its own machine, whether it leads or not. Counts and totals are replicated, so a new
-//! leader has the same history as the old one. Nothing here is stored, and nothing is done on the path of a
-//! message. Invariant: a machine is locked for at most `QUEUES_PER_LOCK` queues at a time.
+//! Every replica samples its own state machine, whether or not it leads. Counts and totals are replicated, so
+//! a new leader has the same history as the old one. Nothing here is persisted, and nothing runs on the path
+//! of a message.
+//!
+//! Invariant: a state machine is locked for at most `QUEUES_PER_LOCK` queues at a time.
 
 pub(crate) mod books;
 mod dead_letter_targets;
@@ -34,20 +36,21 @@ use history_sum::RecentSums;
 use node_history::NodeHistory;
 use shard_walk::ShardWalk;
 
-/// Queues that are read while a machine is locked, which takes some ten microseconds.
+/// Number of queues that are read per lock of a state machine, which takes tens of microseconds.
 const QUEUES_PER_LOCK: usize = 64;
-/// How long the result of a walk over many queues answers all who ask, ms.
+/// Minimum time for which the result of a walk over many queues is cached, in milliseconds.
 const WALK_KEPT_MS: i64 = 2_000;
-/// Beyond that, it is kept a millisecond for so many queues, so that walks take a bounded share of the time.
+/// A larger walk is cached for one millisecond per this many queues, so that walks take a bounded share of
+/// the time.
 const QUEUES_PER_KEPT_MS: usize = 10;
 
 /// A time of the node's monotonic clock, ms. Negative before the process began.
 type MonotonicMs = i64;
 
-/// The last walk of a shard. The lock is held during a walk, so that those who ask meanwhile share it.
+/// The cached walk of a shard. The lock is held during a walk, so that concurrent queries share it.
 type KeptWalk = tokio::sync::Mutex<Option<Arc<ShardWalk>>>;
 
-/// What a node knows about how its queues are doing.
+/// The statistics and history of a node's queues.
 pub struct NodeStats {
     clock: Arc<dyn Clock>,
     catalog: Arc<Replica>,
@@ -57,7 +60,7 @@ pub struct NodeStats {
     recent_sums: Mutex<RecentSums>,
 }
 
-/// One moment by both clocks. The history keeps monotonic times, so setting the clocks does not tear it.
+/// One moment by both clocks. The history uses monotonic times, so that a clock step does not distort it.
 #[derive(Clone, Copy, Debug)]
 struct Moment {
     monotonic_ms: MonotonicMs,
@@ -72,7 +75,7 @@ impl Moment {
 }
 
 impl NodeStats {
-    /// Without any history. `catalog` is the node's replica of the catalog.
+    /// Starts without any history. `catalog` is the node's replica of the catalog.
     #[must_use]
     pub fn new(clock: Arc<dyn Clock>, catalog: Arc<Replica>) -> Self {
         Self {
@@ -96,7 +99,7 @@ impl NodeStats {
         row.trend = self.history.lock().trend(row.uid, row.waiting);
     }
 
-    /// The last hour of the queue of a row, which is its sample for now.
+    /// The last hour of a row's queue. The row itself is the newest sample.
     #[must_use]
     pub fn history_of(&self, row: &v1::QueueStats) -> Vec<v1::HistorySample> {
         let now = self.now();
@@ -124,19 +127,19 @@ impl NodeStats {
     }
 }
 
-/// How long the result of a walk over so many queues answers all who ask, ms.
+/// How long the result of a walk over `queue_count` queues is cached, in milliseconds.
 fn walk_kept_ms(queue_count: usize) -> i64 {
     WALK_KEPT_MS.max((queue_count / QUEUES_PER_KEPT_MS) as i64)
 }
 
-/// Whether users know it as a queue.
+/// Whether the queue gets a row of its own.
 fn is_listed(queue: &QueueActivity<'_>) -> bool {
     // A partitioned queue gets the sums of its parts.
     let is_partitioned = queue.parts != 0 && Part::parse(queue.numbers.name).is_none();
     queue.kind != QueueKind::Binding && !is_partitioned
 }
 
-/// Whether it is an outbox whose messages are all on their way. Their targets will count them.
+/// Whether the queue is an outbox whose messages are all in transit. Their targets will count them.
 fn is_healthy_outbox(queue: &QueueActivity<'_>) -> bool {
     queue.numbers.parked_count == 0 && queue.numbers.name.starts_with(OUTBOX_PREFIX)
 }

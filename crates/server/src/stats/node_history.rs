@@ -1,7 +1,7 @@
 //! The histories of all queues that have a replica on this node.
 //!
-//! They are kept by uid, not by shard or name. So a queue keeps its history when it moves between two shards
-//! of this node, and a new queue does not inherit that of an earlier one with its name.
+//! They are keyed by uid, not by shard or name. So a queue keeps its history when it moves between two shards
+//! on this node, and a new queue does not inherit the history of an earlier one with the same name.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
@@ -14,12 +14,13 @@ use super::reading::Reading;
 use super::sample_ring::SAMPLES_MAX;
 use super::{Moment, MonotonicMs};
 
-/// Most queues whose samples differ: 30 MB. Further ones are known only since their last change.
+/// Maximum number of queues with a ring buffer of samples, which take 30 MB. For further queues, the history
+/// goes back only to their last change.
 const RINGS_MAX: usize = 10_000;
 /// Most points of a trend, including the one for now.
 const TREND_POINTS_MAX: usize = 24;
 
-/// See the module.
+/// The histories of a node's queues, and the sampling rounds that they refer to.
 #[derive(Debug, Default)]
 pub(super) struct NodeHistory {
     /// The newest round that is complete; 0: none is.
@@ -29,7 +30,7 @@ pub(super) struct NodeHistory {
     /// The rounds in which each shard was sampled.
     shards: BTreeMap<RaftGroupId, RangeInclusive<Round>>,
     queues: BTreeMap<QueueUid, QueueHistory>,
-    /// Of `queues`, those that have a ring.
+    /// The number of `queues` that have allocated a ring buffer.
     ring_count: usize,
 }
 
@@ -42,8 +43,7 @@ impl NodeHistory {
         self.queues.get(&uid)
     }
 
-    /// Takes a reading for the round that is not complete yet. `age_ms` is asked for a queue that is new
-    /// here.
+    /// Records a reading for the current round. `age_ms` is called only for a queue that is new on this node.
     pub(super) fn record(&mut self, uid: QueueUid, now: &Reading, age_ms: impl FnOnce() -> Option<u64>) {
         let (round, may_allocate) = (self.last_round + 1, self.ring_count < RINGS_MAX);
         let queue = self.queue_or_new(uid, now, age_ms);
@@ -80,7 +80,7 @@ impl NodeHistory {
         });
     }
 
-    /// What has happened in a queue lately. `age_ms` is asked for a queue that is new here.
+    /// The recent activity of a queue. `age_ms` is called only for a queue that is new on this node.
     pub(super) fn recent_activity(
         &mut self,
         uid: QueueUid,
@@ -90,7 +90,7 @@ impl NodeHistory {
         self.queue_or_new(uid, now, age_ms).recent_activity(now)
     }
 
-    /// The rounds that are known of all these shards, and when each began.
+    /// The rounds in which all these shards were sampled, and when each round began.
     pub(super) fn rounds_of_shards(&self, shards: &[RaftGroupId]) -> Vec<(Round, MonotonicMs)> {
         // The first round of a shard has no rates.
         let first_of = |shard| self.shards.get(shard).map_or(Round::MAX, |rounds| rounds.start() + 1);
@@ -104,7 +104,7 @@ impl NodeHistory {
         rounds.map(|(round, at_ms)| queue.sample(round).to_proto(now.wall_ms_at(at_ms))).collect()
     }
 
-    /// The waiting messages of a queue at even distances, oldest first, and then `waiting_now`.
+    /// A queue's number of waiting messages at even intervals, oldest first, followed by `waiting_now`.
     pub(super) fn trend(&self, uid: QueueUid, waiting_now: u64) -> Vec<u64> {
         let mut points = Vec::with_capacity(TREND_POINTS_MAX);
         if let Some(queue) = self.queue(uid) {

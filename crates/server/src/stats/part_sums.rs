@@ -1,4 +1,4 @@
-//! The numbers of partitioned queues, from those of their parts.
+//! Sums the statistics of a partitioned queue from those of its parts.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use phalanx_proto::v1::QueueStats;
 use phalanx_state_machine::ids::QueueUid;
 use phalanx_state_machine::parts::Part;
 
-/// A row for each queue all of whose parts are there. The sum of some would pass for that of all.
+/// A row for each queue whose parts are all present. A partial sum would be mistaken for the total.
 #[must_use]
 pub fn of(mut parts: Vec<QueueStats>) -> Vec<QueueStats> {
     // Both shards of a part that has just moved may have it.
@@ -36,7 +36,7 @@ fn add(sum: &mut QueueStats, part: &QueueStats) {
     sum.sent_total += part.sent_total;
     sum.delivered_total += part.delivered_total;
     sum.acked_total += part.acked_total;
-    // A consumer attaches to all parts, and one full part refuses its groups.
+    // These take the maximum: a consumer attaches to all parts, and one full part already rejects its groups.
     sum.consumers = sum.consumers.max(part.consumers);
     sum.fullness = sum.fullness.max(part.fullness);
     sum.condition = sum.condition.max(part.condition);

@@ -15,28 +15,28 @@ pub(super) const MISSED_ROUNDS_MAX: u64 = 4;
 /// The number of a round of sampling on this node, from 1.
 pub(super) type Round = u64;
 
-/// The past of one queue.
+/// The history of one queue.
 #[derive(Debug)]
 pub(super) struct QueueHistory {
-    /// Oldest first. At the beginning they are all the same.
+    /// The latest readings, oldest first. Initially they are all the same.
     readings: [Reading; READINGS_KEPT],
     samples: SampleRing,
     /// The first round whose sample is known. For earlier ones `samples` has the best guess.
     first_round: Round,
     /// The round of the newest sample.
     last_round: Round,
-    /// The queue is known to have been empty before its first sample.
+    /// Whether the history reaches back to the queue's creation, when it was empty.
     is_from_creation: bool,
     consumer_seen_ms: Option<MonotonicMs>,
     growing_since_ms: Option<MonotonicMs>,
 }
 
-/// What has happened in a queue lately.
+/// The recent activity of a queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct RecentActivity {
     /// Messages sent, delivered and acknowledged per second.
     pub(super) rates: [f64; 3],
-    /// It has had messages, and no acknowledgement, for this long at least, ms.
+    /// A lower bound on how long the queue has had messages without any acknowledgement, in milliseconds.
     pub(super) unacknowledged_ms: u64,
     pub(super) no_consumer_since_ms: Option<MonotonicMs>,
     pub(super) growing_since_ms: Option<MonotonicMs>,
@@ -78,7 +78,7 @@ impl QueueHistory {
         self.samples.get(self.last_round.saturating_sub(round) as usize)
     }
 
-    /// Takes the reading of a round. Without `may_allocate`, a change makes it forget the samples before.
+    /// Records the reading of a round. Without `may_allocate`, a changed sample discards the earlier ones.
     pub(super) fn record(&mut self, round: Round, now: &Reading, may_allocate: bool) {
         let [_, minute_ago, previous] = self.readings;
         let rounds = round.saturating_sub(self.last_round);

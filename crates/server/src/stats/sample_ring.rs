@@ -1,4 +1,4 @@
-//! The samples of one queue. A queue whose samples are all the same needs no memory for them.
+//! The ring buffer of one queue's samples. It allocates no memory while all samples are the same.
 
 use std::collections::VecDeque;
 
@@ -10,7 +10,7 @@ pub(super) const SAMPLE_INTERVAL_MS: i64 = 30_000;
 pub(super) const SAMPLES_MAX: usize = 120;
 const _: () = assert!(SAMPLES_MAX * size_of::<Sample>() <= 3 * 1024);
 
-/// Rates since the sample before, and counts at its end.
+/// The rates since the previous sample, and the counts at the time of this one.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct Sample {
     pub(super) sent_per_second: f32,
@@ -50,7 +50,7 @@ impl SampleRing {
         Self { steady: sample, changes: VecDeque::new() }
     }
 
-    /// Whether its samples differ, so that it holds memory.
+    /// Whether the samples differ, so that the ring has allocated memory.
     pub(super) fn is_allocated(&self) -> bool {
         !self.changes.is_empty()
     }

@@ -8,7 +8,7 @@ use super::sample_ring::SAMPLE_INTERVAL_MS;
 use super::{NodeStats, walk_queues};
 use crate::replica::{CATALOG, Replica};
 
-/// Time between two looks at the clock. The computer may have slept meanwhile, and timers with it.
+/// Interval between checks of the clock. One long timer would be late if the computer was suspended.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Time from the start of the node to its first round, ms. Its replicas catch up meanwhile.
 const FIRST_ROUND_AFTER_MS: i64 = 5_000;
@@ -55,8 +55,8 @@ impl NodeStats {
     }
 }
 
-/// Whether a replica has the present state, as far as it knows. One that is cut off or catches up would
-/// record a calm and then a burst that never were.
+/// Whether a replica is up to date, as far as it knows. One that is partitioned or catching up would record a
+/// lull and then a burst that never happened.
 fn is_current(replica: &Replica) -> bool {
     let status = replica.group.status();
     status.leader.is_some() && status.applied > 0 && status.applied + ENTRIES_BEHIND_MAX >= status.committed

@@ -1,4 +1,5 @@
-//! The rows of all queues of a shard. One walk over a large shard answers all queries of the next 2 s.
+//! Collects the statistics of all queues of a shard. One walk over a large shard is cached, and serves all
+//! queries for at least 2 s.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use super::{Moment, MonotonicMs, NodeStats, QUEUES_PER_LOCK, is_listed, walk_kep
 use crate::auth::authorize::Principal;
 use crate::replica::Replica;
 
-/// Most callers for which a walk remembers what they may see.
+/// Maximum number of callers for which a walk caches the visible rows.
 const VIEWS_MAX: usize = 16;
 
 /// The queues of a shard at one time, without their trends.
@@ -26,22 +27,22 @@ const VIEWS_MAX: usize = 16;
 pub struct ShardWalk {
     shard: RaftGroupId,
     kept_until_ms: MonotonicMs,
-    /// Each by uid.
+    /// The rows of each namespace, sorted by uid.
     by_namespace: BTreeMap<String, Vec<v1::QueueStats>>,
-    /// Oldest first.
+    /// The cached views, oldest first.
     views: Mutex<VecDeque<(Viewer, Arc<VisibleRows>)>>,
 }
 
-/// All that decides which queues a caller sees.
+/// Everything that determines which queues a caller sees.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Viewer {
-    /// Who asks.
+    /// The caller.
     pub principal: Principal,
     /// The namespace that is asked for.
     pub namespace: String,
-    /// What the caller does not want to see.
+    /// The name prefix of queues that the caller has asked to hide.
     pub hidden_prefix: String,
-    /// Changes with the access rules.
+    /// A counter that changes with the access rules.
     pub rules_version: u64,
 }
 
@@ -55,7 +56,7 @@ pub struct ShardView {
 
 #[derive(Debug, Default)]
 struct VisibleRows {
-    /// Into the rows of the namespace.
+    /// Indexes into the rows of the namespace.
     indexes: Vec<usize>,
     totals: v1::QueueTotals,
 }
@@ -151,7 +152,7 @@ impl NodeStats {
         !queue.is_closed || self.lists_closed(queue.row.shard, queue.row.uid)
     }
 
-    /// Adds what follows from the queue's history.
+    /// Adds the fields that are derived from the queue's history.
     fn complete(&self, queue: &mut CopiedQueue, history: &mut NodeHistory, now: Moment) {
         let CopiedQueue { row, symptoms, reading, .. } = queue;
         let recent = history.recent_activity(row.uid, reading, || self.age_ms(row.uid));
@@ -215,7 +216,8 @@ impl CopiedQueue {
     }
 }
 
-/// The parked messages that are known to be no failures. Service Bus has never deferred a failure.
+/// The number of parked messages that are known to be deferrals, not failures. The Service Bus gateway has
+/// never deferred a failed message.
 fn harmless_deferrals(queue: &QueueActivity<'_>, level: u32) -> u64 {
     if redrive_leaves_deferred(queue.numbers.name, queue.dead_letter, level) {
         queue.deferred_count
@@ -227,8 +229,8 @@ fn harmless_deferrals(queue: &QueueActivity<'_>, level: u32) -> u64 {
 }
 
 impl ShardWalk {
-    /// The queues that a caller may see. `is_visible` is asked once for each name, for all queries of the
-    /// caller that this walk answers.
+    /// The queues that a caller may see. `is_visible` is called once per name, and the result is cached for
+    /// all of this caller's queries to this walk.
     pub fn view(self: Arc<Self>, viewer: &Viewer, is_visible: impl Fn(&str) -> bool) -> ShardView {
         let known = self.views.lock().iter().find(|(one, _)| one == viewer).map(|(_, rows)| Arc::clone(rows));
         let visible = known.unwrap_or_else(|| {

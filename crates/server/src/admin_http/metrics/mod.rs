@@ -46,7 +46,7 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// The current page.
+    /// Renders the current metrics.
     pub async fn page(&self) -> String {
         let mut page = MetricsPage::default();
         let ready = u8::from(self.health.is_ready());

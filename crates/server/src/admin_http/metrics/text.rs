@@ -1,7 +1,8 @@
-//! A page of metrics, made of values that are read during the scrape. The crate `prometheus` writes the text,
+//! A page of metrics, built from values that are read during the scrape. The crate `prometheus` encodes it,
 //! as it does for the gateways.
 //!
-//! The node does not use that crate's registry: most values are state of the node, and need no second copy.
+//! The node does not use that crate's registry, because most values already exist in the node's state and
+//! need no second copy.
 
 use prometheus::TextEncoder;
 use prometheus::proto::{Bucket, Counter, Gauge, Histogram, LabelPair, Metric, MetricFamily, MetricType};
@@ -23,7 +24,7 @@ pub struct Samples<'a> {
     family: MetricFamily,
 }
 
-/// Many sets of labels that several metrics share, so that their texts are copied only once in a scrape.
+/// Label sets that several metrics share, so that their strings are copied only once per scrape.
 pub struct LabelSets(Vec<Metric>);
 
 /// Names and values of labels.

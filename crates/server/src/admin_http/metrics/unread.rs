@@ -1,4 +1,4 @@
-//! The messages that have ended unread in the shards that this node leads.
+//! Metrics of the messages that were removed unread, in the shards that this node leads.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +33,8 @@ impl UnreadTotals {
     }
 
     pub(super) fn write(&self, page: &mut MetricsPage) {
-        // A counter would jump when a shard changes its leader, and its first sample would show no increase.
+        // This is a gauge: a counter would jump when a shard changes its leader, and its first sample would
+        // show no increase.
         let mut recent = page.gauge("phalanx_discarded_recently", "Discards of the last 5 to 10 minutes.");
         for reason in (FIRST_DISCARD_REASON..).map_while(|value| v1::EndReason::try_from(value).ok()) {
             let count = self.total.discards().find(|end| end.reason() == reason).map_or(0, |end| end.recent);

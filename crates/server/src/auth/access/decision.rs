@@ -1,6 +1,6 @@
-//! Answers `Check`: finds the object that a name stands for, and the rule behind the decision.
+//! Implements `Check`: resolves a name to its object, and finds the rule behind the decision.
 //!
-//! Invariant: whether something is allowed comes from [`AccessTable::allows`], as for the calls themselves.
+//! Invariant: the decision itself comes from [`AccessTable::allows`], as it does for real calls.
 
 use std::sync::Arc;
 
@@ -13,21 +13,22 @@ use super::table::{AccessTable, RuledActions, bit_of};
 use super::warnings::{AliasLookup, about_address, about_alias, describe};
 use crate::auth::authorize::{Action, Target};
 
-/// Whether the permission in a caller's notes allows an action on a name. `None`: they hold no permission.
+/// Returns whether the gateway permission in a caller's notes allows an action on a name, or `None` if the
+/// notes hold no permission.
 pub type PermissionReader = fn(&[String], Action, &str) -> Option<bool>;
 
 /// Whether a caller may do something, and why.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Decision {
-    /// The caller may do it.
+    /// Whether the action is allowed.
     pub is_allowed: bool,
-    /// The configuration allows this caller all that no rule denies.
+    /// The configuration makes this caller an administrator, who may do everything that no rule denies.
     pub is_administrator: bool,
-    /// The first rule that allows or denies it, after the name of the user or role that has the rule.
+    /// The first rule that allows or denies the action, with the name of the user or role that has it.
     pub rule: Option<(String, AccessRule)>,
-    /// Only a permission allows it, which holds in one gateway.
+    /// The action is allowed only by a gateway's own permission, which applies only in that gateway.
     pub is_by_permission: bool,
-    /// Where clients will meet another answer.
+    /// Remarks on cases in which clients get a different result.
     pub remarks: Vec<String>,
 }
 
@@ -59,8 +60,8 @@ impl AccessControl {
         Decision { is_administrator: self.is_administrator(name), ..decision }
     }
 
-    /// Adds what the caller's permission means. It holds for no call of the API, so for a caller that asks
-    /// about itself (`is_own`), it is only a remark.
+    /// Adds the effect of the caller's gateway permission. That applies to no call of the native API, so for
+    /// a caller that asks about itself (`is_own`) it is only a remark.
     pub(crate) fn add_permission(
         &self,
         decision: &mut Decision,
@@ -100,8 +101,8 @@ impl AccessControl {
         self.is_enabled && self.table.read().denies(name, action, target)
     }
 
-    /// Whether a call about a subscription is checked for the subscription (`own`), and not for its topic. So
-    /// a subscriber manages its own subscriptions, and a denial under either name wins.
+    /// Whether a call about a subscription is authorized against the subscription (`own`) instead of its
+    /// topic. This lets a subscriber manage its own subscriptions, while a denial under either name wins.
     pub(crate) fn is_decided_by_subscription(
         &self,
         name: &str,
@@ -134,8 +135,8 @@ impl AccessTable {
                 && self.allows(name, action, own)
     }
 
-    /// Decides as the calls do that create, change, seek and delete the subscription `typed`. `None`: it is
-    /// no subscription of a topic that exists.
+    /// Makes the same decision as the calls that create, change, seek and delete the subscription `typed`.
+    /// Returns `None` if that is not a subscription of an existing topic.
     fn decide_subscription_change(&self, name: &str, namespace: &str, typed: &str) -> Option<Decision> {
         let kind_of = |row: &str| self.objects.read().marks(namespace, row).map(|marks| marks.kind);
         let mut names = self.objects_called(namespace, typed);
@@ -165,7 +166,8 @@ impl AccessTable {
         Some(decision)
     }
 
-    /// Decides about the first of the objects with this name, and remarks on those that differ.
+    /// Decides for the first object with this name, and adds a remark for each other object with a different
+    /// result.
     pub(super) fn decide_by_name(
         &self,
         name: &str,
@@ -191,7 +193,7 @@ impl AccessTable {
                 .chain(stored_paths(typed));
             objects.extend(possible.filter(|stored| on(action, stored).rule.is_some()));
         } else {
-            // These have no rows, so only a rule about them shows that they are in use.
+            // Objects of these forms have no catalog rows, so only a rule about one shows that it is in use.
             for form in NameForm::ALL.into_iter().filter(|form| form.kind().is_none()) {
                 let stored = form.stored_name(typed);
                 let rule = on(action, &stored).rule.filter(|_| has_action(form, action));
@@ -204,13 +206,13 @@ impl AccessTable {
         if action == Action::Receive && is_partition(&objects[0]) {
             objects.push(NameForm::Group.stored_name(typed));
         }
-        // Kafka's consumers read a log, and those of JMS subscribe.
+        // Kafka consumers read a log, which needs `browse`. JMS consumers subscribe.
         let needed = match action {
             Action::Receive if is_partition(&objects[0]) => Action::Browse,
             Action::Receive => self.subscriber_action(name, namespace, &objects[0]).unwrap_or(action),
             _ => action,
         };
-        // Clients use all partitions of a topic, so one that is closed decides.
+        // Clients use all partitions of a topic, so one denied partition decides.
         let mut partitions =
             objects.iter().filter(|stored| is_partition(&objects[0]) && is_partition(stored));
         let first = partitions.find(|stored| !on(needed, stored).is_allowed).unwrap_or(&objects[0]);
@@ -233,7 +235,7 @@ impl AccessTable {
         }
         if self.objects.read().marks(namespace, first).is_none() {
             decision.remarks.extend(about_address(typed));
-            // The remark has a stored name, which not everybody may see.
+            // The remark reveals a stored name, which needs the permission to observe it.
             if on(Action::Observe, JMS_SUBSCRIPTION_PREFIX).is_allowed {
                 decision.remarks.extend(self.about_jms(namespace, typed));
             }
@@ -241,7 +243,8 @@ impl AccessTable {
         decision
     }
 
-    /// The action that decides for a subscriber of JMS, as in its gateway. `None`: this is no such topic.
+    /// The action that the gateway checks for a JMS subscriber. Returns `None` if JMS cannot subscribe to
+    /// this object.
     fn subscriber_action(&self, name: &str, namespace: &str, stored: &str) -> Option<Action> {
         let form = self.ruled_name(namespace, stored).form();
         let kind = self.objects.read().marks(namespace, stored).map(|marks| marks.kind);
@@ -251,14 +254,14 @@ impl AccessTable {
         }
         let target = Target::Queue { namespace, name: stored };
         let may = |action| self.allows(name, action, &target);
-        // They receive through what they subscribe, which `manage` must not let them.
+        // A subscriber receives messages through its subscription, which `manage` alone must not allow.
         let is_manager = is_native_topic && may(Action::Manage);
         let is_subscriber = !may(Action::Receive) && may(Action::Subscribe) && !is_manager;
         let is_denied = self.denies(name, Action::Subscribe, &target);
         Some(if is_subscriber || is_denied { Action::Subscribe } else { Action::Receive })
     }
 
-    /// What else people mean by this action on this object, and whether that is allowed.
+    /// Other operations that users may mean by this action on this object, each with whether it is allowed.
     fn other_uses(
         &self,
         name: &str,
@@ -294,7 +297,7 @@ impl AccessTable {
         uses
     }
 
-    /// The stored names of the rows that have this name for some client, in the order in which they claim it.
+    /// The stored names of the rows that some client knows by this name, in order of precedence.
     fn objects_called(&self, namespace: &str, typed: &str) -> Vec<String> {
         let objects = self.objects.read();
         let mut found = Vec::from_iter(objects.marks(namespace, typed).map(|_| typed.to_owned()));
@@ -323,7 +326,8 @@ impl AccessTable {
         let deciding = if is_allowed {
             granting(actions)
         } else {
-            // Denying an action that the caller does not have takes nothing away, unless it is the one asked.
+            // A rule that denies an action the caller never had explains nothing, unless it is the requested
+            // action.
             let asked = match action {
                 Action::Subscribe => AccessRule::SUBSCRIBE | AccessRule::RECEIVE | AccessRule::BROWSE,
                 _ if *target == Target::Cluster && action != Action::Observe => AccessRule::CLUSTER,
@@ -341,7 +345,7 @@ impl AccessTable {
                         && actions.allowed & deciding == 0
                         && ruled.as_ref().is_some_and(|id| id.is_id_under(rule)))
         });
-        // What allows an administrator everything is no rule of an entry.
+        // An administrator's implicit rule belongs to no entry, and is not reported.
         let rule = found
             .filter(|(own, _)| !own.entry.is_empty())
             .map(|(own, rule)| (own.entry.clone(), rule.clone()));
@@ -349,7 +353,7 @@ impl AccessTable {
     }
 }
 
-/// Whether clients ever do this to such an object.
+/// Whether clients ever perform this action on an object of this form.
 fn has_action(form: NameForm, action: Action) -> bool {
     match form {
         NameForm::Group => matches!(action, Action::Receive | Action::Manage | Action::Observe),

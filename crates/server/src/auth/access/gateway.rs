@@ -1,4 +1,5 @@
-//! Logins and access checks for gateways, whose protocols have objects that no RPC names, such as exchanges.
+//! Authentication and authorization for gateways, whose protocols have objects that no RPC names, such as
+//! exchanges.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -16,10 +17,11 @@ use crate::auth::audit::{AuditContext, LoginOrigin};
 use crate::auth::authorize::{Action, Principal, Rule, Target, VOUCHED_PREFIX};
 use crate::auth::caller::Caller;
 
-/// The name in which gateways do work of their own. It has none of the prefixes that a login gives a name.
+/// The principal under which gateways do their own work. It lacks the prefix that every authenticated name
+/// has.
 pub(crate) const GATEWAY: &str = "gateway";
 
-/// A caller who proved a name.
+/// An authenticated caller.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Login {
@@ -36,11 +38,12 @@ pub struct Login {
 pub struct GatewayAccess(pub(crate) Arc<AccessControl>);
 
 impl GatewayAccess {
-    /// Finds out who calls. `secret` is the password of `user`, the secret of the access key with the id
-    /// `user`, or a signed token. `None`: it is none of these, which the gateway is to record.
+    /// Authenticates a caller. `secret` is the password of `user`, the secret of the access key with the id
+    /// `user`, or a signed token. Returns `None` if it is none of these, and the gateway must then record a
+    /// failed login.
     ///
     /// # Errors
-    /// Why the node cannot tell at the moment.
+    /// The reason why the node cannot check the credentials at the moment.
     pub async fn log_in(
         &self,
         user: &str,
@@ -59,7 +62,8 @@ impl GatewayAccess {
             match tokens.check(secret).await {
                 Ok(proven) => {
                     let name = format!("token:{}", proven.subject);
-                    // A user of the issuer needs no entry, so its login rests on the key alone.
+                    // A user of the issuer needs no access entry, so only the withdrawal of the signing key
+                    // revokes its login.
                     let revoked = proven.withdrawn.unwrap_or_else(|| access.deletion_of(&name));
                     let expires_at = Instant::now().checked_add(proven.time_left);
                     return Ok(Some(Login { name, expires_at, revoked }));
@@ -74,24 +78,24 @@ impl GatewayAccess {
         Ok(revoked.map(|revoked| Login { name, expires_at: None, revoked }))
     }
 
-    /// The login of a caller whose name a certificate or token has proven.
+    /// The login of a caller that a certificate or token has already authenticated.
     #[must_use]
     pub fn log_in_as(&self, name: &str) -> Login {
         Login { name: name.to_owned(), expires_at: None, revoked: self.0.deletion_of(name) }
     }
 
-    /// Writes a line into the audit log for a caller that did not prove the name it gave.
+    /// Records a failed login in the audit log.
     pub fn record_failed_login(&self, name: &str, origin: LoginOrigin) {
         self.0.audit.record_failed_login(name, origin);
     }
 
-    /// Records a caller that has proved its name, unless it has a recent line in the audit log.
+    /// Records a successful login in the audit log, unless the caller has a recent line there.
     pub fn record_login(&self, name: &str, origin: LoginOrigin) {
         self.0.audit.record_login(name, origin);
     }
 
-    /// Counts bytes that a gateway sends in its own name against the rate of the caller `name`. If the caller
-    /// is beyond its rate, this counts nothing and returns how long to wait.
+    /// Charges bytes that a gateway sends under its own principal to the rate quota of the caller `name`. If
+    /// the caller is over its rate, this charges nothing and returns how long to wait.
     #[must_use]
     pub fn count_sent(&self, name: &str, bytes: usize) -> Option<Duration> {
         let (account, _) = self.0.account_of(&Principal::stated(name))?;
@@ -167,7 +171,8 @@ impl GatewayAccess {
         self.0.denies(name.strip_prefix(VOUCHED_PREFIX).unwrap_or(name), action, target)
     }
 
-    /// Whether the rules allow this only for an object that another gateway would store under this name.
+    /// Whether the rules allow this only because another gateway would store a different object under the
+    /// same name.
     #[must_use]
     pub fn allows_only_namesake(&self, name: &str, action: Action, target: &Target<'_>) -> bool {
         let table = self.0.table.read();
@@ -176,14 +181,15 @@ impl GatewayAccess {
             && table.allows(name, action, target)
     }
 
-    /// The reserved names for which the entry `name` has a rule in a namespace.
+    /// The caller's notes in a namespace: the reserved names for which the entry `name` has a rule.
     #[must_use]
     pub fn notes(&self, name: &str, namespace: &str) -> Vec<String> {
         self.0.table.read().notes(name, namespace).map(str::to_owned).collect()
     }
 }
 
-/// Most protocols tell a client only that its login has failed, which hides a wrong audience or claim.
+/// Logs why a token was rejected. Most protocols tell a client only that its login has failed, which hides a
+/// wrong audience or claim.
 fn log_refused_token(secret: &str, why: &str, address: Option<SocketAddr>) {
     static REFUSALS: LogLimit = LogLimit::new();
     // Passwords come here too. A JWT has three parts, and begins with a brace and a quote in base64.

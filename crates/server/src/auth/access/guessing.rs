@@ -1,8 +1,8 @@
-//! Slows down the guessing of passwords, for each pair of a user name and a network.
+//! Throttles password guessing, for each pair of a user name and a network.
 //!
-//! Nothing is locked: attempts wait for their turn. The wait comes before the check, also for the right
-//! password, because a guesser would take any delay for a refusal and hang up. Other users at the same
-//! address, the same user elsewhere, and connections that have logged in do not wait.
+//! There is no lockout: attempts wait for their turn. The wait comes before the check, even for the right
+//! password, because a guesser would treat any delay as a failure and disconnect. Other users at the same
+//! address, the same user elsewhere, and connections that are already authenticated do not wait.
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher as _, RandomState};
@@ -16,20 +16,20 @@ use tonic::Status;
 
 use crate::status;
 
-/// Wrong passwords in a row after which the next attempt still does not wait.
+/// Number of consecutive wrong passwords that cause no delay.
 const FREE_GUESS_COUNT: u32 = 10;
-/// Time between two further guesses, and the time in which one is forgiven.
+/// The interval between further guesses. One guess is also forgiven per interval.
 const GUESS_INTERVAL: Duration = Duration::from_secs(1);
 /// Longest wait behind other attempts.
 const TURN_WAIT_MAX: Duration = Duration::from_secs(5);
-/// Histories that are kept, in addition to those of attempts in progress.
+/// Maximum number of histories, in addition to those of attempts in progress.
 const HISTORY_COUNT_MAX: usize = 16_384;
-/// Wrong passwords that a history recognizes.
+/// Number of recent wrong passwords that a history remembers.
 const WRONG_COUNT_MAX: usize = 4;
-/// Connections that are known to have logged in. Beyond that, all are forgotten.
+/// Maximum number of remembered authenticated connections. When it is reached, all are forgotten.
 const PROVEN_COUNT_MAX: usize = 65_536;
 
-/// One try of a password.
+/// One login attempt with a password.
 #[derive(Clone, Copy)]
 pub(super) struct PasswordAttempt<'a> {
     pub(super) name: &'a str,
@@ -39,13 +39,14 @@ pub(super) struct PasswordAttempt<'a> {
     pub(super) address: Option<SocketAddr>,
 }
 
-/// Keeps only keyed digests, so a long name costs no memory, and nobody can aim at a collision.
+/// Throttles login attempts. It keeps only keyed hashes, so a long name costs no memory, and nobody can craft
+/// a collision.
 #[derive(Default)]
 pub(super) struct GuessThrottle {
     hasher: RandomState,
-    /// By user and network.
+    /// The history of each pair of user and network.
     histories: Mutex<HashMap<u64, SharedGuessHistory>>,
-    /// The password that was right, by user and connection.
+    /// The hash of the password that was right, for each pair of user and connection.
     proven: Mutex<HashMap<u64, u64>>,
 }
 
@@ -77,7 +78,8 @@ impl GuessThrottle {
         let mut history = timeout(TURN_WAIT_MAX, shared.lock()).await.map_err(|_| {
             status::overloaded("too many passwords are being tried for this user from here", GUESS_INTERVAL)
         })?;
-        // A program that retries an outdated password learns nothing, and must not delay its updated peers.
+        // A client that retries an outdated password learns nothing new, and must not delay instances that
+        // have the new one.
         if history.wrong.contains(&guess) {
             drop(history);
             return check.await;
@@ -108,7 +110,8 @@ impl GuessThrottle {
         }))
     }
 
-    /// Another password ends the exemption, since somebody else may have the connection's port by now.
+    /// Whether this connection has already authenticated with this password. A different password ends the
+    /// exemption, since another client may have reused the connection's port.
     fn check_proven(&self, connection: u64, guess: u64) -> bool {
         let mut proven = self.proven.lock();
         let is_proven = proven.get(&connection) == Some(&guess);

@@ -1,8 +1,10 @@
 //! Access keys: an id and a secret, for programs that call through a gateway and sign their requests.
 //!
-//! The secret follows from the id and from one secret of the cluster, so that every node knows it and none is
-//! stored. The id names an access entry and the generation of its keys. Invariant: no generation is ever
-//! given twice, so a key stays invalid once it was revoked or its entry was deleted.
+//! A key's secret is derived from its id and the cluster's master secret, so every node knows it and it is
+//! never stored. The id names an access entry and the generation of its keys.
+//!
+//! Invariant: a generation is never reused, so a key stays invalid once it was revoked or its entry was
+//! deleted.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -22,15 +24,15 @@ use tokio_util::sync::CancellationToken;
 use super::AccessControl;
 use super::revocation::Proof;
 
-/// Beginning of every id.
+/// The prefix of every key id.
 const ID_PREFIX: &str = "PHX";
 /// Shortest secret of a cluster, bytes.
 const CLUSTER_SECRET_BYTES_MIN: usize = 32;
 /// Longest secret of a cluster, bytes.
 const CLUSTER_SECRET_BYTES_MAX: u64 = 4096;
-/// Permissions by which other users of the machine could read or replace a file.
+/// The mode bits that let other users of the machine access a file.
 const MODE_OF_OTHERS: u32 = 0o007;
-/// Prefixes of entries that have access keys: those of callers.
+/// The name prefixes of the entries that can have access keys: callers, as opposed to roles.
 const CALLER_PREFIXES: [&str; 3] = ["user:", "cert:", "token:"];
 
 /// An access key that is valid now.
@@ -59,8 +61,8 @@ impl AccessKeys {
         Self(access)
     }
 
-    /// The name and the secret of an access key. `None`: malformed, revoked, or of an entry that does not
-    /// exist.
+    /// Looks up an access key by its id. Returns `None` if the id is malformed or revoked, or its entry does
+    /// not exist.
     #[must_use]
     pub fn find(&self, id: &str) -> Option<AccessKey> {
         let name = self.0.table.read().key_owner(id)?.to_owned();
@@ -72,21 +74,21 @@ impl AccessKeys {
         })
     }
 
-    /// Whether callers must prove who they are (`access.enabled`).
+    /// Whether callers must authenticate (`access.enabled`).
     #[must_use]
     pub fn is_required(&self) -> bool {
         self.0.is_enabled
     }
 
     /// Whether the node has caught up with the cluster's access rules since its start. Until then, a key that
-    /// is not found may be valid, so its caller should be told to try again.
+    /// is not found may be valid, so its caller should be told to retry.
     #[must_use]
     pub fn is_current(&self) -> bool {
         self.0.is_current.load(Ordering::Relaxed)
     }
 }
 
-/// The secret of the cluster, from which those of all access keys follow.
+/// The cluster's master secret, from which the secrets of all access keys are derived.
 pub(crate) struct ClusterSecret(hmac::Key);
 
 impl ClusterSecret {
@@ -132,19 +134,20 @@ impl ClusterSecret {
     }
 }
 
-/// Whether entries of this name are those of callers, who can have access keys.
+/// Whether this is the name of a caller, which can have access keys, as opposed to a role.
 pub(crate) fn is_caller(name: &str) -> bool {
     CALLER_PREFIXES.iter().any(|prefix| name.strip_prefix(prefix).is_some_and(|rest| !rest.is_empty()))
 }
 
-/// The ids of all valid keys, with the names of their entries. `generations` has both for each entry.
+/// Maps the id of each valid key to the name of its entry. `generations` has each entry's name and key
+/// generation.
 pub(super) fn key_owners<'a>(generations: impl Iterator<Item = (&'a str, u64)>) -> HashMap<String, String> {
     let callers = generations.filter(|(name, _)| is_caller(name));
     callers.map(|(name, generation)| (key_id(name, generation), name.to_owned())).collect()
 }
 
-/// The id of the access key of an entry. People can read in it whose key it is. It has only characters that
-/// no protocol treats specially: a colon becomes `-`, and others become `_` with their code.
+/// The id of an entry's access key, which shows whose key it is. It has only characters that no protocol
+/// treats specially: a colon becomes `-`, and any other symbol becomes `_` and its hexadecimal code.
 fn key_id(name: &str, generation: u64) -> String {
     let mut id = format!("{ID_PREFIX}{generation}-");
     for byte in name.bytes() {

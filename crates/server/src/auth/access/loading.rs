@@ -1,4 +1,4 @@
-//! Makes the table of rules from this node's replica of the catalog.
+//! Builds the table of access rules from this node's replica of the catalog.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,7 +18,7 @@ impl AccessControl {
         self.table_digest.load(Ordering::Relaxed) != table_digest(machine)
     }
 
-    /// Whether a decision about this row may be wrong on a node that does not have it yet.
+    /// Whether a decision about this row could be wrong on a node that has not applied the row yet.
     pub(crate) fn needs_row(&self, entry: &QueueEntry) -> bool {
         self.is_enabled && self.current_table().needs_row(&IndexedRow::of(entry))
     }
@@ -28,8 +28,9 @@ impl AccessControl {
         self.is_enabled && self.table.read().objects.read().uid(namespace, name).is_none()
     }
 
-    /// Loads a row that the replica has applied and the copy of names still lacks, so that it does not pass
-    /// for its namesake. Calls about other rows load nothing. The caller must not hold the catalog's lock.
+    /// Loads a row that the replica has applied but the name index still lacks, so that it is not mistaken
+    /// for another object of the same name. Calls about other rows load nothing. The caller must not hold the
+    /// catalog's lock.
     pub(crate) fn load_row(&self, catalog: &Group, namespace: &str, name: &str) {
         if !self.is_enabled {
             return;
@@ -69,7 +70,8 @@ impl AccessControl {
             (table_digest(machine), changed_rows, Some((rules_digest(machine), table)))
         });
         let Some((digest, table)) = made else {
-            // Every stream checks its rights again, which each temporary queue must not cause.
+            // A notification makes every stream recheck its permissions, which must not happen for each
+            // temporary queue.
             if changed_rows.is_some_and(|rows| before.depends_on(&rows)) {
                 self.changes.send_modify(|version| *version += 1);
             }
@@ -90,7 +92,8 @@ pub fn rules_digest(machine: &Machine) -> u64 {
     machine.catalog_state().map_or(0, Catalog::access_digest)
 }
 
-/// Digest of all that the table is made from. Nodes compare only [`rules_digest`], which older ones have too.
+/// The digest of everything that the table is built from. Nodes compare only [`rules_digest`], which older
+/// versions also have.
 pub fn table_digest(machine: &Machine) -> u64 {
     source_digest(machine)
         .wrapping_add(machine.catalog_state().map_or(0, |catalog| catalog.name_digests().total))

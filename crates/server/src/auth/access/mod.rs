@@ -1,8 +1,9 @@
 //! Authentication and access rules. With `[access]`, callers may do only what the catalog's rules allow.
 //!
-//! A caller is named by its certificate, by a user name with a password, or by a signed token. Invariant: a
-//! name was proven to this node, or to the node that forwards the call. Every node has the rules, and follows
-//! a change as soon as its replica of the catalog does.
+//! A caller authenticates with a certificate, a user name and password, or a signed token.
+//!
+//! Invariants: every principal was authenticated by this node, or by the node that forwarded the call. Every
+//! node has all rules, and applies a change as soon as its replica of the catalog does.
 
 mod decision;
 mod gateway;
@@ -73,10 +74,10 @@ pub const ADMINISTRATOR: &str = "user:administrator";
 /// The protocol of the client listener, as the audit log names it.
 pub(crate) const GRPC: &str = "grpc";
 
-/// What the calls of one connection share when they are authenticated.
+/// The authentication state that the calls of one connection share.
 #[derive(Debug)]
 pub struct ConnectionLogin {
-    /// Held while a password is checked: one at a time.
+    /// Held while a password is checked, so that a connection checks one at a time.
     password_check: Semaphore,
     /// Counts the connection in the quota of the last caller.
     quota_permit: Mutex<Option<QuotaPermit>>,
@@ -91,9 +92,9 @@ impl Default for ConnectionLogin {
 /// Where a call comes from.
 #[derive(Clone, Copy, Debug)]
 pub enum CallOrigin<'a> {
-    /// This process, which states who calls.
+    /// An in-process call, which states its principal.
     Local(&'a Principal),
-    /// A connection, with the URI in its certificate, and its address.
+    /// A network connection, with the URI in its certificate and its address.
     Remote(&'a ConnectionLogin, Option<&'a str>, Option<SocketAddr>),
 }
 
@@ -116,7 +117,7 @@ impl AuthenticatedCall {
         Self { principal, ..Self::default() }
     }
 
-    /// The account that the call counts for.
+    /// The account that the call is charged to.
     #[must_use]
     pub fn account(&self) -> Option<Arc<Account>> {
         self.account.clone()
@@ -243,16 +244,16 @@ impl AccessControl {
         self.administrators.contains(subject::name(name))
     }
 
-    /// The secret that access keys follow from; `None` without `access.key_secret`.
+    /// The secret from which access keys are derived. `None` without `access.key_secret`.
     pub(crate) fn cluster_secret(&self) -> Option<&ClusterSecret> {
         self.cluster_secret.as_ref()
     }
 
-    /// The hash of a new password.
+    /// Hashes a new password.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` when the password is too short or too long; `OVERLOADED` when too many passwords
-    /// wait.
+    /// `INVALID_ARGUMENT` when the password is too short or too long. `OVERLOADED` when too many checks are
+    /// waiting.
     pub async fn hash_password(&self, password: String) -> Result<String, Status> {
         self.passwords.hash(password).await
     }
@@ -260,7 +261,7 @@ impl AccessControl {
     /// Whether `hashed` is the hash of the password.
     ///
     /// # Errors
-    /// `OVERLOADED` when too many passwords wait.
+    /// `OVERLOADED` when too many checks are waiting.
     pub async fn verify_password(&self, password: &str, hashed: &str) -> Result<bool, Status> {
         self.passwords
             .matches_hash(password.to_owned(), Some(hashed).filter(|hashed| !hashed.is_empty()))
@@ -303,15 +304,15 @@ impl AccessControl {
         Some((self.accounts.account_of(subject::name(name), &quota), quota))
     }
 
-    /// The messages that a caller may have in flight, of the queues that this node leads.
+    /// A caller's quota of in-flight messages, across the queues that this node leads.
     #[must_use]
     pub fn allowance(&self, principal: &Principal) -> Allowance {
         let limited = self.account_of(principal).filter(|(_, quota)| quota.unacked > 0);
         limited.map_or_else(Allowance::default, |(account, quota)| Allowance::new(account, quota.unacked))
     }
 
-    /// Finds out who calls, and until when that is proven, from the headers of the call and the certificate
-    /// of its connection. A password or a token takes precedence over the certificate.
+    /// Authenticates the caller from the call's headers and the connection's certificate. A password or a
+    /// token takes precedence over the certificate.
     ///
     /// # Errors
     /// `UNAUTHENTICATED` when the password or the token is wrong.
@@ -366,14 +367,15 @@ impl AccessControl {
         Ok(AuthenticatedCall { revoked: Some(revoked), ..AuthenticatedCall::of(Principal::Named(name)) })
     }
 
-    /// If this is the password of the user `name`: a token that is cancelled when it no longer is.
+    /// Checks the password of the user `name`. If it is right, returns a token that is cancelled when it
+    /// changes.
     async fn check_password(
         &self,
         name: &str,
         password: &str,
         address: Option<SocketAddr>,
     ) -> Result<Option<CancellationToken>, Status> {
-        // Gateways show a token without a user. One that has expired is no guess.
+        // Gateways pass a token with an empty user name. An expired token must not count as a password guess.
         if name == "user:" {
             return Ok(None);
         }
@@ -392,11 +394,11 @@ impl AccessControl {
         Ok(proof.map(|proof| self.revocation_of(proof)).filter(|revoked| !revoked.is_cancelled()))
     }
 
-    /// Checks that this node has the current rules, before it refuses a call because of them. A node that was
-    /// down may have old ones.
+    /// Checks that this node has the current rules, before it denies a call because of them. A node that was
+    /// down may have stale rules.
     ///
     /// # Errors
-    /// `UNAVAILABLE` until it has them.
+    /// `UNAVAILABLE` until the node has caught up.
     pub fn check_rules_are_current(&self) -> Result<(), Status> {
         if !self.is_enabled || self.is_current.load(Ordering::Relaxed) {
             return Ok(());
@@ -404,7 +406,7 @@ impl AccessControl {
         Err(status::unavailable("the node has just started and does not know all access rules yet"))
     }
 
-    /// Notes that this node has had the same rules as the catalog's leader.
+    /// Records that this node has caught up with the rules of the catalog's leader.
     pub(crate) fn mark_current(&self) {
         self.is_current.store(true, Ordering::Relaxed);
     }
@@ -430,13 +432,13 @@ impl Authorizer for AccessControl {
     }
 }
 
-/// Whether an `authorization` header is well-formed, true or not.
+/// Whether an `authorization` header is well-formed, regardless of whether its credentials are valid.
 pub(crate) fn is_well_formed(header: &str) -> bool {
     bearer(header).map_or_else(|| basic(header).is_some(), token::is_well_formed)
 }
 
-/// The caller that a call from this process states, as a token by RFC 6750, and the address of a gateway's
-/// client if `from:ADDRESS` precedes it. `None` when it is malformed.
+/// Parses the principal that an in-process call states as a bearer token (RFC 6750), and the address of the
+/// gateway's client if `from:ADDRESS` precedes it. Returns `None` if the header is malformed.
 pub(crate) fn stated_caller(headers: &HeaderMap) -> Option<(Principal, Option<SocketAddr>)> {
     let Some(authorization) = headers.get(AUTHORIZATION) else { return Some((Principal::Anonymous, None)) };
     let token = bearer(authorization.to_str().ok()?)?;
@@ -445,13 +447,13 @@ pub(crate) fn stated_caller(headers: &HeaderMap) -> Option<(Principal, Option<So
     Some((Principal::from_header(principal)?, address.parse().ok()))
 }
 
-/// The token in a header by RFC 6750.
+/// The token of a `Bearer` header (RFC 6750).
 fn bearer(header: &str) -> Option<&str> {
     let (scheme, token) = header.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }
 
-/// User name and password of a header by RFC 7617.
+/// The user name and password of a `Basic` header (RFC 7617).
 fn basic(header: &str) -> Option<(String, String)> {
     let (scheme, encoded) = header.split_once(' ')?;
     if !scheme.eq_ignore_ascii_case("basic") {

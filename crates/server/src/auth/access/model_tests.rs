@@ -1,4 +1,4 @@
-//! Random rules against a model that is told the names of each object, and parses none.
+//! Checks random rules against a model that is given the names of each object, and parses none.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::platform::threads::ThreadExecutor;
 
 const ANN: &str = "user:ann";
 const OPS: &str = "cert:ops";
-/// Its token brings the role that the others were granted.
+/// A caller whose token has the role that the other callers were granted.
 const TOKEN: &str = "token:bob role:r";
 const ALL: u32 = AccessRule::ALL & !AccessRule::CLUSTER;
 const ACTIONS: [(Action, u32); 6] = [

@@ -1,7 +1,11 @@
-//! Which objects a rule is about: by their stored names, and by those that clients use (ADR 0088).
+//! Matches rules to objects, by their stored names and by the names that clients use (ADR 0088).
 //!
-//! A denial covers every object that a client can reach by the name, and no new object lifts it from one that
-//! exists. An allowance also needs the marks of the row, and an exact one covers a single object.
+//! A deny rule covers every object that a client can reach by its name, and creating an object never lifts it
+//! from an existing one. An allow rule also requires the row's marks to fit the name's form, and an exact
+//! allow rule covers a single object.
+//!
+//! A *namesake* is an object whose name only looks like that of a part, a dead-letter queue or a gateway's
+//! object.
 
 use std::borrow::Cow;
 
@@ -16,24 +20,24 @@ use phalanx_state_machine::parts::Part;
 use super::object_index::IndexedRow;
 use super::table::{AccessTable, EntryRules};
 
-/// With more changed rows, checking all streams again is cheaper than comparing each row with each rule.
+/// Above this many changed rows, rechecking all streams is cheaper than comparing each row with each rule.
 const COMPARED_ROWS_MAX: usize = 64;
 
-/// A stored name, taken apart once for all rules of a caller.
+/// A stored name that is parsed once, and then matched against all rules of a caller.
 pub(super) struct RuledName<'a> {
     namespace: &'a str,
     stored: &'a str,
-    /// The queue of which it is a part, or else the stored name.
+    /// The name of the partitioned queue if this is one of its parts, otherwise the stored name.
     whole: &'a str,
     /// `whole` without its scope, if it has one.
     unscoped: Option<String>,
-    /// It only looks like a part, or like a queue's own dead-letter queue.
+    /// The name only looks like that of a part, or of a queue's own dead-letter queue.
     is_namesake: bool,
     /// The form of the name, and what clients call it.
     client: Option<(NameForm, Cow<'a, str>)>,
-    /// The stored name of the object that `client` is about: that of its topic, for a subscription.
+    /// The stored name of the object that `client` refers to. For a subscription, that is its topic.
     owner: &'a str,
-    /// Without a row, it counts as the object that a gateway would store under this name.
+    /// If the name has no row, whether to treat it as the object that a gateway would create under this name.
     pub(super) may_be_created: bool,
 }
 
@@ -60,7 +64,8 @@ impl RuledName<'_> {
         ruled == self.stored || fits(self.whole) || self.unscoped.as_deref().is_some_and(fits)
     }
 
-    /// Whether the rule, read as a path of Service Bus, has this name: as it is written, and in lower case.
+    /// Whether the rule matches this name when it is read as a Service Bus path: as written, and in lower
+    /// case.
     fn is_at_path(&self, rule: &AccessRule) -> [bool; 2] {
         let head = rule.queue.split('/').next().unwrap_or_default();
         // Most rules end here, without an allocation.
@@ -76,7 +81,7 @@ impl RuledName<'_> {
         stored_paths(&rule.queue).map(|path| path != rule.queue && self.is_stored_as(&path, rule.is_prefix))
     }
 
-    /// Whether the rule may be about this row by another name than the stored one.
+    /// Whether the rule may match this row by a name other than the stored one.
     fn may_be_meant(&self, rule: &AccessRule, kind: QueueKind) -> bool {
         !self.is_stored_as(&rule.queue, rule.is_prefix)
             && (rule.queue.starts_with(KAFKA_TOPIC_PREFIX)
@@ -109,14 +114,14 @@ impl AccessTable {
         RuledName { namespace, stored, whole, unscoped, is_namesake, client, owner, may_be_created: true }
     }
 
-    /// Whether a rule of `entry` is about this name.
+    /// Whether a rule of `entry` matches this name.
     pub(super) fn applies_to(&self, entry: &EntryRules, rule: &AccessRule, name: &RuledName<'_>) -> bool {
         is_in(rule, name.namespace)
             && (name.is_stored_as(&rule.queue, rule.is_prefix)
                 || self.has_object_rules && self.applies_by_client_name(entry, rule, name))
     }
 
-    /// Whether the rule is about this name only from the feature level of object rules on.
+    /// Whether the rule will match this name only from the feature level of object rules on.
     pub(super) fn applies_after_upgrade(
         &self,
         entry: &EntryRules,
@@ -126,19 +131,19 @@ impl AccessTable {
         !self.applies_to(entry, rule, name) && self.applies_by_client_name(entry, rule, name)
     }
 
-    /// Whether a decision may have changed because these rows came or went.
+    /// Whether a decision may have changed because these rows were added or removed.
     pub(super) fn depends_on(&self, rows: &[IndexedRow]) -> bool {
         let depends = |row: &IndexedRow| {
             let name = self.ruled_name(&row.namespace, &row.name);
             self.rules_in(&row.namespace).any(|rule| {
-                // Under either of its names, it can take an exact rule from a namesake.
+                // Under either of its names, the row can take over an exact rule from a namesake.
                 name.is_stored_as(&rule.queue, false) || name.may_be_meant(rule, row.marks.kind)
             })
         };
         self.has_object_rules && (rows.len() > COMPARED_ROWS_MAX || rows.iter().any(depends))
     }
 
-    /// Whether some rule may hold otherwise for this row than for its mere name.
+    /// Whether some rule may apply differently to this row than to its name alone.
     pub(super) fn needs_row(&self, row: &IndexedRow) -> bool {
         let name = self.ruled_name(&row.namespace, &row.name);
         self.has_object_rules
@@ -157,8 +162,9 @@ impl AccessTable {
             || self.applies_to_native_topic(rule, name)
     }
 
-    /// An entry that denies the topic `orders` and allows the subscription `/orders` tells the two apart. The
-    /// denied object must be the older one, or else creating a queue would lift a denial.
+    /// Whether a deny rule spares an object that the same entry allows explicitly. For example, an entry may
+    /// deny the topic `orders` and allow the subscription `/orders`. The denied object must be the older one,
+    /// or else creating a queue would lift a denial.
     fn spares(&self, entry: &EntryRules, rule: &AccessRule, name: &RuledName<'_>) -> bool {
         let allows_it = |other: &AccessRule| {
             !other.deny && !other.is_prefix && other.queue == name.owner && is_in(other, name.namespace)
@@ -173,7 +179,8 @@ impl AccessTable {
             && self.objects.read().is_older(name.namespace, &rule.queue, name.owner)
     }
 
-    /// Kafka's clients also see the topics that others have made. One of them has all messages of JMS.
+    /// Whether a rule for Kafka topics matches a native topic, which Kafka clients can also see. The topic
+    /// that holds all JMS messages is matched only by deny rules.
     fn applies_to_native_topic(&self, rule: &AccessRule, name: &RuledName<'_>) -> bool {
         let kind = || self.objects.read().marks(name.namespace, name.stored).map(|marks| marks.kind);
         rule.queue
@@ -227,7 +234,7 @@ impl AccessTable {
     }
 }
 
-/// Whether the rule holds in this namespace.
+/// Whether the rule applies in this namespace.
 pub(super) fn is_in(rule: &AccessRule, namespace: &str) -> bool {
     rule.namespace.is_empty() || rule.namespace == namespace
 }
@@ -239,8 +246,9 @@ fn client_name(stored: &str) -> Option<(NameForm, Cow<'_, str>)> {
     }
 }
 
-/// Kafka's ACL for a topic must not reach the group of that name. A literal one is stored as `NAME` and
-/// `NAME~*`. Only a denial of `All` has `receive`, and it also has `browse`, which no group knows.
+/// Whether the rule may be a Kafka ACL for a topic, which must not match the consumer group of the same name.
+/// A literal ACL is stored as `NAME` and `NAME~*`. A topic's ACL has `receive` only if it denies `All`, and
+/// then it also has `browse`, which does not exist for groups.
 fn may_be_topic_acl(entry: &EntryRules, rule: &AccessRule) -> bool {
     if rule.is_prefix {
         return rule.actions & AccessRule::RECEIVE == 0

@@ -1,5 +1,5 @@
-//! A copy of the catalog's names, so that a decision needs no lock of the catalog. Lists are filtered while
-//! that lock is held, and every send is checked.
+//! An index of the catalog's names, so that authorization does not need the catalog's lock. Lists are
+//! filtered while that lock is held, and every send is authorized.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -31,15 +31,15 @@ pub(super) struct ObjectIndex {
     pub(super) namespaces: BTreeMap<Arc<str>, NamespaceIndex>,
     /// The digest and the rows of each of the catalog's buckets.
     buckets: BTreeMap<u64, (u64, Vec<IndexedRow>)>,
-    /// All digests of `buckets` in one, as [`NameDigests::total`] is.
+    /// The combination of all digests in `buckets`, computed like [`NameDigests::total`].
     total: u64,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct NamespaceIndex {
-    /// By stored name.
+    /// The uid and marks of each row, by stored name.
     pub(super) rows: BTreeMap<Arc<str>, (QueueUid, NameMarks)>,
-    /// By the name that clients use. Rows without a form come first, then the oldest.
+    /// The renamed rows, by the name that clients use. Rows without a form come first, then the oldest.
     pub(super) renamed: BTreeMap<Arc<str>, Vec<RenamedRow>>,
 }
 
@@ -64,7 +64,8 @@ impl IndexedRow {
 }
 
 impl ObjectIndex {
-    /// Catches up with the catalog, whose buckets `rows_in` reads. Returns the rows that came or went.
+    /// Catches up with the catalog, whose buckets `rows_in` reads. Returns the rows that were added or
+    /// removed.
     pub(super) fn follow(
         &mut self,
         digests: &NameDigests,
@@ -97,8 +98,8 @@ impl ObjectIndex {
         changed
     }
 
-    /// Most changes are among the newest rows. So the search begins there, and ends when the buckets that it
-    /// has found make up the whole difference.
+    /// Finds the buckets that differ from the catalog's. Most changes are among the newest rows, so the
+    /// search begins there, and ends once the buckets found explain the whole difference of the digests.
     fn stale_buckets(&self, digests: &NameDigests) -> Vec<u64> {
         let mut own = self.buckets.iter().rev().map(|(bucket, (digest, _))| (*bucket, *digest)).peekable();
         let mut current = digests.buckets.iter().rev().map(|(bucket, digest)| (*bucket, *digest)).peekable();

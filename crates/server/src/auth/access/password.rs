@@ -1,8 +1,8 @@
-//! Hashes passwords with Argon2id, and checks them one at a time, since each check takes tens of milliseconds
-//! and 19 MiB on purpose.
+//! Hashes passwords with Argon2id. Checks run one at a time, since each deliberately takes tens of
+//! milliseconds and 19 MiB.
 //!
-//! Clients send the password with every call, so passwords that were right are remembered, as a digest that
-//! is only valid for the same hash.
+//! Clients send the password with every call, so verified passwords are cached, as a digest that is valid
+//! only for the same hash.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -23,13 +23,14 @@ use crate::status;
 pub const PASSWORD_BYTES_MIN: usize = 8;
 /// Longest password, bytes.
 pub const PASSWORD_BYTES_MAX: usize = 1024;
-/// Passwords that are checked at the same time: the threads that do it have other work, too.
+/// Maximum number of concurrent checks. The threads that run them also have other work.
 const CHECKS_MAX: usize = 1;
 /// Longest wait for a check: clients that guess passwords must not pile up.
 const CHECK_WAIT_MAX: Duration = Duration::from_secs(5);
-/// Queues in which networks wait for a check. They take turns, so a flood from one address fills only one.
+/// Number of queues in which client networks wait for a check. The queues take turns, so a flood from one
+/// address fills only one.
 const LANE_COUNT: usize = 64;
-/// Right passwords that are remembered. Beyond that, all are forgotten.
+/// Maximum number of cached passwords. When it is reached, the cache is cleared.
 const VERIFIED_MAX: usize = 10_000;
 
 type VerifiedDigest = [u8; 32];
@@ -38,7 +39,7 @@ type VerifiedDigest = [u8; 32];
 pub struct Passwords {
     executor: Arc<dyn Executor>,
     permits: Arc<Semaphore>,
-    /// The last one is for new passwords.
+    /// The wait queues. The last one is for administrative calls, such as hashing a new password.
     lanes: Vec<Semaphore>,
     throttle: GuessThrottle,
     /// Makes the digests of one process worthless elsewhere.
@@ -47,7 +48,7 @@ pub struct Passwords {
 }
 
 impl Passwords {
-    /// No password is remembered yet.
+    /// Starts with an empty cache.
     pub fn new(executor: Arc<dyn Executor>) -> Self {
         let (permits, salt) = (Arc::new(Semaphore::new(CHECKS_MAX)), rand::random());
         let lanes = (0..=LANE_COUNT).map(|_| Semaphore::new(1)).collect();
@@ -61,10 +62,10 @@ impl Passwords {
         }
     }
 
-    /// The hash of a new password, as a PHC string.
+    /// Hashes a new password, as a PHC string.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` when it is too short or too long; `OVERLOADED` when too many wait.
+    /// `INVALID_ARGUMENT` when it is too short or too long. `OVERLOADED` when too many checks are waiting.
     pub async fn hash(&self, password: String) -> Result<String, Status> {
         if !(PASSWORD_BYTES_MIN..=PASSWORD_BYTES_MAX).contains(&password.len()) {
             let why = format!("must have {PASSWORD_BYTES_MIN} to {PASSWORD_BYTES_MAX} bytes");
@@ -74,11 +75,11 @@ impl Passwords {
         hash.map_err(status::internal)
     }
 
-    /// Whether this password has the hash. Without a hash it takes as long, so that the time does not reveal
-    /// which users exist.
+    /// Whether the password matches the hash. Without a hash it takes just as long, so that timing does not
+    /// reveal which users exist.
     ///
     /// # Errors
-    /// `OVERLOADED` when too many wait.
+    /// `OVERLOADED` when too many checks are waiting.
     pub async fn matches_hash(&self, password: String, hashed: Option<&str>) -> Result<bool, Status> {
         self.check_in_lane(LANE_COUNT, password, hashed).await
     }

@@ -1,7 +1,7 @@
-//! What each caller with a quota uses of this node now.
+//! Tracks how much of this node each caller with a quota is using.
 //!
-//! Each node counts for itself: connections and calls where they arrive, messages in flight where their queue
-//! is led. The quotas of namespaces are checked by the catalog.
+//! Each node counts independently: connections and calls where they arrive, and in-flight messages where
+//! their queue is led. The quotas of namespaces are enforced by the catalog.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -16,11 +16,11 @@ use tonic::Status;
 
 use crate::status;
 
-/// What a caller may send ahead of its rate, as time at that rate.
+/// The burst that a caller may send above its rate, expressed as time at that rate.
 const BURST: Duration = Duration::from_secs(1);
-/// Longest time that a caller has to wait for its rate. What it sent beyond that is not counted.
+/// The longest delay that the rate limit imposes. Bytes sent beyond that are not charged.
 const DELAY_MAX: Duration = Duration::from_secs(20);
-/// Wait before a call that is over a quota is made again.
+/// The retry delay of a call that exceeds a quota.
 const RETRY: Duration = Duration::from_millis(200);
 
 /// The accounts of all callers with a quota, by name.
@@ -33,7 +33,8 @@ impl Accounts {
         let mut accounts = self.0.lock();
         let known = accounts.get(name).cloned();
         let account = known.unwrap_or_else(|| {
-            // The users of an issuer have no entries that would bound their number.
+            // Evict idle accounts before the map grows. The users of an issuer have no entries, so nothing
+            // else bounds their number.
             if accounts.len() == accounts.capacity() {
                 accounts.retain(|_, account| account.is_in_use());
             }
@@ -58,9 +59,9 @@ pub struct Account {
     name: String,
     connections: AtomicU64,
     calls: AtomicU64,
-    /// Bytes a second; 0: unlimited.
+    /// The rate limit in bytes per second. 0 means unlimited.
     bytes_per_second: AtomicU64,
-    /// When the bytes that were sent are within the rate.
+    /// The time at which the bytes sent so far are back within the rate.
     within_rate_at: Mutex<Option<Instant>>,
     in_flight: Mutex<InFlightQuota>,
 }
@@ -68,15 +69,15 @@ pub struct Account {
 /// Messages in flight: the window of each stream, and what single receives got.
 #[derive(Debug, Default)]
 struct InFlightQuota {
-    /// Streams, and single receives that are not answered yet. A consumer or request that comes again
-    /// replaces its own entry.
+    /// The reservations of streams, and of single receives in progress. A reconnecting consumer or a retried
+    /// request replaces its own entry.
     reserved: BTreeMap<HolderKey, ReservedCount>,
     /// Deliveries of single receives. Each is released once, however often it is settled.
     received: BTreeMap<(QueueUid, Token), ReceivedMessage>,
     last_reservation_id: u64,
 }
 
-/// A queue, and who holds messages of it.
+/// A queue, and the holder of some of its messages.
 type HolderKey = (QueueUid, Holder);
 
 /// Who holds messages. Clients choose both ids, so a consumer and a request may have the same one.
@@ -97,7 +98,7 @@ struct ReservedCount {
 
 #[derive(Debug)]
 struct ReceivedMessage {
-    /// The request that got it.
+    /// The request that received the message.
     request: Holder,
     lease_ends_at: Instant,
 }
@@ -107,7 +108,7 @@ struct ReceivedMessage {
 pub enum QuotaKind {
     /// Open connections.
     Connections,
-    /// Calls that are being answered.
+    /// Calls in progress.
     Calls,
 }
 
@@ -125,7 +126,7 @@ impl Account {
         &self.name
     }
 
-    /// Whether it counts anything that a new account would not.
+    /// Whether the account has any usage that would be lost if it were recreated.
     fn is_in_use(self: &Arc<Self>) -> bool {
         let now = Instant::now();
         Arc::strong_count(self) > 1
@@ -140,7 +141,7 @@ impl Account {
         }
     }
 
-    /// Counts one more connection or call. `max` 0: unlimited.
+    /// Counts one more connection or call. A `max` of 0 means unlimited.
     ///
     /// # Errors
     /// `OVERLOADED` when there are `max` already.
@@ -192,7 +193,7 @@ impl Account {
 }
 
 impl QuotaPermit {
-    /// Name of the caller that it counts for.
+    /// The name of the caller that the permit is charged to.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.account.name
@@ -215,14 +216,14 @@ impl InFlightQuota {
         reserved.map(|(_, reserved)| reserved.count).sum::<u64>() + received.count() as u64
     }
 
-    /// Ends a reservation. `false`: another one has replaced it.
+    /// Ends a reservation. Returns `false` if another one has replaced it.
     fn end_reservation(&mut self, key: HolderKey, id: u64) -> bool {
         let is_current = self.reserved.get(&key).is_some_and(|reserved| reserved.reservation_id == id);
         is_current && self.reserved.remove(&key).is_some()
     }
 }
 
-/// The messages that one caller may have in flight. Without a quota: as many as it asks for.
+/// One caller's quota of in-flight messages. Without a quota, every request is granted in full.
 #[derive(Debug, Default)]
 pub struct Allowance(Option<(Arc<Account>, u64)>);
 

@@ -1,7 +1,8 @@
-//! Tells connections and calls when what proved their caller no longer holds (docs/adr/0050).
+//! Notifies connections and calls when their caller's credential is revoked (docs/adr/0050).
 //!
-//! Invariant: when [`AccessControl::load_rules`] returns, the token of every proof that the new rules lack is
-//! cancelled. There is at most one token for each proof that holds, so the rules bound their number.
+//! Invariant: when [`AccessControl::load_rules`] returns, the cancellation token of every credential that the
+//! new rules lack has been cancelled. There is at most one token per valid credential, so the rules bound
+//! their number.
 
 use std::collections::HashMap;
 
@@ -11,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use super::AccessControl;
 use super::table::AccessTable;
 
-/// What a login rests on.
+/// The credential that a login depends on.
 #[derive(PartialEq, Eq, Hash)]
 pub(super) enum Proof {
     /// The password that has this hash. Each new password has a new salt.
@@ -22,7 +23,7 @@ pub(super) enum Proof {
     Entry { name: String },
 }
 
-/// The tokens of the proofs that were used.
+/// The cancellation token of each credential that has been used.
 #[derive(Default)]
 pub(super) struct Revocations(Mutex<HashMap<Proof, CancellationToken>>);
 
@@ -37,7 +38,7 @@ impl Proof {
 }
 
 impl AccessControl {
-    /// A token that is cancelled when the proof no longer holds, which may be the case already.
+    /// A token that is cancelled when the credential is revoked. It may be cancelled already.
     pub(super) fn revocation_of(&self, proof: Proof) -> CancellationToken {
         // The rules are read under the lock, so a change either shows here or finds the new token.
         let mut tokens = self.revocations.0.lock();
@@ -57,7 +58,7 @@ impl AccessControl {
         if has_entry { self.revocation_of(proof) } else { CancellationToken::new() }
     }
 
-    /// Cancels the tokens of the proofs that the current rules lack.
+    /// Cancels the tokens of the credentials that the current rules lack.
     pub(super) fn revoke_lost_proofs(&self) {
         let mut tokens = self.revocations.0.lock();
         let table = self.table.read();

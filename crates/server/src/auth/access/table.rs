@@ -1,7 +1,7 @@
-//! Decides by the access rules of the catalog. Nodes with the same catalog decide the same.
+//! Evaluates the catalog's access rules. Nodes with the same catalog make the same decisions.
 //!
-//! A rule is about one name, or about all names with a prefix. Names are compared letter by letter: no
-//! character is a wildcard. `naming.rs` says which names an object has.
+//! A rule matches one name, or all names with a prefix. Names are compared literally: no character is a
+//! wildcard. `naming.rs` defines which names an object has.
 
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap};
@@ -23,7 +23,7 @@ type Rules = Arc<EntryRules>;
 /// The rules of one user or role.
 #[derive(Debug)]
 pub(super) struct EntryRules {
-    /// Empty for those of administrators.
+    /// The name of the user or role. Empty for the implicit rule of administrators.
     pub(super) entry: String,
     pub(super) rules: Vec<AccessRule>,
 }
@@ -42,11 +42,13 @@ pub struct AccessTable {
     key_owners: HashMap<String, String>,
     /// By namespace, the names that only look like that of a queue's own dead-letter queue.
     pub(super) namesakes: HashMap<String, BTreeSet<String>>,
-    /// Objects change far more often than rules, so each table hands them on to the next.
+    /// The name index. Objects change far more often than rules, so each table shares it with its successor.
     pub(super) objects: Arc<RwLock<ObjectIndex>>,
-    /// All nodes know the names that clients use, and that denials bind administrators.
+    /// Whether the cluster's feature level lets rules match the names that clients use, and lets denials
+    /// apply to administrators.
     pub(super) has_object_rules: bool,
-    /// The digest of all that it was made from, except `objects`. `None` before the catalog is read.
+    /// The digest of everything that the table was built from, except `objects`. `None` before the catalog is
+    /// read.
     pub(super) source_digest: Option<u64>,
 }
 
@@ -58,7 +60,7 @@ pub(super) struct RuledActions {
 }
 
 impl RuledActions {
-    /// Whether they allow an action on an object whose name has this form. A denial wins.
+    /// Whether these rules allow an action on an object whose name has this form. A denial wins.
     pub(super) fn permit(self, action: Action, form: Option<NameForm>) -> bool {
         self.denied & bit_of(action) == 0 && self.granting(action, form) != 0
     }
@@ -135,18 +137,20 @@ impl AccessTable {
         self.key_owners.get(id).map(String::as_str)
     }
 
-    /// Keeps the rules for `NAME` away from a `NAME/$deadletterqueue` or `NAME~1of8` that is not its own.
+    /// Records a name like `NAME/$deadletterqueue` or `NAME~1of8` that does not belong to `NAME`, so that the
+    /// rules for `NAME` do not match it.
     pub(super) fn add_namesake(&mut self, namespace: &str, name: &str) {
         self.namesakes.entry(namespace.to_owned()).or_default().insert(name.to_owned());
     }
 
-    /// Whether the caller `name` may do `action` to `target`. Calls, gateways and `Check` all end here.
+    /// Whether the caller `name` may do `action` to `target`. RPCs, gateways and `Check` all use this.
     pub fn allows(&self, name: &str, action: Action, target: &Target<'_>) -> bool {
         self.allows_named(name, action, target, self.name_of(target).as_ref())
     }
 
-    /// As [`Self::allows`], for a protocol that stores all under the names that its clients use. Its exchange
-    /// `logs.topic` has no row, and must not pass for the SNS topic `logs` that is yet to be created.
+    /// Like [`Self::allows`], for a protocol that stores everything under the names that its clients use. Its
+    /// exchange `logs.topic` has no row, and must not be mistaken for an SNS topic `logs` that does not exist
+    /// yet.
     pub(super) fn allows_literally(&self, name: &str, action: Action, target: &Target<'_>) -> bool {
         let mut ruled = self.name_of(target);
         if let Some(ruled) = &mut ruled {
@@ -199,7 +203,7 @@ impl AccessTable {
         Some(self.ruled_name(namespace, name))
     }
 
-    /// Sums up the caller's rules about a target. `ruled` is its [name](Self::name_of).
+    /// Combines the caller's rules that match a target. `ruled` is the target's [name](Self::name_of).
     pub(super) fn actions(
         &self,
         name: &str,
@@ -232,8 +236,8 @@ impl AccessTable {
         actions
     }
 
-    /// The entries whose rules hold for a caller. The common role leaves administrators out, because Kafka's
-    /// `User:*` is stored there, and would lock them all out at once.
+    /// The entries whose rules apply to a caller. The common role does not apply to administrators, because
+    /// Kafka's `User:*` is stored there, and a denial for it would lock them all out at once.
     pub(super) fn binding_entries(&self, name: &str) -> Cow<'_, [Rules]> {
         let mut entries = self.entries_of(name);
         if entries.len() > 1 && is_administrator(&entries) {
@@ -244,7 +248,7 @@ impl AccessTable {
         entries
     }
 
-    /// Whether a rule counts for a target, whatever its actions are.
+    /// Whether a rule matches a target, regardless of the rule's actions.
     pub(super) fn counts(
         &self,
         entry: &EntryRules,

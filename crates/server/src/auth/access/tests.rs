@@ -1,4 +1,4 @@
-//! Who a caller is.
+//! Tests of authentication.
 
 use phalanx_state_machine::command::Access;
 
@@ -55,7 +55,7 @@ async fn who_gives_no_password_is_who_the_certificate_says() {
     let nobody = access.identify(&HeaderMap::new(), &login, None, None).await.unwrap().principal;
     assert_eq!(nobody, Principal::Anonymous);
     assert!(access.authorize(&nobody, Action::Observe, &Target::Cluster).is_err());
-    // A wrong password is not made good by a certificate.
+    // A valid certificate does not make up for a wrong password.
     assert!(access.identify(&giving("administrator", "wrong"), &login, certificate, None).await.is_err());
     for header in ["", "Basic", "Basic !", "Basic YQ==", "Bearer YTpi"] {
         let headers = HeaderMap::from_iter([(AUTHORIZATION, header.parse().unwrap())]);

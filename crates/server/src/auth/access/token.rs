@@ -1,6 +1,8 @@
-//! Signed tokens (JWT): an identity provider says who the caller is, and signs it.
+//! Verifies signed tokens (JWT), in which an identity provider vouches for the caller's name.
 //!
-//! Only public keys are accepted, so there is no secret here, and a public key can never be taken for one.
+//! Only asymmetric keys are accepted, so the node holds no secret, and a public key can never be misused as
+//! an HMAC secret.
+//!
 //! Invariant: a token is valid only if it has a subject, has not expired, and names this cluster in its
 //! audience.
 
@@ -25,9 +27,9 @@ use crate::platform::reread_timer::RereadTimer;
 pub const AUDIENCE_DEFAULT: &str = "phalanx";
 /// Longest token, bytes. Entra ID puts up to 200 groups into one.
 const TOKEN_BYTES_MAX: usize = 16 * 1024;
-/// Most keys in the file, or of the issuer.
+/// Maximum number of keys in the file, or in the issuer's key set.
 pub(super) const KEYS_MAX: usize = 64;
-/// The clocks of issuers may differ from the node's by this much, s.
+/// The tolerated clock skew between an issuer and the node, in seconds.
 const LEEWAY_S: u64 = 5;
 /// What a caller is told when no key fits the signature.
 pub(super) const UNKNOWN_SIGNER: &str = "it is signed by nobody whom this cluster knows";
@@ -62,7 +64,7 @@ struct Claims {
 pub struct VerifiedToken {
     /// What follows `token:` in the subject of its calls: the name, and the roles that the issuer gives.
     pub subject: String,
-    /// Time until it expires.
+    /// The time until the token expires.
     pub time_left: Duration,
     /// Cancelled when the issuer withdraws the key that signed it. `None`: the key is from the file.
     pub withdrawn: Option<CancellationToken>,
@@ -88,7 +90,7 @@ impl TokenVerifier {
     /// Verifies a token.
     ///
     /// # Errors
-    /// Why it is not valid, for the caller.
+    /// A message for the caller that says why the token is not valid.
     pub async fn check(&self, token: &str) -> Result<VerifiedToken, String> {
         check_length(token)?;
         if self.reread_timer.is_due() {
@@ -119,7 +121,8 @@ impl TokenVerifier {
     }
 }
 
-/// What a token must say: one of the `audiences`, and the `issuer` unless that is empty.
+/// The validation of a token's claims: it must name one of the `audiences`, and the `issuer` unless that is
+/// empty.
 pub(super) fn validation(audiences: &[&str], issuer: &str) -> Validation {
     // This fails if another provider is installed already, which does as well.
     let _ = PROVIDER.install_default();
@@ -221,7 +224,7 @@ pub fn is_well_formed(token: &str) -> bool {
     jsonwebtoken::decode_header(token).is_ok()
 }
 
-/// What is wrong with a token, for the caller. Repeats nothing of what is in it.
+/// A message for the caller that says what is wrong with a token. It echoes nothing from the token.
 pub(super) fn describe(error: &Error) -> String {
     match error.kind() {
         ErrorKind::ExpiredSignature => "it has expired".to_owned(),

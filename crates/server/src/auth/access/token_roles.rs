@@ -1,4 +1,5 @@
-//! Applies the roles that a token has brought. They are part of the call's [`subject`], and of no entry.
+//! Applies the roles in a caller's token. They are part of the call's [`subject`], and are not stored in any
+//! entry.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -10,8 +11,8 @@ use phalanx_state_machine::limits::COMMON_ROLE;
 use super::table::{AccessTable, EntryRules, combine_quotas};
 
 impl AccessTable {
-    /// All entries whose rules hold for a subject. A role that exists brings the common role with it, as an
-    /// entry of the caller's own does. Others at the issuer are strangers, and have none.
+    /// All entries whose rules apply to a subject. A role that exists also brings in the common role, as the
+    /// caller's own entry does. Other users of the issuer have no entries at all.
     pub(super) fn entries_of(&self, subject: &str) -> Cow<'_, [Arc<EntryRules>]> {
         let own = self.rules.get(subject::name(subject)).map(Vec::as_slice).unwrap_or_default();
         let mut entries = Cow::Borrowed(own);

@@ -1,7 +1,8 @@
-//! Decides for callers whose permissions a gateway has checked (docs/adr/0056).
+//! Authorizes callers whose permissions a gateway has already checked (docs/adr/0056).
 //!
-//! Some protocols have permissions that rules cannot say. The gateway keeps them as *notes* in the caller's
-//! entry: rules about reserved names, which open no queue. It then vouches for the calls that they allow.
+//! Some protocols have permissions that rules cannot express. The gateway stores them as *notes* in the
+//! caller's entry: rules about reserved names, which grant access to no queue. The gateway then vouches for
+//! the calls that these permissions allow.
 
 use phalanx_proto::subject;
 use phalanx_state_machine::command::AccessRule;
@@ -26,7 +27,7 @@ impl AccessTable {
             Target::Queue { namespace, name } if !name.starts_with(GATEWAY_PREFIX) => namespace,
             Target::Queue { .. } | Target::Cluster => return self.allows(name, action, target),
         };
-        // As for managing it, a denial of any name counts for the namespace as a whole.
+        // A denial of any name counts for the whole namespace, as it does for `manage` on the namespace.
         let denied = self.actions(name, Action::Manage, target, self.name_of(target).as_ref()).denied;
         let vouched = RuledActions { allowed: AccessRule::ALL, denied };
         self.notes(name, namespace).next().is_some() && vouched.permit(action, None)

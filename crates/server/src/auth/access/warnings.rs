@@ -1,5 +1,5 @@
-//! Finds the rules that do not have the effect that they read as. The releases have accepted all of them, so
-//! none is refused.
+//! Finds rules that do not have the effect that they appear to have. Released versions have accepted all of
+//! them, so they get a warning instead of an error.
 
 use phalanx_state_machine::catalog::client_names::{
     JMS_SUBSCRIPTION_PREFIX, KEPT_NAME_BYTES_MIN, NameForm, PLAIN_NAME_BYTES_MAX, stored_paths,
@@ -12,15 +12,15 @@ use super::object_index::beginning_with;
 use super::table::{AccessTable, EntryRules};
 use super::{ADMINISTRATOR, AccessControl, GATEWAY_PREFIX};
 
-/// Rows of a namespace that are compared with one rule.
+/// Maximum number of rows in a namespace that are compared with one rule.
 const ROWS_MAX: usize = 1_000;
-/// Warnings about one rule. One for all namespaces could have some in each.
+/// Maximum number of warnings per rule. A rule for all namespaces could otherwise get some in each.
 const WARNINGS_PER_RULE_MAX: usize = 4;
 
-/// Given a namespace and the name of an alias, returns what rules call its target.
+/// Given a namespace and the name of an alias, returns the name by which rules refer to its target.
 pub(crate) type AliasLookup<'a> = &'a dyn Fn(&str, &str) -> Option<String>;
 
-/// Why a rule does not do what it reads as, and what to write.
+/// Explains why a rule does not do what it appears to, and what to write instead.
 #[derive(Debug)]
 pub(crate) struct RuleWarning {
     pub(crate) rule: AccessRule,
@@ -87,7 +87,8 @@ impl AccessControl {
 }
 
 impl AccessTable {
-    /// The stored name of a subscription of JMS has a digest, and its creator needs no rule for it.
+    /// Warns about the name of a JMS subscription: its stored name includes a digest, and its creator needs
+    /// no rule for it.
     pub(super) fn about_jms(&self, namespace: &str, name: &str) -> Option<String> {
         let objects = self.objects.read();
         let rows = &objects.namespaces.get(namespace)?.rows;
@@ -107,7 +108,7 @@ impl AccessTable {
         })
     }
 
-    /// Rows that clients may call as the rule does, with one partition for each Kafka topic.
+    /// The rows that clients may know by the rule's name, with one partition for each Kafka topic.
     fn rows_called(&self, rule: &AccessRule, namespace: &str) -> Vec<String> {
         let objects = self.objects.read();
         let Some(index) = objects.namespaces.get(namespace) else { return Vec::new() };
@@ -135,7 +136,8 @@ impl AccessTable {
         Some(format!("it also covers {} in {namespace}; until then, write that name", describe(stored)))
     }
 
-    /// Groups, transactional ids and topic strings have no rows. An allowance shows that they are in use.
+    /// Warns about consumer groups, transactional ids and topic strings. They have no rows, so only an allow
+    /// rule shows that they are in use.
     fn about_upgrade_without_row(
         &self,
         entry: &EntryRules,
@@ -213,7 +215,8 @@ impl AccessTable {
         Some(format!("it does not cover {} in {namespace}: for that, write this name", describe(closed)))
     }
 
-    /// Messages are received from the subscriptions of a topic, which have names of their own.
+    /// Warns that a denial on a topic does not cover its subscriptions, from which messages are received
+    /// under their own names.
     fn about_subscriptions(&self, entry: &EntryRules, rule: &AccessRule, namespace: &str) -> Option<String> {
         let reading = rule.actions & (AccessRule::RECEIVE | AccessRule::BROWSE);
         let is_topic = |path: &String| {
@@ -228,7 +231,8 @@ impl AccessTable {
         })
     }
 
-    /// The consumers of Kafka and of queues also say that they subscribe, but they attach nothing.
+    /// Warns about `subscribe` for consumers of Kafka topics and of queues. They also speak of subscribing,
+    /// but create no subscription.
     fn about_subscribing(&self, entry: &EntryRules, rule: &AccessRule, namespace: &str) -> Option<String> {
         if rule.actions & AccessRule::SUBSCRIBE == 0 {
             return None;
@@ -247,7 +251,8 @@ impl AccessTable {
             .then(|| format!("consumers of {} need `{right}`, not `subscribe`", describe(stored)))
     }
 
-    /// `TOPIC/NAME` is how rules call a subscription, except for those of SNS and Pub/Sub.
+    /// Warns about `TOPIC/NAME` for a subscription of SNS or Pub/Sub. Rules name only other subscriptions
+    /// that way.
     fn about_subscription_path(&self, namespace: &str, path: &str) -> Option<String> {
         let (topic, name) = path.split_once('/')?;
         let objects = self.objects.read();
@@ -273,7 +278,7 @@ impl AccessTable {
     }
 }
 
-/// An object in a sentence, with the name that only it has in rules.
+/// Describes an object for a message, with its unambiguous name in rules.
 pub(super) fn describe(stored: &str) -> String {
     match NameForm::parse(stored) {
         Some((form, name)) => format!("the {} `{}`", form.title(), form.rule_name(name)),
@@ -285,7 +290,7 @@ pub(super) fn about_alias(target: &str) -> String {
     format!("this is an alias, and only rules for its target count: `{target}`")
 }
 
-/// Clients also have addresses for objects, which rules do not know.
+/// Warns about an address, such as a URL or an ARN, by which clients know an object but rules do not.
 pub(super) fn about_address(name: &str) -> Option<String> {
     let last = name.rsplit(['/', ':']).next().unwrap_or_default();
     let segments: Vec<&str> = name.split('/').collect();
@@ -334,7 +339,8 @@ fn about_name(rule: &AccessRule) -> Option<String> {
     about_address(&format!("{name}{}", if rule.is_prefix { "*" } else { "" }))
 }
 
-/// A certificate is known by its URI, and each URI has a colon.
+/// Warns about a `cert:` name that is not a URI. A certificate is identified by its URI, which always has a
+/// colon.
 fn about_certificate(entry: &str) -> Option<String> {
     let name = entry.strip_prefix("cert:").filter(|uri| !uri.contains(':'))?;
     Some(format!("a certificate is named by its whole URI, such as `cert:phalanx:client:{name}`"))

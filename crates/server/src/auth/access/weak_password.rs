@@ -1,12 +1,12 @@
-//! Recognizes the passwords that a guesser tries first. They get a warning, since releases accepted them.
+//! Detects passwords that are easy to guess. They only get a warning, since released versions accepted them.
 
 use std::collections::BTreeSet;
 
-/// Characters that a password needs in addition to what is predictable.
+/// Minimum number of characters in addition to common words and runs.
 const OWN_CHARACTERS_MIN: usize = 10;
-/// Different characters among those.
+/// Minimum number of distinct characters among the remaining ones.
 const DISTINCT_CHARACTERS_MIN: usize = 5;
-/// A word stands before those that it contains.
+/// Common words in passwords. A word is listed before any word that it contains.
 const COMMON_WORDS: &str = "password passw0rd p@ssw0rd administrator admin phalanx rabbitmq kafka guest \
     changeme secret welcome letmein iloveyou qwertyuiop qwerty asdfghjkl 1q2w3e4r 1qaz2wsx";
 

@@ -1,5 +1,5 @@
-//! Decides which failed logins get a line. Anybody who reaches a port can cause them, so they have a limit of
-//! their own: a flood hides no refused call, and no failure from another address.
+//! Rate-limits the audit lines of failed logins. Anybody who reaches a port can cause them, so they have a
+//! separate limit: a flood hides neither denied calls nor failures from other addresses.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -7,16 +7,16 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Failed logins that all get a line in one [`PERIOD`].
+/// Number of failed logins per [`PERIOD`] that all get a line.
 const LINES_MAX: usize = 600;
-/// Beyond these, an address that has no line in this period gets one, up to this many lines in all.
+/// Beyond `LINES_MAX`, only an address without a line in this period gets one, up to this total.
 const LINES_WITH_NEW_ADDRESSES_MAX: usize = 1_000;
 const PERIOD: Duration = Duration::from_secs(60);
 
 /// Where a login comes from.
 #[derive(Clone, Copy, Debug)]
 pub struct LoginOrigin {
-    /// Such as `grpc` or `amqp`.
+    /// The protocol, such as `grpc` or `amqp`.
     pub protocol: &'static str,
     /// The other end of the connection, if it has an address.
     pub address: Option<SocketAddr>,
@@ -28,12 +28,12 @@ pub(super) struct FailedLogins {
     /// Lines of this period, and their addresses.
     line_count: usize,
     addresses: BTreeSet<Option<IpAddr>>,
-    /// Failures since the last line.
+    /// The number of failures that were suppressed since the last line.
     silent_count: u64,
 }
 
 impl FailedLogins {
-    /// Counts a failure. `Some` if it is to be recorded, with the number of those before it that were not.
+    /// Counts a failure. If it is to be recorded, returns the number of earlier ones that were suppressed.
     pub(super) fn count(&mut self, address: Option<SocketAddr>) -> Option<u64> {
         if self.period_start.is_none_or(|since| since.elapsed() >= PERIOD) {
             self.period_start = Some(Instant::now());

@@ -1,4 +1,5 @@
-//! Changes that a gateway was asked for. Only its answer says whether the caller was allowed.
+//! Audits the changes that are requested of a gateway. Only the gateway's response says whether the caller
+//! was allowed to make them.
 
 use phalanx_proto::secrets::mask_url;
 use phalanx_proto::v1::{GatewayChange, GatewayOutcome};
@@ -18,7 +19,7 @@ impl Audit {
         outcome: GatewayOutcome,
     ) {
         let name_of = |reason: Reason| reason.name_and_code().0;
-        // Anybody with a name can cause failures, so they must not push changes out of memory.
+        // Any authenticated caller can cause failures, so they must not push changes out of memory.
         let (kind, outcome, logged) = match outcome {
             _ if caller.is_forwarded => return,
             GatewayOutcome::Unchanged => return,

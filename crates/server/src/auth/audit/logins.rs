@@ -10,14 +10,14 @@ use tokio::time::Instant;
 use super::recent::{AuditEntry, EntryKind, cut};
 use super::{Audit, LoginOrigin, OK, TARGET};
 
-/// Not `log in`, which readers of the file take for a failure.
+/// The action of a successful login. It differs from `log in`, which readers of the file treat as a failure.
 const LOGGED_IN: &str = "logged in";
 const LOGGED_OUT: &str = "logged out";
 const PERIOD: Duration = Duration::from_secs(600);
-/// Logins and logouts that get a line in one [`PERIOD`].
+/// Number of logins and logouts per [`PERIOD`] that all get a line.
 const LINES_MAX: usize = 10_000;
-/// Beyond these, a caller without a line in this period gets one, up to this many lines in all. So a caller
-/// with many addresses hides no other.
+/// Beyond `LINES_MAX`, only a caller without a line in this period gets one, up to this total. So a caller
+/// with many addresses cannot hide others.
 const LINES_WITH_NEW_CALLERS_MAX: usize = 20_000;
 
 #[derive(Debug, Default)]
@@ -29,17 +29,18 @@ pub(super) struct RecordedLogins {
     callers: HashSet<u64>,
     /// The recorded logouts of this period, by name and protocol.
     logout_counts: HashMap<u64, u32>,
-    /// Logins beyond the limits since the last line.
+    /// The number of logins that were suppressed by the limits since the last line.
     silent_count: u64,
 }
 
 impl RecordedLogins {
-    /// `Some` if the login is to be recorded, with the number of those before it that the limits left out.
+    /// Counts a login. If it is to be recorded, returns the number of earlier ones that the limits have
+    /// suppressed.
     fn count(&mut self, subject: &str, origin: LoginOrigin) -> Option<u64> {
         self.count_action(LOGGED_IN, subject, origin)
     }
 
-    /// The same for a logout. After one, no earlier line stands for the caller's next login.
+    /// Counts a logout, like a login. After a logout, the caller's next login is recorded again.
     fn count_logout(&mut self, name: &str, origin: LoginOrigin) -> Option<u64> {
         let silent = self.count_action(LOGGED_OUT, name, origin)?;
         let key = self.logout_key(name, origin);
@@ -77,7 +78,7 @@ impl RecordedLogins {
 }
 
 impl Audit {
-    /// Records a caller that has proved its name. `subject` may have the roles of a token.
+    /// Records a successful login. `subject` may include the roles of a token.
     pub(crate) fn record_login(&self, subject: &str, origin: LoginOrigin) {
         let Some(silent) = self.logins.lock().count(subject, origin) else { return };
         self.record_session(LOGGED_IN, subject, origin, silent);

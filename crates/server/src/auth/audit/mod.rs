@@ -1,7 +1,7 @@
-//! The audit log: logins, administrative calls, and refused calls. The program that starts the node decides
-//! where the events are written. The newest are also kept in memory, with their outcomes.
+//! The audit log: logins, administrative calls, and denied calls. The program that starts the node decides
+//! where the events are written. The newest events are also kept in memory, with their outcomes.
 //!
-//! Each call is recorded once, on the node that the client called, whichever node answers it.
+//! Each call is recorded once, on the node that the client called, whichever node handles it.
 
 mod failed_logins;
 mod gateway_change;
@@ -32,20 +32,21 @@ use recent::{AuditEntry, EntryKind, RecentEntries, cut};
 
 /// The `tracing` target of audit events.
 pub const TARGET: &str = "phalanx_audit";
-/// Refused calls that are recorded in one [`REFUSALS_PERIOD`]: strangers must not be able to fill the disk.
+/// Maximum number of denied calls that are recorded per [`REFUSALS_PERIOD`], so that strangers cannot fill
+/// the disk.
 const REFUSALS_MAX: u64 = 100;
-/// See [`REFUSALS_MAX`].
+/// The period to which [`REFUSALS_MAX`] applies.
 const REFUSALS_PERIOD: Duration = Duration::from_secs(1);
 
 /// The outcome of a call that succeeded.
 const OK: &str = "ok";
-/// What a failed login is recorded as.
+/// The action of a failed login.
 const LOG_IN: &str = "log in";
-/// The action of the line that says what a change changed, and how it ended. It is not the name of the RPC,
-/// so that readers who count those lines count no call twice.
+/// The action of the line that reports a change's details and outcome. It is not the RPC's name, so that
+/// readers who count lines by RPC count no call twice.
 const CHANGE: &str = "change";
 
-/// Records calls, and limits how many refused ones are recorded.
+/// Records calls, and rate-limits the records of denied ones.
 #[derive(Default)]
 pub struct Audit {
     refusals: Mutex<Refusals>,
@@ -55,7 +56,7 @@ pub struct Audit {
     options: OnceLock<AuditOptions>,
 }
 
-/// What the audit log needs of its node.
+/// What the audit log needs from its node.
 pub(crate) struct AuditOptions {
     /// Gives entries their times.
     pub(crate) clock: Arc<dyn Clock>,
@@ -81,7 +82,7 @@ impl Audit {
         self.options.get_or_init(|| options);
     }
 
-    /// Records a call if it was refused. Writes the event of an administrative one.
+    /// Writes the event of a call that was denied, or that is administrative.
     pub(crate) fn record_call(&self, caller: &Caller, rule: &Rule, target: &Target<'_>, is_allowed: bool) {
         if caller.is_forwarded || is_allowed && !self.is_recorded(caller, rule, target) {
             return;
@@ -95,15 +96,15 @@ impl Audit {
         let outcome = if is_allowed { "allowed" } else { "refused" };
         let address = caller.audit.address.map(tracing::field::display);
         tracing::info!(target: TARGET, who, action, namespace, queue, outcome, silent, address);
-        // A call that passed its first check has an entry already, which gets the refusal as its outcome.
+        // A call that passed its first check already has an entry, which gets the denial as its outcome.
         if !is_allowed && !caller.audit.is_pending() {
             let outcome = Reason::PermissionDenied.name_and_code().0;
             self.remember(AuditEntry { outcome, ..self.new_entry(caller, rule, target) });
         }
     }
 
-    /// Gives an admitted call an entry, which is kept when the call ends. `describe` completes it, or says
-    /// with `None` that this request changes nothing.
+    /// Creates the entry of an admitted call, which is stored when the call ends. `describe` completes the
+    /// entry, or returns `None` if this request changes nothing.
     pub(crate) fn begin_entry(
         &self,
         (caller, rule): (&Caller, &Rule),
@@ -126,7 +127,7 @@ impl Audit {
     ) {
         self.record_call(caller, rule, target, is_allowed);
         if is_allowed && self.is_recorded(caller, rule, target) {
-            // Clients of RabbitMQ declare what they use each time they connect.
+            // RabbitMQ clients declare their objects on every connect, so equal entries are merged.
             self.remember(AuditEntry { is_repeatable: true, ..self.new_entry(caller, rule, target) });
         }
     }
@@ -138,9 +139,10 @@ impl Audit {
 
     /// Records an admitted call that has ended.
     fn end_entry(&self, entry: AuditEntry) {
-        // Gateways update settings in their own name, for example when a policy of RabbitMQ changes.
+        // Updates count as changes even under a gateway's own principal, for example when a RabbitMQ policy
+        // changes.
         let is_change = entry.kind == EntryKind::Change || entry.call.starts_with("Update");
-        // A denial has its own line, within the limit for those.
+        // A denial has its own line, which is rate-limited.
         if is_change && entry.outcome != Reason::PermissionDenied.name_and_code().0 {
             let who = if entry.subject.is_empty() { "anonymous" } else { entry.subject.as_str() };
             // Only a request that has succeeded is known to be within the limits of the API.
@@ -161,14 +163,14 @@ impl Audit {
         self.remember(entry);
     }
 
-    /// Keeps an admitted call for messages in memory. Such calls have no entry that learns their outcome.
+    /// Keeps an admitted call of the `Messages` service in memory. The outcome of such calls is not tracked.
     pub(crate) fn remember_admitted(&self, caller: &Caller, rule: &Rule, target: &Target<'_>) {
         if !caller.is_forwarded {
             self.remember(AuditEntry { outcome: "allowed", ..self.new_entry(caller, rule, target) });
         }
     }
 
-    /// Records a caller that did not prove the name it gave.
+    /// Records a failed login.
     pub(crate) fn record_failed_login(&self, name: &str, LoginOrigin { protocol, address }: LoginOrigin) {
         let Some(silent) = self.failed_logins.lock().count(address) else { return };
         tracing::info!(
@@ -236,7 +238,7 @@ impl Audit {
         }
     }
 
-    /// A gateway makes these calls for each transaction of its clients.
+    /// Whether this is one of the calls that a gateway makes for each transaction of its clients.
     fn is_step_of_commit(&self, caller: &Caller, rule: &Rule, target: &Target<'_>) -> bool {
         if self.has_names() {
             return is_gateway(caller) && [APPEND.path, TRIM_TOPIC.path].contains(&rule.path);
@@ -274,13 +276,13 @@ impl Audit {
         if refusals.iter().any(|reason| reason.name_and_code().0 == entry.outcome) {
             entry.kind = EntryKind::Refusal;
         }
-        // Clients repeat what failed.
+        // Clients retry failed calls, so equal entries are merged.
         entry.is_repeatable |= entry.outcome != OK;
         self.recent.lock().push(entry, options.clock.wall_ms());
     }
 
-    /// Counts a refused call. `Some` if it is to be recorded, with the number of those before it that were
-    /// not.
+    /// Counts a denied call. If it is to be recorded, returns the number of earlier ones that were
+    /// suppressed.
     fn count_refusal(&self) -> Option<u64> {
         let mut refusals = self.refusals.lock();
         let mut silent = 0;

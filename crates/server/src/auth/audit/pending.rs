@@ -1,5 +1,5 @@
-//! The entry of a call while the call is answered. The handler knows what was asked for; only the listener
-//! sees every way in which the call can end.
+//! The audit entry of a call in progress. The handler fills it in, because it knows what was requested. The
+//! listener completes it, because only the listener sees every way in which a call can end.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,12 +18,12 @@ type EntrySlot = Arc<Mutex<Option<AuditEntry>>>;
 pub struct AuditContext {
     /// Where the call comes from, if over a network.
     pub(crate) address: Option<SocketAddr>,
-    /// `None`: only a refusal of the call is recorded.
+    /// The call's pending entry. `None` if only a denial of the call is recorded.
     pub(super) slot: Option<EntrySlot>,
 }
 
 impl AuditContext {
-    /// For a call that is recorded only if it is refused.
+    /// The context of a call that is recorded only if it is denied.
     pub(crate) fn for_refusals(address: Option<SocketAddr>) -> Self {
         Self { address, slot: None }
     }
@@ -46,12 +46,12 @@ impl PendingEntry {
     pub(crate) fn begin(audit: &Arc<Audit>, address: Option<SocketAddr>) -> (Self, AuditContext) {
         let slot = EntrySlot::default();
         let context = AuditContext { address, slot: Some(Arc::clone(&slot)) };
-        // This stays if the client goes away before the answer.
+        // This outcome stays if the client disconnects before the response.
         let outcome = Reason::OutcomeUnknown.name_and_code().0;
         (Self { audit: Arc::clone(audit), slot, outcome }, context)
     }
 
-    /// Ends the call. An error is in the headers of its answer if no message came before it.
+    /// Ends the call. gRPC puts an error into the response's headers if no message preceded it.
     pub(crate) fn finish(mut self, headers: &HeaderMap) {
         let error = Status::from_header_map(headers).filter(|status| status.code() != Code::Ok);
         self.outcome = error.map_or(OK, |error| {

@@ -1,22 +1,22 @@
-//! The newest entries of the audit log, in memory, for `ReadAudit`.
+//! The newest entries of the audit log, which are kept in memory for `ReadAudit`.
 //!
-//! Invariants: a node keeps at most [`ENTRIES_MAX`] entries of at most [`ENTRY_TEXT_BYTES_MAX`]. Refusals,
-//! logins and routine calls each have a share of these, so that no flood of them pushes the changes out.
+//! Invariants: a node keeps at most [`ENTRIES_MAX`] entries of at most [`ENTRY_TEXT_BYTES_MAX`]. Denials,
+//! logins and routine calls each have a limited share, so that a flood of them cannot evict the changes.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// Entries that a node keeps.
+/// Maximum number of entries that a node keeps.
 pub const ENTRIES_MAX: usize = 10_000;
-/// Of these, most refusals, most logins, and most routine calls.
+/// Maximum number of entries of each kind other than changes.
 pub const SHARE_ENTRIES_MAX: usize = 1_000;
 /// Longest name in an entry, bytes. Valid names fit.
 const TEXT_BYTES_MAX: usize = 256;
 const _: () = assert!(crate::convert::NAME_BYTES_MAX <= TEXT_BYTES_MAX);
 /// Longest detail of an entry, bytes.
 const DETAIL_BYTES_MAX: usize = 1024;
-/// All texts of an entry that a caller chooses, bytes.
+/// Maximum total size of the strings in an entry that a caller controls, in bytes.
 pub const ENTRY_TEXT_BYTES_MAX: usize = 4 * TEXT_BYTES_MAX + DETAIL_BYTES_MAX;
 /// A repeated call is looked for among this many of the newest entries of its kind.
 const REPEAT_ENTRIES_MAX: usize = 64;
@@ -25,7 +25,7 @@ const REPEAT_AGE_US_MAX: u64 = 60_000_000;
 /// A wall clock that goes back by more than this is followed, µs. Below that, times rise strictly.
 const CLOCK_STEP_US_MIN: u64 = 1_000_000;
 
-/// What an entry competes with for room.
+/// The kind of an entry, which determines the share of memory that it competes for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum EntryKind {
     /// An allowed call that changes something.
@@ -33,7 +33,7 @@ pub enum EntryKind {
     Change,
     /// An allowed call that reads messages, or that programs and gateways make as part of their work.
     Routine,
-    /// A call that the access rules refused, or a failed login.
+    /// A call that the access rules denied, or a failed login.
     Refusal,
     /// A successful login, or a logout.
     Login,
@@ -44,30 +44,30 @@ pub enum EntryKind {
 pub struct AuditEntry {
     /// When the call ended, µs since the Unix epoch.
     pub at_us: u64,
-    /// What it competes with for room.
+    /// The kind of entry.
     pub kind: EntryKind,
     /// Who called; empty without access control.
     pub subject: String,
-    /// From where, if over a network.
+    /// The caller's address, if the call came over a network.
     pub address: Option<SocketAddr>,
-    /// `UpdateQueue`.
+    /// The name of the call, such as `UpdateQueue`.
     pub call: &'static str,
-    /// Empty: it is about the cluster.
+    /// The namespace of the target. Empty if the target is the cluster.
     pub namespace: String,
-    /// What it is about.
+    /// The name of the target.
     pub name: String,
     /// Whether `name` is that of a queue, topic, subscription or binding, whose managers may read the entry.
     pub is_about_queue: bool,
-    /// The topic of a subscription or binding, whose managers may read the entry, too; else empty. The name
-    /// alone does not tell, because that of a queue may have a slash.
+    /// The topic of a subscription or binding, whose managers may also read the entry. Otherwise empty. It
+    /// cannot be derived from `name`, because a queue's name may contain a slash.
     pub topic: String,
-    /// What was asked for.
+    /// The details of the request.
     pub detail: String,
     /// `ok`, or the reason of the error.
     pub outcome: &'static str,
-    /// Whether it shares an entry with equal calls, as the pages of a job do.
+    /// Whether equal calls are merged into this entry, as the pages of a job are.
     pub is_repeatable: bool,
-    /// Calls that it stands for.
+    /// The number of calls that the entry stands for.
     pub count: u64,
 }
 
@@ -92,7 +92,7 @@ pub(super) struct RecentEntries {
 impl RecentEntries {
     /// Adds a call that ends at `wall_ms`, and drops the entry that has to make room for it.
     pub(super) fn push(&mut self, mut entry: AuditEntry, wall_ms: u64) {
-        // Readers page by time, so two entries of a node must not have the same.
+        // Readers paginate by time, so the timestamps of a node's entries must be unique.
         let now_us = wall_ms.saturating_mul(1000);
         let has_stepped_back = self.last_at_us.saturating_sub(now_us) > CLOCK_STEP_US_MIN;
         self.last_at_us = if has_stepped_back { now_us } else { now_us.max(self.last_at_us + 1) };
@@ -123,12 +123,12 @@ impl RecentEntries {
     }
 }
 
-/// The beginning of a text that a stranger has chosen, for a line of the log.
+/// Truncates an untrusted string for a log line.
 pub(super) fn cut(text: &str) -> &str {
     &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
 }
 
-/// Cuts a text to `bytes_max` with an ellipsis, and frees the rest.
+/// Truncates a string to `bytes_max` with an ellipsis, and frees the spare capacity.
 fn shorten(text: &mut String, bytes_max: usize) {
     const ELLIPSIS: char = '…';
     if text.len() > bytes_max {

@@ -1,8 +1,9 @@
-//! Access checks: every RPC is checked here before it does anything else.
+//! Authorization: every RPC is checked here before it does anything else.
 //!
-//! [`RULES`] names for each RPC of `phalanx.v1` the action and the kind of target it is checked against; an
-//! RPC without a rule fails a test over the proto descriptor. Invariant: an RPC handler's first step is
-//! [`crate::routing::node_state::NodeState::admit`].
+//! For each RPC of `phalanx.v1`, [`RULES`] names the action and the kind of target that it is checked
+//! against. An RPC without a rule fails a test over the proto descriptor.
+//!
+//! Invariant: an RPC handler's first step is [`crate::routing::node_state::NodeState::admit`].
 
 mod principal;
 mod rpcs;
@@ -21,7 +22,7 @@ pub enum Action {
     Send,
     /// Lease and settle messages of a queue.
     Receive,
-    /// Read messages and ordering keys of a queue where they are.
+    /// Read the messages and ordering keys of a queue without consuming them.
     Browse,
     /// Create, change, delete, purge queues.
     Manage,
@@ -31,11 +32,11 @@ pub enum Action {
     Observe,
     /// Read the records of a namespace.
     ReadRecords,
-    /// Ask about its own name and rights. Access rules allow this to everybody who has proved a name.
+    /// Ask for the caller's own name and permissions. Every authenticated caller may do this.
     Identify,
 }
 
-/// What the caller wants to do it to.
+/// The object that an action applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target<'a> {
     /// The cluster itself.
@@ -44,9 +45,9 @@ pub enum Target<'a> {
     Namespace(&'a str),
     /// One queue or topic.
     Queue {
-        /// Its namespace.
+        /// The queue's namespace.
         namespace: &'a str,
-        /// Its name.
+        /// The queue's name.
         name: &'a str,
     },
 }
@@ -63,7 +64,7 @@ pub enum TargetKind {
 }
 
 impl Target<'_> {
-    /// Its kind.
+    /// The kind of this target.
     #[must_use]
     pub fn kind(&self) -> TargetKind {
         match self {
@@ -81,7 +82,7 @@ pub struct Rule {
     pub path: &'static str,
     /// The action that the caller must be allowed to do.
     pub action: Action,
-    /// What it is checked against.
+    /// The kind of target that the action is checked against.
     pub target: TargetKind,
 }
 
@@ -90,25 +91,24 @@ impl Rule {
         Self { path, action, target }
     }
 
-    /// The same RPC, checked against a queue that it sends messages to: the caller needs the right to send
-    /// there.
+    /// The rule of the same RPC for a queue that it sends messages to, which needs the permission to send.
     #[must_use]
     pub const fn as_send(self) -> Self {
         Self { action: Action::Send, target: TargetKind::Queue, ..self }
     }
 
-    /// The same call with an option that needs the right to manage its target.
+    /// The rule of the same RPC with an option that needs the permission to manage its target.
     #[must_use]
     pub const fn as_manage(self) -> Self {
         Self { action: Action::Manage, ..self }
     }
 }
 
-/// The caller may not do this. The text says no more than that.
+/// The caller lacks the permission. The message deliberately says no more than that.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{action:?} is not allowed here for this caller")]
 pub struct Denied {
-    /// What was refused.
+    /// The action that was denied.
     pub action: Action,
 }
 
@@ -149,8 +149,8 @@ impl Authorizer for DenyAll {
 /// Asks `authorizer` whether `caller` may use the RPC of `rule` on `target`.
 ///
 /// # Errors
-/// [`Denied`], also when the target is not of the rule's kind: a handler that mixes them up refuses
-/// everything.
+/// [`Denied`], also when the target is not of the rule's kind, so that a handler that mixes them up fails
+/// closed.
 pub fn check(
     authorizer: &dyn Authorizer,
     caller: &Caller,

@@ -1,18 +1,18 @@
-//! The name of a caller, and its form between nodes.
+//! The identity of a caller, and its encoding between nodes.
 
-/// Stands before the name of a [`Principal::Vouched`]. No login gives a name this prefix.
+/// The prefix of an encoded [`Principal::Vouched`]. No authenticated name has this prefix.
 pub(crate) const VOUCHED_PREFIX: &str = "vouched:";
 
-/// Who calls.
+/// The identity of a caller.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Principal {
     /// The caller gave no name, or access control is off.
     #[default]
     Anonymous,
-    /// A name that was proven.
+    /// An authenticated name.
     Named(String),
-    /// The same, and a gateway has checked the call against permissions of its own protocol. It needs no rule
-    /// that allows it. Rules that deny, and the caller's quota, hold.
+    /// An authenticated name whose call a gateway has checked against its own protocol's permissions. The
+    /// call needs no allow rule, but deny rules and the caller's quota still apply.
     Vouched(String),
 }
 
@@ -32,7 +32,7 @@ impl Principal {
         }
     }
 
-    /// How it is carried over the node port, in `phalanx-principal`.
+    /// Encodes the principal for the `phalanx-principal` header between nodes.
     #[must_use]
     pub fn to_header(&self) -> String {
         match self {

@@ -95,8 +95,10 @@ pub const GET_TOPIC: Rule = Rule::new("/phalanx.v1.Topics/GetTopic", Action::Obs
 /// `Topics.ListTopics`.
 pub const LIST_TOPICS: Rule =
     Rule::new("/phalanx.v1.Topics/ListTopics", Action::Observe, TargetKind::Namespace);
-/// `Topics.CreateSubscription`: checked for the topic. Here and below, that of a mere subscriber is checked
-/// for itself. So is a standalone one, and for its topic only when it is created or gets other conditions.
+/// `Topics.CreateSubscription`: checked for the topic.
+///
+/// In this and the following rules, a caller that may only subscribe is checked for the subscription instead.
+/// So is a standalone subscription, whose topic is checked only when it is created or its conditions change.
 pub const CREATE_SUBSCRIPTION: Rule =
     Rule::new("/phalanx.v1.Topics/CreateSubscription", Action::Manage, TargetKind::Queue);
 /// `Topics.UpdateSubscription`: checked for the topic.
@@ -125,7 +127,7 @@ pub const READ_LOG: Rule = Rule::new("/phalanx.v1.Topics/ReadLog", Action::Brows
 pub const APPEND: Rule = Rule::new("/phalanx.v1.Logs/Append", Action::Send, TargetKind::Queue);
 /// `Logs.Fetch`.
 pub const FETCH: Rule = Rule::new("/phalanx.v1.Logs/Fetch", Action::Browse, TargetKind::Queue);
-/// `Logs.WaitForRecords`: its answer has no messages.
+/// `Logs.WaitForRecords`: its response has no messages.
 pub const WAIT_FOR_RECORDS: Rule =
     Rule::new("/phalanx.v1.Logs/WaitForRecords", Action::Observe, TargetKind::Queue);
 /// `Logs.FindOffset`.
@@ -165,7 +167,7 @@ pub const QUEUE_HISTORY: Rule =
 /// `Stats.ClusterHistory`: the queues are checked one by one.
 pub const CLUSTER_HISTORY: Rule =
     Rule::new("/phalanx.v1.Stats/ClusterHistory", Action::Observe, TargetKind::Namespace);
-/// `Stats.ListNamespaces`: checked for any one namespace; those in the answer are checked one by one.
+/// `Stats.ListNamespaces`: checked for any one namespace. Those in the response are checked one by one.
 pub const LIST_NAMESPACES: Rule =
     Rule::new("/phalanx.v1.Stats/ListNamespaces", Action::Observe, TargetKind::Namespace);
 /// `Records.GetRecord`.
@@ -236,7 +238,7 @@ pub const REVOKE_ACCESS_KEYS: Rule =
     Rule::new("/phalanx.v1.AccessControl/RevokeAccessKeys", Action::Manage, TargetKind::Cluster);
 /// `AccessControl.Check`: about another caller, it is checked like `ListAccess`, too.
 pub const CHECK: Rule = Rule::new("/phalanx.v1.AccessControl/Check", Action::Identify, TargetKind::Cluster);
-/// `AccessControl.ReadAudit`: each entry is checked by itself.
+/// `AccessControl.ReadAudit`: the entries are checked one by one.
 pub const READ_AUDIT: Rule =
     Rule::new("/phalanx.v1.AccessControl/ReadAudit", Action::Observe, TargetKind::Namespace);
 
@@ -246,7 +248,8 @@ pub const LIST_GATEWAYS: Rule =
 /// `Gateways.AskGateway`: the gateway checks each object.
 pub const ASK_GATEWAY: Rule =
     Rule::new("/phalanx.v1.Gateways/AskGateway", Action::Identify, TargetKind::Cluster);
-/// `Gateways.AttachGateway`: who is attached reads the questions of all callers, and is believed.
+/// `Gateways.AttachGateway`: an attached gateway sees the requests of all callers, and its responses are
+/// trusted.
 pub const ATTACH_GATEWAY: Rule =
     Rule::new("/phalanx.v1.Gateways/AttachGateway", Action::Manage, TargetKind::Cluster);
 

@@ -1,4 +1,5 @@
-//! One attempt at a live move: the rows, then the changes, and while the queue is closed the last of those.
+//! One attempt at a live move. It copies the queue's rows, replays the changes made in the meantime, and
+//! closes the queue only for the last few changes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,15 +22,15 @@ use crate::routing::dependencies;
 use crate::routing::node_state::NodeState;
 use crate::routing::remote_command::run_local;
 
-/// Time that the destination has for the last changes.
+/// How long the queue may stay closed while the destination applies the last changes.
 const CLOSED_TIME: Duration = Duration::from_millis(600);
-/// A move is given up if the destination has not gained on the source for this long.
+/// A move is aborted if the destination's backlog of changes has not shrunk for this long.
 const GAIN_TIMEOUT: Duration = Duration::from_secs(60);
-/// Time between two notes of the progress in the catalog.
+/// Interval between progress reports to the catalog.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
-/// Time between two looks at the room on the disks.
+/// Interval between checks of the free disk space.
 const ROOM_INTERVAL: Duration = Duration::from_millis(100);
-/// Time between two looks at the streams of the closed queues.
+/// Interval between checks whether the closed queues still have streams.
 const STREAMS_POLL: Duration = Duration::from_millis(1);
 
 pub(super) struct Attempt<'a> {
@@ -44,7 +45,8 @@ impl<'a> Attempt<'a> {
         Self { state, source, wanted, copied_bytes: AtomicU64::new(0) }
     }
 
-    /// On success the queue is closed, and the destination has proved that it has the same state.
+    /// Runs the attempt. On success the queue is closed, and the destination has proved that it has the same
+    /// state.
     pub(super) async fn run(&self) -> Result<(), MoveFailure> {
         let migration = self.wanted.migration;
         let uids = self.mark_queues().await?;
@@ -65,7 +67,8 @@ impl<'a> Attempt<'a> {
         if outcome.is_ok() {
             self.wait_for_streams(&uids).await;
         } else {
-            // Clients need not wait for the catalog. If this fails, its next step reopens the queue.
+            // Reopen directly, so that clients need not wait for the catalog. If this fails, the catalog's
+            // next step reopens the queue.
             _ = self.hand_over(HandOverStep::Reopen, Vec::new()).await;
         }
         outcome
@@ -82,7 +85,8 @@ impl<'a> Attempt<'a> {
         let mut all: Vec<QueueUid> = all.unwrap_or_default();
         // Later subscriptions come through the journal, or are created on the destination.
         all.retain(|uid| *uid <= migration.id);
-        // This reopens what an earlier attempt has closed. Only then can all of them be created.
+        // This reopens queues that an earlier attempt has closed. Until then, pending creations cannot
+        // complete.
         self.hand_over(HandOverStep::Copy, all.clone()).await?;
         let created = catalog.wait_until(|machine| {
             let catalog = machine.catalog_state()?;
@@ -93,8 +97,8 @@ impl<'a> Attempt<'a> {
         self.hand_over(HandOverStep::Copy, all.clone()).await.map(|()| all)
     }
 
-    /// Returns when the rest of the copy does not fit. Clients need the space first, so the move is given up
-    /// before a message is refused.
+    /// Returns when the rest of the copy does not fit on the disks. Clients have priority, so the move is
+    /// aborted before any send is rejected for lack of space.
     async fn watch_room(&self, total_bytes: u64) -> String {
         loop {
             let copied_bytes = self.copied_bytes.load(Ordering::Relaxed);
@@ -105,8 +109,8 @@ impl<'a> Attempt<'a> {
         }
     }
 
-    /// The streams of the closed queues may still be reading the bodies of auto-acknowledged messages, which
-    /// the source deletes after the switch.
+    /// Waits for the streams of the closed queues. They may still be reading the bodies of auto-acknowledged
+    /// messages, which the source deletes after the switch.
     async fn wait_for_streams(&self, uids: &[QueueUid]) {
         let until = Instant::now() + CLOSED_TIME;
         while self.state.dispatcher.directory.has_auto_ack_streams_of(uids) && Instant::now() < until {
@@ -153,7 +157,7 @@ impl<'a> Attempt<'a> {
         if self.wanted.migration.is_automatic && is_backup_running(self.state).await {
             return Err(MoveFailure::Final("the switch would have failed a running backup".to_owned()));
         }
-        // Without a catalog, the queue would stay closed.
+        // This checks that the catalog is available. Without it, the queue would stay closed.
         Ok(self.report_progress().await?)
     }
 
@@ -196,12 +200,14 @@ impl<'a> Attempt<'a> {
     }
 }
 
-/// An operator's move gets more time with each attempt, so that a slow cluster can move queues, too.
+/// How long the queue may stay closed. An operator's move gets more time with each attempt, so that a slow
+/// cluster can also move queues.
 fn closed_time(migration: Migration) -> Duration {
     if migration.is_automatic { CLOSED_TIME } else { CLOSED_TIME * migration.attempts }
 }
 
-/// The balancer does not try again: for a waiting client, the pauses could add up.
+/// The failure after a timeout. The balancer's moves are not retried, because the pauses could add up for a
+/// waiting client.
 fn too_slow(migration: Migration) -> MoveFailure {
     let why = "the last changes took too long".to_owned();
     if migration.is_automatic { MoveFailure::Final(why) } else { MoveFailure::Interrupted(why) }

@@ -1,8 +1,8 @@
-//! The numbered steps that a live move writes to the destination's log.
+//! Writes the numbered steps of a live move to the destination shard's log.
 //!
-//! Digests include machine times, and two shards may have different ones. Then the destination gets shifted
-//! times and compares only counters, while a *witness* on this node takes the same steps unshifted, and
-//! compares the digest.
+//! Digests include machine times, which may differ between two shards. In that case the destination gets
+//! shifted times and compares only counters. A *witness*, a temporary state machine on this node, applies the
+//! same steps unshifted and compares the digest.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -24,7 +24,7 @@ use crate::routing::node_state::NodeState;
 use crate::routing::remote_command::{reply_result, run_local, run_with_retry, runs_of};
 use crate::status;
 
-/// Most messages in a page row.
+/// Maximum number of messages in a page row.
 const PAGE_MESSAGES_MAX: usize = 64;
 
 pub(super) struct Destination<'a> {
@@ -33,13 +33,13 @@ pub(super) struct Destination<'a> {
     migration: Migration,
     copied_bytes: &'a AtomicU64,
     last_step: u64,
-    /// Its machine time minus the source's, ms.
+    /// The destination's machine time minus the source's, in milliseconds.
     shift_ms: i64,
-    /// Only with a shift. It keeps no payloads.
+    /// The witness, if the machine times differ. It keeps no payloads.
     witness: Option<Box<Machine>>,
     /// The uid in the keys of the rows that are being sent.
     row_uid: Option<QueueUid>,
-    /// The page rows among them.
+    /// The number of page rows that have been sent for that uid.
     page_count: usize,
 }
 
@@ -87,8 +87,8 @@ impl<'a> Destination<'a> {
         self.restore(unsent).await
     }
 
-    /// Has the indexes of the last queue built in slices. In one entry, that would hold up the other queues
-    /// of the destination.
+    /// Makes the destination build the indexes of the last queue in several steps. Doing it in one entry
+    /// would stall the destination's other queues.
     pub(super) async fn prepare_queue(&mut self) -> Result<(), MoveFailure> {
         for _ in 0..self.preparing_steps() {
             self.catch_up(CatchUp { only_prepares: true, ..CatchUp::default() }).await?;

@@ -1,8 +1,10 @@
-//! Moves a queue to another shard while it is open (ADR 0071).
+//! Moves a queue to another shard while it stays open for clients (ADR 0071).
 //!
-//! The leader of the source runs each attempt up to the switch in the catalog. The catalog's leader does the
-//! rest, as in [`super::queue_migration`]. Invariant: only the task that began an attempt asks for its
-//! switch, so until then it may reopen the queue by itself.
+//! The source shard's leader runs each attempt up to the switch in the catalog. The catalog's leader does the
+//! rest, as in [`super::queue_migration`].
+//!
+//! Invariant: only the task that began an attempt requests its switch, so until then that task may reopen the
+//! queue without asking the catalog.
 
 mod attempt;
 mod destination;
@@ -23,9 +25,9 @@ use crate::routing::remote_command::run_with_retry;
 use crate::status::{self, Reason};
 use attempt::Attempt;
 
-/// Attempts after which a move is given up.
+/// Number of attempts after which a move is aborted.
 const ATTEMPTS_MAX: u32 = 8;
-/// While a queue moves: time between two looks at whether this node leads its shard.
+/// Interval between checks whether this node leads the source shard, while a queue is moving.
 const LEADER_POLL: Duration = Duration::from_millis(50);
 
 /// The move that the catalog asks for.
@@ -50,9 +52,9 @@ impl WantedMove {
 
 /// Why an attempt has ended without a switch.
 enum MoveFailure {
-    /// Another attempt may succeed.
+    /// A retry may succeed.
     Interrupted(String),
-    /// The move is given up.
+    /// The move is aborted.
     Final(String),
 }
 
@@ -65,13 +67,13 @@ impl From<String> for MoveFailure {
 impl From<Status> for MoveFailure {
     fn from(error: Status) -> Self {
         let why = error.message().to_owned();
-        // A shard may not have heard of the feature level yet.
+        // `Unsupported` is retried, because a shard may not have learned the new feature level yet.
         let may_pass = status::is_transient(&error) || status::has_reason(&error, Reason::Unsupported);
         if may_pass { Self::Interrupted(why) } else { Self::Final(why) }
     }
 }
 
-/// Carries out the moves away from shards that this node leads, until it stops.
+/// Executes the moves whose source shard this node leads, until the node stops.
 pub async fn run(state: Arc<NodeState>) {
     let work = async {
         while let Some(wanted) = state.catalog().wait_until(WantedMove::find).await {
@@ -90,7 +92,8 @@ pub async fn run(state: Arc<NodeState>) {
     state.stop.run_until_cancelled(work).await;
 }
 
-/// `None`: the catalog did not answer, or wants something else by now.
+/// Makes one attempt at a move. Returns `None` if the catalog did not respond, the move has changed, or the
+/// attempt was interrupted.
 async fn make_attempt(state: &NodeState, source: &Replica, asked: WantedMove) -> Option<()> {
     if asked.migration.attempts >= ATTEMPTS_MAX {
         let why = "its shard changed its leader, or queues were created beside it, during every attempt";
@@ -100,7 +103,8 @@ async fn make_attempt(state: &NodeState, source: &Replica, asked: WantedMove) ->
     let current = |machine: &Machine| {
         WantedMove::find(machine).filter(|now| now.migration.id == id && !now.migration.is_outdated)
     };
-    // This node's copy of the catalog may be behind. Each attempt takes uids above its id.
+    // This node's copy of the catalog may be stale. Each attempt reserves uids above its id, which shows when
+    // the copy has the attempt.
     let begun = |machine: &Machine| (machine.catalog_state()?.last_uid() > id).then(|| current(machine));
     let wanted = state.catalog().wait_until(begun).await?.filter(|wanted| wanted.from == source.id())?;
     let mut over = state.catalog().wait_until(|machine| current(machine).is_none().then_some(())).boxed();
@@ -126,7 +130,7 @@ async fn give_up(state: &NodeState, wanted: WantedMove, reason: String) -> Optio
     record(state, StepMove { reason, ..wanted.step(MoveStep::GiveUp) }).await.ok().map(drop)
 }
 
-/// Returns the id of the newest attempt.
+/// Records a step of the move in the catalog. Returns the id of the newest attempt.
 async fn record(state: &NodeState, step: StepMove) -> Result<u64, Status> {
     run_with_retry(state, CATALOG, CommandKind::StepMove(step)).boxed().await
 }

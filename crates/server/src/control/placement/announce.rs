@@ -11,12 +11,13 @@ use crate::replica::CATALOG;
 use crate::routing::node_state::NodeState;
 use crate::routing::remote_command::run_on_leader;
 
-/// Time that the catalog's leader has to store the row.
+/// Timeout for the catalog's leader to store the row.
 const ANNOUNCE_DEADLINE: Duration = Duration::from_secs(5);
-/// Time between two checks. The copy of the catalog is stale at first, and zone and level may come later.
+/// Interval between checks. One check is not enough: the local catalog is stale at first, and the zone and
+/// the feature level may change later.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Runs until the node stops. While `zone` is not known, the catalog keeps the last one.
+/// Runs until the node stops. While `zone` is unknown, the catalog keeps the previous zone.
 pub async fn run(state: Arc<NodeState>, zone: Arc<OnceLock<String>>) {
     let work = async {
         let is_listed = state.catalog().wait_until(|machine| {
@@ -43,7 +44,7 @@ pub async fn run(state: Arc<NodeState>, zone: Arc<OnceLock<String>>) {
     state.stop.run_until_cancelled(work).await;
 }
 
-/// The command that corrects this node's row; `None` if it is right.
+/// The command that updates this node's row, or `None` if the row is up to date.
 fn update(state: &NodeState, catalog: &Catalog, zone: Option<&String>) -> Option<JoinNode> {
     let row = catalog.node(state.node()).filter(|row| row.disk_id == state.identity.store_id)?;
     let machine = if catalog.level() >= AUTO_BALANCE_LEVEL { state.config.machine() } else { "" };

@@ -14,13 +14,13 @@ use crate::routing::node_state::NodeState;
 use crate::routing::router::{self, Leader};
 use crate::status::{self, Reason};
 
-/// Time that a group's leader has for one step, which is a change of members or a transfer of leadership.
+/// Timeout for a group's leader to complete one step: a membership change or a leadership transfer.
 const STEP_DEADLINE: Duration = Duration::from_secs(15);
 
-/// Asks the leader of a group to take one step, on whichever node it is.
+/// Asks a group's leader, local or remote, to take one step.
 ///
 /// # Errors
-/// Why the leader could not be reached, or refused.
+/// The leader could not be reached, or rejected the request.
 pub async fn request_step(state: &NodeState, request: ArrangeRequest) -> Result<ArrangeResponse, Status> {
     match router::find_leader_for_node(state, request.group).await? {
         Leader::Local(replica) => take_step(state, &replica, request).await,
@@ -87,7 +87,7 @@ fn target_replicas(state: &NodeState, replica: &Replica, request: &ArrangeReques
     wanted.collect()
 }
 
-/// Transfers the leadership to a node, if it does not lead already; 0: to none.
+/// Transfers the leadership to `node`. Does nothing if `node` is 0 or already leads.
 async fn transfer_to_node(state: &NodeState, replica: &Replica, node: NodeId) -> Result<(), Status> {
     let status = replica.group.status();
     if node == 0 || status.leader.is_some_and(|(_, leader)| leader == node) {

@@ -1,17 +1,18 @@
-//! Chooses the voters of the catalog. Every node has a replica of it, and an odd number of them votes.
+//! Chooses the voters of the catalog. Every node has a replica of the catalog, and an odd number of these are
+//! voters.
 
 use phalanx_state_machine::command::{GroupRow, NodeState, ReplicaRow};
 use phalanx_state_machine::ids::NodeId;
 
 use super::plan::{PlacementInput, other_voters, round_down_to_odd, voters};
 
-/// Most replicas of the catalog that vote.
+/// Maximum number of voters of the catalog.
 const VOTERS_MAX: usize = 5;
-/// Fewest voters that survive the loss of one.
+/// The smallest number of voters that tolerates the loss of one.
 const TOLERANT_VOTERS_MIN: usize = 3;
 
 impl PlacementInput {
-    /// The replicas of the catalog and their votes; `None` if they are as they should be.
+    /// The catalog's desired replicas and their roles, or `None` if nothing needs to change.
     pub(super) fn place_catalog(&self, row: &GroupRow) -> Option<Vec<ReplicaRow>> {
         let current: Vec<NodeId> = voters(&row.replicas).collect();
         if let Some(next) = current.iter().find_map(|node| self.pass_vote(row, *node)) {
@@ -34,7 +35,8 @@ impl PlacementInput {
         self.targets.get(&node).is_none_or(|target| target.state == NodeState::Removed)
     }
 
-    /// As many voters as possible, unless fewer survive the loss of a zone or machine that those would not.
+    /// Chooses as many voters as possible, unless a smaller set survives the loss of a zone or machine that
+    /// the larger set would not.
     fn best_voters(&self, row: &GroupRow) -> Vec<NodeId> {
         let may_vote = |replica: &&ReplicaRow| {
             if replica.learner {
@@ -58,9 +60,9 @@ impl PlacementInput {
         if self.exposure(&few) < self.exposure(&many) { few } else { many }
     }
 
-    /// The voters after one that has to go has passed its vote to a learner. If no learner can take it, the
-    /// node keeps its vote, unless the others are as safe without it. Two voters would not survive the loss
-    /// of one.
+    /// The voters after a departing `node` has passed its vote to a learner. If no learner can take the vote,
+    /// the node keeps it (`None`), unless the remaining voters are as safe without it. Two voters would not
+    /// survive the loss of one.
     fn pass_vote(&self, row: &GroupRow, node: NodeId) -> Option<Vec<NodeId>> {
         if !self.must_be_vacated(node) {
             return None;
@@ -78,7 +80,7 @@ impl PlacementInput {
             if others.len() < TOLERANT_VOTERS_MIN {
                 return None;
             }
-            // An even number of votes tolerates no more failures than one vote less.
+            // An even number of voters tolerates no more failures than the next lower odd number.
             let cost =
                 |one: &NodeId| (!self.accepts_replicas(*one), self.crowding(*one, &others, others.len()));
             let worst = others.iter().copied().max_by_key(cost)?;

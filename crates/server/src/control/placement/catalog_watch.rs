@@ -1,9 +1,9 @@
-//! Follows the catalog on every node: updates the addresses of the other nodes, opens the replicas that are
-//! assigned to this one, and deletes those that were removed.
+//! Applies the catalog's placement on every node: updates the addresses of the other nodes, opens the
+//! replicas that are assigned to this node, and deletes those that were removed.
 //!
-//! This node's copy of the rows may be stale. That is safe, since the catalog assigns slots in rising order
-//! and never again. So a replica was removed for good if no row has its slot and the copy knows a newer one.
-//! And a disk never opens a replica again that it has had before.
+//! This node's copy of the catalog may be stale. That is safe, because the catalog assigns slots in ascending
+//! order and never reuses one. So a replica has been removed permanently if no row has its slot and the copy
+//! knows a newer slot. Also, a disk never reopens a replica that it has removed.
 //!
 //! Invariant: the identity file names a replica before it is opened, and marks it as removed before any of
 //! its data is deleted.
@@ -27,11 +27,11 @@ use crate::identity::{PlanNode, ReplicaRecord};
 use crate::replica::CATALOG;
 use crate::routing::node_state::NodeState;
 
-/// Pause before a failed step is tried again.
+/// Delay before a failed step is retried.
 const RETRY: Duration = Duration::from_secs(1);
 /// How long running calls may hold a removed replica.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time between two checks whether they have released it.
+/// Interval between checks whether running calls have released a removed replica.
 const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// What has to change for this node's replica of one group.
@@ -78,7 +78,7 @@ async fn follow_catalog(state: &Arc<NodeState>, replica_manager: &ReplicaManager
     }
 }
 
-/// Begins the groups of new shards, each once. `false`: a replica is still being opened.
+/// Initializes the Raft group of each new shard once. Returns `false` if a replica is still being opened.
 fn found_shards(state: &NodeState, manager: &ReplicaManager, founded: &mut BTreeSet<RaftGroupId>) -> bool {
     let rows: Vec<GroupRow> = state.catalog().group.read(|machine| {
         let rows = machine.catalog_state().into_iter().flat_map(Catalog::groups);
@@ -133,7 +133,7 @@ fn nodes_by_group(catalog: &Catalog) -> BTreeMap<RaftGroupId, Vec<NodeId>> {
     catalog.groups().map(|row| (row.group, nodes_of_group(row))).collect()
 }
 
-/// Opens and removes replicas according to the rows. `false`: something is left, and has to be tried again.
+/// Opens and removes replicas according to the rows. Returns `false` if something is left to retry.
 async fn apply_rows(
     state: &Arc<NodeState>,
     replica_manager: &ReplicaManager,
@@ -174,7 +174,7 @@ fn change_for(
     last_replica: Option<ReplicaRecord>,
 ) -> ReplicaChange {
     let is_mine = |replica: ReplicaId, node| node == own && replica_slot(replica) > since;
-    // A founder that is to leave already may be needed for the first election.
+    // A founder that is already scheduled to leave may still be needed for the first election.
     let is_founder = |one: &&ReplicaRow| row.founders.iter().any(|founder| founder.replica == one.replica);
     let mut needed = row.replicas.iter().chain(row.leaving.iter().filter(is_founder));
     let wanted = needed.find(|one| is_mine(one.replica, one.node)).map(|one| one.replica);
@@ -214,7 +214,8 @@ async fn open(
     Ok(())
 }
 
-/// Closes a replica that is no longer a member, and deletes its data. `false` while it is being opened.
+/// Closes a replica that was removed from its group, and deletes its data. Returns `false` if the replica is
+/// still being opened.
 async fn close_and_remove(
     state: &NodeState,
     replica_manager: &ReplicaManager,
@@ -263,7 +264,7 @@ async fn delete_data(
     Ok(())
 }
 
-/// Introduces this node to the others.
+/// The `Hello` request with which this node introduces itself to the others.
 #[must_use]
 pub fn hello_request(state: &NodeState) -> HelloRequest {
     let identity = &state.identity;

@@ -1,8 +1,8 @@
-//! Failure domains: how the voters of a group lie in zones and on machines.
+//! Failure domains: how a group's voters are distributed over zones and machines.
 //!
-//! A node that names no zone or no machine counts as having one of its own. Machines lie within zones, and
-//! each further voter in a domain costs at least as much as the last. So choosing or exchanging one voter at
-//! a time ends at the best spread there is.
+//! A node without a zone or machine counts as having one of its own. Machines are nested in zones, and each
+//! additional voter in a domain costs at least as much as the previous one. So a greedy search, which chooses
+//! or exchanges one voter at a time, finds the optimal distribution.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use phalanx_state_machine::ids::{NodeId, RaftGroupId};
 
 use super::plan::{PlacementInput, voters};
 
-/// What nodes may share, and lose together.
+/// A kind of failure domain: something that nodes share, and whose failure takes them all down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DomainKind {
     /// `node.machine`.
@@ -55,7 +55,7 @@ impl PlacementInput {
         [DomainKind::Machine, DomainKind::Zone].map(|kind| self.critical_domain(kind, nodes).is_some())
     }
 
-    /// What it costs to have `node` vote beside `others`, in a group that is to have `voter_count` voters.
+    /// The cost of adding `node` to the voters `others`, in a group that will have `voter_count` voters.
     pub(super) fn crowding(&self, node: NodeId, others: &[NodeId], voter_count: usize) -> Crowding {
         let on_machine = self.count_beside(DomainKind::Machine, node, others);
         let in_zone = self.count_beside(DomainKind::Zone, node, others);

@@ -1,8 +1,10 @@
-//! Admits new disks to the cluster, and refuses those that were given up.
+//! Admits new disks to the cluster, and rejects disks that were retired.
 //!
-//! A new disk asks any member, and the catalog decides. Invariant: a disk gets a node id only if no other
-//! disk has it, or if the last one was given up by an administrator (`phalanx cluster replace` or `remove`).
-//! Every node that knows of it refuses a disk that was given up, for ever.
+//! A new disk may ask any member, and the catalog decides.
+//!
+//! Invariant: a disk gets a node id only if no other disk has it, or if an administrator has retired the
+//! previous disk (`phalanx cluster replace` or `remove`). Every node that knows of a retirement rejects that
+//! disk permanently.
 
 use std::time::Duration;
 
@@ -19,13 +21,13 @@ use crate::routing::node_state::NodeState;
 use crate::routing::remote_command::run_on_leader;
 use crate::status;
 
-/// Time that the catalog's leader has to decide.
+/// Timeout for the catalog's leader to decide.
 const DECIDE_DEADLINE: Duration = Duration::from_secs(5);
 
-/// Asks the catalog to admit a disk. Returns the plan that the disk needs.
+/// Asks the catalog to admit a disk. Returns the cluster plan for that disk.
 ///
 /// # Errors
-/// Why the disk is not admitted, or why no decision is possible now.
+/// The reason why the disk is rejected, or why no decision is possible at the moment.
 pub async fn admit(state: &NodeState, request: JoinRequest) -> Result<JoinResponse, Status> {
     let store = read_id(&request.store_id).ok_or_else(|| status::invalid("store_id", "is malformed"))?;
     let has_cluster = state.catalog().wait_until(|machine| machine.catalog_state()?.cluster());
@@ -44,7 +46,7 @@ pub async fn admit(state: &NodeState, request: JoinRequest) -> Result<JoinRespon
         client_address: request.client_address,
         peer_address: request.peer_address,
         zone: request.zone,
-        // The node announces it once it knows the feature level.
+        // The node announces its machine once it knows the feature level.
         machine: String::new(),
         is_new: request.is_new,
     };
@@ -65,7 +67,7 @@ pub async fn admit(state: &NodeState, request: JoinRequest) -> Result<JoinRespon
     }
 }
 
-/// Why a node with an older version must not take part: it would not know all commands that others apply.
+/// The reason to reject a node whose version is too old to apply all commands of the cluster's feature level.
 fn version_problem(catalog: &Catalog, level: u32) -> Option<String> {
     let (level, needed) = (level.max(1), catalog.level());
     (level < needed).then(|| {
@@ -84,8 +86,8 @@ fn current_plan(catalog: &Catalog, cluster: Id128) -> ClusterPlan {
     ClusterPlan { cluster, nodes: nodes_of(catalog), groups: groups.collect(), level: catalog.level() }
 }
 
-/// Why a disk that says hello is refused. A stale copy of the catalog is no problem: `since` only rises with
-/// each new disk of a node.
+/// The reason to reject a disk that sends `Hello`, if any. A stale copy of the catalog is harmless, because
+/// `since` only increases with each new disk of a node.
 #[must_use]
 pub fn refusal_reason(catalog: &Catalog, hello: &HelloRequest) -> Option<String> {
     let node = hello.node;
@@ -108,13 +110,14 @@ pub fn refusal_reason(catalog: &Catalog, hello: &HelloRequest) -> Option<String>
     }
 }
 
-/// The refusal of a node that was removed. Nodes of all versions send it, and its receiver compares it.
+/// The rejection of a node that was removed. The text must not change: nodes of all versions send it, and the
+/// receiver compares it.
 #[must_use]
 pub fn removal_notice(node: NodeId) -> String {
     format!("node {node} was removed from the cluster")
 }
 
-/// Whether the catalog will admit the new disk that says hello, once it has a leader.
+/// Whether the catalog will admit the new disk that sends `Hello`, once the catalog has a leader.
 #[must_use]
 pub fn expects_disk(catalog: &Catalog, hello: &HelloRequest) -> bool {
     let row = catalog.node(hello.node);

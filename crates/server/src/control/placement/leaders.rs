@@ -1,7 +1,7 @@
-//! Spreads leaderships over the nodes, on the catalog's leader.
+//! Balances leaderships across the nodes. Runs on the catalog's leader.
 //!
-//! A node may share no group with the busiest one, so leaderships are passed along chains of nodes. When no
-//! chain is left, the spread is as even as the replicas allow.
+//! An underloaded node may share no group with the busiest node, so leaderships are passed along chains of
+//! nodes. When no such chain is left, the distribution is as even as the replica placement allows.
 
 use std::cmp::Reverse;
 use std::collections::btree_map::Entry;
@@ -15,17 +15,17 @@ use super::plan::{PlacementInput, voters};
 use super::{arrange, reconcile};
 use crate::routing::node_state::NodeState;
 
-/// Time between two looks at the leaders. Every node has been greeted since the last one.
+/// Interval between checks of the leaders. It is long enough for every node to be probed in between.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// A node gets leaderships once it has been ready for this long, so one that keeps failing gets none.
+/// A node gets leaderships only after it has been ready for this long, so that a flapping node gets none.
 const STEADY_MIN: Duration = Duration::from_secs(10);
-/// Pause after a failed transfer, which may have held up its group.
+/// Back-off after a failed transfer, which may have stalled its group.
 const FAILURE_PAUSE: Duration = Duration::from_secs(5);
 
 /// The leader of each group that has one.
 pub type Leaders = BTreeMap<RaftGroupId, NodeId>;
 
-/// The groups that should get another leader, each with that one.
+/// Plans the leadership transfers. Returns the new leader of each group that should get one.
 #[must_use]
 pub fn plan_transfers(
     input: &PlacementInput,
@@ -46,7 +46,8 @@ pub fn plan_transfers(
     planned
 }
 
-/// Transfers that take a leadership from one node, and give one to a node that has at least two fewer.
+/// Finds a chain of transfers that takes one leadership from a node, and gives one to a node that leads at
+/// least two groups fewer.
 fn find_chain(leaders: &Leaders, candidates: &BTreeMap<RaftGroupId, Vec<NodeId>>) -> Option<Leaders> {
     let mut led: BTreeMap<NodeId, Vec<RaftGroupId>> = BTreeMap::new();
     // The catalog comes last, so that it is moved only if no shard will do.
@@ -56,7 +57,7 @@ fn find_chain(leaders: &Leaders, candidates: &BTreeMap<RaftGroupId, Vec<NodeId>>
     let groups_of = |node: NodeId| led.get(&node).map_or(&[][..], Vec::as_slice);
     let mut sources: Vec<NodeId> = led.keys().copied().collect();
     sources.sort_by_key(|node| Reverse(groups_of(*node).len()));
-    // Shared by all searches: what a busier node has reached in vain is of no use to a later one.
+    // Shared by all searches: a node that was useless for a busier source is also useless for a later one.
     let mut reached_by: BTreeMap<NodeId, Option<RaftGroupId>> = BTreeMap::new();
     for source in sources {
         let Entry::Vacant(entry) = reached_by.entry(source) else { continue };
@@ -84,7 +85,8 @@ fn find_chain(leaders: &Leaders, candidates: &BTreeMap<RaftGroupId, Vec<NodeId>>
     None
 }
 
-/// Spreads the leaders for `cluster rebalance`. `false` if they are even, or none could be moved.
+/// Balances the leaders for `cluster rebalance`. Returns `false` if they are balanced, or no transfer
+/// succeeded.
 pub(super) async fn spread_now(state: &NodeState, input: &PlacementInput) -> bool {
     let asked =
         input.groups.keys().map(|group| async { Some((*group, state.peers.ask_leader(*group).await?)) });
@@ -97,14 +99,14 @@ pub(super) async fn spread_now(state: &NodeState, input: &PlacementInput) -> boo
     has_moved
 }
 
-/// Keeps the leaders spread. Never returns.
+/// Keeps the leaders balanced. Never returns.
 pub(super) async fn keep_spread(state: &NodeState) {
     let mut last_plan = Leaders::new();
     loop {
         phalanx_raft::sleep_about(CHECK_INTERVAL).await;
         let transfers = automatic_transfers(state).unwrap_or_default();
-        // One look may precede the news of an operator's transfer. And while leaders change by themselves,
-        // as under overload, transfers would only add to that.
+        // Act only on a plan that is the same twice in a row. A single check may miss an operator's transfer,
+        // and while leaders keep changing, as under overload, transfers would only add to the churn.
         if std::mem::take(&mut last_plan) != transfers {
             last_plan = transfers;
             continue;
@@ -132,7 +134,7 @@ fn automatic_transfers(state: &NodeState) -> Option<Leaders> {
         leaders.extend(peer.presence.lock().led_groups.iter().map(|group| (*group, node)));
     }
     leaders.extend(led_sizes(state).into_keys().map(|group| (group, state.node())));
-    // A new leader would begin the copy of a moving queue again.
+    // A new leader of a moving queue's shard would have to restart the copy.
     let source =
         state.catalog().group.read(|machine| Some(machine.catalog_state()?.migrating().next()?.group));
     let may_lead =
@@ -140,7 +142,7 @@ fn automatic_transfers(state: &NodeState) -> Option<Leaders> {
     Some(plan_transfers(&input, &leaders, &may_lead))
 }
 
-/// The groups that this node leads, each with the size of a copy, bytes.
+/// The groups that this node leads, each with the size of a replica in bytes.
 #[must_use]
 pub fn led_sizes(state: &NodeState) -> BTreeMap<RaftGroupId, u64> {
     let led = state.replicas().into_iter().filter(|replica| replica.is_leader());
@@ -158,7 +160,8 @@ fn is_held(state: &NodeState) -> bool {
 async fn transfer(state: &NodeState, group: RaftGroupId, node: NodeId) -> bool {
     let outcome = arrange::transfer_leadership(state, group, node).await;
     if let Err(error) = &outcome {
-        // An even spread is not essential, so a node that cannot lead now does not hold up the rest.
+        // Balance is not essential, so a node that cannot lead at the moment does not block the other
+        // transfers.
         tracing::info!(group_id = group, node, message = error.message(), "leadership stays where it is");
     }
     outcome.is_ok()

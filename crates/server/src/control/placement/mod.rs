@@ -1,18 +1,18 @@
-//! The members of the cluster, and the nodes that have the replicas of each group.
+//! Cluster membership and replica placement.
 //!
-//! The catalog's rows are the desired state. The steps that lead there:
+//! The catalog's rows are the desired state. These modules bring the cluster to it:
 //! - [`join`] admits disks to the cluster.
-//! - [`plan`], a pure function, chooses the nodes of a group's replicas.
-//! - [`reconcile`], on the catalog's leader, writes the choice into the rows and asks the groups' leaders to
-//!   follow.
+//! - [`plan`] is a pure function that chooses the nodes for a group's replicas.
+//! - [`reconcile`] runs on the catalog's leader. It writes that choice to the rows, and asks each group's
+//!   leader to apply it.
 //! - [`shards`] adds rows for new shards, and opens them for queues.
-//! - [`leaders`], also there, spreads the leaderships.
-//! - [`arrange`], on a group's leader, changes the group's members, one step at a time.
-//! - [`catalog_watch`], on every node, opens the replicas that the rows assign to it and deletes removed
-//!   ones.
+//! - [`leaders`] runs on the catalog's leader, and balances leaderships.
+//! - [`arrange`] runs on a group's leader, and changes the group's members one step at a time.
+//! - [`catalog_watch`] runs on every node. It opens the replicas that the rows assign to the node, and
+//!   deletes removed ones.
 //!
-//! Invariant: each step may stop at any point and be repeated by another node. The only state is in the rows
-//! and in the groups' own members.
+//! Invariant: any step may be interrupted at any point, and retried by another node. The only state is in the
+//! rows and in each group's own membership.
 
 pub mod announce;
 pub mod arrange;

@@ -1,10 +1,11 @@
-//! Chooses the nodes of replicas: a pure function from the catalog's rows and the reachable nodes to the next
-//! change of one group.
+//! Replica placement: a pure function from the catalog's rows and the reachable nodes to the next change of
+//! one group.
 //!
-//! A shard has as many voters as the cluster has chosen, if there are enough nodes. They are spread over
-//! [failure domains](super::domains) first, and over nodes second. Voters on nodes that drain, were removed,
-//! or have been unreachable for too long are replaced on other nodes. Invariant: a shard's voter is only
-//! removed together with adding another one.
+//! A shard has as many voters as the cluster's replication factor, if there are enough nodes. Voters are
+//! spread over [failure domains](super::domains) first, and over nodes second. Voters on nodes that are
+//! draining, were removed, or have been unreachable for too long are replaced on other nodes.
+//!
+//! Invariant: a shard's voter is removed only in a change that adds another one.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -14,18 +15,18 @@ use phalanx_state_machine::ids::{NodeId, RaftGroupId, replica_slot};
 
 use crate::replica::CATALOG;
 
-/// A replica is moved when a node has more than this many replicas more than another.
+/// A replica is moved when the replica counts of two nodes differ by more than this.
 const IMBALANCE_MAX: usize = 1;
 
-/// Number of the shards' voters by node.
+/// The number of shard voters on each node.
 type Loads = BTreeMap<NodeId, usize>;
 
 /// A node that may get replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PlacementTarget {
-    /// Its zone; may be empty.
+    /// The node's zone. May be empty.
     pub zone: String,
-    /// Its machine; may be empty.
+    /// The node's machine. May be empty.
     pub machine: String,
     /// State of the node in the catalog.
     pub state: NodeState,
@@ -33,13 +34,13 @@ pub struct PlacementTarget {
     pub is_reachable: bool,
     /// The node has been unreachable for so long that its replicas are replaced on other nodes.
     pub is_lost: bool,
-    /// The node starts, stops or catches up.
+    /// The node is starting, stopping or catching up.
     pub is_unready: bool,
-    /// Its disk has no space for more messages.
+    /// The node's disk has no space for more messages.
     pub is_disk_low: bool,
-    /// The largest copy that its disk has room for, bytes; `None`: not known.
+    /// The size of the largest replica that fits on the node's disk, in bytes, if known.
     pub room_bytes: Option<u64>,
-    /// Its leaving replicas in slots above this one can stay after all; `None`: none can.
+    /// A replica that is leaving this node may be kept instead if its slot is above this. `None` if none may.
     pub keeps_slots_above: Option<u64>,
 }
 
@@ -50,7 +51,7 @@ pub struct PlacementInput {
     pub targets: BTreeMap<NodeId, PlacementTarget>,
     /// All groups.
     pub groups: BTreeMap<RaftGroupId, GroupRow>,
-    /// The size of a copy of each, as far as it is known, bytes.
+    /// The size of one replica of each group, in bytes, where known.
     pub group_bytes: BTreeMap<RaftGroupId, u64>,
     /// Number of voters that a shard should have.
     pub replica_count: usize,
@@ -65,7 +66,8 @@ impl PlacementInput {
     pub fn next_change(&self) -> Option<PlaceGroup> {
         let free = self.groups.values().filter(|row| row.is_settled() || self.cannot_complete(row));
         let mut rows: Vec<&GroupRow> = free.collect();
-        // Nodes that drain together may run out of time, so the groups that would stop then come first.
+        // Nodes that drain at the same time may run out of time, so first handle the groups that would then
+        // lose most voters.
         rows.sort_by_cached_key(|row| {
             let vacated = voters(&row.replicas).filter(|node| self.must_be_vacated(*node)).count();
             (row.group != CATALOG, Reverse(vacated))
@@ -79,8 +81,8 @@ impl PlacementInput {
         needed.or_else(|| self.balance(&loads))
     }
 
-    /// The voters of `count` further shards, each one's first leader first. They are fewer than a shard
-    /// should have if too few nodes are available.
+    /// Chooses the voters of `count` new shards. The first node of each list is the initial leader. A list is
+    /// shorter than the replication factor if too few nodes are available.
     #[must_use]
     pub fn nodes_for_new_shards(&self, count: usize) -> Vec<Vec<NodeId>> {
         let (mut loads, mut led) = (self.loads(), Loads::new());
@@ -106,8 +108,8 @@ impl PlacementInput {
         (0..count).map(place).collect()
     }
 
-    /// Whether no node is missing that may come back and take its share, such as one that has just joined or
-    /// restarts.
+    /// Whether all nodes that should get replicas are ready. A node that has just joined or is restarting is
+    /// waited for, and a lost one is not.
     #[must_use]
     pub fn is_every_node_present(&self) -> bool {
         let mut awaited = self.targets.values().filter(|one| one.state == NodeState::Up);
@@ -125,7 +127,7 @@ impl PlacementInput {
         self.targets.get(&node).is_some_and(|one| one.state == NodeState::Up && one.is_reachable)
     }
 
-    /// Whether the node may take part in a change that could as well wait.
+    /// Whether the node may take part in a change that is not urgent.
     pub(super) fn is_healthy(&self, node: NodeId) -> bool {
         self.accepts_replicas(node) && !self.targets[&node].is_unready
     }
@@ -134,7 +136,7 @@ impl PlacementInput {
         self.is_healthy(node) && !self.targets[&node].is_disk_low
     }
 
-    /// Whether a replica of the group fits on the node, beside those that are being copied there.
+    /// Whether a replica of the group fits on the node, in addition to those that are being copied there.
     fn has_room(&self, node: NodeId, row: &GroupRow) -> bool {
         let Some(room_bytes) = self.targets.get(&node).and_then(|target| target.room_bytes) else {
             return true;
@@ -154,7 +156,8 @@ impl PlacementInput {
             .any(|node| self.must_be_vacated(node) && (row.group != CATALOG || is_silent(node)))
     }
 
-    /// The best node for a voter beside `others`, among the eligible ones without a replica of the group.
+    /// The best node for a voter in addition to `others`, among the eligible nodes without a replica of the
+    /// group.
     fn best_node(
         &self,
         row: &GroupRow,
@@ -166,7 +169,7 @@ impl PlacementInput {
         let nodes = self.targets.keys().copied();
         let free = nodes
             .filter(|node| !has_replica(row, *node) && !others.contains(node) && is_eligible(self, *node));
-        // A replica that is needed goes to a node without room only if there is no other.
+        // A required replica goes to a node without disk space only if there is no other node.
         free.min_by_key(|node| {
             (!self.has_room(*node, row), self.crowding(*node, others, voter_count), load(loads, *node))
         })
@@ -185,7 +188,7 @@ impl PlacementInput {
         round_down_to_odd(self.replica_count.min(available))
     }
 
-    /// The replicas that a shard should have; `None` if it has them.
+    /// The shard's desired replicas, or `None` if nothing needs to change.
     fn place_shard(&self, row: &GroupRow, loads: &Loads) -> Option<Vec<ReplicaRow>> {
         if let Some(from) = voters(&row.replicas).find(|node| self.must_be_vacated(*node)) {
             let mut others = other_voters(row, from);
@@ -205,7 +208,7 @@ impl PlacementInput {
         (replicas.len() > row.replicas.len()).then_some(replicas)
     }
 
-    /// A voter that was to leave, and can stay. It needs no copy, and its node may be the only one left.
+    /// A leaving voter that can be kept instead. It needs no snapshot, and its node may be the only one left.
     fn replica_to_keep(&self, row: &GroupRow) -> Option<ReplicaRow> {
         row.leaving.iter().copied().find(|old| {
             let is_kept = |above| replica_slot(old.replica) > above;
@@ -215,8 +218,8 @@ impl PlacementInput {
         })
     }
 
-    /// Moves a voter out of a crowded domain, or else to a node with fewer. Only shards whose voters are all
-    /// healthy are touched.
+    /// Moves a voter out of a crowded failure domain, or else to a node with fewer voters. Only shards whose
+    /// voters are all healthy are changed.
     fn balance(&self, loads: &Loads) -> Option<PlaceGroup> {
         if !self.is_balancing {
             return None;
@@ -269,7 +272,7 @@ impl PlacementInput {
     }
 }
 
-/// The nodes of those replicas that vote.
+/// The nodes of the replicas that are voters.
 pub(super) fn voters(replicas: &[ReplicaRow]) -> impl Iterator<Item = NodeId> {
     replicas.iter().filter(|replica| !replica.learner).map(|replica| replica.node)
 }

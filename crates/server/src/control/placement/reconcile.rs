@@ -1,9 +1,11 @@
-//! The catalog's leader brings the members of all groups to the desired state. It decides where replicas go,
-//! and asks the groups' leaders to follow.
+//! Reconciles the members of all groups with the desired state. Runs on the catalog's leader, which decides
+//! where replicas go, and asks each group's leader to apply the decision.
 //!
-//! All state is in the catalog's rows, so a new leader of the catalog goes on where the last one stopped.
-//! Invariant: only a bounded number of groups changes at a time. A change is confirmed in the catalog only
-//! when the group's committed members are those of its row.
+//! All state is in the catalog's rows, so a new leader of the catalog continues where the previous one
+//! stopped.
+//!
+//! Invariants: only a bounded number of groups change at a time. A change is confirmed in the catalog only
+//! when the group's committed membership matches its row.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,10 +24,10 @@ use super::{arrange, leaders};
 use crate::routing::node_state::NodeState;
 use crate::routing::remote_command::reply_result;
 
-/// Most groups whose members change at the same time.
+/// Maximum number of concurrent membership changes.
 const CHANGES_MAX: usize = 4;
-/// Groups that take a step at the same time. More than [`CHANGES_MAX`], so that a group that is stuck does
-/// not hold up the others.
+/// Maximum number of groups that take a step concurrently. It exceeds [`CHANGES_MAX`], so that a stuck group
+/// does not block the others.
 const STEPS_AT_ONCE: usize = 16;
 /// Pause between two rounds of steps.
 const STEP_PAUSE: Duration = Duration::from_millis(200);
@@ -49,7 +51,7 @@ async fn run_as_leader(state: &NodeState) {
             phalanx_raft::sleep_about(IDLE_PAUSE).await;
             continue;
         }
-        // Take turns, so that groups that are stuck do not keep others waiting.
+        // Round-robin, so that stuck groups do not starve the others.
         let batch = (0..rows.len().min(STEPS_AT_ONCE)).map(|at| &rows[(first + at) % rows.len()]);
         join_all(batch.map(|row| take_step(state, row))).await;
         first = first.wrapping_add(STEPS_AT_ONCE);
@@ -60,8 +62,8 @@ async fn run_as_leader(state: &NodeState) {
     }
 }
 
-/// Whether the node of a group's newest replica answers. If not, the change costs nothing, and must not hold
-/// up its own repair.
+/// Whether the node of a group's newest replica is reachable. If it is not, the change copies nothing, and
+/// must not count towards the limit that would block its own repair.
 fn may_copy(state: &NodeState, row: &GroupRow) -> bool {
     let newest = row.replicas.iter().max_by_key(|replica| replica.replica);
     newest.and_then(|replica| state.peers.get(replica.node)).is_some_and(|peer| peer.is_reachable())
@@ -108,7 +110,7 @@ fn arrange_request(state: &NodeState, row: &GroupRow, leader_node: NodeId) -> Ar
     ArrangeRequest { group: row.group, epoch: row.epoch, replicas, leader_node }
 }
 
-/// Writes the next change into the catalog. `false` if there is none, or it was not written.
+/// Writes the next change to the catalog. Returns `false` if there is none, or if the write failed.
 async fn write_next_change(state: &NodeState) -> bool {
     let Some(input) = placement_input(state) else { return false };
     let command = match input.next_change() {
@@ -146,14 +148,14 @@ pub(super) fn is_rebalance_requested(state: &NodeState) -> bool {
     state.catalog().group.read(|machine| machine.catalog_state().is_some_and(Catalog::is_balancing))
 }
 
-/// Whether replicas are being spread, on request or not.
+/// Whether replicas are being rebalanced, on request or automatically.
 #[must_use]
 pub fn is_rebalancing(state: &NodeState) -> bool {
     is_rebalance_requested(state)
         || placement_input(state).is_some_and(|input| input.is_balancing && input.next_change().is_some())
 }
 
-/// The cluster as this node sees it; `None` while it is being founded.
+/// The cluster as this node sees it, or `None` while it is being bootstrapped.
 #[must_use]
 pub fn placement_input(state: &NodeState) -> Option<PlacementInput> {
     let repair_after = Duration::from_secs(state.config.cluster.repair_after_seconds);

@@ -1,6 +1,6 @@
 //! Adds shards to a running cluster, and opens each for queues once it is fully replicated.
 //!
-//! The nodes that a new row names found its group by themselves: see `catalog_watch`.
+//! The nodes that a new shard's row names initialize its Raft group on their own: see `catalog_watch`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,11 +21,12 @@ use crate::routing::node_state::NodeState;
 use crate::routing::remote_command::run_on_leader;
 use crate::status;
 
-/// Time that the catalog has to record a change.
+/// Timeout for the catalog to record a change.
 const RECORD_DEADLINE: Duration = Duration::from_secs(5);
-/// Pause between two looks at the catalog.
+/// Interval between checks of the catalog.
 const CHECK_PAUSE: Duration = Duration::from_millis(500);
-/// Most shards that are founded at a time. Hundreds of elections at once would disturb the shards that serve.
+/// Maximum number of shards that are initialized at a time. Hundreds of concurrent elections would disturb
+/// the shards that are serving.
 const FOUNDING_MAX: usize = 16;
 
 /// Runs while this node leads the catalog, until the node stops.
@@ -34,10 +35,10 @@ pub async fn run(state: Arc<NodeState>) {
     state.stop.run_until_cancelled(work).await;
 }
 
-/// Adds the next few shards on the way to `total`, and waits until this node's copy of the catalog has them.
+/// Adds the next batch of shards towards `total`, and waits until this node's copy of the catalog has them.
 ///
 /// # Errors
-/// When `total` is out of range, too few nodes answer, or the feature level is too low. It is safe to repeat.
+/// When `total` is out of range, too few nodes respond, or the feature level is too low. It is safe to retry.
 pub async fn grow_to(state: &NodeState, total: u64) -> Result<(), Status> {
     if !(1..=SHARDS_MAX).contains(&total) {
         return Err(status::invalid("total", format!("is {total}, must be 1 to {SHARDS_MAX}")));
@@ -50,7 +51,7 @@ pub async fn grow_to(state: &NodeState, total: u64) -> Result<(), Status> {
     if total <= last {
         return Ok(());
     }
-    // The catalog refuses a shard with too few nodes, and says how many it needs.
+    // If a shard has too few nodes, the catalog rejects it and says how many it needs.
     let mut placed = input.nodes_for_new_shards((total - last) as usize).into_iter();
     let shards = (last + 1..=total).map(|group| NewShard { group, nodes: placed.next().unwrap_or_default() });
     let command = Command::from(CommandKind::AddShards(AddShards { shards: shards.collect() }));
@@ -79,7 +80,8 @@ async fn run_as_leader(state: &NodeState) {
     }
 }
 
-/// Shards cannot be removed, so every node has a say: the number may be written in only one configuration.
+/// Whether shards may be added automatically. They cannot be removed, so every node has a veto:
+/// `cluster.shards` may be set in only one node's configuration.
 fn may_add_unasked(state: &NodeState) -> bool {
     let is_member = |node| {
         let life = state.catalog().group.read(|machine| Some(machine.catalog_state()?.node(node)?.state()));
@@ -90,7 +92,8 @@ fn may_add_unasked(state: &NodeState) -> bool {
         && others.all(|(_, peer)| peer.capacity().allows_new_shards == Some(true))
 }
 
-/// One shard for each node, if there are fewer. Until a disk joins, the number of the first start holds.
+/// The number of shards to grow to, which is one per node, or `None` if there are enough. The initial number
+/// applies until a disk joins.
 fn wanted_total(catalog: &Catalog) -> Option<u64> {
     let up = || catalog.nodes().filter(|row| row.state() == Life::Up);
     let has_joined = up().any(|row| row.slots_above > 0);

@@ -1,4 +1,5 @@
-//! The catalog's leader measures the load of the shards, and moves queues away from those with too much.
+//! The queue balancer. The catalog's leader measures the load of the shards, and moves queues away from
+//! overloaded ones.
 
 mod plan;
 
@@ -21,10 +22,10 @@ use crate::routing::remote_command::{run_local, run_with_retry};
 use crate::routing::router;
 use plan::{Planner, ShardSite};
 
-/// Added to the time between two measurements for each queue of the cluster, so that measuring takes a
-/// bounded share of the time.
+/// Added to the measurement interval for each queue in the cluster, so that measuring takes a bounded share
+/// of the time.
 const ROUND_PER_QUEUE: Duration = Duration::from_micros(100);
-/// Time that a node has to answer.
+/// Timeout of a `Load` request.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Runs until the node stops. `round` is the time between two measurements.
@@ -33,7 +34,7 @@ pub async fn run(state: Arc<NodeState>, round: Duration) {
     state.stop.run_until_cancelled(join(balancing, keep_pinning(&state).boxed())).await;
 }
 
-/// Answers for the shards that this node leads.
+/// Handles a `Load` request, for the shards that this node leads.
 pub(crate) async fn answer(state: &NodeState, request: LoadRequest) -> LoadResponse {
     let mut shards = Vec::new();
     if request.measures {
@@ -45,7 +46,7 @@ pub(crate) async fn answer(state: &NodeState, request: LoadRequest) -> LoadRespo
     LoadResponse { shards, is_backup_running: state.balancer.is_backup_running() }
 }
 
-/// Whether a node that answers makes a backup.
+/// Whether any reachable node is making a backup.
 pub(super) async fn is_backup_running(state: &NodeState) -> bool {
     ask_all(state, LoadRequest { measures: false }).await.iter().any(|answer| answer.is_backup_running)
 }
@@ -88,7 +89,8 @@ fn decide(
     let mut by_shard: BTreeMap<_, _> =
         answers.into_iter().flat_map(|answer| answer.shards).map(|one| (one.shard, one)).collect();
     let shards: Option<Vec<ShardLoad>> = catalog.open_shards().iter().map(|id| by_shard.remove(id)).collect();
-    // An unknown load is not 0, and a move distorts those of two shards.
+    // Skip the round: an unknown load must not count as 0, and a running move distorts the loads of two
+    // shards.
     let Some(shards) = shards.filter(|_| catalog.migrating().next().is_none()) else {
         planner.skip_round();
         return Vec::new();

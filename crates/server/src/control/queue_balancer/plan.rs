@@ -1,9 +1,9 @@
-//! Decides which queue moves where. Pure: its time is the number of measurements.
+//! Decides which queue moves to which shard. The logic is pure, and counts time in measurements.
 //!
-//! It compares the *lowest* recent load of a source with the *highest* of a destination, so bursts move
-//! nothing. A move shrinks the gap between the two to a third or less if it overshoots, so with steady loads
-//! the moves end. Between shards on the same nodes only rates count: the stored bytes would stay on the same
-//! disks.
+//! It compares the *lowest* recent load of a source with the *highest* recent load of a destination, so that
+//! bursts cause no moves. If a move overshoots, it still shrinks the gap between the two shards to a third or
+//! less, so with steady loads the balancer converges. Between shards on the same nodes only rates count,
+//! because the stored bytes would stay on the same disks.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,41 +11,42 @@ use phalanx_proto::raft::v1::{QueueLoad, ShardLoad};
 use phalanx_state_machine::catalog::QUEUE_LOAD_MIN;
 use phalanx_state_machine::ids::{NodeId, QueueUid, RaftGroupId};
 
-/// Measurements for which an imbalance must last.
+/// Number of measurements for which an imbalance must last.
 const LASTING_ROUNDS: usize = 6;
-/// Measurements until a queue may be chosen again, even if its move has failed.
+/// Cool-down of a queue after it was chosen, in measurements. It also applies if the move failed.
 const REST_ROUNDS: u64 = 360;
 /// The least gap between two shards that is worth a move. It must also be a third of the higher load.
 const GAP_MIN: u64 = 200;
-/// Queues that together have less than this part of their shard's load are not worth their pauses.
+/// If a shard's movable queues together have less than its load divided by this, moving them is not worth the
+/// pauses.
 const SHARE_DIVISOR: u64 = 200;
 
 #[derive(Default)]
 pub(super) struct Planner {
     round: u64,
     shards: BTreeMap<RaftGroupId, ShardHistory>,
-    /// Queues that were chosen, with the round in which their rest ends.
+    /// The queues in cool-down, each with the round in which it ends.
     resting: BTreeMap<QueueUid, u64>,
 }
 
-/// Where a shard is.
+/// The nodes of a shard, and their free disk space.
 #[derive(Clone, Default)]
 pub(super) struct ShardSite {
-    /// In order.
+    /// The shard's nodes, sorted by id.
     pub nodes: Vec<NodeId>,
-    /// The largest copy that all of them have room for, bytes; `None`: not known.
+    /// The size of the largest copy that fits on all of these nodes, in bytes, if known.
     pub room_bytes: Option<u64>,
 }
 
 #[derive(Default)]
 struct ShardHistory {
-    /// Each with its stored MiB, the newest last.
+    /// Recent measurements as pairs of load and stored MiB, the newest last.
     loads: VecDeque<(u64, u64)>,
     movable: Vec<QueueLoad>,
 }
 
 impl ShardHistory {
-    /// The lowest and the highest load, once there are enough.
+    /// The lowest and the highest recent load, once there are enough measurements.
     fn range(&self, counts_bytes: bool) -> Option<(u64, u64)> {
         let loads = || self.loads.iter().map(|&(load, stored_mib)| counted(load, stored_mib, counts_bytes));
         (self.loads.len() == LASTING_ROUNDS).then_some((loads().min()?, loads().max()?))
@@ -76,7 +77,8 @@ impl Planner {
         }
     }
 
-    /// The lasting loads, if one is a quarter off its recorded value. An idle cluster writes nothing.
+    /// The sustained loads, if any differs from its recorded value by more than a quarter. So an idle cluster
+    /// writes nothing.
     pub(super) fn loads_to_record(
         &self,
         recorded: &BTreeMap<RaftGroupId, u64>,
@@ -104,12 +106,13 @@ impl Planner {
             searches.filter_map(|(from, counts_bytes)| self.best_move(from, counts_bytes, sites, avoided));
         let (_, uid, from, to) = moves.max()?;
         self.resting.insert(uid, self.round + REST_ROUNDS);
-        // Both are measured anew before they take part in another move.
+        // Both shards must be measured again before they take part in another move.
         self.shards.retain(|shard, _| ![from, to].contains(shard));
         Some((uid, to))
     }
 
-    /// The best move away from a shard, with its gain: to other nodes if `counts_bytes`, else to the same.
+    /// The best move away from a shard, and its gain. With `counts_bytes` it considers shards on other nodes,
+    /// otherwise shards on the same nodes.
     fn best_move(
         &self,
         from: RaftGroupId,

@@ -1,4 +1,4 @@
-//! A client's call while it is answered: what it holds, and what limits its answer.
+//! A client's call in progress: the resources that it holds, and the limits on its response.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -25,8 +25,8 @@ use crate::auth::authorize::{
 use crate::config::Limits;
 use crate::status;
 
-/// Longest pause between two answers to a caller that sends faster than its quota allows. A client that hears
-/// nothing for longer looks for another node.
+/// Longest delay between two responses to a caller that exceeds its rate quota. After a longer silence, a
+/// client fails over to another node.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// The memory that the calls of one listener share.
@@ -53,7 +53,7 @@ struct CallTraits {
     is_endless: bool,
     sends: bool,
     peeks: bool,
-    /// Its answers contain messages or records.
+    /// The call's responses contain messages or records.
     returns_messages: bool,
 }
 
@@ -83,7 +83,7 @@ impl CallTraits {
     }
 }
 
-/// A client's call while it is answered.
+/// A client's call in progress.
 pub(super) struct ActiveCall {
     traits: CallTraits,
     connection: Arc<Connection>,
@@ -113,14 +113,15 @@ impl ActiveCall {
         let (connection, held) = (Arc::clone(&client.connection), Arc::new(HeldMemory::default()));
         let request =
             request.map(|body| budget.requests.guard(body, &connection, &held, (traits.is_stream, account)));
-        // A gateway reserves for its streams by itself, and cannot be cut off.
+        // A gateway's streams are exempt: the gateway reserves memory for them itself, and cannot be
+        // disconnected.
         let is_counted = traits.returns_messages && !(traits.is_endless && client.stated_caller.is_some());
         let response_memory = is_counted.then(|| ResponseMemory::new(&budget.responses, &connection));
         Ok((request, Self { traits, connection, held, response_memory, authenticated, peek_permit: None }))
     }
 
-    /// Runs the handler. A call that peeks first waits until the connection may do so: each answer has some
-    /// megabytes.
+    /// Runs the handler. A call that peeks first waits for one of the connection's permits, because each
+    /// response can have megabytes.
     pub(super) async fn run(mut self, handler: impl Future<Output = RouteResult>) -> RouteResult {
         if self.traits.peeks {
             // The semaphore is never closed.
@@ -130,7 +131,8 @@ impl ActiveCall {
         Ok(self.limit_answer(answer))
     }
 
-    /// Limits the answer: it ends when the caller's token expires, and waits while the client does not read.
+    /// Applies limits to the response: it ends when the caller's token expires, and pauses while the client
+    /// does not read.
     fn limit_answer(self, answer: http::Response<Body>) -> http::Response<Body> {
         let Self { traits, connection, held, response_memory, authenticated, peek_permit } = self;
         drop(held);
@@ -158,15 +160,15 @@ impl ActiveCall {
     }
 }
 
-/// The body of an answer, with its limits.
+/// A response body that enforces the call's limits.
 struct LimitedAnswer {
     body: Body,
     connection: Arc<Connection>,
     response_memory: Option<Arc<ResponseMemory>>,
     returns_messages: bool,
-    /// The answer ends when the caller's token expires.
+    /// Fires when the caller's token expires, which ends the response.
     token_expiry: Option<Pin<Box<Sleep>>>,
-    /// The account whose rate slows the answers down.
+    /// The account whose rate quota throttles the responses.
     account: Option<Arc<Account>>,
     pause: Option<Pin<Box<Sleep>>>,
     is_over: bool,
@@ -196,7 +198,7 @@ impl http_body::Body for LimitedAnswer {
             ready!(pause.as_mut().poll(cx));
             this.pause = None;
         }
-        // Answers without messages never wait for those that have some.
+        // Back-pressure applies only to responses with messages, so others never wait behind them.
         if this.returns_messages && !this.connection.takes_more(cx) {
             return Poll::Pending;
         }
@@ -221,7 +223,7 @@ impl http_body::Body for LimitedAnswer {
     }
 }
 
-/// The end of a stream whose token has expired.
+/// The trailers that end a stream whose token has expired.
 fn expiry_trailers() -> Result<HeaderMap, Status> {
     let mut trailers = HeaderMap::new();
     let end =

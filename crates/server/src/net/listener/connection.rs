@@ -1,5 +1,5 @@
-//! What one client connection may hold of this node's memory: requests that arrive, and answers that the
-//! client has not read.
+//! Limits the memory that one client connection may hold: incoming requests, and responses that the client
+//! has not read.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -16,33 +16,34 @@ use super::response_budget::{Grant, ResponseBudget};
 use crate::auth::access::{CallOrigin, ConnectionLogin};
 use crate::auth::authorize::Principal;
 
-/// Messages up to this size count for their connection alone, bytes: no other connection waits for them.
+/// Messages up to this size, in bytes, count only against their own connection, so they never block another
+/// one.
 pub const SMALL_BYTES_MAX: usize = 64 * 1024;
-/// Small messages of one connection that are arriving, bytes.
+/// Maximum bytes of small incoming messages per connection.
 const SMALL_BYTES_PER_CONNECTION: usize = 4 * 1024 * 1024;
-/// Large messages of one connection that are arriving, bytes: more than the largest request.
+/// Maximum bytes of large incoming messages per connection. It exceeds the largest request.
 const LARGE_BYTES_PER_CONNECTION: usize = 32 * 1024 * 1024;
-/// Requests of one connection that may wait for memory. If more streams were not read, HTTP/2 would stop the
-/// whole connection.
+/// Maximum number of requests per connection that wait for memory. With more unread streams, HTTP/2 flow
+/// control would stall the whole connection.
 const WAITING_REQUESTS_MAX: usize = 2;
-/// Calls of one connection that peek at messages at the same time. Others wait.
+/// Maximum concurrent peek calls per connection. Further ones wait.
 const PEEKS_MAX: usize = 4;
-/// Unread answers of one connection, bytes. Beyond that, it gets no more messages.
+/// Maximum bytes of unread responses per connection. Beyond that, the connection gets no more messages.
 const UNREAD_BYTES_PER_CONNECTION: usize = 32 * 1024 * 1024;
-/// Unread answers of all connections, bytes. Up to that, slow readers are left alone.
+/// Slow readers are tolerated while the unread responses of all connections stay below this many bytes.
 const UNREAD_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// When all connections together are beyond that, one with more unread answers than this, bytes, is cut if it
-/// has read nothing for [`STALL_MAX`].
+/// A connection's fair share of unread bytes. Once the total limit is reached, a connection above its share
+/// is closed if it has read nothing for [`STALL_MAX`].
 const UNREAD_BYTES_FAIR: usize = 1024 * 1024;
-/// See [`UNREAD_BYTES_FAIR`].
+/// How long a connection above [`UNREAD_BYTES_FAIR`] may read nothing before it is closed.
 const STALL_MAX: Duration = Duration::from_secs(30);
-/// While others wait for its memory, a client has this time to send or read [`PROGRESS_BYTES_MIN`].
+/// While others wait for its memory, a client must send or read [`PROGRESS_BYTES_MIN`] within this time.
 pub(super) const STALL_UNDER_PRESSURE_MAX: Duration = Duration::from_secs(5);
 pub(super) const PROGRESS_BYTES_MIN: usize = 256 * 1024;
-/// Smallest part of an answer that is counted, bytes. The number of calls limits the others.
+/// Response chunks below this size, in bytes, are not counted. The limit on calls bounds their memory.
 const COUNTED_BYTES_MIN: usize = 8 * 1024;
 
-/// Unread answers of all connections of this process, bytes: they share its memory.
+/// The unread response bytes of all connections. It is global, because they all share the process's memory.
 static UNREAD_BYTES: AtomicUsize = AtomicUsize::new(0);
 
 /// What is known about the client of a connection.
@@ -50,13 +51,14 @@ static UNREAD_BYTES: AtomicUsize = AtomicUsize::new(0);
 pub struct ClientConnection {
     /// The URI in the client's certificate.
     pub certificate: Option<Arc<str>>,
-    /// Why every call of this connection is refused.
+    /// If set, every call on this connection is rejected with this reason.
     pub refusal: Option<Arc<str>>,
     /// Limits and counters of the connection.
     pub connection: Arc<Connection>,
-    /// Who calls, for a call from this process. A connection never has this.
+    /// The principal of an in-process call. Always `None` for a network connection.
     pub stated_caller: Option<Principal>,
-    /// The other end of the connection, if it has an address. For a call of a gateway: its client.
+    /// The remote address, if the network has addresses. For a gateway's call, it is the address of the
+    /// gateway's client.
     pub address: Option<SocketAddr>,
 }
 
@@ -80,7 +82,7 @@ pub struct Connection {
     pub(super) peeks: Arc<Semaphore>,
     /// While the budget for responses is short, a connection has one reservation at a time.
     pub(super) response_turn: Arc<Semaphore>,
-    /// The budget in which it has `grant_count` reservations.
+    /// The budget in which the connection has `grant_count` reservations.
     response_budget: OnceLock<Arc<ResponseBudget>>,
     grant_count: AtomicUsize,
     login: ConnectionLogin,
@@ -92,11 +94,12 @@ pub struct Connection {
 struct ReadProgress {
     /// When the client last read something, or got something after it had read everything.
     progressed_at: Option<Instant>,
-    /// Written to the socket since then. A large answer takes long on a slow link.
+    /// Bytes written to the socket since `progressed_at`. They count as progress, since a large response
+    /// takes long on a slow link.
     written_bytes: usize,
-    /// When each reservation should be written.
+    /// For each reservation, the deadline by which its response should be written.
     grant_deadlines: Vec<Instant>,
-    /// Answers that wait until the client has read others.
+    /// The responses that wait for the client to read earlier ones.
     wakers: Vec<Waker>,
 }
 
@@ -173,14 +176,15 @@ impl Connection {
     /// Whether the connection may get more messages now. If not, the task of `cx` is woken when that may have
     /// changed.
     pub(super) fn takes_more(&self, cx: &Context<'_>) -> bool {
-        // Answers that another node has made come without a reservation.
+        // This check also covers responses from other nodes, which arrive without a reservation.
         let is_short = UNREAD_BYTES.load(Ordering::Relaxed) >= UNREAD_BYTES_MAX;
         let bytes_max = if is_short { UNREAD_BYTES_FAIR } else { UNREAD_BYTES_PER_CONNECTION };
         let has_room = || self.unread_bytes.load(Ordering::SeqCst) < bytes_max;
         if has_room() {
             return true;
         }
-        // [`Connection::mark_read`] first lowers the count, and then looks under the same lock who waits.
+        // No wake-up is lost: [`Connection::mark_read`] lowers the count first, and then takes the wakers
+        // under this lock.
         let mut reader = self.read_progress.lock();
         if has_room() {
             return true;
@@ -214,7 +218,7 @@ impl Connection {
     }
 }
 
-/// A part of an answer that is being written.
+/// A response chunk that is being written. Dropping it counts as reading it.
 struct UnreadPart {
     data: Bytes,
     _grants: Vec<Grant>,

@@ -1,8 +1,10 @@
-//! Calls from this process in the name of others, for gateways that speak other protocols.
+//! In-process calls on behalf of other principals, for the gateways of other protocols.
 //!
-//! Such a call states who makes it. Everything after that is the code of the client listener: access rules,
-//! quotas, memory for requests, metrics and the audit log. Invariants: only code of this process can make
-//! such a call; a [`LocalApi`] that outlives its node keeps none of the node's files open.
+//! Such a call states its principal instead of authenticating. Everything else is shared with the client
+//! listener: access rules, quotas, the memory budget for requests, metrics and the audit log.
+//!
+//! Invariants: only code in this process can make such a call. A [`LocalApi`] that outlives its node keeps
+//! none of the node's files open.
 
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
@@ -25,12 +27,11 @@ use super::{ClientRoutes, ShutdownSignals};
 use crate::auth::access::stated_caller;
 use crate::status;
 
-/// Answers calls of `phalanx.v1` from this process. See
-/// [`RunningNode::local_api`](crate::RunningNode::local_api).
+/// Serves in-process calls of `phalanx.v1`. See [`RunningNode::local_api`](crate::RunningNode::local_api).
 #[derive(Clone)]
 pub struct LocalApi(Weak<LocalCalls>);
 
-/// The calls from this process, until the node stops.
+/// Tracks the in-process calls, so that a shutdown can drain them.
 pub(crate) struct LocalCalls {
     routes: ClientRoutes,
     shutdown: ShutdownSignals,
@@ -38,17 +39,17 @@ pub(crate) struct LocalCalls {
 }
 
 impl LocalCalls {
-    /// Answers calls with `routes` until `shutdown`.
+    /// Serves calls with `routes` until `shutdown`.
     pub(crate) fn new(routes: ClientRoutes, shutdown: ShutdownSignals) -> Arc<Self> {
         Arc::new(Self { routes, shutdown, active: TaskTracker::new() })
     }
 
-    /// The service for those who make such calls.
+    /// The service that gateways call.
     pub(crate) fn api(self: &Arc<Self>) -> LocalApi {
         LocalApi(Arc::downgrade(self))
     }
 
-    /// Waits until the node accepts no new calls and the last one has been answered.
+    /// Waits until the node accepts no new calls and the last one has completed.
     pub(crate) async fn drained(&self) {
         self.shutdown.drain.cancelled().await;
         self.active.close();
@@ -68,7 +69,8 @@ impl Service<http::Request<Body>> for LocalApi {
     }
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
-        // The call counts before the check: a node that drains now waits for it, or it sees that.
+        // Register the call before the check, so that either a drain waits for the call, or the call sees the
+        // drain.
         let counted = self.0.upgrade().map(|calls| (calls.active.token(), calls));
         let Some((active, calls)) = counted.filter(|(_, calls)| !calls.shutdown.drain.is_cancelled()) else {
             // This error says that the call had no effect.
@@ -92,9 +94,9 @@ impl Service<http::Request<Body>> for LocalApi {
     }
 }
 
-/// The body of an answer. It ends with an error when the node stops at once.
+/// A response body that ends with an error when the node is aborted.
 struct LocalAnswer {
-    /// `None` once it has ended that way.
+    /// `None` after an abort.
     body: Option<Body>,
     abort: Pin<Box<WaitForCancellationFutureOwned>>,
     _active: TaskTrackerToken,

@@ -42,23 +42,25 @@ use socket::limit_connections;
 
 /// A silent connection is pinged after this time.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
-/// Time to answer the ping.
+/// Timeout for the response to a keepalive ping.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Streams of one connection that were opened and reset before they were accepted: more are taken for a rapid
-/// reset attack. A client gives up all its calls at once if this node stalls, and has up to 200 on a
-/// connection. Closing that would end its consumers too, which then add to the load.
+/// Maximum number of streams per connection that were opened and reset before they were accepted. More count
+/// as an HTTP/2 rapid reset attack. A client has up to 200 calls on a connection, and cancels them all at
+/// once if this node stalls. Closing its connection for that would also end its consumers, whose reconnects
+/// add to the load.
 const PENDING_RESETS_MAX: usize = 256;
-/// The same for a peer, whose groups may all give up a vote while this node stalls. Closing the connection
-/// for that would cut the heartbeats of the others, and cause more elections.
+/// The limit on pending resets for a peer, whose groups may all cancel a vote request while this node stalls.
+/// Closing the connection for that would interrupt the heartbeats of the other groups, and cause more
+/// elections.
 const PEER_PENDING_RESETS_MAX: usize = 1024;
-/// Headers of one request, bytes. The longest token takes half of it.
+/// Maximum size of a request's headers, in bytes. The longest token takes half of it.
 const HEADER_LIST_BYTES_MAX: u32 = 32 * 1024;
 /// Concurrent calls of one peer's connection: heartbeats, appends and forwarded streams of many clients.
 const PEER_STREAMS_MAX: u32 = 65_536;
-/// Most connections of peers: a handful for each of the other nodes.
+/// Maximum number of connections from peers. Each node needs a handful.
 const PEER_CONNECTIONS_MAX: u64 = 1024;
-/// Largest HTTP/2 frame that is taken, bytes. Each frame is a system call on both sides, and an entry of the
-/// log has some hundred KiB.
+/// Maximum HTTP/2 frame size, in bytes. Each frame costs a system call on both sides, and a log entry has
+/// several hundred KiB.
 pub const FRAME_BYTES: u32 = 256 * 1024;
 /// Flow control window of one stream, bytes.
 const STREAM_WINDOW_BYTES: u32 = 1024 * 1024;
@@ -93,7 +95,7 @@ pub struct ShutdownSignals {
 /// Serves clients until `shutdown`.
 ///
 /// # Errors
-/// When the listener fails for good.
+/// When the listener fails permanently.
 pub async fn serve_clients(
     mut bound: BoundListener,
     service: ClientRoutes,
@@ -111,10 +113,11 @@ pub async fn serve_clients(
         .await
 }
 
-/// Serves peers until `shutdown`: [`NodeService`] at once, the other services as soon as they are there.
+/// Serves peers until `shutdown`: [`NodeService`] immediately, and the other services once they are set in
+/// `late`.
 ///
 /// # Errors
-/// When the listener fails for good.
+/// When the listener fails permanently.
 pub async fn serve_peers(
     mut bound: BoundListener,
     node: impl NodeService,
@@ -190,27 +193,28 @@ pub struct ClientRoutes {
 }
 
 impl ClientRoutes {
-    /// Answers calls with `routes`. Clones share the memory for requests.
+    /// Serves calls with `routes`. Clones share the memory budgets.
     #[must_use]
     pub fn new(routes: Routes, limits: &Limits, calls: Arc<ClientCalls>, access: Arc<AccessControl>) -> Self {
         let budget = Budgets::new(limits);
         Self { routes: routes.prepare(), calls, access, budget, clusters: None }
     }
 
-    /// The same routes with memory of their own, so that slow native clients do not hold up the gateways.
+    /// The same routes with separate memory budgets, so that slow native clients do not block the gateways.
     #[must_use]
     pub(crate) fn for_gateways(&self, limits: &Limits) -> Self {
         Self { budget: Budgets::new(limits), ..self.clone() }
     }
 
-    /// Tells clients which cluster this one has replaced, and refuses those that know it to be replaced
-    /// itself.
+    /// Tells clients which cluster this one has replaced, and rejects clients that know this cluster to be
+    /// replaced.
     #[must_use]
     pub(crate) fn of_cluster(self, own: Id128, predecessor: Arc<OnceLock<http::HeaderValue>>) -> Self {
         Self { clusters: Some((own.to_string().into(), predecessor)), ..self }
     }
 
-    /// Prepares the audit log for a call. Calls for messages are recorded only if access rules refuse them.
+    /// Prepares the audit entry of a call. Calls of the `Messages` service are recorded only if access is
+    /// denied.
     fn begin_audit(&self, request: &mut http::Request<Body>) -> Option<PendingEntry> {
         let is_for_messages = request.uri().path().starts_with("/phalanx.v1.Messages/");
         if is_for_messages && !self.access.is_enabled() {
@@ -297,7 +301,7 @@ impl Service<http::Request<Body>> for ClientRoutes {
     }
 }
 
-/// What the peer listener serves later than [`NodeService`].
+/// The services that the peer listener adds after [`NodeService`], as they become available.
 #[derive(Clone, Default)]
 pub struct LateRoutes {
     /// Raft, once the cluster is known.

@@ -1,8 +1,9 @@
-//! Limits the memory of arriving requests, and the time that each may take.
+//! Limits the memory of incoming requests, and the time that each may take to arrive.
 //!
-//! gRPC sends the length of a message before the message, and the reader allocates memory for all of it. So
-//! memory is granted by that length, before the message is read any further. Invariant: a request that waits
-//! for memory holds none.
+//! gRPC sends the length of a message before the message, and the decoder allocates memory for all of it. So
+//! memory is reserved by that length before any more of the message is read.
+//!
+//! Invariant: a request that waits for memory holds none.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -23,28 +24,30 @@ use super::connection::{Connection, PROGRESS_BYTES_MIN, SMALL_BYTES_MAX, STALL_U
 use crate::auth::access::Account;
 use crate::status::{self, Reason};
 
-/// Larger requests leave a quarter of the budget to the others, and wait in a line of their own, bytes.
+/// Requests above this size, in bytes, wait in a separate queue, and leave a quarter of the budget to smaller
+/// ones.
 const MEDIUM_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Longest wait for memory.
 const MEMORY_WAIT_MAX: Duration = Duration::from_secs(5);
-/// Time for a message to arrive once it has begun, and for a request that is not a stream to end.
+/// Timeout for the rest of a message to arrive once it has begun, and for a unary request to end.
 const ARRIVAL_MAX: Duration = Duration::from_secs(30);
-/// A message gets one more second for each so many bytes.
+/// The timeout grows by one second for each this many bytes of the message.
 const SLOWEST_BYTES_PER_SECOND: usize = 256 * 1024;
-/// If the deadline is noticed later than this, nobody was reading the request: it gets the full time again.
+/// If a deadline is noticed later than this, the handler was not reading the request, so the timeout starts
+/// over.
 const READER_AWAY_MIN: Duration = Duration::from_secs(1);
 
 /// Memory for the large requests of all clients together.
 #[derive(Clone, Debug)]
 pub struct RequestBudget {
     free_bytes: Arc<Semaphore>,
-    /// What requests above [`MEDIUM_BYTES_MAX`] may still take of it.
+    /// The part of the budget that is still free for requests above [`MEDIUM_BYTES_MAX`].
     free_large_bytes: Arc<Semaphore>,
-    /// Largest message that is accepted, bytes. The reader refuses longer ones.
+    /// Maximum message size, in bytes. The decoder rejects longer messages.
     message_bytes_max: usize,
 }
 
-/// The memory that a call holds, until it is answered or needs it for another message.
+/// The memory that a call holds, until it has responded or reads its next message.
 #[derive(Debug, Default)]
 pub(super) struct HeldMemory(Mutex<Vec<OwnedSemaphorePermit>>);
 
@@ -56,8 +59,8 @@ impl RequestBudget {
         Self { free_bytes: semaphore(bytes), free_large_bytes: semaphore(bytes / 4 * 3), message_bytes_max }
     }
 
-    /// The same body, read as far as there is memory for it. The memory is in use until `held` is dropped,
-    /// too. What arrives counts for `account`, if there is one.
+    /// Wraps a body so that it is read only as far as memory is available. The memory stays reserved until
+    /// `held` is also dropped. Incoming bytes are charged to `account`, if there is one.
     pub(super) fn guard(
         &self,
         body: Body,
@@ -117,10 +120,10 @@ impl RequestBudget {
     }
 }
 
-/// Finds the messages in a body.
+/// Finds the length prefixes of the gRPC messages in a body.
 #[derive(Default)]
 struct MessageReader {
-    /// The reader refuses longer messages, so they need no memory.
+    /// The decoder rejects longer messages, so they need no memory.
     message_bytes_max: usize,
     cursor: MessageCursor,
 }
@@ -157,15 +160,15 @@ struct BudgetedBody {
     waiting: Option<BoxFuture<'static, Result<Bytes, Status>>>,
     /// Time that the current message may take.
     arrival_max: Duration,
-    /// End of that time.
+    /// When the current message times out.
     deadline: Option<Pin<Box<Sleep>>>,
-    /// Runs while a large message arrives, until `arrived_bytes` count as progress.
+    /// The stall timer of a large message. It restarts when `arrived_bytes` is enough to count as progress.
     stall_timeout: Option<Pin<Box<Sleep>>>,
     arrived_bytes: usize,
 }
 
 impl BudgetedBody {
-    /// Takes memory for the messages that begin in `data`. `None`: it was there at once.
+    /// Reserves memory for the messages that begin in `data`. Returns `None` if no wait is needed.
     fn acquire_memory(&mut self, data: &Bytes) -> Option<BoxFuture<'static, Result<Bytes, Status>>> {
         if let Some(account) = &self.account {
             account.record_sent(data.len());
@@ -181,7 +184,7 @@ impl BudgetedBody {
         }
         self.arrival_max = ARRIVAL_MAX + Duration::from_secs((begun / SLOWEST_BYTES_PER_SECOND) as u64);
         self.deadline = None;
-        // When the reader of a stream goes on, it is done with the messages before.
+        // When a stream's handler reads on, it has finished with the earlier messages.
         self.held.0.lock().clear();
         if let Ok(permits) = self.budget.try_acquire(&self.connection, (begun, largest)) {
             *self.held.0.lock() = permits;
@@ -198,7 +201,7 @@ impl BudgetedBody {
         }))
     }
 
-    /// Whether the request holds memory for which another one waits, and makes no progress.
+    /// Whether the request has stalled while it holds memory that another request is waiting for.
     fn is_in_the_way(&mut self, cx: &mut Context<'_>) -> bool {
         let free_bytes = &self.budget.free_bytes;
         if !self.held.0.lock().iter().any(|permit| Arc::ptr_eq(permit.semaphore(), free_bytes)) {
@@ -207,7 +210,7 @@ impl BudgetedBody {
         let timeout =
             self.stall_timeout.get_or_insert_with(|| Box::pin(tokio::time::sleep(STALL_UNDER_PRESSURE_MAX)));
         while timeout.as_mut().poll(cx).is_ready() {
-            // A request that waits takes all that is free.
+            // A waiting request takes all free permits, so none being left means that somebody waits.
             let is_needed =
                 [free_bytes, &self.budget.free_large_bytes].iter().any(|free| free.available_permits() == 0);
             if is_needed && timeout.deadline().elapsed() < READER_AWAY_MIN {
@@ -218,7 +221,8 @@ impl BudgetedBody {
         false
     }
 
-    /// Called when no data is there. A client must not keep memory, or a call, by sending half a request.
+    /// Enforces the timeouts while no data is available. A client must not hold memory or a call by sending
+    /// half a request.
     fn check_deadline(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         if self.is_stream && !self.prefix.is_inside() {
             return Poll::Pending;

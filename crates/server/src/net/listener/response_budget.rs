@@ -11,11 +11,12 @@ use tokio::time::Instant;
 
 use super::connection::{Connection, PROGRESS_BYTES_MIN, SMALL_BYTES_MAX, STALL_UNDER_PRESSURE_MAX};
 
-/// Larger reservations have half of the budget, and a line, of their own, bytes.
+/// Reservations above this size, in bytes, have their own half of the budget and their own queue.
 const MEDIUM_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 tokio::task_local! {
-    /// Bodies are read deep inside handlers, by code that also works for tasks without a caller.
+    /// The memory of the current call. It is task-local, because bodies are read deep inside handlers, by
+    /// code that also runs for tasks without a caller.
     static CURRENT: Option<Arc<ResponseMemory>>;
 }
 
@@ -43,8 +44,8 @@ pub(super) struct Grant {
     _permits: [Option<OwnedSemaphorePermit>; 2],
 }
 
-/// Waits for memory before the unary call of this task reads `bytes` of bodies. A call that searches reads
-/// one page after the other, so this replaces a smaller reservation.
+/// Waits for memory before this task's unary call reads `bytes` of message bodies. A search reads one page
+/// after another, so this replaces a smaller reservation instead of adding to it.
 pub async fn reserve_response(bytes: u64) {
     let Some(memory) = ResponseMemory::current() else { return };
     if memory.grants.lock().front().is_none_or(|grant| grant.unencoded_bytes < bytes as usize) {
@@ -53,8 +54,8 @@ pub async fn reserve_response(bytes: u64) {
     }
 }
 
-/// Counts a response that another node has made for the unary call of this task. `false`: it must be dropped,
-/// and may be fetched again after [`reserve_response`].
+/// Reserves memory for a response that another node has returned for this task's unary call. If this returns
+/// `false`, the response must be dropped, and may be fetched again after [`reserve_response`].
 #[must_use]
 pub fn try_reserve_response(bytes: usize) -> bool {
     let Some(memory) = ResponseMemory::current().filter(|_| bytes > SMALL_BYTES_MAX) else { return true };
@@ -78,7 +79,7 @@ impl ResponseBudget {
         Arc::clone(&self.free_bytes[usize::from(bytes > MEDIUM_BYTES_MAX)])
     }
 
-    /// A call that waits takes all that is free, so this is true while any does.
+    /// Whether any call is waiting for memory. A waiting call takes all free permits.
     pub(super) fn is_used_up(&self) -> bool {
         self.free_bytes.iter().any(|free| free.available_permits() == 0)
     }
@@ -93,13 +94,14 @@ impl ResponseMemory {
         })
     }
 
-    /// That of the call which this task handles.
+    /// The response memory of the call that this task handles.
     #[must_use]
     pub fn current() -> Option<Arc<Self>> {
         CURRENT.try_with(Clone::clone).ok().flatten()
     }
 
-    /// Waits for `bytes` more. Small amounts are not counted: the number of calls limits them.
+    /// Waits until `bytes` more are reserved. Small amounts are not counted, because the limit on calls
+    /// bounds them.
     pub async fn reserve(&self, bytes: usize) {
         if bytes <= SMALL_BYTES_MAX {
             return;
@@ -127,7 +129,7 @@ impl ResponseMemory {
         });
     }
 
-    /// Frees all that no frame has taken.
+    /// Releases all reservations that no frame has taken over.
     pub fn clear(&self) {
         self.grants.lock().clear();
     }

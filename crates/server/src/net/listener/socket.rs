@@ -1,5 +1,5 @@
-//! Connections as the listeners accept them: they are counted, and cut when the node stops or the other side
-//! does not read.
+//! Guards accepted connections: counts them, and closes them when the node stops or the remote side stops
+//! reading.
 
 use std::future::Future as _;
 use std::pin::Pin;
@@ -18,9 +18,9 @@ use tonic::transport::server::Connected;
 use super::connection::ClientConnection;
 use crate::net::transport::{AcceptedConnection, BoundListener};
 
-/// A connection that accepts no byte for this long is cut: it could not even be told that it ends.
+/// A connection that accepts no bytes for this long is closed, since it could not even be sent a `GOAWAY`.
 const WRITE_STALL_MAX: Duration = Duration::from_secs(20);
-/// How often a connection that holds memory checks whether it may stay.
+/// Interval at which a connection that holds memory checks whether it may stay open.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Accepts connections while no more than `max` are open, and counts them in `open_count`.
@@ -61,14 +61,14 @@ pub(super) struct GuardedSocket {
     socket: AcceptedConnection,
     abort: Pin<Box<WaitForCancellationFutureOwned>>,
     open_count: Arc<AtomicU64>,
-    /// Runs out when a write has made no progress for too long.
+    /// Fires when a write has made no progress for too long.
     stall_timeout: Option<Pin<Box<Sleep>>>,
     is_stalled: bool,
     recheck: Option<Pin<Box<Sleep>>>,
 }
 
 impl GuardedSocket {
-    /// `None` when `max` are open already.
+    /// Counts the connection. Returns `None` if `max` connections are already open.
     fn admit(
         socket: AcceptedConnection,
         open_count: &Arc<AtomicU64>,

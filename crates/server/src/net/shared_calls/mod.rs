@@ -1,8 +1,9 @@
-//! Forwards small calls over a standing stream to each peer, so that those which come together share one
-//! frame, and then one log entry (docs/adr/0077).
+//! Multiplexes small forwarded calls over a long-lived stream to each peer, so that concurrent calls share
+//! one frame, and then one log entry (docs/adr/0077).
 //!
-//! Invariant: a call joins a stream only while it is open and has room. Any other call goes by itself, so it
-//! still finds out whether the peer is unreachable, or too old for such streams, without having written.
+//! Invariant: a call joins a stream only while the stream is open and has room. Any other call is sent as a
+//! separate RPC, so it still learns that the peer is unreachable, or too old for such streams, without having
+//! written anything.
 
 mod stream;
 #[cfg(test)]
@@ -25,13 +26,14 @@ use crate::auth::authorize::{APPEND, RECEIVE, Rule, SEND, SEND_EACH, SETTLE};
 use crate::auth::caller::Caller;
 use crate::config::GRPC_MESSAGE_BYTES_MAX;
 
-/// Most calls of one stream that wait for their answers.
+/// Maximum number of calls on one stream that wait for their responses.
 pub const CALLS_MAX: usize = 4_096;
-/// A larger request gains nothing from sharing, and would delay the others, bytes.
+/// Maximum size of a multiplexed request, in bytes. A larger one would gain nothing, and would delay the
+/// others.
 const REQUEST_BYTES_MAX: usize = 128 * 1024;
-/// Time that a peer has to accept a stream.
+/// Timeout for a peer to accept a stream.
 const OPEN_DEADLINE: Duration = Duration::from_secs(2);
-/// Time between the end of a stream and the next attempt to open one.
+/// Delay between the end of a stream and the next attempt to open one.
 const REOPEN_PAUSE: Duration = Duration::from_secs(1);
 
 const METHODS: [(&str, ForwardedMethod); 5] = [
@@ -45,7 +47,7 @@ const METHODS: [(&str, ForwardedMethod); 5] = [
 /// The streams to one peer. Each is opened when it is first needed.
 pub struct SharedCalls {
     channel: Channel,
-    /// Their answers can be large, so confirmations must not wait behind them.
+    /// Receives have their own stream, because their responses can be large and would delay confirmations.
     receives: Mutex<Option<Running>>,
     writes: Mutex<Option<Running>>,
 }
@@ -56,13 +58,14 @@ struct Running {
 }
 
 impl SharedCalls {
-    /// For the peer behind `channel`.
+    /// Creates the streams to the peer behind `channel`.
     #[must_use]
     pub fn new(channel: Channel) -> Self {
         Self { channel, receives: Mutex::default(), writes: Mutex::default() }
     }
 
-    /// Puts a call on its stream. `None`: nothing was sent, and it has to go by itself.
+    /// Queues a call on its stream. Returns `None` if nothing was sent, and the call must go as a separate
+    /// RPC.
     pub fn begin(
         &self,
         caller: &Caller,
@@ -95,7 +98,7 @@ impl SharedCalls {
 
 async fn run(channel: Channel, stream: Arc<CallStream>) {
     let mut client = ForwardingClient::new(channel).max_decoding_message_size(GRPC_MESSAGE_BYTES_MAX);
-    // The connection owns the requests, and would keep them after this task has ended.
+    // The connection owns the request stream, and would keep it alive after this task has ended.
     let ended = CancellationToken::new();
     let end = ended.clone().drop_guard();
     let opened = tokio::time::timeout(OPEN_DEADLINE, client.forward(stream.requests(ended))).await;

@@ -1,4 +1,5 @@
-//! The calls on one stream: those that wait for the next frame, and those that wait for their answers.
+//! The calls on one multiplexed stream: those that wait for the next frame, and those that wait for their
+//! responses.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use tonic::{Code, Status};
 
 use super::CALLS_MAX;
 
-/// The next frame takes no further call beyond this size, bytes.
+/// The next frame accepts no more calls once it exceeds this size, in bytes.
 const FRAME_BYTES_MAX: usize = 1024 * 1024;
 
 #[derive(Default)]
@@ -67,14 +68,14 @@ impl CallStream {
         while self.state.lock().next_frame == ForwardRequest::default() {
             self.changed.notified().await;
         }
-        // The tasks that can run now add their calls first. A lone call waits for nothing.
+        // Let runnable tasks add their calls first. This batches calls without delaying a lone one.
         tokio::task::yield_now().await;
         let mut state = self.state.lock();
         state.next_frame_bytes = 0;
         std::mem::take(&mut state.next_frame)
     }
 
-    /// Takes calls, and hands out their answers, until the peer's frames end.
+    /// Accepts calls and dispatches their responses, until the peer's stream ends.
     pub(super) async fn serve(
         &self,
         mut responses: impl Stream<Item = Result<ForwardResponse, Status>> + Unpin,
@@ -84,7 +85,7 @@ impl CallStream {
             for answer in response.answers {
                 let waiting = self.state.lock().unanswered.remove(&answer.id);
                 if let Some(waiting) = waiting {
-                    // Its caller may give up at this moment.
+                    // The caller may be cancelling the call at this moment.
                     let _ = waiting.send(answer);
                 }
             }
@@ -115,7 +116,8 @@ impl Drop for PendingCall {
         }
         match state.next_frame.calls.binary_search_by_key(&self.id, |call| call.id) {
             Ok(position) => state.next_frame_bytes -= bytes_of(&state.next_frame.calls.remove(position)),
-            // Otherwise a receive would go on waiting there, and lease a message to nobody.
+            // The call was sent, so cancel it on the peer. Otherwise a receive would keep waiting there, and
+            // lease a message to nobody.
             Err(_) => {
                 state.next_frame.cancelled.push(self.id);
                 self.stream.changed.notify_one();
@@ -124,7 +126,8 @@ impl Drop for PendingCall {
     }
 }
 
-/// With the roles of a token, the principal can be far longer than the request.
+/// The size of a call. The principal counts, because with a token's roles it can be far longer than the
+/// request.
 fn bytes_of(call: &ForwardedCall) -> usize {
     call.request.len() + call.principal.len()
 }

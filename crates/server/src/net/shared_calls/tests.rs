@@ -48,7 +48,7 @@ async fn calls_share_a_frame_but_not_their_fate() {
     assert_eq!(stored.answer().await.unwrap(), "stored");
     assert!(status::has_reason(&refused.answer().await.unwrap_err(), Reason::QueueGone));
 
-    // The error of the stream says nothing about its calls, so it must not pass for a refusal.
+    // The stream's error says nothing about its calls, so it must not be mistaken for their rejection.
     peer.responses.try_send(Err(gone)).unwrap();
     assert_eq!(status::reason_of(&slow.answer().await.unwrap_err()), None);
     assert!(peer.call(1).is_none());

@@ -1,4 +1,4 @@
-//! Follows the files of `[tls]` while the node runs, and says what is wrong with them.
+//! Reloads the files of `[tls]` while the node runs, and reports their problems.
 
 use std::sync::Weak;
 
@@ -12,19 +12,20 @@ use crate::platform::reread_timer::REREAD_INTERVAL;
 const OVERDUE: &str = "tls.crl is past its next update: it still holds, but may lack revocations";
 
 impl Tls {
-    /// What was wrong with the files when they were last read, for people.
+    /// Human-readable descriptions of the problems that the last reload has found.
     #[must_use]
     pub fn failures(&self) -> Vec<String> {
         self.failures.lock().clone()
     }
 
-    /// Rereads by the clock: a revocation must end connections, and a failure must show, even if nobody
-    /// connects.
+    /// Reloads the files on a timer, so that a revocation closes connections and a problem is reported even
+    /// if nobody connects.
     pub(super) async fn follow_files(weak: Weak<Self>) {
         loop {
             tokio::time::sleep(REREAD_INTERVAL).await;
             let Some(tls) = weak.upgrade() else { return };
-            // First, because a list may come with its CA, or with the successor of a certificate in it.
+            // Certificates first, because a new list may arrive together with its CA, or with the replacement
+            // of a certificate that it revokes.
             let mut failures = tls.reread_certificates().await;
             if let Some(crls) = &tls.crls {
                 failures.extend(tls.follow_crls(crls).await);
@@ -36,7 +37,7 @@ impl Tls {
         }
     }
 
-    /// Returns the failures.
+    /// Reloads the certificates of the node and the gateways. Returns the problems.
     pub(super) async fn reread_certificates(&self) -> Vec<String> {
         let mut failures = Vec::new();
         if let Err(error) = self.reread().await {
@@ -50,7 +51,7 @@ impl Tls {
         failures
     }
 
-    /// Returns the failures.
+    /// Reloads the revocation lists. Returns the problems.
     async fn follow_crls(&self, crls: &watch::Sender<CrlSet>) -> Vec<String> {
         let mut failures = Vec::new();
         if let Err(why) = self.reread_crls(crls).await {

@@ -1,8 +1,8 @@
-//! Finds and repairs damage while the node runs (docs/adr/0047).
+//! Detects and repairs data corruption while the node runs (ADR 0047).
 //!
-//! Readers only note what they cannot read; the scrubber is the reader of all that nobody else reads. One
-//! task takes these notes, and chooses the smallest repair that will do: it writes a page again, retires a
-//! segment of the log, refills a replica, or replaces the whole checkpoint store.
+//! Readers only record what they cannot read, and the scrubber reads the data that nobody else does. One task
+//! collects these records and chooses the smallest sufficient repair: it rewrites a page, retires a log
+//! segment, refills a replica from a peer, or replaces the whole checkpoint store.
 
 mod refill;
 mod rows;
@@ -25,7 +25,7 @@ use crate::replica::scrub_report::UNREADABLE_NAMED_MAX;
 use crate::routing::node_state::NodeState;
 use rows::DamagedRows;
 
-/// Time between two looks at what readers have noted.
+/// Interval between checks for damage that readers have recorded.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Runs until the node stops.
@@ -60,20 +60,20 @@ struct Repairer {
     manager: Arc<ReplicaManager>,
     disk: Arc<dyn Disk>,
     on_fatal: OnFatal,
-    /// Of the open replicas that have any.
+    /// The damaged rows of each open replica that has any.
     rows: BTreeMap<ReplicaId, DamagedRows>,
-    /// Groups whose need of a refill is among the findings, until they are repaired.
+    /// The groups that have been reported as needing a refill, and are not repaired yet.
     told: BTreeSet<u64>,
     /// The damaged segments of the log that have been counted.
     segments: Vec<String>,
-    /// The count of the store that was seen last.
+    /// The checkpoint store's count of damaged values at the last check.
     damaged_values: u64,
-    /// Replicas that were closed for a refill, and their tasks afterwards.
+    /// The tasks that reopen replicas after they were closed for a refill, and then run them.
     reopened: JoinSet<()>,
 }
 
 impl Repairer {
-    /// `rounds` counts the rounds that have ended.
+    /// The repair loop. It publishes the number of completed rounds in `rounds`.
     async fn run(mut self, rounds: watch::Sender<u64>) {
         loop {
             self.retire_segments().await;

@@ -1,8 +1,10 @@
-//! Repairs that replace a whole checkpoint: that of one replica, or all of them with their store.
+//! Repairs that replace a replica's whole checkpoint, or the whole checkpoint store.
 //!
-//! A shard hands over its leadership, is closed, and is opened as at a start, which refills it from a peer.
-//! The catalog is all in memory, and is written from there. Invariant: nothing is closed or set aside unless
-//! a peer says that it is sound; until then the replica serves what it can.
+//! A shard's replica transfers its leadership, is closed, and is reopened as at startup, which refills it
+//! from a peer. The catalog is entirely in memory, so its checkpoint is rewritten from there.
+//!
+//! Invariant: nothing is closed or quarantined until a peer confirms that its own copy is intact. Until then
+//! the replica serves what it can.
 
 use std::sync::Arc;
 
@@ -16,7 +18,8 @@ use crate::node::shutdown::hand_over_leadership;
 use crate::replica::{CATALOG, Replica};
 
 impl Repairer {
-    /// `replicas`: all open ones, each with the reason why it needs a refill, if it does.
+    /// Starts the refills that are needed. `replicas` lists all open replicas, each with the reason why it
+    /// needs a refill, if it does.
     pub(super) async fn refill_where_needed(
         &mut self,
         replicas: Vec<(Arc<Replica>, Option<String>)>,
@@ -30,7 +33,7 @@ impl Repairer {
                 self.state.scrub.repaired(Some(replica.id()), 1, "its checkpoint is sound again".to_owned());
             }
         }
-        // A replica that has left this node needs nothing any more.
+        // A replica that has been removed from this node needs no repair.
         let hosted = self.manager.hosted_replicas();
         self.told.retain(|group| hosted.iter().any(|one| one.group == *group));
         if let Some(why) = store_damage {
@@ -97,11 +100,11 @@ impl Repairer {
         }
     }
 
-    /// Returns `false` if the replica is being removed anyway.
+    /// Closes a replica for its refill. Returns `false` if the replica is being removed anyway.
     async fn close(&self, shard: &Replica, why: &str) -> bool {
         self.state.health.reported.report(shard.id(), ConditionKind::Damaged, why);
         if shard.is_leader() {
-            // If that fails, the others elect a leader when this one is gone.
+            // If the transfer fails, the other replicas elect a leader once this one has closed.
             hand_over_leadership(&self.state, shard, |_| true).await;
         }
         let Some(taken) = replica_tasks::take(&self.state, shard.id()) else { return false };

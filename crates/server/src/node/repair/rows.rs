@@ -1,4 +1,4 @@
-//! The damaged rows of one replica: repairs pages, and keeps track of what stays damaged.
+//! Repairs the damaged pages of one replica, and tracks the rows that stay damaged.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,23 +17,24 @@ use crate::replica::Replica;
 use crate::replica::remains::RemainsFolder;
 use crate::routing::node_state::NodeState;
 
-/// Rows of one replica that are kept track of. The scrubber finds further ones again.
+/// Maximum number of tracked rows per replica. The scrubber finds any further ones again later.
 const ROWS_MAX: usize = 8_192;
-/// Payloads that are held in memory for one checkpoint of repaired pages, bytes.
+/// Maximum payload bytes held in memory for one checkpoint of repaired pages.
 const BATCH_BYTES_MAX: u64 = 8 * 1024 * 1024;
-/// Time for damage to pass by itself: a row is replaced or deleted, or a replica answers again.
+/// Grace period in which damage may resolve itself: the row is overwritten or deleted, or a peer responds
+/// again.
 const GRACE: Duration = Duration::from_secs(3);
-/// Pause before a row that stays damaged is tried again, within the grace and after it.
+/// Delay before the repair of a row is retried within the grace period. `RETRY_LATE` applies afterwards.
 const RETRY_EARLY: Duration = Duration::from_millis(500);
 const RETRY_LATE: Duration = Duration::from_secs(10);
-/// Sequences that a text names.
+/// Maximum number of sequences that a finding lists.
 const SEQUENCES_NAMED_MAX: usize = 8;
 
-/// See the module.
+/// The damaged rows of one replica, and the state of their repair.
 #[derive(Default)]
 pub(super) struct DamagedRows {
     by_key: BTreeMap<Bytes, DamagedRow>,
-    /// Rows wait to be deleted, perhaps the damaged ones.
+    /// Whether the replica has rows that await deletion, which may include the damaged ones.
     has_garbage: bool,
 }
 
@@ -44,19 +45,19 @@ struct DamagedRow {
 }
 
 enum RowDamage {
-    /// It has not been looked at.
+    /// The row has not been examined yet.
     Suspected,
     Page(DamagedPage),
-    /// Only a refill repairs it. Says what is wrong.
+    /// Damage that only a refill can repair, with its description.
     Other(String),
 }
 
-/// A page with payloads that no replica has given.
+/// A page with payloads that no replica has been able to supply.
 struct DamagedPage {
     uid: QueueUid,
     name: QueueName,
     missing: BTreeMap<Sequence, BodyLoss>,
-    /// It is among the findings.
+    /// Whether the loss has been reported in the scrubber's findings.
     is_told: bool,
 }
 
@@ -89,7 +90,8 @@ impl DamagedRows {
         self.by_key.is_empty()
     }
 
-    /// Rows that still wait for a repair. A page that names its losses does not.
+    /// The number of rows that still await a repair. A page whose missing payloads are all recorded as lost
+    /// does not count.
     pub(super) fn pending_count(&self) -> usize {
         let is_settled = |row: &&DamagedRow| matches!(&row.damage, RowDamage::Page(page) if page.missing.values().all(|loss| *loss == BodyLoss::Lost));
         self.by_key.len() - self.by_key.values().filter(is_settled).count()
@@ -110,7 +112,7 @@ impl DamagedRows {
         })
     }
 
-    /// Why only a refill can repair the replica, if that is so.
+    /// The reason why the replica needs a refill, if it does.
     pub(super) fn refill_reason(&self) -> Option<String> {
         self.by_key.values().find_map(|row| match &row.damage {
             RowDamage::Other(why) if row.since.elapsed() >= GRACE && !self.has_garbage => Some(why.clone()),
@@ -121,7 +123,7 @@ impl DamagedRows {
         })
     }
 
-    /// Repairs what readers have noted, and tries again what is due.
+    /// Repairs the rows that readers have recorded, and retries those whose retry is due.
     pub(super) async fn repair(&mut self, state: &NodeState, replica: &Replica, disk: &Arc<dyn Disk>) {
         let now = Instant::now();
         for key in replica.group.take_damaged_rows() {
@@ -194,7 +196,7 @@ impl DamagedRows {
             replica.group.read(|machine| {
                 page.missing.retain(|sequence, _| machine.body_check(uid, *sequence).is_some())
             });
-            // Other messages of the page may still need it.
+            // Re-examine the page immediately, because other messages may still need it.
             if page.missing.is_empty() {
                 row.since = Instant::now();
                 row.next_try = row.since;
@@ -215,12 +217,12 @@ impl DamagedRows {
     }
 }
 
-/// Pages that the next checkpoint writes again.
+/// The repaired pages that the next checkpoint rewrites.
 #[derive(Default)]
 struct RepairBatch {
     page_count: usize,
     bytes: u64,
-    /// The first sequences of those that are whole again, by their queue.
+    /// The first sequence of each fully rebuilt page, by queue.
     rebuilt: BTreeMap<QueueName, Vec<Sequence>>,
 }
 
@@ -245,7 +247,8 @@ impl RepairBatch {
     }
 }
 
-/// Gives the missing payloads of a page up if nobody can have them, and tells of them once that is clear.
+/// Handles a page that could not be fully rebuilt. Marks its missing payloads as lost if no replica can have
+/// them, and reports them once that is certain or the grace period is over.
 async fn keep_page(
     state: &NodeState,
     replica: &Replica,
@@ -273,7 +276,7 @@ async fn keep_page(
     RowDamage::Page(DamagedPage { uid: incomplete.page.uid, name, missing: incomplete.missing, is_told })
 }
 
-/// Keeps the bytes of a page that may be given up. Returns the path of the file.
+/// Saves what is left of a page whose payloads may be marked as lost. Returns the path of the file.
 async fn save_remains(
     state: &NodeState,
     replica: &Replica,

@@ -1,7 +1,8 @@
-//! Reads all that a node has stored, at a bounded rate, so that damage is found while good copies exist.
+//! The scrubber reads all of a node's stored data at a limited rate, so that corruption is found while intact
+//! copies still exist.
 //!
-//! It repairs only files that are written again from memory. For all else, reading is enough: the reads note
-//! what they find.
+//! It only repairs files that can be rewritten from memory. For everything else, reading is enough: a failed
+//! read records the damage for the repair task.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,33 +17,35 @@ use crate::control::replica_manager::ReplicaManager;
 use crate::replica::Replica;
 use crate::routing::node_state::NodeState;
 
-/// Longest pause before the first pass. The start and [`read_after_start`] read everything.
+/// Maximum delay before the first pass. Until then, startup and [`read_after_start`] read everything.
 const FIRST_PAUSE_MAX: Duration = Duration::from_secs(60);
-/// Pause before the pages are read that a start has left out: elections and catching up come first.
+/// Delay before reading the pages that startup has skipped, so that elections and catching up go first.
 const AFTER_START_PAUSE: Duration = Duration::from_secs(2);
-/// Those pages are read at this many times the rate of a pass. Nobody has checked them while it was down.
+/// The pages that startup has skipped are read at this multiple of the scrub rate, because nothing has
+/// checked them while the node was down.
 const AFTER_START_RATE_FACTOR: u64 = 8;
-/// What one step reads, bytes. It takes a thread of the executor for about a millisecond.
+/// Bytes read per step. A step occupies an executor thread for about a millisecond.
 const STEP_BYTES: usize = 256 * 1024;
-/// A step counts for at least this many bytes: small rows take more time than their size says.
+/// For rate limiting, a step counts as at least this many bytes: small rows take longer than their size
+/// suggests.
 const STEP_BYTES_MIN: u64 = 32 * 1024;
-/// What regular passes may write on average to renew the engine's files, bytes per second.
+/// The average rate at which scheduled passes may write to renew the engine's files, in bytes per second.
 const RENEWAL_BYTES_PER_SECOND: u64 = 64 * 1024;
-/// Time between two checks whether the engine's files have been renewed.
+/// Interval between checks whether the engine's files have been renewed.
 const RENEWAL_POLL: Duration = Duration::from_millis(100);
 
 struct Scrubber<'a> {
     state: &'a NodeState,
     manager: &'a ReplicaManager,
-    /// Counts the rounds of the repair.
+    /// The number of rounds that the repair task has completed.
     repair_rounds: watch::Receiver<u64>,
-    /// Regular passes leave the engine's files alone until then.
+    /// The earliest time at which a scheduled pass renews the engine's files.
     next_renewal: Instant,
-    /// It reads what the start has left out, beside the passes.
+    /// Whether this scrubber reads the pages that startup has skipped. It runs concurrently with the passes.
     is_after_start: bool,
 }
 
-/// Runs for ever.
+/// Runs scrub passes, on schedule and on request. Never returns.
 pub(super) async fn run(state: &NodeState, manager: &ReplicaManager, repair_rounds: watch::Receiver<u64>) {
     let mut scrubber =
         Scrubber { state, manager, repair_rounds, next_renewal: Instant::now(), is_after_start: false };
@@ -57,7 +60,7 @@ pub(super) async fn run(state: &NodeState, manager: &ReplicaManager, repair_roun
     }
 }
 
-/// Reads each replica once that has started from page indexes, whatever the interval of passes is.
+/// Reads each replica that was loaded from page indexes once, regardless of the scrub interval.
 pub(super) async fn read_after_start(
     state: &NodeState,
     manager: &ReplicaManager,
@@ -93,7 +96,7 @@ impl Scrubber<'_> {
         });
         self.report("the value log", dropped.await);
         for group in groups {
-            // One that is closed meanwhile is read when it is opened again.
+            // A replica that has been closed in the meantime is read when it is reopened.
             let Some(replica) = self.state.replica(group) else { continue };
             let checked = self.check_rows(&replica).await;
             if !replica.stop.is_cancelled() {
@@ -104,11 +107,11 @@ impl Scrubber<'_> {
             let renewed = self.renew_tree().await;
             self.report("the checkpoint engine's files", renewed);
         }
-        // So that the status of a pass that has ended tells what it has found.
+        // Wait, so that the status of a finished pass includes its findings.
         self.wait_for_repair().await;
     }
 
-    /// Damage is told by whoever repairs it. Any other failure means that data went unchecked.
+    /// Reports a failure that left data unchecked. Damage to the store is left to the repair task to report.
     fn report(&self, what: &str, outcome: Result<(), Error>) {
         match outcome {
             Err(Error::Corrupt { .. }) if self.state.groups.store_condition().damage.is_some() => {}
@@ -185,10 +188,10 @@ impl Scrubber<'_> {
         }
     }
 
-    /// Waits for a round of the repair that begins after this call.
+    /// Waits for the end of a repair round that begins after this call.
     async fn wait_for_repair(&mut self) {
         let wanted = *self.repair_rounds.borrow() + 2;
-        // The repair ends only together with the scrubber.
+        // The channel cannot close early: the repair task ends only together with the scrubber.
         let _ = self.repair_rounds.wait_for(|rounds| *rounds >= wanted).await;
     }
 

@@ -1,4 +1,4 @@
-//! Works out the new cluster, and the report of what it may lack.
+//! Computes the promotion decision: the plan of the new cluster, and a report of the data that it may lack.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,26 +24,26 @@ use crate::convert::id_bytes;
 use crate::identity::{ClusterPlan, read_id};
 use crate::routing::succession::Predecessor;
 
-/// Time that a sibling has to send an inventory or a decision.
+/// Timeout for reading an inventory or a decision from a sibling.
 pub(super) const READ_DEADLINE: Duration = Duration::from_secs(30);
-/// Most queues that a report names for one shard and one kind of loss.
+/// Maximum number of queue names in a report, per shard and kind of loss.
 const NAMES_MAX: usize = 100;
 const NO_CATALOG: &str = "this standby has no copy of the catalog yet";
 
-/// The replica of a group that has most.
+/// The most up-to-date replica of a group.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Furthest {
     node: NodeId,
     pub next_index: u64,
-    /// The least of all replicas.
+    /// The lowest lag among all replicas of the group.
     lag_ms: Option<u64>,
 }
 
-/// The changes of a promotion, without the new cluster.
+/// The result of comparing the catalog with the shards. `changes` does not have the new cluster's plan yet.
 struct Comparison {
     changes: Promotion,
     losses: BTreeMap<RaftGroupId, ShardLosses>,
-    /// What was compared of each group, the catalog first.
+    /// For each group, the next log index of the state that was compared. The catalog comes first.
     next_indexes: Vec<u64>,
     report: v1::PromoteResponse,
 }
@@ -66,7 +66,7 @@ pub(super) fn absent_nodes(state: &StandbyState, survey: &Survey) -> Vec<NodeId>
     state.siblings.keys().copied().filter(|node| !survey.contains_key(node)).collect()
 }
 
-/// Refuses what no force can make work.
+/// Checks that every group would have a quorum after the promotion. Even `--force` cannot override this.
 pub(super) fn check_majorities(state: &StandbyState, survey: &Survey) -> Result<(), String> {
     state.read_catalog(|_| ()).ok_or(NO_CATALOG)?;
     let layout = state.layout();
@@ -82,12 +82,13 @@ pub(super) fn check_majorities(state: &StandbyState, survey: &Survey) -> Result<
     Ok(())
 }
 
-/// On how many nodes the first region keeps a message. A shard has more for a while when a replica moves.
+/// The replication factor of the first region. It is capped at `wanted`, because a shard has extra replicas
+/// while one is being moved.
 fn lasting_replica_count<'a>(shards: impl Iterator<Item = &'a GroupRow>, wanted: usize) -> usize {
     shards.map(|row| row.replicas.len()).max().unwrap_or(0).min(wanted)
 }
 
-/// What only force overrides.
+/// The reasons against a promotion that `--force` overrides.
 fn objections(state: &StandbyState, survey: &Survey) -> Vec<String> {
     let mut objections = Vec::new();
     if survey.values().any(|node| node.sees_first_region) {
@@ -171,7 +172,8 @@ async fn compare(state: &StandbyState, survey: &Survey, surveyed_ms: u64) -> Res
     Ok(Comparison { changes, losses, next_indexes, report })
 }
 
-/// Names the shards that a copy has put ahead of one to which they have given messages.
+/// Returns an objection for each shard that a snapshot has put ahead of a shard to which it has transferred
+/// messages.
 fn unmet_dependencies(
     inventories: &BTreeMap<RaftGroupId, Inventory>,
     groups: &[RaftGroupId],
@@ -189,11 +191,12 @@ fn unmet_dependencies(
     inventories.iter().filter_map(describe).collect()
 }
 
-/// What a promotion would report now.
+/// A dry run: returns the report that a promotion would give at this moment.
 pub(super) async fn rehearse(state: &StandbyState, survey: &Survey) -> Result<v1::PromoteResponse, String> {
     let mut report = compare(state, survey, state.platform.clock.wall_ms()).await?.report;
     let mut objections = objections(state, survey);
-    // While entries still arrive, the shards were compared at different moments.
+    // While entries still arrive, the shards are read at different moments, so an unmet dependency means
+    // nothing.
     if survey.values().all(|node| !node.sees_first_region) {
         objections.append(&mut report.objections);
     }
@@ -202,7 +205,7 @@ pub(super) async fn rehearse(state: &StandbyState, survey: &Survey) -> Result<v1
     Ok(v1::PromoteResponse { objections, ..report })
 }
 
-/// The decision for nodes that are level. The survey must be fresh.
+/// Makes the decision. All nodes must have caught up with each other, and their statuses must be fresh.
 pub(super) async fn make(state: &StandbyState, survey: &Survey) -> Result<PromotionDecision, String> {
     let Comparison { mut changes, losses, next_indexes, mut report } =
         compare(state, survey, state.platform.clock.wall_ms()).await?;
@@ -219,7 +222,7 @@ pub(super) async fn make(state: &StandbyState, survey: &Survey) -> Result<Promot
     }
     let mut lineage = RestoredLineage::new(&report.cluster_id, &report.former_cluster_id, 0);
     lineage.sequence_ends.extend(losses.into_values().flat_map(|shard| shard.sequence_ends));
-    // First, because records are added only as far as there is room.
+    // The predecessor goes first, because records are added only while the catalog has room for them.
     changes.records = vec![predecessor(state).ok_or(NO_CATALOG)?.to_record(changes.cluster.cluster)];
     changes
         .records
@@ -239,8 +242,8 @@ fn predecessor(state: &StandbyState) -> Option<Predecessor> {
     Some(Predecessor { cluster, addresses: addresses.into_iter().collect() })
 }
 
-/// An absent node keeps its votes, on a disk that does not exist. So quorums are as large as with it, and an
-/// empty disk can take its place.
+/// Plans the new cluster. An absent node stays a voter, with the id of a disk that does not exist. Quorums
+/// therefore keep their size, and an empty disk can replace the node later.
 fn new_plan(state: &StandbyState, survey: &Survey) -> WirePlan {
     let new_id = || id_bytes(state.platform.entropy.new_id());
     let nodes = state.config.members().into_iter().map(|member| {

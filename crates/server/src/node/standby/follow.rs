@@ -1,9 +1,9 @@
-//! Polls each node of the first region, and each sibling, for its positions and for entries.
+//! Polls each *source* (a node of the first region, or a sibling) for its log positions and for entries.
 //!
-//! A source sends only entries that continue the replica's state, so it does not matter for safety which one
-//! supplies.
-//! Invariant: a replica takes nothing from the first region after an order to promote, and nothing at all
-//! after the decision.
+//! A source sends only entries that continue the replica's log, so it is safe to fetch from any of them.
+//!
+//! Invariant: a replica accepts nothing from the first region after the promotion order, and nothing from any
+//! source after the decision.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -32,17 +32,17 @@ use crate::control::placement::catalog_watch::nodes_of;
 use crate::platform;
 use crate::routing::standbys::RESPONSE_BYTES_MAX;
 
-/// Time between two calls to a source that had no more than it sent.
+/// Interval between polls of a source that has no further entries.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Time for a response, which may have megabytes. A dead connection is noticed sooner, by its keepalive.
+/// Timeout of a poll, whose response may be megabytes long. Keepalives detect a dead connection sooner.
 const POLL_DEADLINE: Duration = Duration::from_secs(30);
-/// Time between two checks for nodes that have joined or left the first region.
+/// Interval between checks for nodes that have joined or left the first region.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(1);
-/// See [`waits_for_seeds`].
+/// How long discovery waits for the configured addresses to respond. See [`waits_for_seeds`].
 const SEEDS_WAIT: Duration = Duration::from_secs(30);
-/// Most copies that a node receives at a time.
+/// Maximum number of snapshots that a node receives concurrently.
 const COPIES_MAX: usize = 2;
-/// Pause after a copy has failed.
+/// Delay before a failed snapshot transfer is retried.
 const COPY_RETRY: Duration = Duration::from_secs(1);
 
 struct Source {
@@ -50,16 +50,16 @@ struct Source {
     address: String,
     client: RegionClient,
     sibling: Option<NodeId>,
-    /// The node that has answered there; 0: none has.
+    /// The id of the node at this address, or 0 before its first response.
     node: AtomicU64,
-    /// Cancelled when replicas must take no more from it.
+    /// Cancelled when replicas must stop accepting data from this source.
     barred: CancellationToken,
     copies: Arc<Semaphore>,
-    /// Asks for the next poll at once, because the source has more than it has sent.
+    /// Triggers the next poll immediately, because the source has more entries than it has sent.
     has_more: Notify,
 }
 
-/// The siblings, and the addresses of `cluster.standby_of`.
+/// The sources in the configuration: the siblings, and the addresses in `cluster.standby_of`.
 fn configured_sources(state: &Arc<StandbyState>, copies: &Arc<Semaphore>) -> Vec<Arc<Source>> {
     let siblings = state.config.members().into_iter().filter(|member| member.id != state.config.node.id);
     let siblings = siblings.map(|member| Source::new(state, &member.peer, Some(member.id), copies));
@@ -68,7 +68,8 @@ fn configured_sources(state: &Arc<StandbyState>, copies: &Arc<Semaphore>) -> Vec
     siblings.chain(first_region).collect()
 }
 
-/// Waits until the followed cluster is known. `false`: the siblings were promoted before this disk came.
+/// Waits until a source has identified the cluster to follow. Returns `false` if the siblings were promoted
+/// before this disk joined them.
 pub(super) async fn find_cluster(state: &Arc<StandbyState>) -> Result<bool, StandbyError> {
     let sources = configured_sources(state, &Arc::new(Semaphore::new(0)));
     while state.record().layout.is_none() {
@@ -89,7 +90,7 @@ pub(super) async fn find_cluster(state: &Arc<StandbyState>) -> Result<bool, Stan
     Ok(true)
 }
 
-/// Polls the configured sources, and the other nodes that the catalog names.
+/// Polls the configured sources, and all other nodes that are listed in the replicated catalog.
 pub(super) async fn run(state: &Arc<StandbyState>) -> Infallible {
     let copies = Arc::new(Semaphore::new(COPIES_MAX));
     let configured = configured_sources(state, &copies);
@@ -122,8 +123,9 @@ pub(super) async fn run(state: &Arc<StandbyState>) -> Infallible {
     }
 }
 
-/// A configured address may be the only way to its node, and is known by its first response. But all nodes
-/// that were configured may have been replaced since.
+/// Whether to postpone dialling the addresses in the catalog. A seed (an address in `cluster.standby_of`) may
+/// be the only route to its node, and only its first response tells which node that is. The wait is bounded,
+/// because all configured nodes may have been replaced.
 fn waits_for_seeds(silent_seeds: usize, nodes: usize, waited: Duration) -> bool {
     silent_seeds >= nodes && waited < SEEDS_WAIT
 }
@@ -186,11 +188,11 @@ impl Source {
         while !self.barred.is_cancelled() {
             let next_poll = Instant::now() + POLL_INTERVAL;
             let asked_ms = self.state.now_ms();
-            // The report ages on its way.
+            // The lag grows while the request is in transit.
             let lag_ms = self.state.own_lag().lag_ms.map(|lag_ms| lag_ms + round_trip_ms);
             let own = self.state.positions();
             let mut wanted = self.wanted(&own);
-            // In turns, so that a busy group does not fill every response.
+            // Round-robin, so that one busy group cannot fill every response.
             round = (round + 1) % wanted.len().max(1);
             wanted.rotate_left(round);
             if let Some(response) = self.ask(&own, wanted, lag_ms).await {
@@ -216,12 +218,12 @@ impl Source {
         own.iter().filter(is_supplied).map(entries_after).collect()
     }
 
-    /// `own` has the positions from before the question.
+    /// Processes a poll's response. `own` holds this node's positions from before the request.
     async fn take(self: &Arc<Self>, own: &[ReplicaPosition], mut response: FollowResponse, asked_ms: i64) {
         let received_ms = self.state.now_ms();
         let own_of = |group: u64| own.binary_search_by_key(&group, |one| one.group).ok().map(|at| &own[at]);
         for position in &response.positions {
-            // What was said of a replica that has been dropped meanwhile does not concern its successor.
+            // If the replica was recreated since the request, the response is about its predecessor.
             let Some(replica) = self.replica(position.group).filter(|one| one.added_ms < asked_ms) else {
                 continue;
             };
@@ -244,13 +246,13 @@ impl Source {
             response.entries.iter().flat_map(|one| &one.entries).map(|entry| entry.body.len()).sum();
         let followed = std::mem::take(&mut response.entries).into_iter();
         let stored = followed.filter_map(|one| Some(self.store(own_of(one.group)?, one, &response)));
-        // A full response has left out other groups, for which the entries in it may be waiting.
+        // A full response omits other groups, whose entries may be the ones that these are waiting for.
         if join_all(stored).await.contains(&Some(())) && bytes >= RESPONSE_BYTES_MAX {
             self.has_more.notify_one();
         }
     }
 
-    /// Keeps a replica's failure for the status, until it succeeds again.
+    /// Records a replica's failure for `cluster status`, or clears it after a success.
     fn note_outcome<T>(&self, group_id: u64, outcome: Result<T, tonic::Status>) -> Option<T> {
         let subject = format!("group {group_id}");
         let mut failures = self.state.failures.lock();
@@ -264,7 +266,9 @@ impl Source {
         outcome.ok()
     }
 
-    /// `asked` is where the replica was when it asked. Returns `Some` if entries wait for another group.
+    /// Stores a group's fetched entries, or starts a snapshot transfer if the source has sent none. `asked`
+    /// is the replica's position at the time of the request. Returns `Some` if entries are waiting for
+    /// another group.
     async fn store(
         self: &Arc<Self>,
         asked: &ReplicaPosition,
@@ -279,14 +283,14 @@ impl Source {
             return None;
         }
         let group = self.state.group(group_id)?;
-        // Another source may have been quicker, and its entries may be those of another history.
+        // Another source may have advanced the replica since the request, possibly with a divergent history.
         let now = group.position();
         if (now.next_index, now.digest) != (asked.next_index, asked.digest) {
             return None;
         }
         if !entries.is_empty() {
-            // Entries that wait for another shard must not hold up the polls that bring its entries. Each
-            // replica keeps at most one response meanwhile.
+            // Entries that wait for another shard must not block the polls that fetch that shard's entries.
+            // The intake lock limits each replica to one buffered response.
             let (waits, is_waiting) = oneshot::channel();
             let source = Arc::clone(self);
             platform::spawn(async move {

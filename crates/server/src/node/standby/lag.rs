@@ -1,10 +1,13 @@
-//! How far a standby's replica is behind, and who can bring it forward.
+//! Measures the replication lag of a standby's replica, and chooses the source to fetch from.
 //!
-//! A leader's position holds all that was confirmed until it was asked, unless it was deposed by then. It was
-//! not if a majority of its voters were still in its term. This is Raft's read index, taken from outside: it
-//! needs no lease, no entry and no common clock. A position counts only if this replica had the same digest
-//! there, because a region that goes back to a copy of its disks gives the same indexes again. Invariant: the
-//! lag is never less than the real one.
+//! A leader's log position covers everything that was acknowledged before the request, unless the leader had
+//! been deposed by then. It had not if a majority of its voters were still in its term. This is Raft's read
+//! index, evaluated from outside the group: it needs no lease, no log entry and no synchronized clocks.
+//!
+//! A position counts only if this replica had the same digest at that index, because a region that is rolled
+//! back to a copy of its disks reuses indexes.
+//!
+//! Invariant: the reported lag is never less than the real lag.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
@@ -12,30 +15,31 @@ use std::collections::{BTreeMap, VecDeque};
 use phalanx_proto::raft::v1::ReplicaPosition;
 use phalanx_state_machine::ids::NodeId;
 
-/// A source whose last response is older is taken for unreachable, ms.
+/// A source counts as unreachable when its last response is older than this, in milliseconds.
 pub(super) const SILENCE_MS_MAX: i64 = 3_000;
-/// A sibling that lags by more is bypassed, ms.
+/// A sibling loses its preference as a source when its lag reaches this, in milliseconds.
 const SIBLING_LAG_MS_MAX: u64 = 5_000;
-/// Most positions that are remembered until the replica reaches them.
+/// Maximum number of remembered positions that the replica has yet to reach.
 const MARKS_MAX: usize = 64;
 
-/// The digest that this replica had before an index, if that is known.
+/// Looks up the digest of this replica's state before a log index, if it is known.
 pub(super) type OwnDigests<'a> = &'a dyn Fn(u64) -> Option<u64>;
 
-/// What a source said last. Times are those of this node's monotonic clock.
+/// The latest position that a source has reported. Times are from this node's monotonic clock.
 #[derive(Clone, Default)]
 pub(super) struct Sighting {
     pub position: ReplicaPosition,
-    /// `None`: the source is in the first region.
+    /// The source's node id if it is a sibling, or `None` if it is in the first region.
     pub sibling: Option<NodeId>,
     pub asked_ms: i64,
     pub received_ms: i64,
-    /// The term and the next index of this replica, before it asked.
+    /// The term and next index of this replica before it sent the request.
     pub own_position: (u64, u64),
 }
 
 impl Sighting {
-    /// Whether this replica has entries that the source's log lacks. A leader has all that were committed.
+    /// Whether this replica has entries that the source's log lacks. A current leader has all committed
+    /// entries.
     fn is_behind(&self) -> bool {
         let (term, next_index) = self.own_position;
         self.position.digest.is_some() && (self.position.term < term || self.position.log_end < next_index)
@@ -46,26 +50,26 @@ impl Sighting {
     }
 }
 
-/// The state before `next_index` has all that was confirmed until `time_ms`.
+/// States that the log before `next_index` holds everything that was acknowledged up to `time_ms`.
 #[derive(Clone, Copy)]
 struct Mark {
     next_index: u64,
-    /// Of that state; `None`: its source runs an older version.
+    /// The digest of the state before `next_index`. `None` if the source runs a version without digests.
     digest: Option<u64>,
     time_ms: i64,
 }
 
-/// See the module.
+/// Computes one replica's lag from the positions that its sources report.
 #[derive(Default)]
 pub(super) struct LagTracker {
-    /// By the source's address.
+    /// The latest report of each source, by address.
     sightings: BTreeMap<String, Sighting>,
-    /// Those that the replica has not reached. Times rise.
+    /// The marks that the replica has not reached yet, in ascending order of time.
     marks: VecDeque<Mark>,
-    /// The first entry that is not durable here.
+    /// The index of the first entry that is not durable on this node.
     next_index: u64,
     complete_ms: Option<i64>,
-    /// When a quorum last confirmed a leader.
+    /// When a quorum last confirmed a leader of the group in the first region.
     led_ms: Option<i64>,
     is_abandoned: bool,
 }
@@ -75,7 +79,7 @@ impl LagTracker {
         self.next_index
     }
 
-    /// Whether the replica has a history that its region has given up.
+    /// Whether the replica's history has diverged from that of the region that it follows.
     pub(super) fn is_abandoned(&self) -> bool {
         self.is_abandoned
     }
@@ -100,7 +104,8 @@ impl LagTracker {
         let mut confirmed = None;
         if let Some((leader, time_ms)) = leaders.max_by_key(|(_, time_ms)| *time_ms) {
             self.led_ms = self.led_ms.max(Some(time_ms));
-            // A leader that was deposed before it was asked may well lack entries.
+            // Being behind proves a rollback only if the leader was still confirmed at the time of the
+            // request. A deposed leader may well lack entries.
             self.is_abandoned |=
                 leader.position.has_other_past || leader.is_behind() && time_ms == leader.asked_ms;
             confirmed = (!leader.is_behind()).then(|| leader.mark(time_ms));
@@ -115,8 +120,8 @@ impl LagTracker {
         }
     }
 
-    /// During a promotion no leader says which of two histories is the region's. Then it is the one that was
-    /// current later, or else that of the lower node.
+    /// Resolves divergent histories during a promotion, when no leader can say which one is right. The
+    /// history that was up to date more recently wins. In a tie, the lower node id wins.
     pub(super) fn yield_to_siblings(&mut self, own_node: NodeId) {
         let rank = |complete_ms: Option<i64>, node: NodeId| (complete_ms, Reverse(node));
         let is_better = |one: &Sighting| {
@@ -126,7 +131,7 @@ impl LagTracker {
         self.is_abandoned |= self.sightings.values().any(|one| one.position.has_other_past && is_better(one));
     }
 
-    /// Until when a majority of its voters confirm a leader.
+    /// The latest time at which a majority of the leader's voters were still in its term.
     fn confirm(&self, leader: &Sighting) -> Option<i64> {
         let ReplicaPosition { voters, term, .. } = &leader.position;
         let in_term_ms = |voter: &u64| {
@@ -139,7 +144,7 @@ impl LagTracker {
         Some(majority_ms.min(leader.asked_ms))
     }
 
-    /// The replica has all entries before `next_index`, durably.
+    /// Records that the replica has durably stored all entries before `next_index`.
     pub(super) fn advance(&mut self, next_index: u64, own_digests: OwnDigests<'_>) {
         self.next_index = next_index;
         for mark in std::mem::take(&mut self.marks) {
@@ -157,19 +162,21 @@ impl LagTracker {
         }
     }
 
-    /// A copy has replaced the state, maybe by one of another history.
+    /// Makes the lag unknown, because a snapshot has replaced the state and may come from a different
+    /// history.
     pub(super) fn forget_lag(&mut self) {
         self.complete_ms = None;
     }
 
-    /// The replica is damaged, and counts as empty.
+    /// Treats the replica as empty, because it is damaged or being reopened.
     pub(super) fn reset(&mut self) {
         self.next_index = 0;
         self.forget_lag();
     }
 
-    /// The address from which entries are taken: the first of `preferred` siblings that is current, or the
-    /// leader, or whoever is furthest. During a promotion it is the sibling that is furthest.
+    /// Chooses the address to fetch entries from. In order of preference: the first up-to-date sibling in
+    /// `preferred`, the leader, or the source with the longest log. During a promotion it is the sibling with
+    /// the longest log.
     pub(super) fn supplier(&self, preferred: &[NodeId], is_promoting: bool, now_ms: i64) -> Option<&str> {
         let is_usable = |one: &Sighting| {
             now_ms - one.received_ms < SILENCE_MS_MAX
@@ -191,7 +198,8 @@ impl LagTracker {
 mod tests {
     use super::*;
 
-    /// Replica 1 of three claims to lead, with ten entries.
+    /// Feeds the tracker a report from one of three replicas. Replica 1 claims to be the leader, with ten
+    /// entries.
     fn hear(tracker: &mut LagTracker, replica: u64, term: u64, at_ms: i64) {
         let voters = if replica == 1 { vec![1, 2, 3] } else { Vec::new() };
         let position = ReplicaPosition { replica, term, next_index: 10, voters, ..Default::default() };
@@ -232,7 +240,8 @@ mod tests {
         assert!(!tracker.is_led(4_100));
     }
 
-    /// A replica with 60 entries of term 5, whose digests are their indexes, hears the only node of a region.
+    /// The tracker of a replica after a report from a one-node region. The replica has 60 entries of term 5,
+    /// and each digest equals its index.
     fn after_hearing(position: ReplicaPosition) -> LagTracker {
         let own_digests = &|next_index| (next_index <= 60).then_some(next_index);
         let mut tracker = LagTracker::default();

@@ -1,5 +1,5 @@
-//! Which standby has which replica. It follows from the configuration alone, so the nodes need not agree on
-//! anything before a promotion.
+//! Assigns replicas to standby nodes. The layout is derived from the configuration alone, so the nodes need
+//! no consensus before a promotion.
 
 use phalanx_proto::raft::v1::{FollowResponse, StandbyLayout};
 use phalanx_state_machine::catalog::GROUPS_MAX;
@@ -7,12 +7,13 @@ use phalanx_state_machine::ids::{CATALOG, NodeId, RaftGroupId, ReplicaId};
 
 use crate::config::NodeConfig;
 
-/// More slots than a cluster gives. A standby must never find its own id among the members of a group.
+/// The range of replica slots per cluster, which is larger than a cluster uses. A standby takes its slots
+/// from the next range, because it must never find its own replica id among a group's members.
 const SLOTS_PER_CLUSTER: u64 = 1 << 24;
 const SLOTS_PER_GROUP: u64 = 64;
 const _: () = assert!(GROUPS_MAX as u64 * SLOTS_PER_GROUP < SLOTS_PER_CLUSTER / 2);
 
-/// The layout for following the cluster that has sent `response`.
+/// Creates the layout for following the cluster that has sent `response`.
 pub(super) fn new(config: &NodeConfig, response: &FollowResponse) -> StandbyLayout {
     StandbyLayout {
         cluster_id: response.cluster_id.clone(),
@@ -27,17 +28,19 @@ pub(super) fn fits(layout: &StandbyLayout, config: &NodeConfig) -> bool {
         && config.replicas() == layout.replicas_per_shard as usize
 }
 
-/// The replicas of a group. Each prefers those before it to the first region, so that an entry usually
-/// crosses the distance once.
+/// The replicas of a group, and their nodes. Each replica prefers to fetch from those before it in the list,
+/// so that an entry usually crosses between the regions only once.
 pub(super) fn replicas(layout: &StandbyLayout, group: RaftGroupId) -> Vec<(ReplicaId, NodeId)> {
     let nodes = layout.nodes.iter().copied().cycle().skip(group as usize).take(layout.nodes.len());
     let count = if group == CATALOG { layout.nodes.len() } else { layout.replicas_per_shard as usize };
     (layout.first_slot + group * SLOTS_PER_GROUP..).zip(nodes).take(count).collect()
 }
 
-/// The siblings from which a node prefers to take shards that depend on others. If two standbys waited for
-/// each other's entries, each dependency would cost a poll. So all such shards come along one chain of
-/// standbys, or from the first region if no standby has them all.
+/// The siblings from which a node prefers to fetch shards that depend on other shards.
+///
+/// If two standbys waited for each other's entries, every dependency would cost a poll interval. So all such
+/// shards are replicated along the same chain of standbys, or directly from the first region if no standby
+/// has all shards.
 pub(super) fn common_suppliers(layout: &StandbyLayout, own: NodeId) -> Vec<NodeId> {
     let has_all_shards = layout.replicas_per_shard as usize >= layout.nodes.len();
     layout.nodes.iter().copied().take_while(|node| has_all_shards && *node != own).collect()

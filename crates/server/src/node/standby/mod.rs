@@ -1,11 +1,15 @@
-//! A standby node: it follows a cluster in another region until it is promoted (ADR 0074).
+//! A standby node, which replicates a cluster in another region until it is promoted (ADR 0074).
 //!
-//! This is a stage of a node's start. The node is a member of no cluster meanwhile, and serves no clients.
-//! - `replicas` opens a replica of the catalog, and of each shard that the `layout` puts here.
-//! - `follow` polls the first region and the other standbys, its siblings. `lag` judges their responses.
-//! - `order` holds entries back until those of other groups are here, on which they depend.
-//! - `promotion` agrees with the siblings on one `decision`, and carries that out.
-//! - `services` answers siblings and operators.
+//! Being a standby is a stage of a node's startup. During it the node belongs to no cluster and serves no
+//! clients. The *first region* is the cluster that it follows, and its *siblings* are the other standby nodes
+//! of its own region.
+//!
+//! - `replicas` opens a replica of the catalog, and of each shard that `layout` assigns to this node.
+//! - `follow` polls the first region and the siblings for log entries. `lag` computes the replication lag
+//!   from their responses.
+//! - `order` delays an entry until the entries of other groups that it depends on have been replicated.
+//! - `promotion` agrees with the siblings on one `decision`, and executes it.
+//! - `services` handles the RPCs of siblings and operators.
 
 mod decision;
 mod follow;
@@ -40,22 +44,22 @@ use crate::{admin_http, platform};
 use state::StandbyState;
 pub(super) use state::dial;
 
-/// Why a standby node cannot go on.
+/// An error that stops a standby node.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StandbyError {
-    /// One of its files.
+    /// The identity file or the standby file could not be read or written.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// One of its replicas.
+    /// A replica could not be rewritten for the promotion.
     #[error("promote a replica of this standby; if that keeps failing, replace the node's disk")]
     Replica(#[from] phalanx_raft::OpenError),
-    /// The data directory does not fit the configuration, or the other nodes.
+    /// The data directory conflicts with the configuration, or with the state of the other nodes.
     #[error("{0}")]
     Refused(&'static str),
 }
 
-/// Whether the node starts as a standby.
+/// Returns whether the node must start as a standby, given its configuration and its data directory.
 pub(super) fn is_wanted(
     config: &NodeConfig,
     platform: &Platform,
@@ -87,15 +91,15 @@ pub(super) fn is_wanted(
         )),
         None if is_configured => {
             file.save(&record)?;
-            // A node that is not among the peers joins them after their promotion.
+            // A node that is not listed in `peers` is no standby. It joins their cluster after the promotion.
             Ok(config.members().iter().any(|member| member.id == config.node.id))
         }
         _ => Ok(is_configured),
     }
 }
 
-/// Follows the first region. Returns when the node may start as a member of its own region's cluster, with
-/// the addresses of the listeners free again.
+/// Replicates the first region until the promotion. On return, the node may start as a member of its own
+/// region's cluster, and the addresses of the listeners can be bound again.
 pub(super) fn run<'a>(
     runtime: &'a NodeRuntime,
     (config, platform): (&'a NodeConfig, &'a Platform),
@@ -116,7 +120,7 @@ pub(super) fn run<'a>(
             }
             let groups = replicas::new_groups(&state, Arc::clone(on_fatal));
             late.raft.get_or_init(|| listener::raft_routes(&groups));
-            // Also if the start is cancelled.
+            // A separate task, so that the groups also shut down if the startup future is dropped.
             let (stopped, closing) = (stop.clone().cancelled_owned(), Arc::clone(&groups));
             platform::spawn(async move {
                 stopped.await;

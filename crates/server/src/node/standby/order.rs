@@ -1,8 +1,9 @@
-//! Holds a shard's entries back until this region has what they depend on (ADR 0074).
+//! Delays a shard's entries until this region has the entries that they depend on (ADR 0074).
 //!
-//! Invariant: by entries alone, a shard never loses a message before the shard that has taken it over has
-//! it, and never gets a queue that the catalog lacks. A dependency is older than its entry, so the shards
-//! cannot all wait for each other. Only a copy can bring a shard ahead, which a promotion then reports.
+//! Invariant: log replication never removes a message from a shard before the shard to which it was
+//! transferred has it, and never gives a shard a queue that the catalog lacks. A dependency is always older
+//! than its entry, so the shards cannot deadlock. Only a snapshot can put a shard ahead, and a promotion
+//! reports that.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,28 +23,30 @@ use super::layout;
 use super::replicas::StandbyReplica;
 use super::state::StandbyState;
 
-/// Longest wait for a dependency. The entries behind it are then dropped, and fetched again.
+/// Timeout for a dependency. After it, the blocked entries are dropped and fetched again.
 const WAIT_MAX: Duration = Duration::from_secs(1);
-/// Longest time for which a sibling's question is held before it gets the index reached so far.
+/// How long a sibling's `AwaitIndex` request is held before it gets the index reached so far.
 const ANSWER_WAIT_MAX: Duration = Duration::from_millis(50);
 
-/// What an entry needs of another group.
+/// What an entry requires of another group before it may be stored.
 #[derive(Clone, Copy)]
 enum Dependency {
     Entries(DependOn),
-    /// The catalog has given this uid. A promotion would drop the queue, with all that was moved into it.
+    /// The catalog must have assigned this uid. Otherwise a promotion would drop the queue, including the
+    /// messages that were moved into it.
     Queue(QueueUid),
 }
 
-/// Checks dependencies for the entries of one response.
+/// Checks the dependencies of the entries in one response.
 struct DependencyCheck<'a> {
     state: &'a StandbyState,
-    /// For shards that are not on this node: the first entry that most of their standbys may lack.
+    /// For each shard without a replica on this node: the next index that a majority of its standbys have
+    /// reached.
     remote_indexes: BTreeMap<RaftGroupId, u64>,
 }
 
-/// Stores entries as far as their dependencies allow. Returns the index of the first one that is not durable.
-/// `on_wait` is called before each wait for another group.
+/// Stores entries as far as their dependencies allow, and returns the index of the first entry that is not
+/// durable. Calls `on_wait` before each wait for another group.
 pub(super) async fn follow(
     state: &StandbyState,
     replica: &StandbyReplica,
@@ -56,13 +59,14 @@ pub(super) async fn follow(
         replica.advance(state, group, next_index);
         Ok(next_index)
     };
-    // During a promotion, siblings must become level whatever that includes.
+    // During a promotion the siblings must catch up with each other, whether or not dependencies are met.
     if state.ordered.is_cancelled() {
         return store(entries).await;
     }
     let mut check = DependencyCheck { state, remote_indexes: BTreeMap::new() };
-    // Where a copy has put this shard ahead, waiting protects nothing. The shard would fall out of its log
-    // while the other one is copied, and the two would take turns to be copied for ever.
+    // If a snapshot has already put this shard ahead of another, waiting protects nothing. This shard would
+    // fall behind its source's log while the other one receives a snapshot, and the two would keep needing
+    // snapshots in turn.
     let passed = check.passed_shards(group).await;
     let mut ready = Vec::new();
     for entry in entries {
@@ -71,7 +75,7 @@ pub(super) async fn follow(
             if is_passed || check.is_met(dependency) {
                 continue;
             }
-            // The other shard may be waiting for these.
+            // Store the earlier entries first: the other shard may be waiting for them.
             let next_index = store(std::mem::take(&mut ready)).await?;
             on_wait();
             if timeout(WAIT_MAX, check.wait_for(dependency)).await.is_err() {
@@ -83,7 +87,7 @@ pub(super) async fn follow(
     store(ready).await
 }
 
-/// Whether a shard is ahead of one on this node that has taken over messages of it.
+/// Whether any shard is ahead of a local shard to which it has transferred messages.
 pub(super) fn is_any_shard_ahead(state: &StandbyState) -> bool {
     let groups = state.all_replicas().into_iter().filter_map(|replica| state.group(replica.group));
     groups
@@ -91,10 +95,10 @@ pub(super) fn is_any_shard_ahead(state: &StandbyState) -> bool {
         .any(|(shard, needed)| own_index(state, shard).is_some_and(|next_index| next_index < needed))
 }
 
-/// Waits a moment for a shard's entries on this node. Returns the index of the first one that it lacks.
+/// Waits briefly until a local shard reaches the requested index. Returns the shard's next index.
 pub(super) async fn await_index(state: &StandbyState, request: AwaitIndexRequest) -> u64 {
     let next_index = || own_index(state, request.group).unwrap_or(0);
-    // The caller compares the index in either case.
+    // A timeout is no error: the caller checks the returned index.
     let _ = timeout(ANSWER_WAIT_MAX, wait_until(state, || next_index() >= request.next_index)).await;
     next_index()
 }
@@ -109,7 +113,7 @@ fn dependencies_of(entry: &Entry) -> Vec<Dependency> {
     dependencies.collect()
 }
 
-/// `None`: the shard is not on this node.
+/// The next index of a shard's local replica, or `None` if this node has no replica of it.
 fn own_index(state: &StandbyState, shard: RaftGroupId) -> Option<u64> {
     let replica = state.replicas.lock().get(&shard).cloned()?;
     Some(replica.lag.lock().next_index())
@@ -121,7 +125,7 @@ async fn wait_until(state: &StandbyState, holds: impl Fn() -> bool) {
 }
 
 impl DependencyCheck<'_> {
-    /// The first entry of a shard that this region may lack; 0: nothing is known.
+    /// The index of the first entry of a shard that this region may lack, or 0 if nothing is known.
     fn known_index(&self, shard: RaftGroupId) -> u64 {
         own_index(self.state, shard).or(self.remote_indexes.get(&shard).copied()).unwrap_or(0)
     }
@@ -147,7 +151,8 @@ impl DependencyCheck<'_> {
         }
     }
 
-    /// How far a majority of a shard's standbys is. Every promotion includes one of them.
+    /// The next index that a majority of a shard's standbys have reached. Every promotion includes at least
+    /// one node of that majority.
     async fn ask_siblings(&self, on: DependOn) -> Option<u64> {
         let holders = layout::replicas(&self.state.layout(), on.shard);
         let request = AwaitIndexRequest { group: on.shard, next_index: on.next_index };
@@ -163,7 +168,7 @@ impl DependencyCheck<'_> {
         indexes.into_iter().min()
     }
 
-    /// The shards that are known to lack entries on which the group depends already.
+    /// The shards that are known to lack entries on which `group` already depends.
     async fn passed_shards(&mut self, group: &Group) -> Vec<RaftGroupId> {
         let mut needed = group.read(|machine| machine.dependencies().clone());
         let mut questions = Vec::new();
@@ -174,7 +179,8 @@ impl DependencyCheck<'_> {
             questions.push(async move { Some((shard, question.await.ok()??)) });
         }
         self.remote_indexes = join_all(questions).await.into_iter().flatten().collect();
-        // A replica that is being opened, or whose node is silent, may well have the entries.
+        // An index of 0 proves nothing: a replica that is being opened, or is unreachable, may have the
+        // entries.
         needed.retain(|shard, next_index| (1..*next_index).contains(&self.known_index(*shard)));
         needed.into_keys().collect()
     }

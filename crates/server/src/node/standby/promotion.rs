@@ -1,12 +1,12 @@
-//! The steps of a promotion, which each standby takes by itself once it has the order.
+//! The promotion protocol. Each standby runs these steps on its own once it has received the promotion order.
 //!
-//! 1. It stores the order, passes it on, and takes from its siblings what they have more.
-//! 2. When all are level, the lowest node makes a decision. Each node stores that if its replicas are exactly
-//!    where the decision says.
-//! 3. When a majority has stored it, each node rewrites its replicas and then its identity.
+//! 1. The standby stores the order, forwards it to its siblings, and fetches missing entries from them.
+//! 2. When all standbys have caught up, the node with the lowest id makes a decision. Each node stores the
+//!    decision if its replicas are at exactly the log indexes that the decision names.
+//! 3. When a majority has stored the decision, each node rewrites its replicas and then its identity file.
 //!
-//! Invariant: a disk stores only one decision ever, so at most one is carried out. Every step may be
-//! repeated.
+//! Invariant: a disk never stores more than one decision, so at most one is executed. Every step is
+//! idempotent.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -22,11 +22,11 @@ use super::state::{StandbyState, Survey};
 use super::{StandbyError, decision, replicas};
 use crate::identity::ClusterPlan;
 
-/// Time between two surveys during a promotion.
+/// Interval between polls of the siblings' statuses during a promotion.
 const STEP_PAUSE: Duration = Duration::from_millis(100);
-/// Time between two checks whether the siblings were promoted without this node.
+/// Interval between checks whether the siblings were promoted without this node.
 const IDLE_PAUSE: Duration = Duration::from_secs(2);
-/// How long a forced promotion waits for a node that does not answer, ms.
+/// How long a forced promotion waits for an unresponsive node, in milliseconds.
 const ABSENCE_MS_MAX: i64 = 5_000;
 const LEFT_OUT: StandbyError = StandbyError::Refused(
     "the other nodes of this region were promoted without this disk. Wipe the data directory and start the \
@@ -34,9 +34,9 @@ const LEFT_OUT: StandbyError = StandbyError::Refused(
 );
 const MALFORMED: StandbyError = StandbyError::Refused("the stored promotion is malformed");
 
-/// Waits for an order, and then for the decision that a majority has stored.
+/// Waits for a promotion order, and then returns the decision that a majority has stored.
 pub(super) async fn agree(state: &StandbyState) -> Result<PromotionDecision, StandbyError> {
-    // The count of nodes that answer, and since when.
+    // The number of nodes that respond, and when that number last changed.
     let mut attendance = (0, 0);
     loop {
         if state.ordered.is_cancelled() && !state.is_detached.load(Ordering::Acquire) {
@@ -78,14 +78,16 @@ pub(super) async fn agree(state: &StandbyState) -> Result<PromotionDecision, Sta
     }
 }
 
-/// Whether the decision that a node has stored is that of the region.
+/// Whether the decision that `node` has stored is final: a majority has stored it, or the node has executed
+/// it.
 fn is_chosen(state: &StandbyState, survey: &Survey, node: &SurveyResponse) -> bool {
     let cluster = &node.promoted_cluster_id;
     let count = survey.values().filter(|other| other.promoted_cluster_id == *cluster).count();
     !cluster.is_empty() && (node.is_member || count * 2 > state.siblings.len() + 1)
 }
 
-/// Stores the decision of a sibling. `false`: none has one that this node could store.
+/// Fetches and stores a sibling's decision. Returns `false` if no sibling has one that this node could store.
+/// A decision that could not be read counts as `true`, so that this node does not make a competing one.
 async fn adopt(state: &StandbyState, survey: &Survey) -> Result<bool, StandbyError> {
     let mut is_any_unread = false;
     for (id, node) in survey.iter().filter(|(_, node)| !node.promoted_cluster_id.is_empty()) {
@@ -105,7 +107,8 @@ async fn adopt(state: &StandbyState, survey: &Survey) -> Result<bool, StandbyErr
     Ok(is_any_unread)
 }
 
-/// The error says what the decision waits for.
+/// Makes the decision if this node has the lowest id and all nodes have caught up. Otherwise the error tells
+/// operators what the promotion is waiting for.
 async fn decide(
     state: &StandbyState,
     mut survey: Survey,
@@ -147,7 +150,8 @@ async fn decide(
     }
 }
 
-/// Stores a decision if it names this disk, and the replicas are where it says.
+/// Stores a decision if it names this disk, and the local replicas are at its log indexes. Returns whether it
+/// was stored.
 async fn store(state: &StandbyState, decision: PromotionDecision) -> Result<bool, StandbyError> {
     let plan = decision.plan.as_ref().and_then(ClusterPlan::from_proto).ok_or(MALFORMED)?;
     let own = state.config.node.id;
@@ -164,7 +168,7 @@ async fn store(state: &StandbyState, decision: PromotionDecision) -> Result<bool
     Ok(fits)
 }
 
-/// Makes this disk a member of the new cluster.
+/// Executes the decision, which makes this disk a member of the new cluster.
 pub(super) async fn carry_out(
     state: &StandbyState,
     groups: &Groups,

@@ -1,5 +1,7 @@
-//! Opens the replicas of a standby node, and begins anew those that are damaged, or have a history that
-//! the first region has given up: they have promised nothing to anybody.
+//! Opens the replicas of a standby node.
+//!
+//! A replica that is damaged, or has diverged from the first region, is discarded and copied again. That is
+//! safe, because a standby has never voted or acknowledged anything.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -22,21 +24,21 @@ use crate::backup::from_disks::IgnoreEffects;
 use crate::identity::read_id;
 use crate::node::OnFatal;
 
-/// Time between two checks for new shards, new access rules and damage.
+/// Interval between checks for new shards, changed access rules and damage.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A replica that the layout puts on this node.
+/// A replica that the layout assigns to this node.
 pub(super) struct StandbyReplica {
     pub group: RaftGroupId,
     replica: ReplicaId,
-    /// The siblings from which it prefers to take entries.
+    /// The siblings from which this replica prefers to fetch entries.
     preferred: Vec<NodeId>,
-    /// The same, once its shard depends on others.
+    /// Replaces `preferred` once the shard depends on other shards.
     preferred_with_dependencies: Vec<NodeId>,
     pub lag: Mutex<LagTracker>,
-    /// When this replica was put here, by the node's monotonic clock.
+    /// When this replica was created, by the node's monotonic clock.
     pub added_ms: i64,
-    /// Held while it is opened, or takes entries or a copy.
+    /// Locked while the replica is being opened, or is storing entries or a snapshot.
     pub intake: Arc<tokio::sync::Mutex<()>>,
     is_open: AtomicBool,
     is_damaged: AtomicBool,
@@ -47,7 +49,7 @@ impl StandbyReplica {
         self.is_open.load(Ordering::Acquire)
     }
 
-    /// It has all entries before `next_index`, durably.
+    /// Records that the replica has durably stored all entries before `next_index`, and wakes the waiters.
     pub(super) fn advance(&self, state: &StandbyState, group: &Group, next_index: u64) {
         self.lag.lock().advance(next_index, &|index| group.digest_before(index));
         state.advances.send_replace(());
@@ -90,7 +92,7 @@ pub(super) fn new_groups(state: &StandbyState, on_fatal: OnFatal) -> Arc<Groups>
     Arc::clone(state.groups.get_or_init(|| Groups::new(context)))
 }
 
-/// Keeps the replicas and the access rules in line with the catalog.
+/// Keeps the open replicas and the access rules in sync with the catalog, and updates the node's readiness.
 pub(super) async fn keep_open(state: &StandbyState, groups: &Arc<Groups>, health: &Health) -> Infallible {
     let mut loaded_rules = None;
     let mut has_had_copy = false;
@@ -105,7 +107,8 @@ pub(super) async fn keep_open(state: &StandbyState, groups: &Arc<Groups>, health
             loaded_rules = Some(state.platform.access.load_rules(&catalog));
         }
         if state.read_catalog(|_| ()).is_some() {
-            // There may never be a leader to ask for newer ones.
+            // Treat the local rules as current: the first region may be gone, and with it any leader that has
+            // newer ones.
             state.platform.access.mark_current();
         }
         let lag_ms = state.own_lag().lag_ms;
@@ -114,14 +117,15 @@ pub(super) async fn keep_open(state: &StandbyState, groups: &Arc<Groups>, health
             health.set_unready_reason(own_trouble(state, lag_ms).map(str::to_owned));
         }
         if state.wal.quarantined().node.is_some() && state.own_lag().lag_ms.is_some() {
-            // If that fails, the next round tries again.
+            // A failure is ignored, because the next iteration retries.
             state.wal.release_node_quarantine(Box::new(drop));
         }
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
 
-/// Why this standby is not ready. The loss of the first region is no reason: then operators must reach it.
+/// The reason why this standby is not ready, if any. Losing the first region is no such reason, because that
+/// is when operators must be able to reach the standby.
 fn own_trouble(state: &StandbyState, lag_ms: Option<u64>) -> Option<&'static str> {
     let sees_first_region = state.all_replicas().iter().all(|one| one.lag.lock().is_led(state.now_ms()));
     if state.wal.is_full() {
@@ -133,8 +137,9 @@ fn own_trouble(state: &StandbyState, lag_ms: Option<u64>) -> Option<&'static str
     }
 }
 
-/// Deletes the replicas whose history the first region has given up. With the catalog go all shards, and
-/// before it: the region may not have them any more. `None`: some are left for the next round.
+/// Deletes the replicas that have diverged from the first region. If the catalog has diverged, all shards are
+/// deleted before it, because the first region may not have them any more. Returns `None` if some replicas
+/// must wait for the next attempt.
 async fn drop_abandoned(state: &StandbyState, groups: &Groups) -> Option<()> {
     let all = state.all_replicas();
     let is_abandoned = |replica: &StandbyReplica| replica.lag.lock().is_abandoned();
@@ -188,7 +193,7 @@ async fn check(state: &StandbyState, groups: &Arc<Groups>, replica: &StandbyRepl
         return;
     }
     let Ok(_intake) = replica.intake.try_lock() else { return };
-    // It may have been promoted already, and must not run as a voter here.
+    // After the decision the replica may already have been promoted, and must not be opened here as a voter.
     if state.record().decision.is_some() {
         return;
     }
@@ -210,7 +215,7 @@ async fn check(state: &StandbyState, groups: &Arc<Groups>, replica: &StandbyRepl
 async fn open(state: &StandbyState, groups: &Arc<Groups>, replica: &StandbyReplica) -> Result<(), OpenError> {
     let group = replica.group;
     if replica.is_damaged.load(Ordering::Acquire) {
-        // It may be all that is left of its group.
+        // Keep the damaged replica while no source can refill it: it may be all that is left of its group.
         if replica.supplier(state).is_none() && !state.record().order.is_some_and(|order| order.is_forced) {
             return Ok(());
         }

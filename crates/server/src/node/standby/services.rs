@@ -1,5 +1,5 @@
-//! What a standby node answers: `Region` to its siblings, and `Standby` to operators. All other calls of
-//! clients get `UNAVAILABLE`, so that they try their next address.
+//! The gRPC services of a standby node: `Region` for its siblings, and `Standby` for operators. All other
+//! client calls fail with `UNAVAILABLE`, so that clients try their next address.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,7 +47,7 @@ fn refusal(why: impl Into<String>) -> Status {
 }
 
 impl StandbyApi {
-    /// Decides by this node's copy of the access rules, and its own configuration.
+    /// Authorizes a call by this node's configuration and its copy of the access rules.
     fn admit(&self, caller: &Caller, rule: &Rule) -> Result<(), Status> {
         let (platform, target) = (&self.0.platform, &Target::Cluster);
         let access = &platform.access;
@@ -101,7 +101,8 @@ impl Standby for StandbyApi {
         self.admit(&caller, &authorize::PROMOTE)?;
         let (state, v1::PromoteRequest { dry_run, force }) = (&self.0, request.into_inner());
         if !state.ordered.is_cancelled() {
-            // Until then, a node that has just started cannot tell whether the first region serves.
+            // A node that has just started needs this long to find out whether the first region is still
+            // serving.
             let unsure_ms = u64::try_from(state.started_ms + SILENCE_MS_MAX - state.now_ms()).unwrap_or(0);
             let own = state.describe();
             if !own.is_open || !(force || own.sees_first_region) {

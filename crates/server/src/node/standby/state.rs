@@ -1,4 +1,4 @@
-//! What the tasks of a standby node share.
+//! The state that the tasks of a standby node share.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -29,10 +29,10 @@ use crate::identity::store::IdentityStore;
 use crate::node::platform::Platform;
 use crate::routing::standbys::MESSAGE_BYTES_MAX;
 
-/// Time that a sibling has to answer a survey.
+/// Timeout for a sibling's response to a `Survey` request.
 const SURVEY_DEADLINE: Duration = Duration::from_secs(2);
 
-/// The responses of the region's nodes, this one included.
+/// The status of each standby node that has responded, including this one.
 pub(super) type Survey = BTreeMap<NodeId, SurveyResponse>;
 
 pub(super) struct StandbyState {
@@ -43,21 +43,21 @@ pub(super) struct StandbyState {
     pub stop: CancellationToken,
     /// Cancelled when a promotion has been ordered.
     pub ordered: CancellationToken,
-    /// Nothing from the first region is on its way into a replica any more.
+    /// Set after the promotion order, once no replica is still storing data from the first region.
     pub is_detached: AtomicBool,
-    /// Set when the followed cluster is known.
+    /// The node's Raft groups. Set once the cluster to follow is known.
     pub groups: OnceLock<Arc<Groups>>,
     pub replicas: Mutex<BTreeMap<RaftGroupId, Arc<StandbyReplica>>>,
-    /// Changes whenever a replica has stored more.
+    /// Signalled whenever a replica has stored more entries.
     pub advances: watch::Sender<()>,
     pub siblings: BTreeMap<NodeId, RegionClient>,
-    /// What has failed last, by the address of a source or the name of a group.
+    /// The latest error of each failing source (by address) or replica (by the name of its group).
     pub failures: Mutex<BTreeMap<String, String>>,
-    /// What a promotion waits for.
+    /// What the promotion is currently waiting for, in words for operators.
     pub waits_for: Mutex<String>,
     pub started_ms: i64,
     file: StandbyFile,
-    /// Always as it is on disk.
+    /// The content of `file`. It is updated only after the file has been written.
     record: Mutex<Arc<StandbyRecord>>,
 }
 
@@ -66,7 +66,7 @@ pub(in crate::node) fn dial(platform: &Platform, address: &str) -> RegionClient 
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
-/// The largest lag of a node's replicas; `None` if one is not known.
+/// The largest lag among a node's replicas, or `None` if any of them is unknown.
 pub(super) fn lag_ms_of(node: &SurveyResponse) -> Option<u64> {
     let largest = node.positions.iter().try_fold(0, |largest, one| Some(one.lag_ms?.max(largest)));
     largest.filter(|_| node.is_open && !node.has_shard_ahead)
@@ -115,12 +115,12 @@ impl StandbyState {
         Arc::clone(&self.record.lock())
     }
 
-    /// Empty until the followed cluster is known.
+    /// The stored layout. It is empty until the cluster to follow is known.
     pub(super) fn layout(&self) -> StandbyLayout {
         self.record().layout.clone().unwrap_or_default()
     }
 
-    /// Durable on return.
+    /// Updates the standby record. The change is durable when this returns.
     pub(super) fn change_record(&self, change: impl FnOnce(&mut StandbyRecord)) -> Result<(), IdentityError> {
         let mut record = self.record.lock();
         let mut next = StandbyRecord::clone(&record);
@@ -132,7 +132,7 @@ impl StandbyState {
         Ok(())
     }
 
-    /// Stops following the first region, for good.
+    /// Stores a promotion order, and permanently stops following the first region.
     pub(super) fn take_order(&self, order: PromotionOrder) -> Result<(), IdentityError> {
         self.change_record(|record| record.order.get_or_insert(order).is_forced |= order.is_forced)?;
         self.ordered.cancel();
@@ -147,19 +147,19 @@ impl StandbyState {
         self.replicas.lock().values().cloned().collect()
     }
 
-    /// `None` before the catalog has arrived.
+    /// Reads the local replica of the catalog. Returns `None` until the catalog has been replicated.
     pub(super) fn read_catalog<R>(&self, read: impl FnOnce(&Catalog) -> R) -> Option<R> {
         let group = self.group(CATALOG)?;
         group.read(|machine| machine.catalog_state().filter(|all| all.cluster().is_some()).map(read))
     }
 
-    /// All groups that the catalog here names, and in any case itself.
+    /// All groups that the local catalog lists, or only the catalog's own group until it has been replicated.
     pub(super) fn known_groups(&self) -> Vec<RaftGroupId> {
         let named = self.read_catalog(|catalog| catalog.groups().map(|row| row.group).collect());
         named.unwrap_or_else(|| vec![CATALOG])
     }
 
-    /// The durable positions of the open replicas, with the lags that were measured since the start.
+    /// The durable positions of the open replicas, each with its lag if that has been measured since startup.
     pub(super) fn positions(&self) -> Vec<ReplicaPosition> {
         let position_of = |replica: &Arc<StandbyReplica>| {
             let group = self.group(replica.group).filter(|_| replica.is_open())?;
@@ -176,14 +176,15 @@ impl StandbyState {
         self.all_replicas().iter().filter_map(position_of).collect()
     }
 
-    /// The age of a replica's last entry. It bounds the lag as far as the regions' clocks agree.
+    /// The age of a replica's last entry. It is an upper bound of the lag if the regions' clocks agree.
     fn entry_age_ms(&self, group: RaftGroupId) -> Option<u64> {
         let (now_ms, wall) = self.group(group)?.read(|machine| (machine.now_ms(), machine.wall_clock()));
         self.platform.clock.wall_ms().checked_sub(wall.wall_ms(now_ms)).filter(|_| now_ms > 0)
     }
 
     pub(super) fn describe(&self) -> SurveyResponse {
-        // First: the positions must be those after it.
+        // Read the flag before the positions: if it is set, they must include everything from the first
+        // region.
         let is_detached = self.is_detached.load(Ordering::Acquire);
         let mut positions = self.positions();
         for position in positions.iter_mut().filter(|position| position.lag_ms.is_none()) {
@@ -219,7 +220,8 @@ impl StandbyState {
         }
     }
 
-    /// Asks all siblings, and passes on an order to promote. Those that do not answer are left out.
+    /// Collects the statuses of all standbys, and forwards the promotion order if there is one. Siblings that
+    /// do not respond are omitted.
     pub(super) async fn survey(&self) -> Survey {
         let record = self.record();
         let request = &SurveyRequest { layout: record.layout.clone(), order: record.order };

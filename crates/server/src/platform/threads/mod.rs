@@ -1,8 +1,10 @@
-//! Threads that run the log's committer and blocking jobs.
+//! The threads that run the log's committer and blocking jobs.
 //!
-//! The storage crate starts no threads: it offers steps, and these threads call them. The simulation calls
-//! the same steps from tasks. Invariant: the first error of a step ends the committer and reaches the
-//! callback; nothing is committed after it.
+//! The storage crate starts no threads. It exposes steps, which these threads call. The simulation calls the
+//! same steps from tasks.
+//!
+//! Invariant: the first error of a step ends the committer and is passed to the callback. Nothing is
+//! committed after it.
 
 mod tasks;
 
@@ -24,7 +26,7 @@ pub use tasks::{TaskExecutor, TaskLogDriver};
 pub const IDLE_MARK_DELAY: Duration = Duration::from_millis(10);
 /// The committer wakes at least this often, so that its heartbeat shows that it is alive.
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
-/// Pause before a write is tried again on a full disk.
+/// Delay before a write is retried on a full disk.
 pub const DISK_FULL_PAUSE: Duration = Duration::from_millis(100);
 /// Threads for blocking jobs (checkpoints, read-back, snapshots).
 const EXECUTOR_THREADS: usize = 4;
@@ -38,7 +40,7 @@ pub trait LogDriver: Send + Sync + 'static {
 
 /// A running committer. Dropping it writes what is pending, then stops it.
 pub trait CommitterHandle: Send + Sync {
-    /// Rises as long as the committer is alive, even when there is nothing to write.
+    /// A counter that increases while the committer is alive, even when there is nothing to write.
     fn heartbeat(&self) -> u64;
 
     /// How long writes to the log took, sync included. Stays empty when the disk is in memory.
@@ -65,7 +67,7 @@ impl CommitterSignal {
         self.wake.notify_one();
     }
 
-    /// Waits for work until `timeout`. Whether there is some.
+    /// Waits up to `timeout` for work. Returns whether there is any.
     fn wait(&self, timeout: Duration) -> bool {
         let mut pending = self.pending.lock();
         if !*pending {
@@ -145,8 +147,8 @@ fn commit_loop(wal: &Wal, signal: &CommitterSignal) -> Result<(), phalanx_storag
         if signal.wait(if marked { HEARTBEAT_INTERVAL } else { IDLE_MARK_DELAY }) {
             continue;
         }
-        // Entries that are refused for lack of space do not wake this loop, so it has to find out by itself
-        // when there is space again.
+        // Entries that are rejected for lack of space do not wake this loop, so it has to poll for free
+        // space.
         prepared &= !wal.is_full();
         if !marked {
             marked = match wal.mark_idle() {

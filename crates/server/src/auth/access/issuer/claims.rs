@@ -1,7 +1,7 @@
 //! Reads a caller's name and roles from the claims of a token.
 //!
-//! Invariant: a token gives all its roles or is refused, since any role may deny something. Different values
-//! give different names, so nobody gains a role by creating a group that looks like it.
+//! Invariants: a token yields all its roles or is rejected, since any role may deny something. Different
+//! values yield different names, so nobody gains a role by creating a group with a similar name.
 
 use std::collections::BTreeSet;
 
@@ -13,13 +13,14 @@ use crate::config::OidcSection;
 const NAME_BYTES_MAX: usize = phalanx_state_machine::limits::NAME_BYTES_MAX - "token:".len();
 /// Longest name with all roles, bytes. It travels in a header of each forwarded call.
 const SUBJECT_BYTES_MAX: usize = 12 * 1024;
-/// The claims in which one string is a list with spaces. The name of a group can have spaces itself.
+/// The claims whose string value is a space-separated list. In other claims, a group's name may contain
+/// spaces.
 const SCOPE_CLAIMS: [&str; 2] = ["scope", "scp"];
 
 /// What follows `token:` in the [subject](phalanx_proto::subject) of the token's calls.
 ///
 /// # Errors
-/// Why the token is refused, for the caller.
+/// A message for the caller that says why the token is rejected.
 pub(super) fn subject_of(claims: &Value, section: &OidcSection) -> Result<String, String> {
     let mut subject = name_of(claims, section)?;
     // Sorted, so that a renewed token with the same roles gives the same subject.

@@ -1,7 +1,8 @@
-//! Follows the signing keys of the issuer.
+//! Fetches and caches the issuer's signing keys.
 //!
-//! One task fetches them, so callers cannot multiply the requests. Invariant: only a key set from the issuer
-//! takes a key away. A failed fetch does not.
+//! A single task fetches them, so callers cannot multiply the requests.
+//!
+//! Invariant: a key is removed only by a key set from the issuer, never by a failed fetch.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,7 +42,7 @@ pub(super) struct IssuerKey {
 
 #[derive(Default)]
 struct KeyFetch {
-    /// `None`: no fetch has ended yet.
+    /// When the fetch began. `None` until the first fetch has ended.
     began_at: Option<Instant>,
     failure: Option<String>,
     /// After a failure, these are the keys of the last success.
@@ -76,7 +77,8 @@ impl IssuerKeys {
         timeout(FETCH_WAIT_MAX, fetched).await.unwrap_or(false)
     }
 
-    /// Fetches the keys until it is dropped. `changes` wakes the open calls when a key was withdrawn.
+    /// Fetches the keys periodically, until the future is dropped. `changes` wakes the open calls when a key
+    /// is withdrawn.
     pub(super) async fn follow(&self, changes: &watch::Sender<u64>) {
         loop {
             let began_at = Instant::now();
@@ -116,7 +118,7 @@ impl IssuerKeys {
     }
 }
 
-/// The public keys for signatures in a key set. Those that are `known` keep their sessions.
+/// Parses the public signing keys in a key set. Keys that are already `known` keep their sessions.
 fn read_keys(key_set: &str, known: &[IssuerKey]) -> Result<Vec<IssuerKey>, String> {
     let key_set: Value = serde_json::from_str(key_set).map_err(|error| error.to_string())?;
     let mut keys: Vec<IssuerKey> = Vec::new();

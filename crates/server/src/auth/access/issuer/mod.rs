@@ -20,13 +20,13 @@ use super::{AccessControl, AccessError};
 use crate::config::{AccessSection, OidcSection};
 use keys::IssuerKeys;
 
-/// All whose tokens this node accepts: the keys in `access.token_keys`, and the issuer.
+/// The signers whose tokens this node accepts: the keys in `access.token_keys`, and the issuer.
 pub(super) struct TokenSigners {
     file: Option<TokenVerifier>,
     issuer: Option<IssuerVerifier>,
 }
 
-/// Why a token proves no caller. The texts are for the caller.
+/// Why a token does not authenticate a caller. The messages are for the caller.
 #[derive(Debug)]
 pub(super) enum TokenFailure {
     /// The token is wrong.
@@ -80,7 +80,7 @@ impl IssuerVerifier {
         })
     }
 
-    /// Whether the token claims to be from this issuer. That proves nothing.
+    /// Whether the token claims to be from this issuer. The claim is not verified.
     fn is_named_by(&self, token: &str) -> bool {
         unverified_claims(token)["iss"].as_str() == Some(self.section.issuer.as_str())
     }
@@ -102,7 +102,8 @@ impl IssuerVerifier {
         }
     }
 
-    /// `None`: the token may be signed with a key that this node does not have yet.
+    /// Verifies a token with the known keys. Returns `None` if it may be signed with a key that this node has
+    /// not fetched yet.
     fn verify(&self, token: &str, header: &Header) -> Option<Result<VerifiedToken, String>> {
         let validation = Validation { algorithms: vec![header.alg], ..self.validation.clone() };
         let keys = self.keys.known();
@@ -114,7 +115,7 @@ impl IssuerVerifier {
                 Err(error) => return Some(Err(token::describe(&error))),
             };
             let time_left = token::time_until(claims["exp"].as_f64());
-            // The leeway for clocks would otherwise begin a session that has ended already.
+            // Otherwise the leeway for clock skew would start a session that has already expired.
             if time_left.is_zero() {
                 return Some(Err(token::describe(&ErrorKind::ExpiredSignature.into())));
             }

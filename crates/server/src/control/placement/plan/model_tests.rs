@@ -1,4 +1,4 @@
-//! Random clusters, compared with a search through all placements.
+//! Compares the placement in random clusters with an exhaustive search.
 
 use super::tests::{apply_all, cluster, nodes_of};
 use super::*;
@@ -35,7 +35,7 @@ fn random_cluster(random: &mut Random) -> PlacementInput {
     input
 }
 
-/// Whether some machine, and some zone, takes the quorum with it.
+/// Whether the loss of one machine, and the loss of one zone, can cost these nodes their quorum.
 fn can_be_stopped(input: &PlacementInput, nodes: &[NodeId]) -> [bool; 2] {
     let names: [fn(&PlacementTarget) -> &String; 2] = [|target| &target.machine, |target| &target.zone];
     names.map(|name| {
