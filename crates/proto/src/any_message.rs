@@ -1,4 +1,4 @@
-//! Messages of unary calls without their types, so that the code that carries them is compiled once for all
+//! Type-erased messages of unary calls, so that the code that transports them is compiled once for all
 //! methods (docs/adr/0026).
 
 use std::any::Any;

@@ -1,4 +1,4 @@
-//! The classes of the reasons for which messages end, and sums of books.
+//! The classes of reasons for which messages end, and the addition of books, which count those ends.
 
 use crate::v1::{Books, EndCount};
 
@@ -6,7 +6,7 @@ use crate::v1::{Books, EndCount};
 pub const FIRST_UNREAD_REASON: i32 = 32;
 /// Messages with a reason from this value on were discarded.
 pub const FIRST_DISCARD_REASON: i32 = 64;
-/// The most other namespaces that a list of books names.
+/// Maximum number of other namespaces that a list of books names.
 pub const OTHER_NAMESPACES_MAX: usize = 1_000;
 
 impl Books {

@@ -1,7 +1,7 @@
-//! The shared part of all methods of the generated clients.
+//! The code that all methods of the generated clients share.
 //!
-//! The code that makes a gRPC call is compiled here, and for calls with one answer only once for all methods.
-//! Generic clients would be compiled again for each method, in every crate and every test that uses them
+//! The code that makes a gRPC call is compiled here, and for unary calls only once for all methods. Generic
+//! clients would be compiled again for each method, in every crate and every test that uses them
 //! (docs/adr/0026).
 
 use bytes::Bytes;
@@ -19,10 +19,10 @@ use crate::encoder::StreamCodec;
 
 /// The future result of a call.
 pub type Answer<'a, A> = BoxFuture<'a, Result<Response<A>, Status>>;
-/// Requests that are sent as they come.
+/// A stream of requests.
 pub(crate) type Requests<Q> = Request<BoxStream<'static, Q>>;
 
-/// One request, one answer. `path` is `/package.Service/Method`.
+/// Makes a unary call. `path` is `/package.Service/Method`.
 pub fn unary<'a, Q, A>(grpc: &'a mut Grpc<Channel>, path: &'static str, request: Request<Q>) -> Answer<'a, A>
 where
     Q: Message + 'static,
@@ -35,7 +35,7 @@ where
     })
 }
 
-/// Like [`unary`], for a request of any type. The answer is not decoded.
+/// Like [`unary`], for a request of any type. The response is not decoded.
 pub fn unary_bytes<'a>(
     grpc: &'a mut Grpc<Channel>,
     path: &'static str,
@@ -47,7 +47,7 @@ pub fn unary_bytes<'a>(
     })
 }
 
-/// One request, many answers.
+/// Makes a server-streaming call.
 pub(crate) fn server_streaming<'a, Q, A>(
     grpc: &'a mut Grpc<Channel>,
     path: &'static str,
@@ -63,7 +63,7 @@ where
     })
 }
 
-/// Many requests, one answer.
+/// Makes a client-streaming call.
 pub(crate) fn client_streaming<'a, Q, A>(
     grpc: &'a mut Grpc<Channel>,
     path: &'static str,
@@ -79,7 +79,7 @@ where
     })
 }
 
-/// Many requests, many answers.
+/// Makes a bidirectional streaming call.
 pub(crate) fn streaming<'a, Q, A>(
     grpc: &'a mut Grpc<Channel>,
     path: &'static str,

@@ -18,7 +18,7 @@ use tower::util::BoxCloneSyncService;
 
 use crate::framing::split_at_prefixes;
 
-/// Why a call got no answer.
+/// A transport error: the call got no response.
 pub type CallError = Box<dyn std::error::Error + Send + Sync>;
 type Request = http::Request<Body>;
 type Response = http::Response<Body>;
@@ -27,7 +27,7 @@ type TonicFuture = Map<
     fn(Result<Response, transport::Error>) -> Result<Response, CallError>,
 >;
 
-/// See the module. Clones share the underlying channel.
+/// A channel to one address, over tonic's transport or a custom one. Clones share the underlying channel.
 #[derive(Clone)]
 pub struct Channel {
     transport: Transport,
@@ -45,7 +45,7 @@ enum Transport {
 }
 
 impl Channel {
-    /// A channel over any service that answers whole calls. A call that did not reach a server must fail with
+    /// A channel over any service that handles whole calls. A call that did not reach a server must fail with
     /// [`tonic::ConnectError`], because only then is it certain that it had no effect.
     pub fn over<S>(service: S) -> Self
     where
@@ -72,8 +72,8 @@ impl Channel {
     }
 }
 
-/// A channel over TCP that connects when it is first used, and again after a failure. The endpoint's time
-/// limit to connect includes the lookup of the name, which tonic's own connector does not count.
+/// A TCP channel that connects lazily, and reconnects after a failure. The endpoint's connect timeout
+/// includes the DNS lookup, which tonic's own connector does not count.
 #[must_use]
 pub fn tcp(endpoint: &transport::Endpoint) -> Channel {
     let mut connector = HttpConnector::new();

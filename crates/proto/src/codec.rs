@@ -1,8 +1,8 @@
-//! Decodes requests in servers, but refuses those whose few bytes would take a lot of memory.
+//! Decodes requests in servers, and rejects small requests that would take a lot of memory once decoded.
 //!
-//! An empty submessage takes two bytes on the wire and some hundred in memory, and a request may contain
-//! millions of them. So the memory that a request needs is computed before it is decoded, from the [`Shape`]s
-//! that the build derives from the proto files.
+//! An empty submessage takes two bytes on the wire and hundreds in memory, and a request may contain millions
+//! of them. So the memory that a request needs is computed before it is decoded, from the [`Shape`]s that the
+//! build derives from the proto files.
 
 use std::marker::PhantomData;
 
@@ -20,9 +20,9 @@ const BASE_MEMORY_BYTES: usize = 1536 * 1024;
 /// Memory that each of the first [`SMALL_REQUEST_BYTES`] of a request may add, bytes: small requests are
 /// mostly structure.
 const SMALL_REQUEST_FACTOR: usize = 16;
-/// See [`SMALL_REQUEST_FACTOR`].
+/// The size up to which [`SMALL_REQUEST_FACTOR`] applies, in bytes.
 const SMALL_REQUEST_BYTES: usize = 1024 * 1024;
-/// Memory that each byte after them may add, bytes.
+/// Memory that each further byte of a request may add, in bytes.
 const LARGE_REQUEST_FACTOR: usize = 2;
 /// Deepest nesting that is examined. The messages of the proto files are far less nested.
 const DEPTH_MAX: usize = 16;
@@ -38,7 +38,7 @@ pub struct Shape {
 
 /// Implemented for every message of the proto files.
 pub trait Shaped {
-    /// Its shape.
+    /// The shape of this message type.
     const SHAPE: &'static Shape;
 }
 
@@ -71,7 +71,7 @@ where
     }
 }
 
-/// See the module.
+/// A decoder that checks a message's memory needs before it decodes the message.
 #[derive(Debug)]
 pub struct BoundedDecoder<U>(ProstDecoder<U>);
 
@@ -103,8 +103,8 @@ pub fn check(data: &[u8], shape: &Shape) -> Result<(), Status> {
     Err(Status::invalid_argument("the request has more parts than its size is worth: send fewer at a time"))
 }
 
-/// Subtracts the memory that the parts of a message need from `left`. `None`: that was not enough. Malformed
-/// data is accepted here, because the decoder will refuse it.
+/// Subtracts the memory that a message's submessages need from `left`. Returns `None` if that is not enough.
+/// Malformed data is accepted here, because the decoder will reject it.
 fn subtract_parts(mut data: &[u8], shape: &Shape, left: &mut usize, depth: usize) -> Option<()> {
     while !data.is_empty() {
         let Ok(key) = decode_varint(&mut data) else { return Some(()) };

@@ -16,8 +16,8 @@ pub(crate) fn encode_presized(message: &impl Message, frame: &mut EncodeBuf<'_>)
     message.encode_raw(frame);
 }
 
-/// A decoder that makes room for a message when it knows its length. tonic's own begins with 8 KiB, which are
-/// copied when they turn out to be too few.
+/// A decoder that allocates a message's buffer once it knows the length. tonic's own starts with 8 KiB, which
+/// are copied when they turn out to be too few.
 pub(crate) fn exact_decoder<T>() -> ProstDecoder<T> {
     ProstDecoder::new(exact_buffer())
 }
@@ -27,7 +27,7 @@ pub(crate) fn exact_buffer() -> BufferSettings {
     BufferSettings::new(PREFIX_BYTES, 0)
 }
 
-/// See the module.
+/// An encoder that reserves a message's exact size before it writes the message.
 #[derive(Debug)]
 pub struct PresizedEncoder<T>(PhantomData<T>);
 

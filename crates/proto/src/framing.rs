@@ -17,7 +17,7 @@ pub const PREFIX_BYTES: usize = 5;
 pub struct MessageCursor {
     prefix: [u8; PREFIX_BYTES],
     prefix_bytes_read: usize,
-    /// What is missing of the current message, bytes.
+    /// The bytes of the current message that have not arrived yet.
     bytes_left: usize,
 }
 
@@ -63,7 +63,7 @@ where
 struct SplitBody<B> {
     body: Pin<Box<B>>,
     cursor: MessageCursor,
-    /// What was not passed on yet of the last frame.
+    /// The part of the last frame that has not been passed on yet.
     rest: Bytes,
 }
 

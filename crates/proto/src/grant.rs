@@ -1,4 +1,5 @@
-//! What a delivery uses of a [`Grant`](crate::v1::Grant). Nodes and clients must compute the same.
+//! How many bytes of a [`Grant`](crate::v1::Grant) a delivery uses. Nodes and clients must compute the same
+//! value.
 
 use crate::v1;
 

@@ -1,7 +1,8 @@
-//! The conditions of a node: what can be wrong with it, how bad that is, and what follows from it.
+//! The health conditions of a node: what can be wrong with it, how severe that is, and what the consequences
+//! are.
 //!
 //! Nodes report their conditions. For a node of an older version, the client infers them from its status.
-//! docs/operating/health.md has the same table; a test compares the two.
+//! docs/operating/health.md has the same table, and a test compares the two.
 
 use crate::v1;
 
@@ -9,12 +10,12 @@ use crate::v1;
 pub const HEALTHY: &str = "healthy";
 /// A wall clock that is further than this from the median of all is wrong, ms.
 pub const CLOCK_AHEAD_MS_MAX: u64 = 2_000;
-/// A standby that is further behind than this is in trouble, ms.
+/// A standby whose lag exceeds this many milliseconds is unhealthy.
 pub const STANDBY_LAG_MS_MAX: u64 = 60_000;
 /// A disk is nearly full when less than its size divided by this is free, and less than
 /// [`DISK_FREE_BYTES_AMPLE`].
 const DISK_FREE_DIVISOR: u64 = 10;
-/// Free space that is never reported, bytes: a tenth of a large disk lasts long.
+/// A disk with this many free bytes is never nearly full, because a tenth of a large disk lasts a long time.
 const DISK_FREE_BYTES_AMPLE: u64 = 4 << 30;
 
 /// What is wrong with a node, or with one of its replicas.
@@ -25,15 +26,15 @@ pub enum ConditionKind {
     Starting,
     /// The node is in contact with fewer than half of all nodes, and with no leader.
     CutOff,
-    /// Another node answers this one, but does not reach it.
+    /// Another node responds to this one, but cannot reach it.
     Unreached,
-    /// Writes to the log or to the checkpoint store do not end.
+    /// Writes to the log or to the checkpoint store do not complete.
     DiskHangs,
     /// The disk hung a moment ago.
     DiskRecovers,
     /// The disk will soon be full.
     DiskNearlyFull,
-    /// The node takes no messages for want of disk space.
+    /// The node accepts no messages, for lack of disk space.
     DiskFull,
     /// The node's wall clock is far from the others'.
     ClockWrong,
@@ -43,9 +44,9 @@ pub enum ConditionKind {
     NoLeader,
     /// The replica leads, but no quorum confirms that.
     NoQuorum,
-    /// The replica should have a vote, and has none yet.
+    /// The replica should be a voter, but is not one yet.
     NoVote,
-    /// The Raft task of the replica does not answer.
+    /// The replica's Raft task does not respond.
     ReplicaSilent,
     /// The replica lacks entries that were committed seconds ago.
     CatchingUp,
@@ -53,11 +54,11 @@ pub enum ConditionKind {
     Damaged,
     /// The replica is damaged, and no peer can refill it now. It serves what it can.
     Unrepaired,
-    /// The state of the replica is not its leader's.
+    /// The replica's state differs from its leader's.
     Diverged,
     /// The group has messages of which no good copy exists.
     MessagesLost,
-    /// The group refuses messages, because no majority of its replicas has disk space.
+    /// The group rejects messages, because no majority of its replicas has disk space.
     NoSpace,
     /// A kind that only a later version knows.
     Other,
@@ -65,7 +66,7 @@ pub enum ConditionKind {
     LinkBroken,
     /// A link is broken, and some replica of the node has no leader.
     LeaderUnreached,
-    /// A standby node is far behind, or it is not known how far. The leader of the catalog reports that.
+    /// A standby node is far behind, or its lag is unknown. The catalog's leader reports this.
     StandbyLags,
     /// The node cannot fetch the keys of its OpenID Connect issuer.
     IssuerUnreachable,
@@ -99,7 +100,7 @@ impl ConditionKind {
         Self::NoSpace,
     ];
 
-    /// Its name in the API, in metrics and in JSON.
+    /// The kind's name in the API, in metrics and in JSON.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -130,13 +131,15 @@ impl ConditionKind {
         }
     }
 
-    /// Whether clients suffer from it, or data is wrong. Otherwise it is a warning: other nodes stand in.
+    /// Whether clients are affected, or data is wrong. Otherwise the condition is a warning, because other
+    /// nodes compensate.
     #[must_use]
     pub fn is_critical(self) -> bool {
         matches!(self, Self::Unrepaired | Self::Diverged | Self::MessagesLost | Self::NoSpace)
     }
 
-    /// Whether the node is not ready meanwhile: its groups could not rely on it if another node stopped.
+    /// Whether the condition makes the node not ready, because its groups could not rely on it if another
+    /// node stopped.
     #[must_use]
     pub fn ends_readiness(self) -> bool {
         matches!(
@@ -157,7 +160,7 @@ impl ConditionKind {
         matches!(self, Self::NotOpen | Self::NoLeader | Self::NoQuorum | Self::NoVote)
     }
 
-    /// Whether the node, or the replica, hands over its leaderships and is given none.
+    /// Whether the condition makes the node, or the replica, transfer its leaderships and receive none.
     #[must_use]
     pub fn bars_leading(self) -> bool {
         matches!(
@@ -172,7 +175,7 @@ impl ConditionKind {
         )
     }
 
-    /// What it says to people, where there are no details. Older nodes have some of these texts in
+    /// The human-readable description, without details. Older nodes have some of these strings in
     /// `GroupStatus.state`, so they must not change.
     #[must_use]
     pub fn text(self) -> &'static str {
@@ -211,11 +214,11 @@ impl ConditionKind {
 pub struct NodeCondition {
     /// What is wrong.
     pub kind: ConditionKind,
-    /// Otherwise it is a warning.
+    /// Whether the condition is critical, as opposed to a warning.
     pub is_critical: bool,
     /// The group of the replica; `None`: it concerns the whole node.
     pub group: Option<u64>,
-    /// For people: a clause without numbers that change each second.
+    /// A human-readable description. It contains no numbers that change every second.
     pub text: String,
 }
 
@@ -232,7 +235,7 @@ impl NodeCondition {
         Self { group: Some(group), ..Self::of_node(kind) }
     }
 
-    /// The same, with `details` after its text.
+    /// Appends `details` to the description.
     #[must_use]
     pub fn with_details(self, details: &str) -> Self {
         Self { text: format!("{}: {details}", self.text), ..self }
@@ -244,15 +247,15 @@ impl NodeCondition {
         (ahead_ms.unsigned_abs() > CLOCK_AHEAD_MS_MAX).then(|| Self::of_node(ConditionKind::ClockWrong))
     }
 
-    /// The condition of a node that still takes messages, by its disk. A size of 0 is not known.
+    /// The disk space condition of a node that still accepts messages. A `total_bytes` of 0 means unknown.
     #[must_use]
     pub fn of_disk_space(free_bytes: u64, total_bytes: u64) -> Option<Self> {
         let is_little = free_bytes < DISK_FREE_BYTES_AMPLE.min(total_bytes / DISK_FREE_DIVISOR);
         is_little.then(|| Self::of_node(ConditionKind::DiskNearlyFull))
     }
 
-    /// The condition in the `state` of a replica. An older node tells nothing else, and drops the conditions
-    /// of a newer one whose answer it passes on.
+    /// Parses the condition in a replica's `state`. That is all that an older node reports, and it also drops
+    /// the conditions of a newer node whose response it passes on.
     #[must_use]
     pub fn of_state(group: u64, state: &str) -> Option<Self> {
         if state == HEALTHY {
@@ -265,7 +268,7 @@ impl NodeCondition {
         Some(Self { group: (!is_of_node).then_some(group), text: state.to_owned(), ..Self::of_node(kind) })
     }
 
-    /// Reads a condition from a node's answer.
+    /// Converts a condition from a node's response.
     #[must_use]
     pub fn from_wire(wire: v1::HealthCondition) -> Self {
         let kind = ConditionKind::ALL.iter().copied().find(|kind| kind.name() == wire.kind);
@@ -277,7 +280,7 @@ impl NodeCondition {
         }
     }
 
-    /// The condition in a node's answer.
+    /// Converts the condition for a node's response.
     #[must_use]
     pub fn into_wire(self) -> v1::HealthCondition {
         v1::HealthCondition {

@@ -1,8 +1,8 @@
-//! Generated gRPC code, the code with which it calls and decodes, and what nodes and clients must compute
-//! alike: the checksum of a message, the conditions and orders of queues, and the conditions of nodes. There
-//! is no other logic here.
+//! The generated gRPC code, the code with which it calls and decodes, and the logic that nodes and clients
+//! must compute identically, such as the checksum of a message, the conditions and sort orders of queues, and
+//! the conditions of nodes. There is no other logic here.
 //!
-//! The proto files are in `proto/` at the root of the repository; they document themselves.
+//! The proto files are in `proto/` at the root of the repository, and have their own documentation.
 
 pub mod any_message;
 pub mod books;
@@ -66,17 +66,17 @@ pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descrip
 /// the peer address; the value has the cluster's id, a space and the node's id. Its prefix keeps users out.
 pub const STANDBY_RECORD_KIND: &str = "~gateway.standby";
 
-/// In a response: the id of the cluster that the answering one has replaced by a promotion. In a request: a
-/// cluster that must refuse the call.
+/// In a response, the id of the cluster that the responding cluster has replaced by a promotion. In a
+/// request, the id of a cluster that must reject the call.
 pub const REPLACED_CLUSTER_HEADER: http::HeaderName =
     http::HeaderName::from_static("phalanx-replaced-cluster");
 
-/// In a request, with any value: the caller is no gateway, and nobody has forced the call. The node then
-/// refuses it if it would damage what gateways keep.
+/// A request header, with any value, which says that the caller is not a gateway and the call is not forced.
+/// The node then rejects the call if it would damage a gateway's internal objects.
 pub const GUARDED_HEADER: &str = "phalanx-guarded";
 
-/// The annotation of a subscription whose consumer sends its messages on. Each line has the namespace of a
-/// target, a tab, and its name. A backup that is no cut then loses none of these messages.
+/// The annotation of a subscription whose consumer relays its messages. Each line has the namespace of a
+/// target, a tab, and its name. With it, a backup that is not a consistent cut loses none of these messages.
 pub const FEEDS_ANNOTATION: &str = "phalanx.feeds";
 
 /// Largest body of a [`v1::GatewayAnswer`], bytes.

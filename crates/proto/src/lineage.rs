@@ -1,16 +1,16 @@
-//! Records that say which queues a restore has continued.
+//! Lineage records, which say which queues of a former cluster a restore has continued.
 //!
-//! A gateway that makes message ids of cluster, uid and sequence needs them to keep the ids of restored
-//! messages. Later sequences must get new ids, because the former cluster may have used them, too.
+//! A gateway that derives message ids from cluster, uid and sequence needs them to preserve the ids of
+//! restored messages. Later sequences must get new ids, because the former cluster may also have used them.
 
 use std::collections::BTreeMap;
 
-/// Their kind. They are in the namespace `default`.
+/// The kind of lineage records. They are in the namespace `default`.
 pub const KIND: &str = "~gateway.lineage";
-/// Uids that share a record.
+/// The number of uids that share one record.
 const BLOCK_UIDS: u64 = 1_024;
 
-/// The value of a record. Stored.
+/// The stored value of a lineage record.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 #[non_exhaustive]
 pub struct Lineage {
@@ -26,13 +26,14 @@ pub struct Lineage {
 }
 
 impl Lineage {
-    /// How the keys begin of the records that may have this queue. `cluster` is the lower half of its id.
+    /// The key prefix of the records that may describe this queue. `cluster` is the lower half of the
+    /// cluster's id.
     #[must_use]
     pub fn key_prefix(cluster: u64, uid: u64) -> String {
         format!("{cluster:016x}.{}.", uid / BLOCK_UIDS)
     }
 
-    /// `None` if this is no such value.
+    /// Decodes a record's value. Returns `None` if it is malformed.
     #[must_use]
     pub fn read(value: &[u8]) -> Option<Self> {
         prost::Message::decode(value).ok()

@@ -1,10 +1,10 @@
-//! Which part of a partitioned queue has a message. Parts are numbered from 1.
+//! Maps messages to the parts of a partitioned queue. Parts are numbered from 1.
 //!
 //! Stored messages depend on all of this, so none of it may ever change.
 
 /// The sequences of part `k` are above `k` times this.
 pub const SEQUENCES_PER_PART: u64 = 100_000_000_000_000;
-/// The bits of a token from this one on count the parts before its own.
+/// A token shifted right by this many bits is the number of its part, minus one.
 const TOKEN_SHIFT: u32 = 53;
 /// A prime near 2^32 divided by the golden ratio. A CRC alone is linear, and would cluster similar keys.
 const SPREAD: u32 = 0x9E37_79B1;
@@ -15,7 +15,7 @@ pub fn name(whole: &str, number: u32, count: u32) -> String {
     format!("{whole}~{number}of{count}")
 }
 
-/// The part that a message must go to; `None`: any.
+/// The part that a message must go to, or `None` if any part will do.
 #[must_use]
 pub fn of_message(group: &[u8], deduplication_id: &str, count: u32) -> Option<u32> {
     let key = if group.is_empty() { deduplication_id.as_bytes() } else { group };

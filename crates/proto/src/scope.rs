@@ -1,8 +1,9 @@
 //! Scopes let several queues or topics go by one name: `orders+scope-eu.fifo` is the `orders.fifo` of the
 //! scope `eu`. Permissions for a name hold in all of its scopes.
 
-/// Stands before the scope, which has lowercase letters, digits and hyphens, and ends at a dot or slash.
-/// With a dot or tilde, it would fall under rules for `orders.*`, or for the partitions `orders~*`.
+/// The marker before the scope. A scope has lowercase letters, digits and hyphens, and ends at a dot or
+/// slash. With a dot or tilde as the marker, a scoped name would match rules for `orders.*`, or for the
+/// partitions `orders~*`.
 pub const MARKER: &str = "+scope-";
 
 /// The name without its scope. `None`: it has no scope.

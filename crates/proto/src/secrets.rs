@@ -1,20 +1,22 @@
-//! Masks for the credentials in the URLs of endpoints. Nodes, gateways and the command line must mask alike,
-//! because each recognises a masked URL by masking the stored one.
+//! Masks the credentials in the URLs of endpoints. Nodes, gateways and the command line must mask
+//! identically, because each recognizes a masked URL by masking the stored one.
 
-/// What stands for a secret.
+/// The placeholder for a secret.
 pub const MASK: &str = "****";
 /// The annotation in which a subscription of Pub/Sub has its endpoint, as compact JSON.
 pub const ENDPOINT_ANNOTATION: &str = "pubsub.subscription";
-/// The fields that hold an endpoint, there and in definitions. A token's audience is often its endpoint.
+/// The fields that hold an endpoint, in that annotation and in definitions. A token's audience is often its
+/// endpoint.
 pub const ENDPOINT_FIELDS: [&str; 4] = ["pushEndpoint", "push_endpoint", "audience", "Endpoint"];
 /// Shortest segment of a path that may be a token, bytes.
 const TOKEN_BYTES_MIN: usize = 16;
-/// Digits and capitals that tell a token from a name such as `handleOrderCreatedEvent`.
+/// Minimum number of digits and capitals that distinguish a token from a name such as
+/// `handleOrderCreatedEvent`.
 const TOKEN_MARK_COUNT_MIN: usize = 5;
 
-/// Masks the password of a URL, a user without one, and all values of its query: no list of parameter names
-/// would find every token. Segments of its path that look random are masked too, as Slack's webhooks need.
-/// Text before the URL stays, and so does a text without one.
+/// Masks a URL's password, its user name if there is no password, and all values of its query, since no list
+/// of parameter names would find every token. Path segments that look random are also masked, as Slack's
+/// webhooks require. Anything before the URL is kept, and a string without a URL is returned unchanged.
 #[must_use]
 pub fn mask_url(text: &str) -> String {
     let Some((scheme, rest)) = text.split_once("://") else { return text.to_owned() };

@@ -1,6 +1,6 @@
-//! The shared part of all unary methods of the generated servers.
+//! The code that all unary methods of the generated servers share.
 //!
-//! tonic's own code would be compiled for each method (docs/adr/0026). Here a request is bytes until the
+//! tonic's own code would be compiled for each method (docs/adr/0026). Here a request stays bytes until the
 //! method's handler gets it, and a response is a trait object.
 
 use std::convert::Infallible;
@@ -30,7 +30,7 @@ pub(crate) struct Settings {
     pub(crate) max_encoding_message_size: Option<usize>,
 }
 
-/// Answers a unary call with `method` of `service`.
+/// Handles a unary call with `method` of `service`.
 pub(crate) fn unary<T, Q, A, B>(
     service: &Arc<T>,
     settings: Settings,

@@ -1,7 +1,7 @@
-//! Reads the subject of a call: a caller's name, followed by the roles that its token gives it.
+//! Parses the subject of a call: the caller's name, followed by the roles that its token gives it.
 //!
-//! An example is `token:ann role:dev role:ops`. Decisions need the whole subject, since a role can deny. The
-//! name alone says who it is. Only tokens bring roles, and their names have no spaces.
+//! An example is `token:ann role:dev role:ops`. Authorization needs the whole subject, since a role can deny.
+//! The name alone identifies the caller. Only tokens have roles, and their names have no spaces.
 
 const TOKEN_PREFIX: &str = "token:";
 const ROLE_PREFIX: &str = "role:";

@@ -1,8 +1,8 @@
-//! Streams whose messages leave no buffer behind.
+//! Streams that retain no buffer between messages.
 //!
 //! tonic keeps one buffer for each end of a stream, as large as the largest message so far. After one message
-//! of 9 MB to 100 consumers, these are gigabytes. Here each message has an allocation of its own and passes
-//! tonic by. tonic sees an empty message in its place, and still handles headers, statuses and trailers.
+//! of 9 MB to 100 consumers, that adds up to gigabytes. Here each message has its own allocation and bypasses
+//! tonic. tonic sees an empty placeholder message, and still handles headers, statuses and trailers.
 
 use std::collections::VecDeque;
 use std::marker::PhantomData;
@@ -27,15 +27,15 @@ use crate::codec::{BoundedCodec, BoundedDecoder, Shaped};
 use crate::encoder::{PresizedEncoder, exact_buffer};
 use crate::framing::{MessageCursor, PREFIX_BYTES, split_at_prefixes};
 
-/// A smaller message is copied, so that it does not keep the read buffer of its connection, bytes.
+/// A message below this size, in bytes, is copied, so that it does not pin its connection's read buffer.
 const SHARED_BYTES_MIN: usize = 16 * 1024;
 /// tonic's limit for a server that sets none, bytes.
 const REQUEST_BYTES_DEFAULT: usize = 4 * 1024 * 1024;
 /// A smaller unary request is copied out of the buffer with which tonic's encoder begins, bytes.
 const SHARED_UNARY_BYTES_MIN: usize = 8 * 1024;
 
-/// In the extensions of a request: this process has encoded it, in an allocation that holds little else. So
-/// the server can keep parts of it in place of copies.
+/// A request extension which says that this process has encoded the request, in an allocation that holds
+/// little else. The server can then keep slices of it instead of copies.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct OwnRequest;
@@ -47,7 +47,7 @@ pub(crate) struct Bypass(Arc<Mutex<VecDeque<Bytes>>>);
 /// The codec of a server, and its encoder.
 pub(crate) struct ServerCodec<Q, A>(Bypass, PhantomData<(Q, A)>);
 
-/// The codec `C` of a server whose requests also pass tonic by.
+/// Wraps the codec `C` of a server, so that requests also bypass tonic.
 pub(crate) struct RequestCodec<C>(Bypass, C);
 
 pub(crate) struct RequestDecoder<Q>(Bypass, PhantomData<Q>);
@@ -61,21 +61,21 @@ struct OutgoingBody {
     bypass: Bypass,
 }
 
-/// A body that arrives, with empty messages in place of the real ones.
+/// An incoming body, with empty placeholders instead of the real messages.
 struct IncomingBody {
     body: Body,
     bypass: Bypass,
     message_bytes_max: usize,
     shared_bytes_min: usize,
     cursor: MessageCursor,
-    /// What was not looked at yet of the last frame.
+    /// The unparsed rest of the last frame.
     rest: Bytes,
     /// The length of the current message, once its prefix is read.
     length: Option<usize>,
     partial: Vec<u8>,
 }
 
-/// Makes a call with many requests and many responses. `path` is `/package.Service/Method`.
+/// Makes a bidirectional streaming call. `path` is `/package.Service/Method`.
 pub fn streaming<Q, A>(
     channel: Channel,
     path: &'static str,
@@ -102,7 +102,7 @@ where
     })
 }
 
-/// Makes the requests of a server's stream pass tonic by.
+/// Makes the requests of a server's stream bypass tonic.
 pub(crate) fn requests<C, B>(
     codec: C,
     request: http::Request<B>,
@@ -278,7 +278,8 @@ impl http_body::Body for OutgoingBody {
         }
     }
 
-    /// A refusal has its status in the headers. Other gRPC libraries read it only if these end the stream.
+    /// A rejected call has its status in the headers. Other gRPC libraries read it only if the headers end
+    /// the stream.
     fn is_end_stream(&self) -> bool {
         self.body.is_end_stream() && self.bypass.messages().is_empty()
     }

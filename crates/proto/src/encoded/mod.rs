@@ -15,7 +15,7 @@ use crate::any_message::{self, AnyMessage, UnaryMessage};
 use crate::codec::{Shape, Shaped};
 use crate::v1;
 
-/// The fields of a [`v1::Message`] but its headers, borrowed. They mean the same as there.
+/// The borrowed fields of a [`v1::Message`], except its headers. Each has the same meaning as in that type.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MessageFields<'a> {
@@ -33,7 +33,7 @@ pub struct MessageFields<'a> {
     pub reply_to: &'a str,
     /// The W3C trace context.
     pub traceparent: &'a str,
-    /// What the patterns of subscriptions match.
+    /// The routing key, which the patterns of subscriptions match.
     pub routing_key: &'a str,
     /// How long the message stays hidden. `None`: the queue's setting.
     pub delay_ms: Option<u64>,
@@ -45,7 +45,7 @@ pub struct MessageFields<'a> {
     pub priority: u32,
     /// The [checksum](crate::checksum) of `sent_to` and the body.
     pub checksum: Option<u32>,
-    /// With a checksum: the queue that the message was first sent to.
+    /// The queue that the message was first sent to. Set only together with a checksum.
     pub sent_to: &'a str,
 }
 
@@ -113,13 +113,13 @@ pub struct EncodedSendRequest {
     /// A queue, or a topic.
     #[prost(string, tag = "2")]
     pub queue: String,
-    /// Each is an encoded [`v1::Message`].
+    /// The messages, each an encoded [`v1::Message`].
     #[prost(bytes = "bytes", repeated, tag = "3")]
     pub messages: Vec<Bytes>,
     /// Lets the queue recognise a retry.
     #[prost(bytes = "bytes", tag = "4")]
     pub request_id: Bytes,
-    /// A topic refuses the batch unless every message matches a subscription.
+    /// If set, a topic rejects the batch unless every message matches a subscription.
     #[prost(bool, tag = "5")]
     pub mandatory: bool,
     /// A queue with a higher uid stores nothing, and replies with its uid.

@@ -2,7 +2,7 @@ use std::collections::HashMap;
 
 use super::*;
 
-/// It names every field, so that a new one is noticed here.
+/// A message with every field set. It names them all, so that a new field is noticed here.
 fn full_message() -> v1::Message {
     let headers = [("a", "1"), ("b", ""), ("größe", "3")];
     v1::Message {

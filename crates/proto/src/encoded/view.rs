@@ -1,7 +1,7 @@
-//! Reads a message where it lies.
+//! Reads an encoded message in place, without copying it.
 //!
-//! Invariant: whatever has a view, prost decodes to the same values. The reverse is not needed, because all
-//! readers fall back to prost, which alone decides what is malformed.
+//! Invariant: if a message has a view, prost decodes it to the same values. The reverse need not hold,
+//! because all readers fall back to prost, which alone decides what is malformed.
 
 use prost::encoding::decode_varint;
 
@@ -11,7 +11,7 @@ use super::{MessageFields, key};
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct MessageView<'a> {
-    /// All but the headers.
+    /// All fields except the headers.
     pub fields: MessageFields<'a>,
     headers: &'a [u8],
 }
@@ -64,7 +64,7 @@ impl<'a> MessageView<'a> {
     /// Whether there are at most `count_max` headers, and no name comes twice.
     #[must_use]
     pub fn has_distinct_headers(&self, count_max: usize) -> bool {
-        // A bit for each kind of name that was seen, so that few names need a search.
+        // A Bloom filter of the names seen so far, so that few names need a search.
         let mut seen = 0_u128;
         self.headers().enumerate().all(|(position, (name, _))| {
             let last = name.last().copied().unwrap_or_default();
@@ -85,7 +85,8 @@ impl<'a> Iterator for Headers<'a> {
     }
 }
 
-/// A field that does not come next has its default value. `None` means that the bytes have another form.
+/// Reads fields in ascending order. A field that does not come next has its default value. `None` means that
+/// the bytes are not in that form.
 #[derive(Clone, Debug)]
 struct Reader<'a>(&'a [u8]);
 

@@ -1,4 +1,4 @@
-//! Encodes a message from borrowed parts, to the bytes that prost would write.
+//! Encodes a message from borrowed parts, to the same bytes that prost would write.
 
 use bytes::BufMut;
 use prost::encoding::{encode_varint, encoded_len_varint};

@@ -1,10 +1,11 @@
-//! Which condition a queue is in.
+//! Determines the condition of a queue, such as stalled or nearly full.
 
 use crate::v1::{QueueCondition, QueueStats};
 
 /// From this fullness on, a queue is nearly full.
 const NEARLY_FULL: f64 = 0.8;
-/// How long a message must have waited before a consumer is missed, ms. A restart of one takes less.
+/// How long a message must have waited before a missing consumer is reported, in milliseconds. Restarting a
+/// consumer takes less.
 const NO_CONSUMER_AFTER_MS: u64 = 10_000;
 /// How long a message must have waited before consumers count as stalled or too slow, ms.
 const SLOW_AFTER_MS: u64 = 60_000;
@@ -21,18 +22,19 @@ pub struct QueueSymptoms {
     pub has_deliverable: bool,
     /// Something was delivered in the last minute.
     pub was_delivering: bool,
-    /// It has had messages for its consumers, and no acknowledgement, for this long at least, ms.
+    /// A lower bound on how long the queue has had messages for its consumers without any acknowledgement, in
+    /// milliseconds.
     pub unacknowledged_ms: u64,
     /// How long the backlog has grown, ms.
     pub growing_ms: u64,
-    /// The queue makes room by itself when it is full.
+    /// The queue drops its oldest messages when it is full.
     pub drops_oldest: bool,
 }
 
 impl QueueSymptoms {
     /// Sets `condition` and `lacks_consumer` of a queue whose numbers are complete.
     pub fn diagnose(&self, queue: &mut QueueStats) {
-        // A program that polls is not there between two receives.
+        // A polling client is not attached between two receives, so recent deliveries count too.
         let has_consumers = queue.consumers > 0 || self.was_delivering;
         let has_waited = |least_ms| queue.waiting > 0 && self.waited_ms >= least_ms;
         let is_slow = has_consumers && has_waited(SLOW_AFTER_MS);
@@ -58,7 +60,7 @@ impl QueueSymptoms {
     }
 }
 
-/// How full a queue is, from 0 to 1. Each pair is what it has, and its limit.
+/// How full a queue is, from 0 to 1. Each argument is a pair of usage and limit.
 #[must_use]
 pub fn fullness(length: (u64, u64), bytes: (u64, u64)) -> f64 {
     let share = |(used, limit): (u64, u64)| used as f64 / limit.max(1) as f64;

@@ -1,6 +1,7 @@
-//! What the fields of `stats.proto` mean: conditions, filters, orders and totals.
+//! The semantics of the fields in `stats.proto`: conditions, filters, sort orders and totals.
 //!
-//! Nodes answer by these rules, and a client applies the same ones to nodes that are too old to answer.
+//! Nodes respond by these rules, and a client applies the same rules itself for nodes that are too old to do
+//! so.
 
 mod condition;
 mod selector;
@@ -27,7 +28,7 @@ impl ListQueueStatsRequest {
         !self.hidden_prefix.is_empty() && name.starts_with(&self.hidden_prefix)
     }
 
-    /// Whether this queue has no row because it is internal and needs nobody.
+    /// Whether this queue is omitted because it is internal and needs no attention.
     #[must_use]
     pub fn omits_as_internal(&self, queue: &QueueStats) -> bool {
         let is_in_transit =
@@ -37,7 +38,8 @@ impl ListQueueStatsRequest {
             && (is_in_transit || !queue.is_in_trouble())
     }
 
-    /// Takes such a queue out of the numbers of queues in `totals`. Its messages stay in them.
+    /// Removes an omitted internal queue from the counts of queues in `totals`. Its messages are still
+    /// counted.
     pub fn uncount_if_omitted(&self, queue: &QueueStats, totals: &mut QueueTotals) {
         if self.omits_as_internal(queue) {
             totals.queues = totals.queues.saturating_sub(1);
@@ -65,13 +67,13 @@ impl ListQueueStatsRequest {
 }
 
 impl QueueStats {
-    /// Its messages, in whatever state.
+    /// The number of messages in the queue, in any state.
     #[must_use]
     pub fn message_count(&self) -> u64 {
         self.waiting + self.delayed + self.in_flight + self.parked
     }
 
-    /// Whether its condition is any but the best.
+    /// Whether the queue's condition is anything other than `Well`.
     #[must_use]
     pub fn is_in_trouble(&self) -> bool {
         self.condition != QueueCondition::Well as i32
@@ -106,7 +108,7 @@ impl QueueTotals {
     }
 }
 
-/// `Less`: `one` comes first.
+/// Compares two rows by a sort order. `Less` means that `one` comes first.
 fn compare(order: QueueOrder, reverse: bool, one: &QueueStats, other: &QueueStats) -> Ordering {
     let by_sent_rate = || other.sent_per_second.total_cmp(&one.sent_per_second);
     let by_order = match order {

@@ -1,4 +1,4 @@
-//! Which queues a query asks for.
+//! Selects the queues that a query asks for.
 
 use crate::v1::{ListQueueStatsRequest, QueueCondition, QueueFilter, QueueStats};
 
@@ -8,9 +8,9 @@ const TEXT_BYTES_MAX: usize = 1_024;
 /// The name, pattern and filter of a query, prepared for many queues.
 #[derive(Debug)]
 pub struct QueueSelector<'a> {
-    /// In lower case, for the whole name; empty: all.
+    /// The lower-case glob for the whole name. If empty, all names match.
     glob: Vec<char>,
-    /// Empty: all.
+    /// The dot-separated words of the pattern. If empty, all names match.
     pattern: Vec<&'a str>,
     filter: QueueFilter,
     query: &'a ListQueueStatsRequest,
@@ -20,8 +20,7 @@ impl<'a> QueueSelector<'a> {
     /// Prepares a query.
     ///
     /// # Errors
-    /// The field that is not valid, and why. An unknown filter or order is refused, not taken for the
-    /// default.
+    /// The invalid field, and the reason. An unknown filter or order is rejected, not treated as the default.
     pub fn new(query: &'a ListQueueStatsRequest) -> Result<Self, (&'static str, String)> {
         for (field, text) in [
             ("name", &query.name),
