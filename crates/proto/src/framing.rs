@@ -38,7 +38,8 @@ impl MessageCursor {
             return (taken, None);
         }
         let [_, length @ ..] = self.prefix;
-        (self.prefix_bytes_read, self.bytes_left) = (0, u32::from_be_bytes(length) as usize);
+        self.prefix_bytes_read = 0;
+        self.bytes_left = u32::from_be_bytes(length) as usize;
         (taken, Some(self.bytes_left))
     }
 

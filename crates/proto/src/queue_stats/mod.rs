@@ -50,7 +50,8 @@ impl ListQueueStatsRequest {
     /// Keeps the rows of this page and of all before it, in order.
     pub fn keep_through_page<R: Borrow<QueueStats>>(&self, rows: &mut Vec<R>) {
         let limit = if self.limit == 0 { LIMIT_DEFAULT } else { self.limit.min(LIMIT_MAX) };
-        let (count, order) = (self.offset.saturating_add(limit) as usize, self.order());
+        let count = self.offset.saturating_add(limit) as usize;
+        let order = self.order();
         let by_order = |one: &R, other: &R| compare(order, self.reverse, one.borrow(), other.borrow());
         if rows.len() > count {
             rows.select_nth_unstable_by(count, by_order);

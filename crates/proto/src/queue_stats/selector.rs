@@ -86,7 +86,8 @@ fn fits<T: Copy + PartialEq>(
     mut items: impl Iterator<Item = T> + Clone,
     is_same: impl Fn(T, T) -> bool,
 ) -> bool {
-    let (mut at, mut behind_any) = (0, None);
+    let mut at = 0;
+    let mut behind_any = None;
     loop {
         if pattern.get(at) == Some(&any) {
             at += 1;
@@ -101,7 +102,8 @@ fn fits<T: Copy + PartialEq>(
             (Some(wanted), Some(item), _) if is_same(*wanted, item) => at += 1,
             (_, Some(_), Some((again_at, rest))) => {
                 rest.next();
-                (at, items) = (*again_at, rest.clone());
+                at = *again_at;
+                items = rest.clone();
             }
             (_, Some(_), None) => return false,
         }

@@ -144,7 +144,8 @@ impl Health {
 /// # Errors
 /// When the listener fails permanently.
 pub async fn serve(bound: BoundListener, metrics: Metrics, stop: CancellationToken) -> io::Result<()> {
-    let (health, ready) = (Arc::clone(&metrics.health), Arc::clone(&metrics.health));
+    let health = Arc::clone(&metrics.health);
+    let ready = Arc::clone(&metrics.health);
     let healthz = move || {
         let restart_reason = health.restart_reason();
         async move {

@@ -244,8 +244,10 @@ impl Backup<'_> {
             match part?.part {
                 Some(Part::Header(header)) => {
                     let last = header.last.unwrap_or_default();
-                    let (term, index) = (last.term, last.index);
-                    let (machine_time_ms, digest) = (header.machine_time_ms, header.digest);
+                    let term = last.term;
+                    let index = last.index;
+                    let machine_time_ms = header.machine_time_ms;
+                    let digest = header.digest;
                     let begin = Group { group, term, index, machine_time_ms, digest };
                     let begin = self.writer.frame(Frame::Group(begin));
                     self.send(begin).await?;
@@ -256,7 +258,8 @@ impl Backup<'_> {
                         if let Some(salvage) = &self.salvage
                             && let Some(changed) = salvage.change_row(&key, &value)?
                         {
-                            (value, filter.is_complete) = (changed, false);
+                            value = changed;
+                            filter.is_complete = false;
                         }
                         if group == CATALOG {
                             let entry = decode_queue_entry(&key, &value);

@@ -87,7 +87,8 @@ impl Cut {
         }
         let mut by_group = BTreeMap::new();
         for holder in holders {
-            let (groups, holder) = (holder.groups.clone(), Arc::new(Mutex::new(holder)));
+            let groups = holder.groups.clone();
+            let holder = Arc::new(Mutex::new(holder));
             by_group.extend(groups.into_iter().map(|group| (group, Arc::clone(&holder))));
         }
         Ok(Self(by_group))

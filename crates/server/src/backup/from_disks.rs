@@ -128,7 +128,8 @@ impl EffectSink for IgnoreEffects {
 
 fn open_engine(dir: &Path) -> Result<Arc<dyn Engine>, RecoverError> {
     let base = dir.join("checkpoint");
-    let (sled, redb) = (base.join("sled"), base.join("redb"));
+    let sled = base.join("sled");
+    let redb = base.join("redb");
     let storage = |source| RecoverError::Storage { dir: dir.to_owned(), source };
     match (sled.exists(), redb.exists()) {
         (true, true) => Err(RecoverError::TwoEngines(base)),
@@ -169,7 +170,8 @@ impl OpenDisk {
             on_fatal: Arc::new(move |error: FatalError| failed(error.to_string())),
         };
         let replicas = record.hosted_replicas().into_iter().filter(|entry| !entry.is_removed).collect();
-        let (dir, groups) = (dir.to_owned(), Groups::new(context));
+        let dir = dir.to_owned();
+        let groups = Groups::new(context);
         Ok(Self { dir, node: record.node, groups, replicas, _committer: committer, _lock: lock })
     }
 
@@ -275,7 +277,8 @@ impl Recovery {
         &mut self,
         group: RaftGroupId,
     ) -> Result<Result<Vec<ReplicaId>, String>, RecoverError> {
-        let (mut newest, mut usable) = (None::<(NodeId, OfflineReplica)>, Vec::new());
+        let mut newest = None::<(NodeId, OfflineReplica)>;
+        let mut usable = Vec::new();
         let mut why = "no disk has anything of it".to_owned();
         for disk in &self.disks {
             match disk.open_replica(group).await {

@@ -151,7 +151,8 @@ fn relayed<'a>(entries: impl Iterator<Item = &'a QueueEntry> + Clone) -> BTreeSe
 
 /// Whether messages can get from one queue to another.
 fn is_reachable(targets_of: &BTreeMap<QueueUid, Vec<QueueUid>>, from: QueueUid, to: QueueUid) -> bool {
-    let (mut seen, mut next) = (BTreeSet::new(), vec![from]);
+    let mut seen = BTreeSet::new();
+    let mut next = vec![from];
     while let Some(uid) = next.pop() {
         if uid == to {
             return true;

@@ -141,8 +141,10 @@ impl<'a> RestoredCatalog<'a> {
             }
         }
         let all_records = self.with_lineage(lineage);
-        let (mut access, mut records) = (&self.access[..], &all_records[..]);
-        let (mut policies, mut entries) = (&self.policies[..], &self.entries[..]);
+        let mut access = &self.access[..];
+        let mut records = &all_records[..];
+        let mut policies = &self.policies[..];
+        let mut entries = &self.entries[..];
         let record_versions_through = self.record_version.saturating_add(RECORD_CHANGES_SINCE_BACKUP_MAX);
         loop {
             let named_count = self.entries.len() - entries.len();

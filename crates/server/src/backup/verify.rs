@@ -132,7 +132,8 @@ fn load_group<R: Read>(
     // Report a file error before a load error, which it may have caused.
     let end = ended.transpose()?.unwrap_or_default();
     let machine = machine.map_err(|why| VerifyError::Machine { group: group.group, why })?;
-    let (found, expected) = (machine.digest(), group.digest);
+    let found = machine.digest();
+    let expected = group.digest;
     if end.is_complete && found != expected {
         return Err(VerifyError::Digest { group: group.group, found, expected });
     }

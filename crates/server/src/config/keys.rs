@@ -162,7 +162,9 @@ fn parse_peers(text: &str) -> Option<toml::Value> {
     for item in text.split(',').map(str::trim).filter(|item| !item.is_empty()) {
         let (id, addresses) = item.split_once('=')?;
         let mut parts = addresses.split('/');
-        let (peer, client, zone) = (parts.next()?, parts.next()?, parts.next().unwrap_or_default());
+        let peer = parts.next()?;
+        let client = parts.next()?;
+        let zone = parts.next().unwrap_or_default();
         if parts.next().is_some() {
             return None;
         }

@@ -251,7 +251,8 @@ fn check_cluster(config: &NodeConfig) -> Result<(), ConfigError> {
             format!("cluster.join has {seed:?}, which is not host:port")
         })?;
     }
-    let (replicas, nodes) = (config.cluster.replicas, config.peers.len().max(1) as u64);
+    let replicas = config.cluster.replicas;
+    let nodes = config.peers.len().max(1) as u64;
     require(matches!(replicas, 0 | 1 | 3 | 5), "cluster.replicas", || {
         format!("cluster.replicas is {replicas}, must be 1, 3 or 5")
     })?;

@@ -50,7 +50,8 @@ async fn run_as_leader(state: &Arc<NodeState>) {
     write_first_entry(state).await;
     let mut applied = state.catalog().applied_index.clone();
     let permits = Arc::new(Semaphore::new(ROWS_AT_ONCE));
-    let (mut turns, mut tasks) = (Turns::default(), tokio::task::JoinSet::new());
+    let mut turns = Turns::default();
+    let mut tasks = tokio::task::JoinSet::new();
     loop {
         applied.borrow_and_update();
         // Collect all finished tasks first, so that the pending rows are scanned once instead of once per
@@ -62,7 +63,8 @@ async fn run_as_leader(state: &Arc<NodeState>) {
             machine.catalog_state().map(|catalog| turns.begin(catalog.pending_after(turns.last)))
         });
         for uid in next.unwrap_or_default() {
-            let (state, permits) = (Arc::clone(state), Arc::clone(&permits));
+            let state = Arc::clone(state);
+            let permits = Arc::clone(&permits);
             tasks.spawn(async move {
                 take_turn(&permits, || attempt_row(&state, uid)).await;
                 uid

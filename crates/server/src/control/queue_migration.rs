@@ -73,7 +73,8 @@ pub(crate) async fn resume(state: &NodeState, entry: &QueueEntry, moving: Migrat
         Ok(bytes) => {
             let now_ms = state.catalog().clock.now_ms();
             let took_ms = now_ms.saturating_sub(moving.begun_ms);
-            let (from, to) = (entry.group, moving.shard);
+            let from = entry.group;
+            let to = moving.shard;
             tracing::info!(
                 queue = entry.name,
                 from,
@@ -179,10 +180,14 @@ async fn copy_rows(state: &NodeState, entry: &QueueEntry, moving: Migration) -> 
         let others = catalog.colocated_queues(entry).filter(|other| other.uid != entry.uid);
         Some(others.map(|other| other.uid).collect())
     });
-    let (uid, step, more) = (entry.uid, HandOverStep::Close.into(), more.unwrap_or_default());
+    let uid = entry.uid;
+    let step = HandOverStep::Close.into();
+    let more = more.unwrap_or_default();
     let close = CommandKind::HandOver(HandOver { uid, migration_id: number, step, colocated: more });
     run_on_leader(state, entry.group, Command::from(close), PAGE_DEADLINE).await?;
-    let (mut from, mut bytes, mut step) = (None, 0, 0);
+    let mut from = None;
+    let mut bytes = 0;
+    let mut step = 0;
     loop {
         let request = ReadQueueRequest { group: entry.group, uid: entry.uid, number, from };
         let page = read_page(state, request).await?;

@@ -204,9 +204,11 @@ impl ReplicaManager {
         else {
             return;
         };
-        let (identity_store, stop) = (Arc::clone(&self.identity_store), self.stop.clone());
+        let identity_store = Arc::clone(&self.identity_store);
+        let stop = self.stop.clone();
         if replace_replica::is_successor(replica_record.replica) {
-            let (peers, identity) = (Arc::clone(&self.peers), self.identity.clone());
+            let peers = Arc::clone(&self.peers);
+            let identity = self.identity.clone();
             let reported = Arc::clone(&self.effect_router.reported);
             reported.report(group, ConditionKind::Damaged, "a new replica takes its place");
             platform::spawn(async move {
@@ -283,7 +285,8 @@ impl ReplicaManager {
 
     fn start_replica(&self, group: Arc<Group>) -> Arc<Replica> {
         let id = group.id();
-        let (clock, stop) = (self.effect_router.clock_of(id), self.stop.child_token());
+        let clock = self.effect_router.clock_of(id);
+        let stop = self.stop.child_token();
         let raft_log = Arc::new(Arc::clone(&group));
         let log: Arc<dyn Log> = match &self.traces {
             Some(traces) if id == CATALOG => {
@@ -295,10 +298,10 @@ impl ReplicaManager {
         };
         let batcher = Batcher::spawn(log, Arc::clone(&clock), Arc::clone(&self.pacer), stop.clone());
         let clock_sync = ClockSync::new(Arc::clone(&group), Arc::clone(&clock), Arc::clone(&self.peers));
-        let (next_due_ms, applied_index) =
-            (self.effect_router.next_due_of(id), self.effect_router.applied_index_of(id));
-        let (diverged_index, has_leader_tasks) =
-            (self.effect_router.diverged_index_of(id), self.effect_router.has_leader_tasks_of(id));
+        let next_due_ms = self.effect_router.next_due_of(id);
+        let applied_index = self.effect_router.applied_index_of(id);
+        let diverged_index = self.effect_router.diverged_index_of(id);
+        let has_leader_tasks = self.effect_router.has_leader_tasks_of(id);
         let outgoing_count = self.effect_router.outgoing_count_of(id);
         Arc::new(Replica::from(ReplicaFields {
             group,

@@ -203,7 +203,9 @@ impl IdentityStore {
             return Err("it belongs to a cluster already".to_owned());
         }
         let mut next = self.record.lock().clone();
-        (next.plan, next.slots_above, next.started) = (Some(plan.clone()), slots_above, true);
+        next.plan = Some(plan.clone());
+        next.slots_above = slots_above;
+        next.started = true;
         next.replicas = next
             .hosted_replicas()
             .into_iter()

@@ -337,7 +337,8 @@ impl Peers {
 
     /// Sends `Hello` to a node. Returns `None` if it does not respond, or has a different disk than expected.
     pub async fn hello(&self, node: NodeId, hello: HelloRequest) -> Option<HelloResponse> {
-        let (peer, channel) = (self.get(node)?, self.channel(node)?);
+        let peer = self.get(node)?;
+        let channel = self.channel(node)?;
         let mut client = NodeClient::new(channel);
         let answer = tokio::time::timeout(ASK_DEADLINE, client.hello(hello)).await.ok()?.ok()?;
         Some(answer.into_inner()).filter(|answer| answer.store_id == id_bytes(peer.store))

@@ -207,7 +207,8 @@ impl Tls {
             tokio::spawn(Self::follow_files(Arc::downgrade(&self)));
         });
         let handshakes = bound.incoming.map(move |accepted| {
-            let (tls, audit) = (Arc::clone(&self), Arc::clone(&audit));
+            let tls = Arc::clone(&self);
+            let audit = Arc::clone(&audit);
             async move { tls.handshake(accepted?, listener_kind, &audit).await }
         });
         // Handshakes may finish in any order, so that a slow client delays no other.
@@ -268,7 +269,8 @@ impl Tls {
                 let mut accepted = AcceptedConnection::new(RevocableSocket::new(stream, &chain, crls));
                 accepted.address = address;
                 accepted.local_address = local_address;
-                (accepted.client.certificate, accepted.client.refusal) = (certificate, refusal);
+                accepted.client.certificate = certificate;
+                accepted.client.refusal = refusal;
                 return Ok(Some(accepted));
             }
             Ok(Err(error)) => {
@@ -343,7 +345,8 @@ impl Files {
             let key = PrivateKeyDer::from_pem_slice(&self.key);
             key.map_err(|error| TlsError::new("tls.key", &section.key, &error))
         };
-        let (roots, provider) = (Arc::new(roots), Arc::new(ring::default_provider()));
+        let roots = Arc::new(roots);
+        let provider = Arc::new(ring::default_provider());
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider))
             .build()
             .map_err(|error| ca(&error))?;

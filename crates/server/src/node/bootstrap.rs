@@ -312,14 +312,16 @@ impl Bootstrapper {
     /// the plan, and stores it.
     async fn check_cluster_of(&self, asked: NodeId, answer: &HelloResponse) -> Result<(), BootstrapError> {
         let Some(plan) = answer.plan.as_ref().and_then(ClusterPlan::from_proto) else { return Ok(()) };
-        let (node, own) = (self.config.node.id, self.identity_store.store_id());
+        let node = self.config.node.id;
+        let own = self.identity_store.store_id();
         match plan.node(node) {
             None => {
                 let refused = BootstrapError::NotMember { node, asked, cluster: plan.cluster };
                 if self.seeds.is_empty() { Err(refused) } else { self.replace_or_join(asked, refused).await }
             }
             Some(row) if row.store_id != own => {
-                let (cluster, recorded) = (plan.cluster, row.store_id);
+                let cluster = plan.cluster;
+                let recorded = row.store_id;
                 self.replace_or_join(asked, BootstrapError::Wiped { node, cluster, recorded, own }).await
             }
             // A cluster has data only after all founders have stored its plan. So this disk was admitted
@@ -400,7 +402,8 @@ impl Bootstrapper {
         for (expected, address, answer) in answers.await {
             let Some(answer) = answer else { continue };
             if answer.node != expected {
-                let (address, found) = (address.clone(), answer.node);
+                let address = address.clone();
+                let found = answer.node;
                 return Err(BootstrapError::WrongNode { address, expected, found });
             }
             heard.insert(expected, answer);

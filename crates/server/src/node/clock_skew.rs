@@ -39,7 +39,8 @@ async fn watch(state: &NodeState) {
     let mut last_comparison: Option<(Duration, i64)> = None;
     let mut was_wrong = false;
     loop {
-        let (wall_ms, now) = (state.clock.wall_ms(), state.clock.monotonic());
+        let wall_ms = state.clock.wall_ms();
+        let now = state.clock.monotonic();
         let offset_ms = wall_offset_ms(wall_ms, now);
         let is_due = last_comparison.is_none_or(|(at, then_ms)| {
             now.saturating_sub(at) >= COMPARE_INTERVAL || offset_ms.abs_diff(then_ms) >= WALL_STEP_MIN_MS
@@ -92,7 +93,8 @@ async fn ask_offsets(state: &NodeState) -> (Vec<(NodeId, i64)>, Duration) {
     let own = state.node();
     let others = state.peers.nodes().into_iter().filter(|node| *node != own);
     let asked = others.map(|node| async move {
-        let (before, began) = (state.clock.wall_ms(), state.clock.monotonic());
+        let before = state.clock.wall_ms();
+        let began = state.clock.monotonic();
         let answer = state.peers.ask_time(node, CATALOG).await?;
         let took = state.clock.monotonic().saturating_sub(began);
         let then = before.saturating_add(u64::try_from(took.as_millis()).unwrap_or(u64::MAX) / 2);

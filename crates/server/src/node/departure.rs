@@ -126,7 +126,8 @@ impl RunningNode {
     /// The reason why the cluster cannot do without this node.
     pub fn drain(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async move {
-            let (state, departure) = (self.state(), &self.runtime.departure);
+            let state = self.state();
+            let departure = &self.runtime.departure;
             let holds = |check: fn(&Catalog, &NodeState) -> bool| {
                 state
                     .catalog()

@@ -67,7 +67,8 @@ impl Fencing {
 
     /// Runs until the node stops.
     pub(super) async fn run(mut self, on_fatal: OnFatal) {
-        let (state, platform) = (Arc::clone(&self.state), self.platform.clone());
+        let state = Arc::clone(&self.state);
+        let platform = self.platform.clone();
         let mut successors = state.succession.successor.subscribe();
         let asking = async {
             loop {

@@ -38,7 +38,8 @@ pub(super) async fn run(state: Arc<NodeState>, probes: Arc<Health>, reporter: He
 }
 
 async fn watch(state: &NodeState, probes: &Health, reporter: &HealthReporter, must_hand_over: &Notify) {
-    let (mut was_ready, mut last_hang) = (false, None);
+    let mut was_ready = false;
+    let mut last_hang = None;
     let mut pause = Duration::ZERO;
     loop {
         state.health.observe(&state.replicas(), probes.is_log_stalled(), pause);
@@ -115,7 +116,8 @@ fn is_illness(kind: ConditionKind) -> bool {
 async fn hand_over(state: &NodeState, must_hand_over: &Notify) {
     loop {
         must_hand_over.notified().await;
-        let (replicas, conditions) = (state.replicas(), state.conditions());
+        let replicas = state.replicas();
+        let conditions = state.conditions();
         // Skip groups without a quorum: no successor could be elected, and they would be leaderless for
         // longer.
         let ill = replicas.iter().filter(|replica| {

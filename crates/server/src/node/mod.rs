@@ -230,7 +230,8 @@ fn wal_options(config: &NodeConfig) -> WalOptions {
 
 /// Creates the handler of fatal errors, which logs and forwards the first error and ignores later ones.
 fn fatal_once(health: &Arc<Health>, platform: &Platform) -> OnFatal {
-    let (health, on_fatal) = (Arc::clone(health), Arc::clone(&platform.on_fatal));
+    let health = Arc::clone(health);
+    let on_fatal = Arc::clone(&platform.on_fatal);
     let is_reported = Mutex::new(false);
     Arc::new(move |why: String| {
         if std::mem::replace(&mut *is_reported.lock(), true) {

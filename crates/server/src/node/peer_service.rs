@@ -224,7 +224,8 @@ impl Node for NodeService {
     }
 
     async fn arrange(&self, request: Request<ArrangeRequest>) -> Result<Response<ArrangeResponse>, Status> {
-        let (state, request) = (self.state()?, request.into_inner());
+        let state = self.state()?;
+        let request = request.into_inner();
         let shard = state.replica(request.group).ok_or_else(|| status::not_leader(request.group, None))?;
         arrange::take_step(state, &shard, request).await.map(Response::new)
     }

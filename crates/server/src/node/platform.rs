@@ -178,7 +178,8 @@ fn open_engine(disk: &dyn Disk, config: &NodeConfig, dir: &Path) -> Result<Arc<d
     }
     let (engine, quarantined) = checkpoint::open_or_quarantine(&path, open).map_err(wrap)?;
     if let Some(quarantined) = quarantined {
-        let (kept, why) = (quarantined.path.display(), quarantined.why);
+        let kept = quarantined.path.display();
+        let why = quarantined.why;
         tracing::error!(%kept, why, "the checkpoint store is damaged and was set aside: its replicas are refilled from their peers");
     }
     Ok(engine)

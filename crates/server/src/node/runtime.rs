@@ -92,9 +92,11 @@ impl NodeRuntime {
         [client, peer, admin]: [BoundListener; 3],
         on_fatal: OnFatal,
     ) -> Result<(Arc<NodeState>, Arc<LocalCalls>), StartError> {
-        let (started, log_writes) = (platform.clock.monotonic(), self.committer.write_times());
+        let started = platform.clock.monotonic();
+        let log_writes = self.committer.write_times();
         let resources = ResourceMonitor::new(started, log_writes, platform.resident_bytes);
-        let (late_state, late_routes) = (Arc::new(OnceLock::new()), LateRoutes::default());
+        let late_state = Arc::new(OnceLock::new());
+        let late_routes = LateRoutes::default();
         let service = NodeService::new(
             Arc::clone(&identity_store),
             Arc::clone(&late_state),
@@ -115,7 +117,9 @@ impl NodeRuntime {
             platform.dialer.as_ref(),
         );
         let identity = bootstrapper.join().await?;
-        let (node, cluster, store) = (identity.node, identity.plan.cluster, identity.store_id);
+        let node = identity.node;
+        let cluster = identity.plan.cluster;
+        let store = identity.store_id;
         tracing::info!(node, %cluster, %store, "takes part in its cluster");
 
         let dispatcher = Dispatcher::new();
@@ -188,7 +192,8 @@ impl NodeRuntime {
                 tracing::error!(%error, "the admin listener failed");
             }
         });
-        let (health, committer) = (Arc::clone(&self.health), Arc::clone(&self.committer));
+        let health = Arc::clone(&self.health);
+        let committer = Arc::clone(&self.committer);
         self.spawn(async move { health.run_heartbeat(committer).await });
     }
 
@@ -201,10 +206,12 @@ impl NodeRuntime {
         on_fatal: OnFatal,
     ) -> Arc<LocalCalls> {
         let limits = state.config.limits.clone();
-        let (calls, access) = (Arc::clone(&state.call_metrics), Arc::clone(&state.access));
+        let calls = Arc::clone(&state.call_metrics);
+        let access = Arc::clone(&state.access);
         let routes = ClientRoutes::new(self.client_routes(state).await, &limits, calls, access)
             .of_cluster(state.cluster(), Arc::clone(&state.succession.predecessor));
-        let (ending, done) = (self.clients.clone(), self.clients_done.clone());
+        let ending = self.clients.clone();
+        let done = self.clients_done.clone();
         let local_calls = LocalCalls::new(routes.for_gateways(&limits), ending.clone());
         let draining = Arc::clone(&local_calls);
         // The access rules must be loaded before the first client is accepted.
@@ -250,7 +257,8 @@ impl NodeRuntime {
 
     /// Starts the tasks that probe the other nodes and keep this node's row in the catalog up to date.
     fn keep_membership(&mut self, state: &Arc<NodeState>, on_fatal: OnFatal) {
-        let (probing, departure) = (Arc::clone(state), Arc::clone(&self.departure));
+        let probing = Arc::clone(state);
+        let departure = Arc::clone(&self.departure);
         self.spawn(async move {
             let refusal = probing.peers.probe(placement::catalog_watch::hello_request(&probing)).await;
             if !departure.accepts_refusal(&probing, &refusal) {

@@ -64,7 +64,8 @@ async fn dependent_group(state: &NodeState) -> Option<RaftGroupId> {
     let asked = state.peers.others().into_iter().map(|(node, peer)| async move {
         (node, state.peers.hello(node, hello_request(state)).await, peer.contact())
     });
-    let (mut running, mut staying) = (BTreeSet::from([state.node()]), BTreeSet::new());
+    let mut running = BTreeSet::from([state.node()]);
+    let mut staying = BTreeSet::new();
     for (node, answer, contact) in join_all(asked).await {
         // One slow response must not make a group look as if it had already lost its quorum.
         if answer.is_some() || contact.answers() {

@@ -297,7 +297,8 @@ impl MachineClock {
 
     /// Ends the term: machine time follows applied entries again.
     pub fn end_term(&self) {
-        let (mono, wall_us) = (self.clock.monotonic(), self.wall_us());
+        let mono = self.clock.monotonic();
+        let wall_us = self.wall_us();
         let mut state = self.state.lock();
         if let Mode::Leading(running) = state.mode {
             state.mode = Mode::Following(OffsetWindow::at(running.advanced(mono, wall_us).value_us, mono));
@@ -336,7 +337,8 @@ impl MachineClock {
     /// Builds the log entry for `commands`, stamped with the current time and feature level.
     #[must_use]
     pub fn batch(&self, commands: Vec<Command>) -> Batch {
-        let (now_ms, level) = (self.now_ms(), self.level.batch_level());
+        let now_ms = self.now_ms();
+        let level = self.level.batch_level();
         let wall_offset_ms = if level > 0 { self.wall_offset_ms(now_ms) } else { 0 };
         let memory_bytes_max =
             if level >= ID_MEMORY_LEVEL { self.memory_bytes_max.load(Ordering::Relaxed) } else { 0 };

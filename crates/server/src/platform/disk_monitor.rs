@@ -135,7 +135,9 @@ impl DiskMonitor {
 
     /// Checks the disk, on a thread that may block.
     pub async fn check(&self) {
-        let (disk, engine, dir) = (Arc::clone(&self.disk), Arc::clone(&self.engine), self.dir.clone());
+        let disk = Arc::clone(&self.disk);
+        let engine = Arc::clone(&self.engine);
+        let dir = self.dir.clone();
         let (done, found) = oneshot::channel();
         let measures_store =
             self.check_count.fetch_add(1, Ordering::Relaxed).is_multiple_of(CHECKS_PER_STORE_SIZE);

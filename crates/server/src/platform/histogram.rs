@@ -58,7 +58,8 @@ impl HistogramTotals {
             if count > 0 && rank <= count {
                 return Some(lower_us + ((upper_us - lower_us) * rank).div_ceil(count));
             }
-            (rank, lower_us) = (rank - count, upper_us);
+            rank = rank - count;
+            lower_us = upper_us;
         }
         (rank > 0).then_some(lower_us)
     }

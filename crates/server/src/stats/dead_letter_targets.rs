@@ -25,13 +25,16 @@ impl NodeStats {
     /// The uids of all dead-letter targets, by this node's copy of the catalog.
     pub(super) async fn dead_letter_targets(&self) -> Arc<BTreeSet<QueueUid>> {
         let mut known = self.dead_letter_targets.lock().await;
-        let (applied_index, now_ms) =
-            (self.catalog.group.read(|all| all.applied_index()), self.monotonic_ms());
+        let applied_index = self.catalog.group.read(|all| all.applied_index());
+        let now_ms = self.monotonic_ms();
         if known.applied_index != applied_index && now_ms >= known.kept_until_ms {
-            let (mut uids, mut first, mut kept_until_ms) = (BTreeSet::new(), 0, now_ms);
+            let mut uids = BTreeSet::new();
+            let mut first = 0;
+            let mut kept_until_ms = now_ms;
             let mut subscriptions = Vec::new();
             while let Some(next) = self.add_dead_letter_targets(first, &mut uids, &mut subscriptions) {
-                (first, kept_until_ms) = (next, now_ms + WALK_KEPT_MS);
+                first = next;
+                kept_until_ms = now_ms + WALK_KEPT_MS;
                 tokio::task::yield_now().await;
             }
             // The dead letters of a topic wait in its subscriptions.

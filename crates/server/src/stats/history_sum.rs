@@ -31,7 +31,8 @@ impl NodeStats {
             return Vec::new();
         }
         let (rounds, times): (_, Vec<_>) = self.history.lock().rounds_of_shards(&shards).into_iter().unzip();
-        let (mut uids, mut newest) = (Vec::new(), HistorySample::default());
+        let mut uids = Vec::new();
+        let mut newest = HistorySample::default();
         for row in views.iter().flat_map(ShardView::rows) {
             uids.push(row.uid);
             add(&mut newest, &sample_of(row));
@@ -47,8 +48,8 @@ impl NodeStats {
         if let Some((_, samples)) = self.recent_sums.lock().iter().find(|(known, _)| *known == key) {
             return samples.clone();
         }
-        let (mut samples, mut steady) =
-            (vec![HistorySample::default(); key.rounds.len()], HistorySample::default());
+        let mut samples = vec![HistorySample::default(); key.rounds.len()];
+        let mut steady = HistorySample::default();
         for uids in key.uids.chunks(QUEUES_PER_LOCK) {
             self.add_queues(uids, &key.rounds, &mut samples, &mut steady);
             tokio::task::yield_now().await;

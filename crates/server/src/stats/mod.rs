@@ -151,12 +151,14 @@ async fn walk_queues<R>(
     read: impl Fn(&QueueActivity<'_>) -> R,
     mut take: impl FnMut(std::vec::Drain<'_, R>),
 ) {
-    let (mut first, mut slice) = (0, Vec::new());
+    let mut first = 0;
+    let mut slice = Vec::new();
     loop {
         let mut count = 0;
         replica.group.read(|machine| {
             for queue in machine.queue_activity(first).take(QUEUES_PER_LOCK) {
-                (first, count) = (queue.numbers.uid + 1, count + 1);
+                first = queue.numbers.uid + 1;
+                count = count + 1;
                 slice.extend((is_listed(&queue) && !is_healthy_outbox(&queue)).then(|| read(&queue)));
             }
         });

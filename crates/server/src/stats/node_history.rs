@@ -45,7 +45,8 @@ impl NodeHistory {
 
     /// Records a reading for the current round. `age_ms` is called only for a queue that is new on this node.
     pub(super) fn record(&mut self, uid: QueueUid, now: &Reading, age_ms: impl FnOnce() -> Option<u64>) {
-        let (round, may_allocate) = (self.last_round + 1, self.ring_count < RINGS_MAX);
+        let round = self.last_round + 1;
+        let may_allocate = self.ring_count < RINGS_MAX;
         let queue = self.queue_or_new(uid, now, age_ms);
         let had_ring = queue.has_ring();
         queue.record(round, now, may_allocate);

@@ -85,7 +85,8 @@ impl QueueHistory {
         let is_first = self.last_round < self.first_round;
         if is_first && !self.is_from_creation && now.at_ms - previous.at_ms < RATE_SPAN_MIN_MS {
             // No rate is known yet.
-            (self.first_round, self.last_round) = (round + 1, round);
+            self.first_round = round + 1;
+            self.last_round = round;
             return;
         }
         // What a queue got in its first second is spread over the round, so that sums of queues are right.
@@ -94,7 +95,8 @@ impl QueueHistory {
         let sample = now.sample_since(&previous, span_min_ms);
         let lacks_room = !may_allocate && !self.has_ring() && sample != self.samples.get(0);
         if lacks_room || rounds > MISSED_ROUNDS_MAX + 1 || is_first && !self.is_from_creation {
-            (self.samples, self.first_round) = (SampleRing::steady(sample), round);
+            self.samples = SampleRing::steady(sample);
+            self.first_round = round;
         } else {
             (0..rounds).for_each(|_| self.samples.push(sample));
         }
@@ -108,7 +110,8 @@ impl QueueHistory {
             let seen_ms = if now.consumers > 0 { now.at_ms } else { previous.at_ms };
             self.consumer_seen_ms = self.consumer_seen_ms.max(Some(seen_ms));
         }
-        (self.readings, self.last_round) = ([minute_ago, previous, *now], round);
+        self.readings = [minute_ago, previous, *now];
+        self.last_round = round;
     }
 
     /// Compares a reading between two rounds with the oldest one that is kept.

@@ -23,7 +23,8 @@ pub(super) struct Reading {
 
 impl Reading {
     pub(super) fn of(queue: &QueueActivity<'_>, at_ms: MonotonicMs) -> Self {
-        let (numbers, narrow) = (&queue.numbers, |count: u64| u32::try_from(count).unwrap_or(u32::MAX));
+        let numbers = &queue.numbers;
+        let narrow = |count: u64| u32::try_from(count).unwrap_or(u32::MAX);
         Self {
             at_ms,
             sent_total: numbers.sent_total,

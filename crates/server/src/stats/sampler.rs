@@ -33,7 +33,8 @@ impl NodeStats {
     }
 
     async fn sample(&self, replicas: &[Arc<Replica>]) {
-        let (began_ms, mut shards) = (self.monotonic_ms(), Vec::new());
+        let began_ms = self.monotonic_ms();
+        let mut shards = Vec::new();
         for replica in replicas.iter().filter(|replica| replica.id() != CATALOG && is_current(replica)) {
             let at_ms = self.monotonic_ms();
             walk_queues(

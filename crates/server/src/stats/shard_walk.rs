@@ -88,7 +88,8 @@ impl NodeStats {
             return Arc::clone(walk);
         }
         let context = self.walk_context(replica).await;
-        let (mut by_namespace, mut count) = (BTreeMap::<_, Vec<_>>::new(), 0);
+        let mut by_namespace = BTreeMap::<_, Vec<_>>::new();
+        let mut count = 0;
         walk_queues(
             replica,
             |queue| CopiedQueue::of(queue, &context),
@@ -102,7 +103,8 @@ impl NodeStats {
             },
         )
         .await;
-        let (shard, kept_until_ms) = (replica.id(), self.monotonic_ms() + walk_kept_ms(count));
+        let shard = replica.id();
+        let kept_until_ms = self.monotonic_ms() + walk_kept_ms(count);
         let walk = Arc::new(ShardWalk { shard, kept_until_ms, by_namespace, views: Mutex::default() });
         *kept = (count > QUEUES_PER_LOCK).then(|| Arc::clone(&walk));
         walk
@@ -168,7 +170,8 @@ impl NodeStats {
 
 impl CopiedQueue {
     fn of(queue: &QueueActivity<'_>, context: &WalkContext) -> Self {
-        let (numbers, reading) = (&queue.numbers, Reading::of(queue, context.now.monotonic_ms));
+        let numbers = &queue.numbers;
+        let reading = Reading::of(queue, context.now.monotonic_ms);
         // 0 stands for an empty queue.
         let age_ms =
             |since_ms: Option<u64>| since_ms.map_or(0, |ms| context.machine_ms.saturating_sub(ms).max(1));
@@ -243,7 +246,8 @@ impl ShardWalk {
                     }
                 }
             }
-            let (visible, mut views) = (Arc::new(visible), self.views.lock());
+            let visible = Arc::new(visible);
+            let mut views = self.views.lock();
             if views.len() == VIEWS_MAX {
                 views.pop_front();
             }

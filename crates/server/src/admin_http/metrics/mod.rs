@@ -85,7 +85,8 @@ impl Metrics {
 }
 
 fn node(page: &mut MetricsPage, state: &NodeState) {
-    let (node, cluster) = (state.node().to_string(), state.cluster().to_string());
+    let node = state.node().to_string();
+    let cluster = state.cluster().to_string();
     let labels = [("node", &*node), ("cluster", &*cluster), ("version", &*state.config.host.version)];
     page.gauge("phalanx_info", "Always 1. The labels identify the node.").add(&labels, 1);
     let mut reachable = page.gauge("phalanx_peer_reachable", "1 if the other node answered when last asked.");

@@ -210,8 +210,10 @@ impl AccessControl {
         executor: Arc<dyn Executor>,
     ) -> Arc<Self> {
         let table = RwLock::new(Arc::new(AccessTable::new(std::iter::empty(), &administrators)));
-        let (passwords, changes) = (Passwords::new(executor), watch::Sender::new(0));
-        let (load_lock, audit) = (Mutex::default(), Arc::default());
+        let passwords = Passwords::new(executor);
+        let changes = watch::Sender::new(0);
+        let load_lock = Mutex::default();
+        let audit = Arc::default();
         Arc::new(Self {
             is_enabled,
             administrators,

@@ -50,7 +50,8 @@ pub struct Passwords {
 impl Passwords {
     /// Starts with an empty cache.
     pub fn new(executor: Arc<dyn Executor>) -> Self {
-        let (permits, salt) = (Arc::new(Semaphore::new(CHECKS_MAX)), rand::random());
+        let permits = Arc::new(Semaphore::new(CHECKS_MAX));
+        let salt = rand::random();
         let lanes = (0..=LANE_COUNT).map(|_| Semaphore::new(1)).collect();
         Self {
             executor,

@@ -275,7 +275,8 @@ impl Allowance {
     /// Counts deliveries of a queue until their new deadlines, if single receives got them.
     pub fn extend_leases(&self, uid: QueueUid, extended: impl Iterator<Item = (Token, Duration)>) {
         let Some((account, _)) = &self.0 else { return };
-        let (mut in_flight, now) = (account.in_flight.lock(), Instant::now());
+        let mut in_flight = account.in_flight.lock();
+        let now = Instant::now();
         for (token, lease) in extended {
             if let Some(message) = in_flight.received.get_mut(&(uid, token)) {
                 message.lease_ends_at = now + lease;
@@ -307,7 +308,8 @@ impl InFlightReservation {
         let Some((account, key, id)) = &self.entry else { return };
         let mut in_flight = account.in_flight.lock();
         if in_flight.end_reservation(*key, *id) {
-            let ((uid, request), lease_ends_at) = (*key, Instant::now() + lease);
+            let (uid, request) = *key;
+            let lease_ends_at = Instant::now() + lease;
             let received = tokens.map(|token| ((uid, token), ReceivedMessage { request, lease_ends_at }));
             in_flight.received.extend(received);
         }

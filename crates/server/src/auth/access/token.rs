@@ -83,7 +83,8 @@ impl TokenVerifier {
         let audience = Some(section.token_audience.as_str()).filter(|configured| !configured.is_empty());
         let validation = validation(&[audience.unwrap_or(AUDIENCE_DEFAULT)], &section.token_issuer);
         let keys = read_keys(&text)?;
-        let (current, reread_timer) = (Mutex::new(LoadedKeys { text, keys }), RereadTimer::start());
+        let current = Mutex::new(LoadedKeys { text, keys });
+        let reread_timer = RereadTimer::start();
         Ok(Some(Self { file: section.token_keys.clone(), validation, current, reread_timer }))
     }
 
@@ -113,7 +114,8 @@ impl TokenVerifier {
         match read_keys(&text) {
             Ok(keys) => {
                 let mut current = self.current.lock();
-                (current.text, current.keys) = (text, keys);
+                current.text = text;
+                current.keys = keys;
                 tracing::info!(%file, "new keys for tokens are in use");
             }
             Err(why) => tracing::error!(%file, why, "the keys for tokens that are in use are kept"),

@@ -91,8 +91,10 @@ impl Audit {
         let Some(silent) = silent else { return };
         // Nothing has checked these names yet.
         let (namespace, queue) = names_of(target);
-        let (namespace, queue) = (cut(namespace), cut(queue));
-        let (who, action) = (caller.principal.name(), rule.path);
+        let namespace = cut(namespace);
+        let queue = cut(queue);
+        let who = caller.principal.name();
+        let action = rule.path;
         let outcome = if is_allowed { "allowed" } else { "refused" };
         let address = caller.audit.address.map(tracing::field::display);
         tracing::info!(target: TARGET, who, action, namespace, queue, outcome, silent, address);
@@ -195,7 +197,8 @@ impl Audit {
     /// Records whose access entry a call changes.
     pub(crate) fn record_access_change(&self, caller: &Caller, rule: &Rule, whose: &str) {
         if !caller.is_forwarded {
-            let (who, action) = (caller.principal.name(), rule.path);
+            let who = caller.principal.name();
+            let action = rule.path;
             let address = caller.audit.address.map(tracing::field::display);
             tracing::info!(target: TARGET, who, action, whose, outcome = "allowed", address);
         }
@@ -210,7 +213,8 @@ impl Audit {
         (kind, key): (&str, &str),
     ) {
         if !caller.is_forwarded {
-            let (who, action) = (caller.principal.name(), rule.path);
+            let who = caller.principal.name();
+            let action = rule.path;
             let address = caller.audit.address.map(tracing::field::display);
             tracing::info!(target: TARGET, who, action, namespace, kind, key, outcome = "allowed", address);
         }

@@ -96,7 +96,8 @@ impl RecentEntries {
         let now_us = wall_ms.saturating_mul(1000);
         let has_stepped_back = self.last_at_us.saturating_sub(now_us) > CLOCK_STEP_US_MIN;
         self.last_at_us = if has_stepped_back { now_us } else { now_us.max(self.last_at_us + 1) };
-        (entry.at_us, entry.count) = (self.last_at_us, 1);
+        entry.at_us = self.last_at_us;
+        entry.count = 1;
         let AuditEntry { subject, namespace, name, topic, detail, .. } = &mut entry;
         for text in [subject, namespace, name, topic] {
             shorten(text, TEXT_BYTES_MAX);

@@ -56,7 +56,8 @@ impl PlacementInput {
             }
             chosen
         };
-        let (few, many) = (choose(TOLERANT_VOTERS_MIN), choose(VOTERS_MAX));
+        let few = choose(TOLERANT_VOTERS_MIN);
+        let many = choose(VOTERS_MAX);
         if self.exposure(&few) < self.exposure(&many) { few } else { many }
     }
 

@@ -50,7 +50,8 @@ pub async fn run(state: Arc<NodeState>, replica_manager: Arc<ReplicaManager>) {
 }
 
 async fn follow_catalog(state: &Arc<NodeState>, replica_manager: &ReplicaManager) {
-    let (mut applied, mut tasks) = (state.catalog().applied_index.clone(), JoinSet::new());
+    let mut applied = state.catalog().applied_index.clone();
+    let mut tasks = JoinSet::new();
     // `None` at the start: data of a removed replica may be left from the last run.
     let mut applied_layout = None;
     let mut founded = BTreeSet::new();
@@ -142,7 +143,8 @@ async fn apply_rows(
     for entry in replica_manager.identity_store.removed_with_data() {
         delete_data(replica_manager, entry).await?;
     }
-    let (own, since) = (state.node(), state.identity.slots_above);
+    let own = state.node();
+    let since = state.identity.slots_above;
     let changes: Vec<(RaftGroupId, ReplicaChange)> = state.catalog().group.read(|machine| {
         let Some(catalog) = machine.catalog_state() else { return Vec::new() };
         // A node has its replica of the catalog for as long as it is a member of the cluster.

@@ -39,7 +39,8 @@ pub async fn admit(state: &NodeState, request: JoinRequest) -> Result<JoinRespon
     {
         return Err(status::invalid("level", why));
     }
-    let (node, peer_address) = (request.node, request.peer_address.clone());
+    let node = request.node;
+    let peer_address = request.peer_address.clone();
     let join = JoinNode {
         node,
         disk_id: store,
@@ -69,7 +70,8 @@ pub async fn admit(state: &NodeState, request: JoinRequest) -> Result<JoinRespon
 
 /// The reason to reject a node whose version is too old to apply all commands of the cluster's feature level.
 fn version_problem(catalog: &Catalog, level: u32) -> Option<String> {
-    let (level, needed) = (level.max(1), catalog.level());
+    let level = level.max(1);
+    let needed = catalog.level();
     (level < needed).then(|| {
         format!(
             "this version knows feature level {level}, and the cluster uses level {needed}: start a newer version"

@@ -85,7 +85,8 @@ impl PlacementInput {
     /// shorter than the replication factor if too few nodes are available.
     #[must_use]
     pub fn nodes_for_new_shards(&self, count: usize) -> Vec<Vec<NodeId>> {
-        let (mut loads, mut led) = (self.loads(), Loads::new());
+        let mut loads = self.loads();
+        let mut led = Loads::new();
         let wanted = self.voter_count();
         let place = |_| {
             let mut nodes = Vec::new();
@@ -200,7 +201,8 @@ impl PlacementInput {
         if voters(&row.replicas).count() >= self.replica_count {
             return None; // there may be many shards, and many nodes
         }
-        let (mut replicas, wanted) = (row.replicas.clone(), self.voter_count());
+        let mut replicas = row.replicas.clone();
+        let wanted = self.voter_count();
         for _ in voters(&row.replicas).count()..wanted {
             let others: Vec<NodeId> = voters(&replicas).collect();
             replicas.push(new_voter(self.best_node(row, &others, wanted, loads, Self::accepts_replicas)?));
@@ -255,7 +257,8 @@ impl PlacementInput {
 
     /// Gives `to` a voter of the fullest node that can spare one without crowding a domain.
     fn fill(&self, to: NodeId, rows: &[&GroupRow], loads: &Loads) -> Option<PlaceGroup> {
-        let (mut best, mut load_to_beat) = (None, load(loads, to) + IMBALANCE_MAX);
+        let mut best = None;
+        let mut load_to_beat = load(loads, to) + IMBALANCE_MAX;
         for row in rows.iter().filter(|row| !has_replica(row, to)) {
             for from in voters(&row.replicas) {
                 if load(loads, from) <= load_to_beat {
@@ -264,7 +267,8 @@ impl PlacementInput {
                 let others = other_voters(row, from);
                 let crowding = |node| self.crowding(node, &others, others.len() + 1);
                 if crowding(to) <= crowding(from) && self.has_room(to, row) {
-                    (best, load_to_beat) = (Some((row, from)), load(loads, from));
+                    best = Some((row, from));
+                    load_to_beat = load(loads, from);
                 }
             }
         }

@@ -120,7 +120,8 @@ impl Planner {
         sites: &BTreeMap<RaftGroupId, ShardSite>,
         avoided: &dyn Fn(QueueUid) -> Vec<RaftGroupId>,
     ) -> Option<(u64, QueueUid, RaftGroupId, RaftGroupId)> {
-        let (history, nodes) = (self.shards.get(&from)?, &sites.get(&from)?.nodes);
+        let history = self.shards.get(&from)?;
+        let nodes = &sites.get(&from)?.nodes;
         let (load, _) = history.range(counts_bytes).filter(|(load, _)| *load >= GAP_MIN)?;
         let candidates = sites.iter().filter(|(_, site)| (site.nodes != *nodes) == counts_bytes);
         let mut destinations: Vec<_> = candidates

@@ -110,7 +110,8 @@ impl ActiveCall {
         if let Some(account) = account.as_ref().filter(|_| !traits.is_stream) {
             account.check_rate()?;
         }
-        let (connection, held) = (Arc::clone(&client.connection), Arc::new(HeldMemory::default()));
+        let connection = Arc::clone(&client.connection);
+        let held = Arc::new(HeldMemory::default());
         let request =
             request.map(|body| budget.requests.guard(body, &connection, &held, (traits.is_stream, account)));
         // A gateway's streams are exempt: the gateway reserves memory for them itself, and cannot be

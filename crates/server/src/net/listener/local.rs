@@ -84,7 +84,8 @@ impl Service<http::Request<Body>> for LocalApi {
         request.extensions_mut().insert(OwnRequest::default());
         let client = ClientConnection { stated_caller: Some(caller), address, ..ClientConnection::default() };
         request.extensions_mut().insert(client);
-        let (mut routes, abort) = (calls.routes.clone(), calls.shutdown.abort.clone());
+        let mut routes = calls.routes.clone();
+        let abort = calls.shutdown.abort.clone();
         Box::pin(async move {
             let answer = abort.run_until_cancelled(Service::call(&mut routes, request)).await;
             let Ok(answer) = answer.ok_or("the node has stopped")?;

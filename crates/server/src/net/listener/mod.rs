@@ -253,8 +253,9 @@ impl ClientRoutes {
                 };
             return Box::pin(call.run(Service::call(&mut self.routes, request)));
         }
-        let (mut routes, access, budget) =
-            (self.routes.clone(), Arc::clone(&self.access), Arc::clone(&self.budget));
+        let mut routes = self.routes.clone();
+        let access = Arc::clone(&self.access);
+        let budget = Arc::clone(&self.budget);
         Box::pin(async move {
             let client = client.unwrap_or_default();
             let authenticated = match access.authenticate(request.headers(), client.origin()).await {
@@ -284,9 +285,11 @@ impl Service<http::Request<Body>> for ClientRoutes {
     }
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
-        let (path, since) = (request.uri().clone(), Instant::now());
+        let path = request.uri().clone();
+        let since = Instant::now();
         let audit_entry = self.begin_audit(&mut request);
-        let (answer, calls) = (self.answer(request), Arc::clone(&self.calls));
+        let answer = self.answer(request);
+        let calls = Arc::clone(&self.calls);
         let predecessor = self.clusters.as_ref().and_then(|(_, predecessor)| predecessor.get().cloned());
         Box::pin(async move {
             let mut answer = answer.await?;

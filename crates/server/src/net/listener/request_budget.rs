@@ -132,12 +132,14 @@ impl MessageReader {
     /// Reads the next part of the body. Returns the memory that is needed by the messages that begin in it,
     /// and the size of the largest. All but the last are complete in this part, so they are small.
     fn read(&mut self, mut data: &[u8]) -> (usize, usize) {
-        let (mut begun, mut largest) = (0_usize, 0);
+        let mut begun = 0_usize;
+        let mut largest = 0;
         while !data.is_empty() {
             let (taken, length) = self.cursor.advance(data);
             data = &data[taken..];
             if let Some(length) = length.filter(|length| *length <= self.message_bytes_max) {
-                (begun, largest) = (begun + length, largest.max(length));
+                begun = begun + length;
+                largest = largest.max(length);
             }
         }
         (begun.min(self.message_bytes_max), largest)
@@ -190,8 +192,10 @@ impl BudgetedBody {
             *self.held.0.lock() = permits;
             return None;
         }
-        let (budget, connection) = (self.budget.clone(), Arc::clone(&self.connection));
-        let (held, data) = (Arc::clone(&self.held), data.clone());
+        let budget = self.budget.clone();
+        let connection = Arc::clone(&self.connection);
+        let held = Arc::clone(&self.held);
+        let data = data.clone();
         Some(Box::pin(async move {
             let waiting = connection.waiting_requests.try_acquire().map_err(|_| overloaded())?;
             let permits = budget.acquire(&connection, (begun, largest)).await?;

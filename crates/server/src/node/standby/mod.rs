@@ -121,7 +121,8 @@ pub(super) fn run<'a>(
             let groups = replicas::new_groups(&state, Arc::clone(on_fatal));
             late.raft.get_or_init(|| listener::raft_routes(&groups));
             // A separate task, so that the groups also shut down if the startup future is dropped.
-            let (stopped, closing) = (stop.clone().cancelled_owned(), Arc::clone(&groups));
+            let stopped = stop.clone().cancelled_owned();
+            let closing = Arc::clone(&groups);
             platform::spawn(async move {
                 stopped.await;
                 closing.shutdown().await;
@@ -149,7 +150,8 @@ fn serve(
     [client, peer, admin]: [BoundListener; 3],
     late: &LateRoutes,
 ) -> JoinSet<()> {
-    let (config, access) = (&state.config, &state.platform.access);
+    let config = &state.config;
+    let access = &state.platform.access;
     access.audit.start(AuditOptions {
         clock: Arc::clone(&state.platform.clock),
         records_browsing: config.audit.browse,
@@ -172,7 +174,8 @@ fn serve(
         state: Weak::new(),
         own_standby: Some(Box::new(move || Some(weak.upgrade()?.own_lag()))),
     };
-    let (health, committer) = (Arc::clone(&runtime.health), Arc::clone(&runtime.committer));
+    let health = Arc::clone(&runtime.health);
+    let committer = Arc::clone(&runtime.committer);
     let mut tasks = JoinSet::new();
     tasks.spawn(peers.map(log_failure).boxed());
     tasks.spawn(clients.map(log_failure).boxed());

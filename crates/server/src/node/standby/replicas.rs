@@ -71,7 +71,8 @@ pub(super) fn spec(group: RaftGroupId, replica: ReplicaId) -> GroupSpec {
 }
 
 pub(super) fn new_groups(state: &StandbyState, on_fatal: OnFatal) -> Arc<Groups> {
-    let (platform, limits) = (&state.platform, &state.config.limits);
+    let platform = &state.platform;
+    let limits = &state.config.limits;
     let context = NodeContext {
         node: state.config.node.id,
         cluster: read_id(&state.layout().cluster_id).unwrap_or_default(),

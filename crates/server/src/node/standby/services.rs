@@ -49,7 +49,8 @@ fn refusal(why: impl Into<String>) -> Status {
 impl StandbyApi {
     /// Authorizes a call by this node's configuration and its copy of the access rules.
     fn admit(&self, caller: &Caller, rule: &Rule) -> Result<(), Status> {
-        let (platform, target) = (&self.0.platform, &Target::Cluster);
+        let platform = &self.0.platform;
+        let target = &Target::Cluster;
         let access = &platform.access;
         let authorizer: &dyn Authorizer =
             if access.is_enabled() { access.as_ref() } else { platform.authorizer.as_ref() };
@@ -99,7 +100,8 @@ impl Standby for StandbyApi {
     ) -> Result<Response<v1::PromoteResponse>, Status> {
         let caller = Caller::from_request(Listener::Client, &request)?;
         self.admit(&caller, &authorize::PROMOTE)?;
-        let (state, v1::PromoteRequest { dry_run, force }) = (&self.0, request.into_inner());
+        let state = &self.0;
+        let v1::PromoteRequest { dry_run, force } = request.into_inner();
         if !state.ordered.is_cancelled() {
             // A node that has just started needs this long to find out whether the first region is still
             // serving.
@@ -132,7 +134,8 @@ impl Standby for StandbyApi {
 #[tonic::async_trait]
 impl Region for StandbyApi {
     async fn follow(&self, request: Request<FollowRequest>) -> Result<Response<FollowResponse>, Status> {
-        let (state, request) = (&self.0, request.into_inner());
+        let state = &self.0;
+        let request = request.into_inner();
         let groups = state.groups.get().ok_or_else(|| status::unavailable("it follows no cluster yet"))?;
         let layout = state.layout();
         if !request.cluster_id.is_empty() && request.cluster_id != layout.cluster_id {

@@ -164,7 +164,8 @@ impl StandbyState {
         let position_of = |replica: &Arc<StandbyReplica>| {
             let group = self.group(replica.group).filter(|_| replica.is_open())?;
             let lag = replica.lag.lock();
-            let (next_index, lag_ms) = (lag.next_index(), lag.lag_ms(self.now_ms()));
+            let next_index = lag.next_index();
+            let lag_ms = lag.lag_ms(self.now_ms());
             let position = ReplicaPosition {
                 next_index,
                 lag_ms,
@@ -190,7 +191,9 @@ impl StandbyState {
         for position in positions.iter_mut().filter(|position| position.lag_ms.is_none()) {
             position.lag_ms = self.entry_age_ms(position.group);
         }
-        let (own, layout, record) = (self.config.own_member(), self.layout(), self.record());
+        let own = self.config.own_member();
+        let layout = self.layout();
+        let record = self.record();
         let is_here = |group: &u64| layout::replicas(&layout, *group).iter().any(|row| row.1 == own.id);
         let is_open = |group| positions.binary_search_by_key(&group, |position| position.group).is_ok();
         let plan = record.decision.as_ref().and_then(|decision| decision.plan.as_ref());

@@ -88,7 +88,8 @@ impl LogDriver for ThreadLogDriver {
         });
         let waker = Arc::clone(&signal);
         wal.on_pending(Arc::new(move || waker.notify()));
-        let (inner, fatal) = (Arc::clone(&signal), Arc::clone(&on_fatal));
+        let inner = Arc::clone(&signal);
+        let fatal = Arc::clone(&on_fatal);
         let spawned = std::thread::Builder::new().name("wal-commit".to_owned()).spawn(move || {
             let end = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| commit_loop(&wal, &inner)));
             match end {
@@ -117,7 +118,8 @@ fn commit_loop(wal: &Wal, signal: &CommitterSignal) -> Result<(), phalanx_storag
         match wal.commit_pending() {
             Ok(true) => {
                 signal.write_times.observe(since.elapsed());
-                (marked, prepared) = (false, false);
+                marked = false;
+                prepared = false;
                 continue;
             }
             Ok(false) => {}

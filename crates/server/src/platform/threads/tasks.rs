@@ -57,12 +57,14 @@ impl LogDriver for TaskLogDriver {
 }
 
 async fn commit_loop(wal: &Wal, pending: &Notify, sync_time: Duration) -> Result<(), phalanx_storage::Error> {
-    let (mut marked, mut prepared) = (false, false);
+    let mut marked = false;
+    let mut prepared = false;
     loop {
         tokio::time::sleep(sync_time).await;
         match wal.commit_pending() {
             Ok(true) => {
-                (marked, prepared) = (false, false);
+                marked = false;
+                prepared = false;
                 continue;
             }
             Ok(false) => {}
