@@ -20,7 +20,7 @@ use crate::codec::{self, Shape, Shaped};
 use crate::encoder::exact_buffer;
 use crate::unbuffered::{Bypass, unary_request};
 
-type HttpAnswer = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
+type HttpResponseFuture = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
 
 /// The settings of a generated server, under tonic's names.
 pub(crate) struct Settings {
@@ -36,7 +36,7 @@ pub(crate) fn unary<T, Q, A, B>(
     settings: Settings,
     request: http::Request<B>,
     method: for<'a> fn(&'a T, Request<Q>) -> Answer<'a, A>,
-) -> HttpAnswer
+) -> HttpResponseFuture
 where
     T: Send + Sync + 'static,
     Q: UnaryMessage + Shaped,
@@ -61,7 +61,7 @@ fn unary_bytes<B>(
     shape: &'static Shape,
     settings: Settings,
     request: http::Request<B>,
-) -> HttpAnswer
+) -> HttpResponseFuture
 where
     B: http_body::Body<Error: Into<CallError> + Send> + Send + 'static,
 {

@@ -50,17 +50,17 @@ async fn run_as_leader(state: &Arc<NodeState>) {
     write_first_entry(state).await;
     let mut applied = state.catalog().applied_index.clone();
     let permits = Arc::new(Semaphore::new(ROWS_AT_ONCE));
-    let mut turns = Turns::default();
+    let mut scheduler = RowScheduler::default();
     let mut tasks = tokio::task::JoinSet::new();
     loop {
         applied.borrow_and_update();
         // Collect all finished tasks first, so that the pending rows are scanned once instead of once per
         // task.
         while let Some(ended) = tasks.try_join_next() {
-            ended.into_iter().for_each(|uid| turns.end(uid));
+            ended.into_iter().for_each(|uid| scheduler.end(uid));
         }
         let next = state.catalog().group.read(|machine| {
-            machine.catalog_state().map(|catalog| turns.begin(catalog.pending_after(turns.last)))
+            machine.catalog_state().map(|catalog| scheduler.begin(catalog.pending_after(scheduler.last)))
         });
         for uid in next.unwrap_or_default() {
             let state = Arc::clone(state);
@@ -73,20 +73,20 @@ async fn run_as_leader(state: &Arc<NodeState>) {
         // A row that changed during its attempt is found again after its confirmation was applied.
         tokio::select! {
             changed = applied.changed() => if changed.is_err() { return },
-            Some(ended) = tasks.join_next() => ended.into_iter().for_each(|uid| turns.end(uid)),
+            Some(ended) = tasks.join_next() => ended.into_iter().for_each(|uid| scheduler.end(uid)),
         }
     }
 }
 
 /// Schedules the pending rows round-robin, so that rows that keep failing cannot starve the others.
 #[derive(Default)]
-struct Turns {
+struct RowScheduler {
     busy: BTreeSet<QueueUid>,
     /// The row that got a task last.
     last: QueueUid,
 }
 
-impl Turns {
+impl RowScheduler {
     /// Chooses the rows that get a task now. `pending` begins after [`Self::last`].
     fn begin(&mut self, pending: impl Iterator<Item = QueueUid>) -> Vec<QueueUid> {
         let room = TASKS_MAX - self.busy.len();
@@ -321,12 +321,12 @@ mod tests {
     fn every_pending_row_gets_a_turn_although_more_than_all_tasks_keep_failing() {
         let count = 3 * TASKS_MAX as u64 + 5;
         let pending_after = |last: u64| (last + 1..=count).chain(1..=last);
-        let (mut turns, mut seen) = (Turns::default(), BTreeSet::new());
+        let (mut scheduler, mut seen) = (RowScheduler::default(), BTreeSet::new());
         for _ in 0..4 {
-            let begun = turns.begin(pending_after(turns.last));
+            let begun = scheduler.begin(pending_after(scheduler.last));
             assert_eq!(begun.len(), TASKS_MAX);
-            assert!(turns.begin(pending_after(turns.last)).is_empty(), "no task is free");
-            begun.iter().for_each(|uid| turns.end(*uid));
+            assert!(scheduler.begin(pending_after(scheduler.last)).is_empty(), "no task is free");
+            begun.iter().for_each(|uid| scheduler.end(*uid));
             seen.extend(begun);
         }
         assert_eq!(seen.len() as u64, count);

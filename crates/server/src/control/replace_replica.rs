@@ -120,10 +120,10 @@ async fn request_vote(
         node: identity.node,
         replica: replica_record.replica,
     };
-    let answer =
+    let response =
         tokio::time::timeout(REPLACE_DEADLINE, NodeClient::new(channel).replace_replica(request)).await;
-    let answer = answer.map_err(|_| "the leader did not answer in time")?;
-    answer.map(drop).map_err(|status| status.message().to_owned())
+    let response = response.map_err(|_| "the leader did not answer in time")?;
+    response.map(drop).map_err(|status| status.message().to_owned())
 }
 
 #[cfg(test)]

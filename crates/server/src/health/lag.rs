@@ -8,7 +8,7 @@ use std::time::Duration;
 /// A replica that takes longer than this to apply a committed entry counts as behind.
 const BEHIND_AFTER: Duration = Duration::from_secs(5);
 /// A replica has caught up when it takes at most this long. The gap to [`BEHIND_AFTER`] prevents flapping.
-const LEVEL_WITHIN: Duration = Duration::from_secs(2);
+const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(2);
 
 /// Whether a replica has caught up with its leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -16,7 +16,7 @@ pub(super) enum Lag {
     /// The replica has just been opened.
     #[default]
     Unknown,
-    Level,
+    CaughtUp,
     Behind,
 }
 
@@ -44,8 +44,8 @@ impl LagWatch {
         }
         let Some(committed) = committed else { return };
         let has_reached = self.awaited_index.map(|index| applied >= index);
-        if applied >= committed || has_reached == Some(true) && self.waited <= LEVEL_WITHIN {
-            self.lag = Lag::Level;
+        if applied >= committed || has_reached == Some(true) && self.waited <= CAUGHT_UP_WITHIN {
+            self.lag = Lag::CaughtUp;
         }
         if applied >= committed || has_reached != Some(false) {
             self.awaited_index = (applied < committed).then_some(committed);
@@ -72,7 +72,7 @@ mod tests {
     fn a_replica_that_follows_closely_under_load_is_level_however_many_entries_it_lacks() {
         let lags = lags((1..20).map(|second| (second * 1_000_000, Some((second + 1) * 1_000_000))));
         assert_eq!(lags[0], Lag::Unknown);
-        assert!(lags[1..].iter().all(|lag| *lag == Lag::Level), "{lags:?}");
+        assert!(lags[1..].iter().all(|lag| *lag == Lag::CaughtUp), "{lags:?}");
     }
 
     #[test]
@@ -87,7 +87,7 @@ mod tests {
             let silence = std::iter::repeat_n((7, None), seconds);
             lags([(7, Some(7))].into_iter().chain(silence).chain([(7, Some(90)), (90, Some(95))]))
         };
-        assert!(after_silence(2).iter().all(|lag| *lag == Lag::Level));
-        assert!(after_silence(9).ends_with(&[Lag::Behind, Lag::Level]));
+        assert!(after_silence(2).iter().all(|lag| *lag == Lag::CaughtUp));
+        assert!(after_silence(9).ends_with(&[Lag::Behind, Lag::CaughtUp]));
     }
 }

@@ -90,7 +90,7 @@ impl NodeHealth {
     pub fn conditions(&self, replicas: &[Arc<Replica>]) -> Vec<NodeCondition> {
         let mut conditions = self.lasting_conditions(replicas);
         if !self.was_ready() {
-            let details = self.start_obstacle(replicas, &conditions);
+            let details = self.startup_blocker(replicas, &conditions);
             let starting = NodeCondition::of_node(ConditionKind::Starting);
             conditions.insert(0, starting.with_details(details.as_deref().unwrap_or("it is nearly ready")));
         }
@@ -106,7 +106,7 @@ impl NodeHealth {
         let mut lags = std::mem::take(&mut history.lags);
         for replica in replicas {
             let progress = replica.group.progress();
-            let is_led = replica_conditions::leader_trouble(replica, &progress).is_none();
+            let is_led = replica_conditions::leader_problem(replica, &progress).is_none();
             let mut lag = lags.remove(&replica.group.replica()).unwrap_or_default();
             lag.observe(progress.applied, progress.leader_committed.filter(|_| is_led), pause);
             history.lags.insert(replica.group.replica(), lag);
@@ -121,7 +121,7 @@ impl NodeHealth {
         sample.is_checkpoint_due &= history.is_open && !self.disk_monitor.is_low();
         history.disk.observe(sample, pause);
         drop(history);
-        if !self.was_ready() && self.start_obstacle(replicas, &self.lasting_conditions(replicas)).is_none() {
+        if !self.was_ready() && self.startup_blocker(replicas, &self.lasting_conditions(replicas)).is_none() {
             self.history.lock().was_ready = true;
         }
     }

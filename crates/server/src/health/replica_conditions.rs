@@ -22,7 +22,7 @@ pub fn has_leader(conditions: &[NodeCondition], group: RaftGroupId) -> bool {
 }
 
 /// The replica's problem with leadership, or `None` if it leads with a quorum or has contact with its leader.
-pub(super) fn leader_trouble(replica: &Replica, progress: &ReplicaProgress) -> Option<ConditionKind> {
+pub(super) fn leader_problem(replica: &Replica, progress: &ReplicaProgress) -> Option<ConditionKind> {
     let leadership = replica.group.leadership().borrow().clone();
     let hears = progress.leader_silent_for.is_some_and(|silence| silence < LEADER_SILENCE_MAX);
     match leadership.leader {
@@ -58,7 +58,7 @@ impl NodeHealth {
         }
         let progress = replica.group.progress();
         let is_behind = self.lag_of(replica) == Lag::Behind;
-        conditions.extend(match leader_trouble(replica, &progress) {
+        conditions.extend(match leader_problem(replica, &progress) {
             Some(kind) => Some(condition(kind)),
             None if replica.is_leader() && self.cannot_commit(replica) => {
                 Some(condition(ConditionKind::NoQuorum))

@@ -14,7 +14,7 @@ use crate::replica::{CATALOG, Replica};
 
 impl NodeHealth {
     /// What the node is waiting for before it becomes ready, if anything.
-    pub(super) fn start_obstacle(
+    pub(super) fn startup_blocker(
         &self,
         replicas: &[Arc<Replica>],
         conditions: &[NodeCondition],
@@ -44,7 +44,7 @@ impl NodeHealth {
         let mut awaited = replicas
             .iter()
             .filter(|replica| hosted.contains(&replica.id()) && self.can_be_served(replica.id()));
-        if let Some(behind) = awaited.find(|replica| self.lag_of(replica) != Lag::Level) {
+        if let Some(behind) = awaited.find(|replica| self.lag_of(replica) != Lag::CaughtUp) {
             return Some(format!("group {}: catching up", behind.id()));
         }
         // Gateways reject every login until the rules are current, and some clients do not retry a login.

@@ -20,13 +20,13 @@ pub type Responding<'a, A> = BoxFuture<'a, Result<Response<A>, Status>>;
 #[derive(Clone, Copy)]
 pub struct AnyRequest<'a> {
     pub(super) message: &'a dyn UnaryMessage,
-    pub(super) decode_answer: fn(Bytes) -> Result<AnyAnswer, Status>,
+    pub(super) decode_response: fn(Bytes) -> Result<AnyAnswer, Status>,
 }
 
 impl<'a> AnyRequest<'a> {
     /// Wraps a request whose response has the type `A`.
     pub fn new<A: UnaryMessage>(message: &'a dyn UnaryMessage) -> Self {
-        Self { message, decode_answer: |data| Ok(Box::new(A::from_bytes(data)?)) }
+        Self { message, decode_response: |data| Ok(Box::new(A::from_bytes(data)?)) }
     }
 }
 

@@ -14,46 +14,46 @@ const SILENCE_MAX: Duration = Duration::from_secs(5);
 /// The recent contact with one peer. Only events since this node's start count.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Contact {
-    answered_at: Option<Instant>,
+    responded_at: Option<Instant>,
     /// Since when the peer has responded to every probe while it should have been sending probes itself.
     expected_since: Option<Instant>,
     /// The peer has not opened its catalog yet, and so sends no probes.
     is_opening: bool,
-    greeted_at: Option<Instant>,
+    last_hello_at: Option<Instant>,
 }
 
 impl Contact {
     /// Whether this node reaches the peer.
     #[must_use]
     pub fn answers(&self) -> bool {
-        is_recent(self.answered_at)
+        is_recent(self.responded_at)
     }
 
     /// Whether the two nodes reach each other.
     #[must_use]
     pub fn is_mutual(&self) -> bool {
-        self.answers() && is_recent(self.greeted_at)
+        self.answers() && is_recent(self.last_hello_at)
     }
 
     /// Whether the peer has been running for a while, but does not reach this node.
     #[must_use]
     pub fn is_one_way(&self) -> bool {
-        self.expected_since.is_some() && !is_recent(self.expected_since) && !is_recent(self.greeted_at)
+        self.expected_since.is_some() && !is_recent(self.expected_since) && !is_recent(self.last_hello_at)
     }
 
     /// Whether the peer is running, but has never reached this node.
     #[must_use]
     pub fn owes_hello(&self) -> bool {
-        self.answers() && !self.is_opening && !self.has_greeted()
+        self.answers() && !self.is_opening && !self.has_sent_hello()
     }
 
-    pub(super) fn has_greeted(&self) -> bool {
-        self.greeted_at.is_some()
+    pub(super) fn has_sent_hello(&self) -> bool {
+        self.last_hello_at.is_some()
     }
 
-    pub(super) fn record_answer(&mut self, is_opening: bool) {
+    pub(super) fn record_response(&mut self, is_opening: bool) {
         let now = Instant::now();
-        self.answered_at = Some(now);
+        self.responded_at = Some(now);
         self.is_opening = is_opening;
         self.expected_since = (!is_opening).then(|| self.expected_since.unwrap_or(now));
     }
@@ -62,8 +62,8 @@ impl Contact {
         self.expected_since = None;
     }
 
-    pub(super) fn record_greeting(&mut self) {
-        self.greeted_at = Some(Instant::now());
+    pub(super) fn record_incoming_hello(&mut self) {
+        self.last_hello_at = Some(Instant::now());
     }
 }
 

@@ -133,7 +133,7 @@ pub async fn any_unary(
         };
         let response = response.and_then(|response| {
             let (metadata, data, extensions) = response.into_parts();
-            Ok(Response::from_parts(metadata, (asked.decode_answer)(data)?, extensions))
+            Ok(Response::from_parts(metadata, (asked.decode_response)(data)?, extensions))
         });
         response.map_err(|error| {
             unknown_call_error(remote, &error).unwrap_or_else(|| transport_error(remote, kind, error))

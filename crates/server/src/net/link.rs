@@ -41,9 +41,9 @@ impl Link {
         &self.reached_nodes
     }
 
-    pub(super) fn record_answer(&mut self, answer: Option<&HelloResponse>) {
-        self.reached_nodes = answer.map(|answer| answer.reached_nodes.clone()).unwrap_or_default();
-        self.missed_nodes = answer.map(|answer| answer.missed_nodes.clone()).unwrap_or_default();
+    pub(super) fn record_response(&mut self, response: Option<&HelloResponse>) {
+        self.reached_nodes = response.map(|response| response.reached_nodes.clone()).unwrap_or_default();
+        self.missed_nodes = response.map(|response| response.missed_nodes.clone()).unwrap_or_default();
     }
 
     /// Updates the link's state. Call it after each round of probes.

@@ -31,7 +31,7 @@ use crate::net::shared_calls::SharedCalls;
 use crate::status;
 
 /// Timeout of a control request to a peer, such as a probe.
-const ASK_DEADLINE: Duration = Duration::from_millis(500);
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 /// Time between two probes of all peers.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// The minimum interval between probes, when a peer that has just started requests one.
@@ -90,7 +90,7 @@ pub struct Peer {
     pub store: Id128,
     reachable: AtomicBool,
     /// When the node last responded, or when probing began if it never has.
-    last_answer_at: Mutex<Instant>,
+    last_response_at: Mutex<Instant>,
     unanswered_since: Mutex<Option<Instant>>,
     /// The node's software version. Empty until it has responded.
     version: Mutex<String>,
@@ -111,7 +111,7 @@ impl Peer {
     /// How long the node has been unreachable.
     #[must_use]
     pub fn silent_for(&self) -> Duration {
-        if self.is_reachable() { Duration::ZERO } else { self.last_answer_at.lock().elapsed() }
+        if self.is_reachable() { Duration::ZERO } else { self.last_response_at.lock().elapsed() }
     }
 
     /// When the first probe after the node's last response was sent. `None` until such a probe has failed.
@@ -160,26 +160,26 @@ impl Peer {
         self.unfitness.lock().clone()
     }
 
-    fn record_answer(&self, answer: Option<&HelloResponse>) {
-        self.reachable.store(answer.is_some(), Ordering::Relaxed);
-        self.presence.lock().record(answer);
-        self.link().record_answer(answer);
-        let Some(answer) = answer else { return self.contact.lock().record_silence() };
-        *self.last_answer_at.lock() = Instant::now();
-        self.version.lock().clone_from(&answer.version);
-        self.disk_is_low.store(answer.disk_is_low, Ordering::Relaxed);
+    fn record_response(&self, response: Option<&HelloResponse>) {
+        self.reachable.store(response.is_some(), Ordering::Relaxed);
+        self.presence.lock().record(response);
+        self.link().record_response(response);
+        let Some(response) = response else { return self.contact.lock().record_silence() };
+        *self.last_response_at.lock() = Instant::now();
+        self.version.lock().clone_from(&response.version);
+        self.disk_is_low.store(response.disk_is_low, Ordering::Relaxed);
         // A node that is still opening knows only its identity, and reports no capacity.
-        if !answer.is_opening {
+        if !response.is_opening {
             *self.capacity.lock() = Capacity {
-                entry_bytes_max: Some(answer.entry_bytes_max as usize).filter(|bytes| *bytes > 0),
-                room_bytes: answer.room_bytes,
-                id_room_bytes: answer.id_room_bytes,
-                allows_new_shards: Some(!answer.keeps_shard_count),
+                entry_bytes_max: Some(response.entry_bytes_max as usize).filter(|bytes| *bytes > 0),
+                room_bytes: response.room_bytes,
+                id_room_bytes: response.id_room_bytes,
+                allows_new_shards: Some(!response.keeps_shard_count),
             };
         }
-        self.contact.lock().record_answer(answer.is_opening);
+        self.contact.lock().record_response(response.is_opening);
         *self.unfitness.lock() =
-            Unfitness { is_for_all: answer.is_unfit, groups: answer.unfit_groups.clone() };
+            Unfitness { is_for_all: response.is_unfit, groups: response.unfit_groups.clone() };
     }
 }
 
@@ -219,7 +219,7 @@ impl Peers {
                     },
                     store: node.store_id,
                     reachable: AtomicBool::new(node.node == self.own_node),
-                    last_answer_at: Mutex::new(Instant::now()),
+                    last_response_at: Mutex::new(Instant::now()),
                     unanswered_since: Mutex::default(),
                     version: Mutex::default(),
                     disk_is_low: AtomicBool::new(false),
@@ -281,10 +281,10 @@ impl Peers {
     }
 
     /// Adds to this node's `Hello` response which nodes it reaches, and which only others reach.
-    pub fn tell_links(&self, answer: &mut HelloResponse) {
+    pub fn report_links(&self, response: &mut HelloResponse) {
         for (node, peer) in self.others() {
-            answer.reached_nodes.extend(peer.is_reachable().then_some(node));
-            answer.missed_nodes.extend(peer.link().is_missed().then_some(node));
+            response.reached_nodes.extend(peer.is_reachable().then_some(node));
+            response.missed_nodes.extend(peer.link().is_missed().then_some(node));
         }
     }
 
@@ -293,7 +293,7 @@ impl Peers {
         let Some(peer) = self.get(hello.node).filter(|peer| id_bytes(peer.store) == hello.store_id) else {
             return;
         };
-        peer.contact.lock().record_greeting();
+        peer.contact.lock().record_incoming_hello();
         if hello.wants_hello {
             self.probe_wanted.notify_one();
         }
@@ -340,8 +340,8 @@ impl Peers {
         let peer = self.get(node)?;
         let channel = self.channel(node)?;
         let mut client = NodeClient::new(channel);
-        let answer = tokio::time::timeout(ASK_DEADLINE, client.hello(hello)).await.ok()?.ok()?;
-        Some(answer.into_inner()).filter(|answer| answer.store_id == id_bytes(peer.store))
+        let response = tokio::time::timeout(REQUEST_TIMEOUT, client.hello(hello)).await.ok()?.ok()?;
+        Some(response.into_inner()).filter(|response| response.store_id == id_bytes(peer.store))
     }
 
     /// The nodes from which a replica of a group may be copied. Those that should have one come first; the
@@ -409,19 +409,19 @@ impl Peers {
     /// response.
     pub async fn ask_leadership(&self, node: NodeId, group: RaftGroupId) -> Option<LeaderResponse> {
         let mut request = Request::new(LeaderRequest { group });
-        request.set_timeout(ASK_DEADLINE);
+        request.set_timeout(REQUEST_TIMEOUT);
         let mut client = NodeClient::new(self.channel(node)?);
-        let answer = tokio::time::timeout(ASK_DEADLINE, client.leader(request)).await.ok()?.ok()?;
-        Some(answer.into_inner())
+        let response = tokio::time::timeout(REQUEST_TIMEOUT, client.leader(request)).await.ok()?.ok()?;
+        Some(response.into_inner())
     }
 
     /// Asks a node for its replica's time of a group. Returns `None` without a response.
     pub async fn ask_time(&self, node: NodeId, group: RaftGroupId) -> Option<TimeResponse> {
         let mut request = Request::new(TimeRequest { group });
-        request.set_timeout(ASK_DEADLINE);
+        request.set_timeout(REQUEST_TIMEOUT);
         let mut client = NodeClient::new(self.channel(node)?);
-        let answer = tokio::time::timeout(ASK_DEADLINE, client.time(request)).await.ok()?.ok()?;
-        Some(answer.into_inner())
+        let response = tokio::time::timeout(REQUEST_TIMEOUT, client.time(request)).await.ok()?.ok()?;
+        Some(response.into_inner())
     }
 
     /// Asks the catalog's leader for the row with a name.
@@ -470,14 +470,14 @@ impl Peers {
 
     /// Probes one node. Returns its reason for rejecting this node, if it has one.
     async fn probe_one(&self, node: NodeId, peer: &Peer, hello: &HelloRequest) -> Option<String> {
-        let hello = HelloRequest { wants_hello: !peer.contact().has_greeted(), ..hello.clone() };
+        let hello = HelloRequest { wants_hello: !peer.contact().has_sent_hello(), ..hello.clone() };
         let mut client = NodeClient::new(self.channel(node)?);
         let since = peer.unanswered_since().unwrap_or_else(Instant::now);
-        let answer = tokio::time::timeout(ASK_DEADLINE, client.hello(hello)).await;
-        let answer = answer.ok().and_then(Result::ok).map(tonic::Response::into_inner);
-        *peer.unanswered_since.lock() = answer.is_none().then_some(since);
+        let response = tokio::time::timeout(REQUEST_TIMEOUT, client.hello(hello)).await;
+        let response = response.ok().and_then(Result::ok).map(tonic::Response::into_inner);
+        *peer.unanswered_since.lock() = response.is_none().then_some(since);
         // A node with another disk is another node.
-        peer.record_answer(answer.as_ref().filter(|answer| answer.store_id == id_bytes(peer.store)));
-        answer.map(|answer| answer.refusal).filter(|refusal| !refusal.is_empty())
+        peer.record_response(response.as_ref().filter(|response| response.store_id == id_bytes(peer.store)));
+        response.map(|response| response.refusal).filter(|refusal| !refusal.is_empty())
     }
 }

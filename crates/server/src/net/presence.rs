@@ -48,21 +48,21 @@ impl Presence {
     }
 
     /// Adds this node's status to its `Hello` response.
-    pub fn tell(&self, answer: &mut HelloResponse) {
-        answer.is_unready = self.ready_since.is_none();
-        answer.is_stopping = self.is_stopping;
+    pub fn tell(&self, response: &mut HelloResponse) {
+        response.is_unready = self.ready_since.is_none();
+        response.is_stopping = self.is_stopping;
         let hold = self.holds_leaders_until.map(|until| until.saturating_duration_since(Instant::now()));
-        answer.leader_hold_ms = hold.unwrap_or_default().as_millis() as u64;
+        response.leader_hold_ms = hold.unwrap_or_default().as_millis() as u64;
     }
 
-    pub(super) fn record(&mut self, answer: Option<&HelloResponse>) {
-        self.set_ready(answer.is_some_and(|answer| !answer.is_opening && !answer.is_unready));
-        let Some(answer) = answer else { return self.led_groups.clear() };
-        self.is_stopping = answer.is_stopping;
-        self.led_groups.clone_from(&answer.led_groups);
-        self.led_bytes.clone_from(&answer.led_bytes);
-        if answer.leader_hold_ms > 0 {
-            let hold = Duration::from_millis(answer.leader_hold_ms).min(LEADER_HOLD);
+    pub(super) fn record(&mut self, response: Option<&HelloResponse>) {
+        self.set_ready(response.is_some_and(|response| !response.is_opening && !response.is_unready));
+        let Some(response) = response else { return self.led_groups.clear() };
+        self.is_stopping = response.is_stopping;
+        self.led_groups.clone_from(&response.led_groups);
+        self.led_bytes.clone_from(&response.led_bytes);
+        if response.leader_hold_ms > 0 {
+            let hold = Duration::from_millis(response.leader_hold_ms).min(LEADER_HOLD);
             self.holds_leaders_until = Some(Instant::now() + hold);
         }
     }

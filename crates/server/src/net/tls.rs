@@ -220,11 +220,11 @@ impl Tls {
     async fn handshake(
         &self,
         socket: AcceptedConnection,
-        door: ListenerKind,
+        listener_kind: ListenerKind,
         audit: &Audit,
     ) -> io::Result<Option<AcceptedConnection>> {
         let configs = self.configs().await;
-        let config = match door {
+        let config = match listener_kind {
             ListenerKind::Clients => &configs.clients,
             ListenerKind::Peers => &configs.peers,
             ListenerKind::Admin => &configs.admin,
@@ -233,7 +233,7 @@ impl Tls {
             ListenerKind::GrpcGateway => &configs.grpc_gateways,
         };
         let names_clients = matches!(
-            door,
+            listener_kind,
             ListenerKind::Clients | ListenerKind::GatewayWithCertificates | ListenerKind::GrpcGateway
         );
         let address = socket.address;
@@ -248,7 +248,8 @@ impl Tls {
         };
         let why = match done {
             Ok(Ok(stream))
-                if door != ListenerKind::Clients && self.is_revoked(chain_of(stream.get_ref().1)) =>
+                if listener_kind != ListenerKind::Clients
+                    && self.is_revoked(chain_of(stream.get_ref().1)) =>
             {
                 record_revoked(chain_of(stream.get_ref().1));
                 "its certificate has been revoked".to_owned()
@@ -256,7 +257,7 @@ impl Tls {
             Ok(Ok(stream)) => {
                 let chain = chain_of(stream.get_ref().1).to_vec();
                 // A native client's connection stays open, so that it can be told why its calls are rejected.
-                let is_told = door == ListenerKind::Clients && self.is_revoked(&chain);
+                let is_told = listener_kind == ListenerKind::Clients && self.is_revoked(&chain);
                 let (certificate, refusal) = if is_told {
                     record_revoked(&chain);
                     (None, Some(Arc::<str>::from("the client's certificate has been revoked")))
@@ -282,7 +283,13 @@ impl Tls {
             Err(_) => format!("nothing was heard for {} s", HANDSHAKE_MAX.as_secs()),
         };
         if let Some(silent) = self.failed_handshakes.admit() {
-            tracing::info!(?door, ?address, why, silent, "a connection was refused: no TLS handshake");
+            tracing::info!(
+                ?listener_kind,
+                ?address,
+                why,
+                silent,
+                "a connection was refused: no TLS handshake"
+            );
         }
         Ok(None)
     }

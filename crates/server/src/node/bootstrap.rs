@@ -29,7 +29,7 @@ use crate::identity::{ClusterPlan, Identity, PlanGroup, PlanNode, read_id};
 use crate::platform::Entropy;
 
 /// Timeout of a `Hello` or `Prepare` request.
-const ASK_DEADLINE: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Interval between polling rounds.
 const ROUND_PAUSE: Duration = Duration::from_millis(200);
 /// Timeout of a `Join` request. The cluster's catalog may have to elect a leader first.
@@ -176,7 +176,7 @@ impl Bootstrapper {
                 // A node with `peers` may be a founder of a new cluster, or that cluster may exist already.
                 // Only the peers can tell.
                 if self.seeds.is_empty() || !self.channels.is_empty() {
-                    self.try_found(round).await?;
+                    self.try_bootstrap(round).await?;
                 } else {
                     self.join_existing(round).await?;
                 }
@@ -215,9 +215,9 @@ impl Bootstrapper {
             is_new,
             level: LEVEL,
         };
-        let answer =
+        let response =
             tokio::time::timeout(JOIN_DEADLINE, NodeClient::new(channel.clone()).join(request)).await;
-        let answer = match answer {
+        let response = match response {
             Err(_) => return Ok(Some("no answer in time".to_owned())),
             Ok(Err(status)) => match status.code() {
                 Code::InvalidArgument => {
@@ -229,12 +229,12 @@ impl Bootstrapper {
                 }
                 _ => return Ok(Some(status.message().to_owned())),
             },
-            Ok(Ok(answer)) => answer.into_inner(),
+            Ok(Ok(response)) => response.into_inner(),
         };
-        let plan = answer.plan.as_ref().and_then(ClusterPlan::from_proto);
+        let plan = response.plan.as_ref().and_then(ClusterPlan::from_proto);
         let plan = plan.ok_or_else(|| BootstrapError::StorePlan("the answer is malformed".to_owned()))?;
         tracing::info!(cluster = %plan.cluster, nodes = plan.nodes.len(), "was admitted to a cluster");
-        self.identity_store.store_joined_plan(&plan, answer.since).map_err(BootstrapError::StorePlan)?;
+        self.identity_store.store_joined_plan(&plan, response.since).map_err(BootstrapError::StorePlan)?;
         Ok(None)
     }
 
@@ -261,23 +261,23 @@ impl Bootstrapper {
 
     /// Whether some members respond, and none of them may be expecting a new disk for this node.
     async fn is_unexpected(&self) -> Result<bool, BootstrapError> {
-        let answers = self.ask_all().await?;
-        let mut members = answers.values().filter(|answer| answer.plan.is_some()).peekable();
+        let responses = self.ask_all().await?;
+        let mut members = responses.values().filter(|response| response.plan.is_some()).peekable();
         let may_expect =
-            |answer: &HelloResponse| answer.expects_disk || (answer.is_opening && answer.has_data);
+            |response: &HelloResponse| response.expects_disk || (response.is_opening && response.has_data);
         Ok(members.peek().is_some() && !members.any(may_expect))
     }
 
     /// One round for an empty node that may bootstrap a cluster.
-    async fn try_found(&self, round: u64) -> Result<(), BootstrapError> {
-        let answers = self.ask_all().await?;
-        for (asked, answer) in &answers {
-            self.check_cluster_of(*asked, answer).await?;
+    async fn try_bootstrap(&self, round: u64) -> Result<(), BootstrapError> {
+        let responses = self.ask_all().await?;
+        for (asked, response) in &responses {
+            self.check_cluster_of(*asked, response).await?;
             if self.identity_store.identity().is_some() {
                 return Ok(());
             }
         }
-        let missing: Vec<_> = self.channels.keys().filter(|node| !answers.contains_key(node)).collect();
+        let missing: Vec<_> = self.channels.keys().filter(|node| !responses.contains_key(node)).collect();
         if !missing.is_empty() {
             if round.is_multiple_of(ROUNDS_PER_LOG_LINE) {
                 tracing::info!(
@@ -289,12 +289,12 @@ impl Bootstrapper {
         }
         let own = self.config.node.id;
         let is_lowest = self.channels.keys().all(|node| *node > own);
-        let are_all_empty = answers.values().all(|answer| answer.plan.is_none() && !answer.has_data);
+        let are_all_empty = responses.values().all(|response| response.plan.is_none() && !response.has_data);
         if is_lowest && are_all_empty {
             if self.has_seed_with_cluster().await {
                 return self.join_existing(round).await;
             }
-            let plan = self.plan(&answers);
+            let plan = self.plan(&responses);
             tracing::info!(cluster = %plan.cluster, nodes = plan.nodes.len(), groups = plan.groups.len(), "founds a cluster");
             self.identity_store.store_new_plan(&plan).map_err(BootstrapError::StorePlan)?;
         }
@@ -305,13 +305,13 @@ impl Bootstrapper {
     async fn has_seed_with_cluster(&self) -> bool {
         let request = self.identity_store.hello_request();
         let asked = self.seeds.iter().map(|(_, channel)| say_hello(channel.clone(), request.clone()));
-        join_all(asked).await.into_iter().flatten().any(|answer| answer.plan.is_some())
+        join_all(asked).await.into_iter().flatten().any(|response| response.plan.is_some())
     }
 
     /// Checks the cluster that a peer belongs to. If the peer's plan names this disk, this node has missed
     /// the plan, and stores it.
-    async fn check_cluster_of(&self, asked: NodeId, answer: &HelloResponse) -> Result<(), BootstrapError> {
-        let Some(plan) = answer.plan.as_ref().and_then(ClusterPlan::from_proto) else { return Ok(()) };
+    async fn check_cluster_of(&self, asked: NodeId, response: &HelloResponse) -> Result<(), BootstrapError> {
+        let Some(plan) = response.plan.as_ref().and_then(ClusterPlan::from_proto) else { return Ok(()) };
         let node = self.config.node.id;
         let own = self.identity_store.store_id();
         match plan.node(node) {
@@ -326,7 +326,7 @@ impl Bootstrapper {
             }
             // A cluster has data only after all founders have stored its plan. So this disk was admitted
             // later, and has missed the response. The replicas in the plan belong to its predecessor.
-            Some(_) if answer.has_data && self.identity_store.identity().is_none() => {
+            Some(_) if response.has_data && self.identity_store.identity().is_none() => {
                 self.ask_admission(&self.channels[&asked].1, !self.seeds.is_empty()).await.map(drop)
             }
             Some(_) => self.identity_store.store_new_plan(&plan).map_err(BootstrapError::StorePlan),
@@ -336,10 +336,10 @@ impl Bootstrapper {
     /// Returns whether every node has stored the plan, and sends it to those that have not. A peer with data
     /// proves that all nodes have stored it.
     async fn all_prepared(&self, identity: &Identity, round: u64) -> Result<bool, BootstrapError> {
-        let answers = self.ask_all().await?;
+        let responses = self.ask_all().await?;
         let mut stored_count = 0;
-        for (&asked, answer) in &answers {
-            match answer.plan.as_ref().and_then(ClusterPlan::from_proto) {
+        for (&asked, response) in &responses {
+            match response.plan.as_ref().and_then(ClusterPlan::from_proto) {
                 Some(plan) if plan.cluster != identity.plan.cluster => {
                     return Err(BootstrapError::OtherCluster {
                         asked,
@@ -347,15 +347,15 @@ impl Bootstrapper {
                         own: identity.plan.cluster,
                     });
                 }
-                Some(_) if answer.has_data => return Ok(true),
+                Some(_) if response.has_data => return Ok(true),
                 Some(_) => stored_count += 1,
                 None => {
-                    stored_count += usize::from(self.send_plan(asked, answer, &identity.plan, round).await?)
+                    stored_count += usize::from(self.send_plan(asked, response, &identity.plan, round).await?)
                 }
             }
         }
         if stored_count < self.channels.len() && round.is_multiple_of(ROUNDS_PER_LOG_LINE) {
-            let missing: Vec<_> = self.channels.keys().filter(|node| !answers.contains_key(node)).collect();
+            let missing: Vec<_> = self.channels.keys().filter(|node| !responses.contains_key(node)).collect();
             tracing::info!(?missing, "waits until all nodes of the new cluster have kept its plan");
         }
         Ok(stored_count == self.channels.len())
@@ -364,12 +364,12 @@ impl Bootstrapper {
     async fn send_plan(
         &self,
         asked: NodeId,
-        answer: &HelloResponse,
+        response: &HelloResponse,
         plan: &ClusterPlan,
         round: u64,
     ) -> Result<bool, BootstrapError> {
         let planned = plan.node(asked).map(|row| row.store_id);
-        if planned != read_id(&answer.store_id) {
+        if planned != read_id(&response.store_id) {
             // This node keeps running, because the other node learns from it why it is rejected.
             if round.is_multiple_of(ROUNDS_PER_LOG_LINE) {
                 tracing::error!(
@@ -382,8 +382,8 @@ impl Bootstrapper {
         let Some((_, channel)) = self.channels.get(&asked) else { return Ok(false) };
         let request = PrepareRequest { plan: Some(plan.to_proto()) };
         let mut client = NodeClient::new(channel.clone());
-        match tokio::time::timeout(ASK_DEADLINE, client.prepare(request)).await {
-            Ok(Ok(answer)) => match answer.into_inner().refusal {
+        match tokio::time::timeout(REQUEST_TIMEOUT, client.prepare(request)).await {
+            Ok(Ok(response)) => match response.into_inner().refusal {
                 why if why.is_empty() => Ok(true),
                 why => Err(BootstrapError::Refused { asked, why }),
             },
@@ -394,29 +394,29 @@ impl Bootstrapper {
     /// Sends `Hello` to all nodes concurrently. Nodes that do not respond are omitted.
     async fn ask_all(&self) -> Result<BTreeMap<NodeId, HelloResponse>, BootstrapError> {
         let request = self.identity_store.hello_request();
-        let answers = join_all(self.channels.iter().map(|(node, (address, channel))| {
+        let responses = join_all(self.channels.iter().map(|(node, (address, channel))| {
             let request = request.clone();
             async move { (*node, address, say_hello(channel.clone(), request).await) }
         }));
         let mut heard = BTreeMap::new();
-        for (expected, address, answer) in answers.await {
-            let Some(answer) = answer else { continue };
-            if answer.node != expected {
+        for (expected, address, response) in responses.await {
+            let Some(response) = response else { continue };
+            if response.node != expected {
                 let address = address.clone();
-                let found = answer.node;
+                let found = response.node;
                 return Err(BootstrapError::WrongNode { address, expected, found });
             }
-            heard.insert(expected, answer);
+            heard.insert(expected, response);
         }
         Ok(heard)
     }
 
     /// Plans the cluster. Replica ids are unique across all groups. The first replica of each group
     /// initializes it, and that replica's node rotates, so that leaders are balanced from the start.
-    fn plan(&self, answers: &BTreeMap<NodeId, HelloResponse>) -> ClusterPlan {
+    fn plan(&self, responses: &BTreeMap<NodeId, HelloResponse>) -> ClusterPlan {
         let members = self.config.members();
-        let store_of = |node: NodeId| match answers.get(&node) {
-            Some(answer) => read_id(&answer.store_id).unwrap_or_default(),
+        let store_of = |node: NodeId| match responses.get(&node) {
+            Some(response) => read_id(&response.store_id).unwrap_or_default(),
             None => self.identity_store.store_id(),
         };
         let nodes: Vec<_> = members
@@ -441,7 +441,7 @@ impl Bootstrapper {
         });
         let groups = groups.collect();
         // Founders of an older version know no feature levels, and all must store the same plan.
-        let levels = answers.values().map(|answer| answer.level.max(1));
+        let levels = responses.values().map(|response| response.level.max(1));
         let level = Some(levels.fold(LEVEL, u32::min)).filter(|level| *level > 1);
         ClusterPlan { cluster: self.entropy.new_id(), nodes, groups, level: level.unwrap_or(0) }
     }
@@ -449,8 +449,8 @@ impl Bootstrapper {
 
 async fn say_hello(channel: Channel, request: HelloRequest) -> Option<HelloResponse> {
     let mut client = NodeClient::new(channel);
-    let answer = tokio::time::timeout(ASK_DEADLINE, client.hello(request)).await.ok()?.ok()?;
-    Some(answer.into_inner())
+    let response = tokio::time::timeout(REQUEST_TIMEOUT, client.hello(request)).await.ok()?.ok()?;
+    Some(response.into_inner())
 }
 
 impl IdentityStore {

@@ -95,10 +95,10 @@ async fn ask_offsets(state: &NodeState) -> (Vec<(NodeId, i64)>, Duration) {
     let asked = others.map(|node| async move {
         let before = state.clock.wall_ms();
         let began = state.clock.monotonic();
-        let answer = state.peers.ask_time(node, CATALOG).await?;
+        let response = state.peers.ask_time(node, CATALOG).await?;
         let took = state.clock.monotonic().saturating_sub(began);
         let then = before.saturating_add(u64::try_from(took.as_millis()).unwrap_or(u64::MAX) / 2);
-        (took <= ROUND_TRIP_MAX).then_some((node, difference_ms(answer.wall_ms, then), took))
+        (took <= ROUND_TRIP_MAX).then_some((node, difference_ms(response.wall_ms, then), took))
     });
     let answers: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
     let slowest = answers.iter().map(|(.., took)| *took).max().unwrap_or_default();

@@ -73,7 +73,7 @@ impl Departure {
     }
 
     /// Cancels the drain of a departure that an earlier process left unfinished.
-    pub(super) async fn take_back(self: Arc<Self>, state: Arc<NodeState>) {
+    pub(super) async fn cancel_unfinished(self: Arc<Self>, state: Arc<NodeState>) {
         if self.stage.lock().is_none() {
             return;
         }

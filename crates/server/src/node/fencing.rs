@@ -24,11 +24,11 @@ use crate::routing::standbys;
 use crate::routing::succession::{Predecessor, REPLACED_FILE, note_replacement, replacement_notice};
 
 /// Timeout of a request to a node of the other region. It can delay startup by this much.
-const ANSWER_DEADLINE: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for reading the promotion decision, which may be large.
 const PROMOTION_DEADLINE: Duration = Duration::from_secs(10);
 /// How long this node tries to notify the other nodes of its replaced cluster before it stops.
-const FAREWELL_DEADLINE: Duration = Duration::from_millis(200);
+const NOTIFY_PEERS_TIMEOUT: Duration = Duration::from_millis(200);
 /// Interval between calls to the same address.
 const CALL_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between calls to a node that has confirmed. It may be restored from an earlier copy of its disk.
@@ -87,7 +87,7 @@ impl Fencing {
         let request = &ReplaceRequest { replaced: state.cluster().to_string(), successor };
         let others = state.peers.others().into_iter().filter_map(|(node, _)| state.peers.channel(node));
         let telling = others.map(async |channel| RegionClient::new(channel).replace(request.clone()).await);
-        let _ = tokio::time::timeout(FAREWELL_DEADLINE, join_all(telling)).await;
+        let _ = tokio::time::timeout(NOTIFY_PEERS_TIMEOUT, join_all(telling)).await;
         on_fatal(replacement_notice(&request.successor));
     }
 
@@ -97,8 +97,9 @@ impl Fencing {
             let client = before.remove(&address).unwrap_or_else(|| dial(&self.platform, &address));
             self.asked.insert(address, client);
         }
-        let answers = join_all(self.asked.values().map(|client| ask_successor(&self.state, client.clone())));
-        if let Some(successor) = answers.await.into_iter().flatten().next()
+        let responses =
+            join_all(self.asked.values().map(|client| ask_successor(&self.state, client.clone())));
+        if let Some(successor) = responses.await.into_iter().flatten().next()
             && let Err(error) = note_replacement(&self.state, successor).await
         {
             tracing::warn!(why = error.message(), "this disk does not say that its cluster was replaced");
@@ -108,7 +109,7 @@ impl Fencing {
 
 /// The id of the cluster that has replaced this one, if the called node is a member of it.
 async fn ask_successor(state: &NodeState, mut client: RegionClient) -> Option<String> {
-    let survey = tokio::time::timeout(ANSWER_DEADLINE, client.survey(SurveyRequest::default())).await;
+    let survey = tokio::time::timeout(REQUEST_TIMEOUT, client.survey(SurveyRequest::default())).await;
     survey.ok()?.ok().filter(|survey| survey.get_ref().is_member)?;
     let decision = tokio::time::timeout(PROMOTION_DEADLINE, client.read_promotion(ReadPromotionRequest {}));
     let report = v1::PromoteResponse::decode(decision.await.ok()?.ok()?.into_inner().report).ok()?;
@@ -139,8 +140,8 @@ async fn stop_predecessor(state: &NodeState, platform: &Platform) {
     let calls = addresses.iter().map(async |address| {
         let mut client = dial(platform, address);
         while is_recorded() {
-            let answer = tokio::time::timeout(ANSWER_DEADLINE, client.replace(request.clone())).await;
-            let pause = if matches!(answer, Ok(Ok(_))) { REMINDER_INTERVAL } else { CALL_INTERVAL };
+            let response = tokio::time::timeout(REQUEST_TIMEOUT, client.replace(request.clone())).await;
+            let pause = if matches!(response, Ok(Ok(_))) { REMINDER_INTERVAL } else { CALL_INTERVAL };
             phalanx_raft::sleep_about(pause).await;
         }
     });

@@ -52,7 +52,7 @@ async fn watch(state: &NodeState, probes: &Health, reporter: &HealthReporter, mu
         }
         last_hang = hang;
         state.peers.set_own_unfitness(unfitness(&conditions));
-        if conditions.iter().any(|condition| is_illness(condition.kind)) {
+        if conditions.iter().any(|condition| requires_hand_over(condition.kind)) {
             must_hand_over.notify_one();
         }
         let obstacle = conditions.iter().find(|condition| condition.kind.ends_readiness());
@@ -109,7 +109,7 @@ fn unfitness(conditions: &[NodeCondition]) -> Unfitness {
 
 /// Whether this module transfers leaderships because of a condition. A full disk and a wrong clock are
 /// handled by `disk_pressure` and `clock_skew`, which have their own rules for the timing and the target.
-fn is_illness(kind: ConditionKind) -> bool {
+fn requires_hand_over(kind: ConditionKind) -> bool {
     kind.bars_leading() && !matches!(kind, ConditionKind::DiskFull | ConditionKind::ClockWrong)
 }
 
@@ -120,11 +120,11 @@ async fn hand_over(state: &NodeState, must_hand_over: &Notify) {
         let conditions = state.conditions();
         // Skip groups without a quorum: no successor could be elected, and they would be leaderless for
         // longer.
-        let ill = replicas.iter().filter(|replica| {
+        let unhealthy = replicas.iter().filter(|replica| {
             replica.is_leader()
                 && health::has_leader(&conditions, replica.id())
-                && health::concerns(&conditions, replica.id(), is_illness)
+                && health::concerns(&conditions, replica.id(), requires_hand_over)
         });
-        join_all(ill.map(|replica| hand_over_leadership(state, replica, |_| true))).await;
+        join_all(unhealthy.map(|replica| hand_over_leadership(state, replica, |_| true))).await;
     }
 }

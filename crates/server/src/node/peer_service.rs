@@ -113,7 +113,7 @@ impl Node for NodeService {
             answer.room_bytes = state.disk_monitor.room_bytes();
             answer.id_room_bytes = state.peers.get(state.node()).and_then(|own| own.capacity().id_room_bytes);
             answer.keeps_shard_count = !state.config.cluster.auto_shards;
-            state.peers.tell_links(&mut answer);
+            state.peers.report_links(&mut answer);
             state.peers.own_presence().tell(&mut answer);
             let refusal = state.catalog().group.read(|machine| {
                 machine.catalog_state().and_then(|catalog| join::refusal_reason(catalog, request.get_ref()))

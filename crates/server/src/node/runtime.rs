@@ -265,7 +265,7 @@ impl NodeRuntime {
                 on_fatal(refusal);
             }
         });
-        self.spawn(Arc::clone(&self.departure).take_back(Arc::clone(state)));
+        self.spawn(Arc::clone(&self.departure).cancel_unfinished(Arc::clone(state)));
         if !state.config.needs_zone_label() {
             self.zone.get_or_init(|| state.config.own_member().zone);
         }

@@ -66,12 +66,14 @@ async fn dependent_group(state: &NodeState) -> Option<RaftGroupId> {
     });
     let mut running = BTreeSet::from([state.node()]);
     let mut staying = BTreeSet::new();
-    for (node, answer, contact) in join_all(asked).await {
+    for (node, response, contact) in join_all(asked).await {
         // One slow response must not make a group look as if it had already lost its quorum.
-        if answer.is_some() || contact.answers() {
+        if response.is_some() || contact.answers() {
             running.insert(node);
         }
-        if answer.is_some_and(|answer| !(answer.is_opening || answer.is_unready || answer.is_stopping)) {
+        if response
+            .is_some_and(|response| !(response.is_opening || response.is_unready || response.is_stopping))
+        {
             staying.insert(node);
         }
     }

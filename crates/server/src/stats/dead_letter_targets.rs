@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use phalanx_state_machine::ids::QueueUid;
 
-use super::{MonotonicMs, NodeStats, WALK_KEPT_MS};
+use super::{MonotonicMs, NodeStats, WALK_CACHE_MS};
 
 /// Rows that are read while the catalog is locked.
 const ROWS_PER_LOCK: usize = 512;
@@ -18,7 +18,7 @@ pub(super) struct DeadLetterTargets {
     /// The last entry that the catalog had applied before the walk.
     applied_index: u64,
     /// Until this time the result is used even if the catalog has changed.
-    kept_until_ms: MonotonicMs,
+    cached_until_ms: MonotonicMs,
 }
 
 impl NodeStats {
@@ -27,20 +27,20 @@ impl NodeStats {
         let mut known = self.dead_letter_targets.lock().await;
         let applied_index = self.catalog.group.read(|all| all.applied_index());
         let now_ms = self.monotonic_ms();
-        if known.applied_index != applied_index && now_ms >= known.kept_until_ms {
+        if known.applied_index != applied_index && now_ms >= known.cached_until_ms {
             let mut uids = BTreeSet::new();
             let mut first = 0;
-            let mut kept_until_ms = now_ms;
+            let mut cached_until_ms = now_ms;
             let mut subscriptions = Vec::new();
             while let Some(next) = self.add_dead_letter_targets(first, &mut uids, &mut subscriptions) {
                 first = next;
-                kept_until_ms = now_ms + WALK_KEPT_MS;
+                cached_until_ms = now_ms + WALK_CACHE_MS;
                 tokio::task::yield_now().await;
             }
             // The dead letters of a topic wait in its subscriptions.
             subscriptions.retain(|(topic, _)| uids.contains(topic));
             uids.extend(subscriptions.into_iter().map(|(_, uid)| uid));
-            *known = DeadLetterTargets { uids: Arc::new(uids), applied_index, kept_until_ms };
+            *known = DeadLetterTargets { uids: Arc::new(uids), applied_index, cached_until_ms };
         }
         Arc::clone(&known.uids)
     }

@@ -39,23 +39,23 @@ use shard_walk::ShardWalk;
 /// Number of queues that are read per lock of a state machine, which takes tens of microseconds.
 const QUEUES_PER_LOCK: usize = 64;
 /// Minimum time for which the result of a walk over many queues is cached, in milliseconds.
-const WALK_KEPT_MS: i64 = 2_000;
+const WALK_CACHE_MS: i64 = 2_000;
 /// A larger walk is cached for one millisecond per this many queues, so that walks take a bounded share of
 /// the time.
-const QUEUES_PER_KEPT_MS: usize = 10;
+const QUEUES_PER_CACHE_MS: usize = 10;
 
 /// A time of the node's monotonic clock, ms. Negative before the process began.
 type MonotonicMs = i64;
 
 /// The cached walk of a shard. The lock is held during a walk, so that concurrent queries share it.
-type KeptWalk = tokio::sync::Mutex<Option<Arc<ShardWalk>>>;
+type CachedWalk = tokio::sync::Mutex<Option<Arc<ShardWalk>>>;
 
 /// The statistics and history of a node's queues.
 pub struct NodeStats {
     clock: Arc<dyn Clock>,
     catalog: Arc<Replica>,
     history: Mutex<NodeHistory>,
-    walks: Mutex<BTreeMap<RaftGroupId, Arc<KeptWalk>>>,
+    walks: Mutex<BTreeMap<RaftGroupId, Arc<CachedWalk>>>,
     dead_letter_targets: tokio::sync::Mutex<DeadLetterTargets>,
     recent_sums: Mutex<RecentSums>,
 }
@@ -128,8 +128,8 @@ impl NodeStats {
 }
 
 /// How long the result of a walk over `queue_count` queues is cached, in milliseconds.
-fn walk_kept_ms(queue_count: usize) -> i64 {
-    WALK_KEPT_MS.max((queue_count / QUEUES_PER_KEPT_MS) as i64)
+fn walk_cache_ms(queue_count: usize) -> i64 {
+    WALK_CACHE_MS.max((queue_count / QUEUES_PER_CACHE_MS) as i64)
 }
 
 /// Whether the queue gets a row of its own.

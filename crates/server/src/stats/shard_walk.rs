@@ -15,7 +15,7 @@ use phalanx_state_machine::machine::QueueActivity;
 
 use super::node_history::NodeHistory;
 use super::reading::Reading;
-use super::{Moment, MonotonicMs, NodeStats, QUEUES_PER_LOCK, is_listed, walk_kept_ms, walk_queues};
+use super::{Moment, MonotonicMs, NodeStats, QUEUES_PER_LOCK, is_listed, walk_cache_ms, walk_queues};
 use crate::auth::authorize::Principal;
 use crate::replica::Replica;
 
@@ -26,7 +26,7 @@ const VIEWS_MAX: usize = 16;
 #[derive(Debug)]
 pub struct ShardWalk {
     shard: RaftGroupId,
-    kept_until_ms: MonotonicMs,
+    cached_until_ms: MonotonicMs,
     /// The rows of each namespace, sorted by uid.
     by_namespace: BTreeMap<String, Vec<v1::QueueStats>>,
     /// The cached views, oldest first.
@@ -104,8 +104,8 @@ impl NodeStats {
         )
         .await;
         let shard = replica.id();
-        let kept_until_ms = self.monotonic_ms() + walk_kept_ms(count);
-        let walk = Arc::new(ShardWalk { shard, kept_until_ms, by_namespace, views: Mutex::default() });
+        let cached_until_ms = self.monotonic_ms() + walk_cache_ms(count);
+        let walk = Arc::new(ShardWalk { shard, cached_until_ms, by_namespace, views: Mutex::default() });
         *kept = (count > QUEUES_PER_LOCK).then(|| Arc::clone(&walk));
         walk
     }
@@ -262,7 +262,7 @@ impl ShardWalk {
     }
 
     fn is_recent(&self, now_ms: MonotonicMs) -> bool {
-        now_ms < self.kept_until_ms
+        now_ms < self.cached_until_ms
     }
 }
 

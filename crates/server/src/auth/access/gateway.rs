@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::AccessControl;
 use super::issuer::TokenFailure;
-use super::revocation::Proof;
+use super::revocation::Credential;
 use crate::auth::audit::{AuditContext, LoginOrigin};
 use crate::auth::authorize::{Action, Principal, Rule, Target, VOUCHED_PREFIX};
 use crate::auth::caller::Caller;
@@ -55,7 +55,7 @@ impl GatewayAccess {
         if let (Some(name), Some(cluster_secret)) = (key_owner, &access.cluster_secret)
             && cluster_secret.is_key_secret(user, secret)
         {
-            let revoked = access.revocation_of(Proof::AccessKey { id: user.to_owned() });
+            let revoked = access.revocation_of(Credential::AccessKey { id: user.to_owned() });
             return Ok(Some(Login { name, expires_at: None, revoked }));
         }
         if let Some(tokens) = &access.tokens {

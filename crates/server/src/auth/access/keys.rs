@@ -22,7 +22,7 @@ use ring::hmac;
 use tokio_util::sync::CancellationToken;
 
 use super::AccessControl;
-use super::revocation::Proof;
+use super::revocation::Credential;
 
 /// The prefix of every key id.
 const ID_PREFIX: &str = "PHX";
@@ -70,7 +70,7 @@ impl AccessKeys {
         Some(AccessKey {
             name,
             secret,
-            revoked: self.0.revocation_of(Proof::AccessKey { id: id.to_owned() }),
+            revoked: self.0.revocation_of(Credential::AccessKey { id: id.to_owned() }),
         })
     }
 

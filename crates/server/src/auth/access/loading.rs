@@ -79,7 +79,7 @@ impl AccessControl {
         };
         self.accounts.retain(|name| table.quota(name).is_some());
         *self.table.write() = Arc::new(table);
-        self.revoke_lost_proofs();
+        self.revoke_removed_credentials();
         self.changes.send_modify(|version| *version += 1);
         // Last, because the catalog's leader takes the digest as the sign that the change is in force here.
         self.digest.store(digest, Ordering::Release);

@@ -65,7 +65,7 @@ pub use password::{PASSWORD_BYTES_MAX, PASSWORD_BYTES_MIN};
 pub(crate) use phalanx_state_machine::limits::GATEWAY_PREFIX;
 pub use quota::{Account, Allowance, Holder, InFlightReservation, QuotaPermit};
 use quota::{Accounts, QuotaKind};
-use revocation::{Proof, Revocations};
+use revocation::{Credential, Revocations};
 use table::AccessTable;
 pub use weak_password::weak_password_warning;
 
@@ -390,10 +390,12 @@ impl AccessControl {
         let hashed = self.table.read().password(name).map(str::to_owned);
         let attempt = PasswordAttempt { name, password, hashed: hashed.as_deref(), address };
         let is_right = self.passwords.check_login(attempt).await?;
-        let proof =
-            hashed.filter(|_| is_right).map(|hashed| Proof::Password { name: name.to_owned(), hashed });
+        let credential =
+            hashed.filter(|_| is_right).map(|hashed| Credential::Password { name: name.to_owned(), hashed });
         // The password may have been changed during the check.
-        Ok(proof.map(|proof| self.revocation_of(proof)).filter(|revoked| !revoked.is_cancelled()))
+        Ok(credential
+            .map(|credential| self.revocation_of(credential))
+            .filter(|revoked| !revoked.is_cancelled()))
     }
 
     /// Checks that this node has the current rules, before it denies a call because of them. A node that was

@@ -14,7 +14,7 @@ use super::table::AccessTable;
 
 /// The credential that a login depends on.
 #[derive(PartialEq, Eq, Hash)]
-pub(super) enum Proof {
+pub(super) enum Credential {
     /// The password that has this hash. Each new password has a new salt.
     Password { name: String, hashed: String },
     /// An access key. Its id names the entry and the generation of its keys.
@@ -25,9 +25,9 @@ pub(super) enum Proof {
 
 /// The cancellation token of each credential that has been used.
 #[derive(Default)]
-pub(super) struct Revocations(Mutex<HashMap<Proof, CancellationToken>>);
+pub(super) struct Revocations(Mutex<HashMap<Credential, CancellationToken>>);
 
-impl Proof {
+impl Credential {
     fn holds_in(&self, table: &AccessTable) -> bool {
         match self {
             Self::Password { name, hashed } => table.password(name) == Some(hashed.as_str()),
@@ -39,12 +39,12 @@ impl Proof {
 
 impl AccessControl {
     /// A token that is cancelled when the credential is revoked. It may be cancelled already.
-    pub(super) fn revocation_of(&self, proof: Proof) -> CancellationToken {
+    pub(super) fn revocation_of(&self, credential: Credential) -> CancellationToken {
         // The rules are read under the lock, so a change either shows here or finds the new token.
         let mut tokens = self.revocations.0.lock();
-        if proof.holds_in(&self.table.read()) {
+        if credential.holds_in(&self.table.read()) {
             // A child, so that its holder cannot cancel the tokens of others.
-            return tokens.entry(proof).or_default().child_token();
+            return tokens.entry(credential).or_default().child_token();
         }
         let revoked = CancellationToken::new();
         revoked.cancel();
@@ -53,15 +53,15 @@ impl AccessControl {
 
     /// A token that is cancelled when the entry `name` is deleted; never, if there is none now.
     pub(super) fn deletion_of(&self, name: &str) -> CancellationToken {
-        let proof = Proof::Entry { name: phalanx_proto::subject::name(name).to_owned() };
-        let has_entry = proof.holds_in(&self.table.read());
-        if has_entry { self.revocation_of(proof) } else { CancellationToken::new() }
+        let credential = Credential::Entry { name: phalanx_proto::subject::name(name).to_owned() };
+        let has_entry = credential.holds_in(&self.table.read());
+        if has_entry { self.revocation_of(credential) } else { CancellationToken::new() }
     }
 
     /// Cancels the tokens of the credentials that the current rules lack.
-    pub(super) fn revoke_lost_proofs(&self) {
+    pub(super) fn revoke_removed_credentials(&self) {
         let mut tokens = self.revocations.0.lock();
         let table = self.table.read();
-        tokens.extract_if(|proof, _| !proof.holds_in(&table)).for_each(|(_, token)| token.cancel());
+        tokens.extract_if(|credential, _| !credential.holds_in(&table)).for_each(|(_, token)| token.cancel());
     }
 }

@@ -29,7 +29,7 @@ pub(super) struct FailedLogins {
     line_count: usize,
     addresses: BTreeSet<Option<IpAddr>>,
     /// The number of failures that were suppressed since the last line.
-    silent_count: u64,
+    suppressed_count: u64,
 }
 
 impl FailedLogins {
@@ -43,12 +43,12 @@ impl FailedLogins {
         let host = address.map(|address| address.ip());
         let lines_max = if self.addresses.contains(&host) { LINES_MAX } else { LINES_WITH_NEW_ADDRESSES_MAX };
         if self.line_count >= lines_max {
-            self.silent_count += 1;
+            self.suppressed_count += 1;
             return None;
         }
         self.line_count += 1;
         self.addresses.insert(host);
-        Some(std::mem::take(&mut self.silent_count))
+        Some(std::mem::take(&mut self.suppressed_count))
     }
 }
 

@@ -4,7 +4,7 @@
 use phalanx_proto::secrets::mask_url;
 use phalanx_proto::v1::{GatewayChange, GatewayOutcome};
 
-use super::recent::{AuditEntry, EntryKind, cut};
+use super::recent::{AuditEntry, EntryKind, truncate};
 use super::{Audit, OK, TARGET};
 use crate::auth::authorize::{ASK_GATEWAY, Target};
 use crate::auth::caller::Caller;
@@ -32,9 +32,9 @@ impl Audit {
         let Some(silent) = silent else { return };
         // A subscription of SNS is named after its endpoint.
         let name = mask_url(&change.name);
-        let namespace = cut(&change.namespace);
-        let name = cut(&name);
-        let detail = format!("{protocol}: {}", cut(&change.action));
+        let namespace = truncate(&change.namespace);
+        let name = truncate(&name);
+        let detail = format!("{protocol}: {}", truncate(&change.action));
         let who = caller.principal.name();
         let action = ASK_GATEWAY.path;
         tracing::info!(

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::recent::{AuditEntry, EntryKind, cut};
+use super::recent::{AuditEntry, EntryKind, truncate};
 use super::{Audit, LoginOrigin, OK, TARGET};
 
 /// The action of a successful login. It differs from `log in`, which readers of the file treat as a failure.
@@ -30,7 +30,7 @@ pub(super) struct RecordedLogins {
     /// The recorded logouts of this period, by name and protocol.
     logout_counts: HashMap<u64, u32>,
     /// The number of logins that were suppressed by the limits since the last line.
-    silent_count: u64,
+    suppressed_count: u64,
 }
 
 impl RecordedLogins {
@@ -68,12 +68,12 @@ impl RecordedLogins {
         let caller = self.hasher.hash_one(subject);
         let lines_max = if self.callers.contains(&caller) { LINES_MAX } else { LINES_WITH_NEW_CALLERS_MAX };
         if self.logins.len() >= lines_max {
-            self.silent_count += 1;
+            self.suppressed_count += 1;
             return None;
         }
         self.logins.insert(login);
         self.callers.insert(caller);
-        Some(std::mem::take(&mut self.silent_count))
+        Some(std::mem::take(&mut self.suppressed_count))
     }
 }
 
@@ -97,7 +97,7 @@ impl Audit {
         let roles = (!roles.is_empty()).then(|| roles.join(" "));
         tracing::info!(
             target: TARGET,
-            who = cut(who),
+            who = truncate(who),
             action,
             protocol,
             address = address.map(tracing::field::display),

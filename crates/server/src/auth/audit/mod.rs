@@ -28,7 +28,7 @@ pub use failed_logins::LoginOrigin;
 use logins::RecordedLogins;
 pub use pending::AuditContext;
 pub(crate) use pending::PendingEntry;
-use recent::{AuditEntry, EntryKind, RecentEntries, cut};
+use recent::{AuditEntry, EntryKind, RecentEntries, truncate};
 
 /// The `tracing` target of audit events.
 pub const TARGET: &str = "phalanx_audit";
@@ -91,8 +91,8 @@ impl Audit {
         let Some(silent) = silent else { return };
         // Nothing has checked these names yet.
         let (namespace, queue) = names_of(target);
-        let namespace = cut(namespace);
-        let queue = cut(queue);
+        let namespace = truncate(namespace);
+        let queue = truncate(queue);
         let who = caller.principal.name();
         let action = rule.path;
         let outcome = if is_allowed { "allowed" } else { "refused" };
@@ -148,14 +148,14 @@ impl Audit {
         if is_change && entry.outcome != Reason::PermissionDenied.name_and_code().0 {
             let who = if entry.subject.is_empty() { "anonymous" } else { entry.subject.as_str() };
             // Only a request that has succeeded is known to be within the limits of the API.
-            let detail = if entry.outcome == OK { entry.detail.as_str() } else { cut(&entry.detail) };
+            let detail = if entry.outcome == OK { entry.detail.as_str() } else { truncate(&entry.detail) };
             tracing::info!(
                 target: TARGET,
                 who,
                 action = CHANGE,
                 call = entry.call,
-                namespace = cut(&entry.namespace),
-                object = cut(&entry.name),
+                namespace = truncate(&entry.namespace),
+                object = truncate(&entry.name),
                 detail,
                 result = entry.outcome,
                 outcome = "allowed",
@@ -177,7 +177,7 @@ impl Audit {
         let Some(silent) = self.failed_logins.lock().count(address) else { return };
         tracing::info!(
             target: TARGET,
-            who = cut(name),
+            who = truncate(name),
             action = LOG_IN,
             protocol,
             address = address.map(tracing::field::display),

@@ -125,7 +125,7 @@ impl RecentEntries {
 }
 
 /// Truncates an untrusted string for a log line.
-pub(super) fn cut(text: &str) -> &str {
+pub(super) fn truncate(text: &str) -> &str {
     &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
 }
 

@@ -62,7 +62,7 @@ async fn follow_catalog(state: &Arc<NodeState>, replica_manager: &ReplicaManager
         if layout != applied_layout {
             update_peers(state, replica_manager);
             let applied_rows = apply_rows(state, replica_manager, &mut tasks).await;
-            let has_founded = found_shards(state, replica_manager, &mut founded);
+            let has_founded = initialize_new_shards(state, replica_manager, &mut founded);
             match applied_rows {
                 Ok(true) if has_founded => applied_layout = layout,
                 Ok(_) => tokio::time::sleep(RETRY).await,
@@ -80,7 +80,11 @@ async fn follow_catalog(state: &Arc<NodeState>, replica_manager: &ReplicaManager
 }
 
 /// Initializes the Raft group of each new shard once. Returns `false` if a replica is still being opened.
-fn found_shards(state: &NodeState, manager: &ReplicaManager, founded: &mut BTreeSet<RaftGroupId>) -> bool {
+fn initialize_new_shards(
+    state: &NodeState,
+    manager: &ReplicaManager,
+    founded: &mut BTreeSet<RaftGroupId>,
+) -> bool {
     let rows: Vec<GroupRow> = state.catalog().group.read(|machine| {
         let rows = machine.catalog_state().into_iter().flat_map(Catalog::groups);
         rows.filter(|row| !row.is_open() && !founded.contains(&row.group)).cloned().collect()

@@ -87,7 +87,7 @@ fn find_chain(leaders: &Leaders, candidates: &BTreeMap<RaftGroupId, Vec<NodeId>>
 
 /// Balances the leaders for `cluster rebalance`. Returns `false` if they are balanced, or no transfer
 /// succeeded.
-pub(super) async fn spread_now(state: &NodeState, input: &PlacementInput) -> bool {
+pub(super) async fn balance_now(state: &NodeState, input: &PlacementInput) -> bool {
     let asked =
         input.groups.keys().map(|group| async { Some((*group, state.peers.ask_leader(*group).await?)) });
     let leaders = join_all(asked).await.into_iter().flatten().collect();
@@ -100,7 +100,7 @@ pub(super) async fn spread_now(state: &NodeState, input: &PlacementInput) -> boo
 }
 
 /// Keeps the leaders balanced. Never returns.
-pub(super) async fn keep_spread(state: &NodeState) {
+pub(super) async fn keep_balanced(state: &NodeState) {
     let mut last_plan = Leaders::new();
     loop {
         phalanx_raft::sleep_about(CHECK_INTERVAL).await;
@@ -114,7 +114,7 @@ pub(super) async fn keep_spread(state: &NodeState) {
         let mut has_failed = false;
         // The catalog is last, because this task ends with its leadership.
         for (group, node) in transfers.into_iter().rev() {
-            if is_steady(state, node) && !is_held(state) {
+            if is_steady(state, node) && !is_balancing_suspended(state) {
                 has_failed |= !transfer(state, group, node).await;
             }
         }
@@ -125,7 +125,7 @@ pub(super) async fn keep_spread(state: &NodeState) {
 }
 
 fn automatic_transfers(state: &NodeState) -> Option<Leaders> {
-    if is_held(state) || reconcile::is_rebalance_requested(state) {
+    if is_balancing_suspended(state) || reconcile::is_rebalance_requested(state) {
         return None;
     }
     let input = reconcile::placement_input(state).filter(|input| input.is_balancing)?;
@@ -153,7 +153,7 @@ fn is_steady(state: &NodeState, node: NodeId) -> bool {
     state.peers.get(node).is_some_and(|peer| peer.presence.lock().is_steady_for(STEADY_MIN))
 }
 
-fn is_held(state: &NodeState) -> bool {
+fn is_balancing_suspended(state: &NodeState) -> bool {
     state.peers.all().iter().any(|(_, peer)| peer.presence.lock().holds_leaders())
 }
 

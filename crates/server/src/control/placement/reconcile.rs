@@ -37,7 +37,7 @@ const IDLE_PAUSE: Duration = Duration::from_secs(1);
 /// Runs while this node leads the catalog, until the node stops.
 pub async fn run(state: Arc<NodeState>) {
     let work = state.catalog().while_leading(|| async {
-        join(run_as_leader(&state), leaders::keep_spread(&state)).await;
+        join(run_as_leader(&state), leaders::keep_balanced(&state)).await;
     });
     state.stop.run_until_cancelled(work).await;
 }
@@ -123,7 +123,7 @@ async fn write_next_change(state: &NodeState) -> bool {
             && input.is_balancing
             && input.groups.values().all(GroupRow::is_settled) =>
         {
-            if leaders::spread_now(state, &input).await {
+            if leaders::balance_now(state, &input).await {
                 return true;
             }
             if !input.is_every_node_present() {

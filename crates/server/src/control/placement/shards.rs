@@ -69,7 +69,7 @@ async fn run_as_leader(state: &NodeState) {
             machine.catalog_state().map(|catalog| (wanted_total(catalog), founding_shards(catalog)))
         });
         let (wanted, founding) = work.unwrap_or_default();
-        if let Some(total) = wanted.filter(|_| may_add_unasked(state))
+        if let Some(total) = wanted.filter(|_| may_add_automatically(state))
             && let Err(error) = grow_to(state, total).await
         {
             tracing::debug!(total, message = error.message(), "no shards were added yet");
@@ -82,7 +82,7 @@ async fn run_as_leader(state: &NodeState) {
 
 /// Whether shards may be added automatically. They cannot be removed, so every node has a veto:
 /// `cluster.shards` may be set in only one node's configuration.
-fn may_add_unasked(state: &NodeState) -> bool {
+fn may_add_automatically(state: &NodeState) -> bool {
     let is_member = |node| {
         let life = state.catalog().group.read(|machine| Some(machine.catalog_state()?.node(node)?.state()));
         matches!(life, Some(Life::Up | Life::Draining))

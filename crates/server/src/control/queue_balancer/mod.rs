@@ -26,7 +26,7 @@ use plan::{Planner, ShardSite};
 /// of the time.
 const ROUND_PER_QUEUE: Duration = Duration::from_micros(100);
 /// Timeout of a `Load` request.
-const ANSWER_DEADLINE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs until the node stops. `round` is the time between two measurements.
 pub async fn run(state: Arc<NodeState>, round: Duration) {
@@ -138,5 +138,5 @@ async fn ask(state: &NodeState, node: NodeId, request: LoadRequest) -> Option<Lo
     }
     state.peers.get(node).filter(|peer| peer.is_reachable())?;
     let remote = router::connect_to(state, node).ok()?;
-    forward::node_call(&remote, ANSWER_DEADLINE, remote.client().load(request)).await.ok()
+    forward::node_call(&remote, REQUEST_TIMEOUT, remote.client().load(request)).await.ok()
 }

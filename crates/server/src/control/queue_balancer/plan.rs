@@ -14,7 +14,7 @@ use phalanx_state_machine::ids::{NodeId, QueueUid, RaftGroupId};
 /// Number of measurements for which an imbalance must last.
 const LASTING_ROUNDS: usize = 6;
 /// Cool-down of a queue after it was chosen, in measurements. It also applies if the move failed.
-const REST_ROUNDS: u64 = 360;
+const COOLDOWN_ROUNDS: u64 = 360;
 /// The least gap between two shards that is worth a move. It must also be a third of the higher load.
 const GAP_MIN: u64 = 200;
 /// If a shard's movable queues together have less than its load divided by this, moving them is not worth the
@@ -26,7 +26,7 @@ pub(super) struct Planner {
     round: u64,
     shards: BTreeMap<RaftGroupId, ShardHistory>,
     /// The queues in cool-down, each with the round in which it ends.
-    resting: BTreeMap<QueueUid, u64>,
+    cooldowns: BTreeMap<QueueUid, u64>,
 }
 
 /// The nodes of a shard, and their free disk space.
@@ -61,7 +61,7 @@ impl Planner {
     /// Lets time pass without a measurement.
     pub(super) fn skip_round(&mut self) {
         self.round += 1;
-        self.resting.retain(|_, until| *until > self.round);
+        self.cooldowns.retain(|_, until| *until > self.round);
     }
 
     /// Takes a measurement of all shards.
@@ -105,7 +105,7 @@ impl Planner {
         let moves =
             searches.filter_map(|(from, counts_bytes)| self.best_move(from, counts_bytes, sites, avoided));
         let (_, uid, from, to) = moves.max()?;
-        self.resting.insert(uid, self.round + REST_ROUNDS);
+        self.cooldowns.insert(uid, self.round + COOLDOWN_ROUNDS);
         // Both shards must be measured again before they take part in another move.
         self.shards.retain(|shard, _| ![from, to].contains(shard));
         Some((uid, to))
@@ -132,7 +132,7 @@ impl Planner {
         destinations.sort_unstable();
         let mut best = None;
         let mut movable_load = 0_u64;
-        for queue in history.movable.iter().filter(|queue| !self.resting.contains_key(&queue.uid)) {
+        for queue in history.movable.iter().filter(|queue| !self.cooldowns.contains_key(&queue.uid)) {
             let avoided = avoided(queue.uid);
             let takes_it = |(_, to, room_bytes): &&(u64, RaftGroupId, Option<u64>)| {
                 !avoided.contains(to) && room_bytes.is_none_or(|bytes| bytes >> 20 > queue.stored_mib)
@@ -236,7 +236,7 @@ mod tests {
     #[test]
     fn a_queue_whose_move_fails_is_left_alone() {
         let planner = &mut Planner::default();
-        let tried: usize = (0..REST_ROUNDS).map(|_| balance(planner, &mut [(1, 1_000); 2], 1, &[])).sum();
+        let tried: usize = (0..COOLDOWN_ROUNDS).map(|_| balance(planner, &mut [(1, 1_000); 2], 1, &[])).sum();
         assert_eq!(tried, 2);
     }
 }

@@ -128,24 +128,24 @@ impl ActiveCall {
             // The semaphore is never closed.
             self.peek_permit = Arc::clone(&self.connection.peeks).acquire_owned().await.ok();
         }
-        let answer = ResponseMemory::scope(self.response_memory.clone(), handler).await?;
-        Ok(self.limit_answer(answer))
+        let response = ResponseMemory::scope(self.response_memory.clone(), handler).await?;
+        Ok(self.limit_response(response))
     }
 
     /// Applies limits to the response: it ends when the caller's token expires, and pauses while the client
     /// does not read.
-    fn limit_answer(self, answer: http::Response<Body>) -> http::Response<Body> {
+    fn limit_response(self, response: http::Response<Body>) -> http::Response<Body> {
         let Self { traits, connection, held, response_memory, authenticated, peek_permit } = self;
         drop(held);
-        if answer.body().is_end_stream() {
-            return answer;
+        if response.body().is_end_stream() {
+            return response;
         }
         let token_expiry = authenticated
             .token_time_left()
             .filter(|_| traits.is_endless)
             .map(|left| Box::pin(tokio::time::sleep(left)));
         let account = authenticated.account().filter(|_| traits.sends && traits.is_stream);
-        let limited = |body| LimitedAnswer {
+        let limited = |body| LimitedResponse {
             body,
             connection,
             response_memory,
@@ -157,12 +157,12 @@ impl ActiveCall {
             _authenticated: authenticated,
             _peek_permit: peek_permit,
         };
-        answer.map(|body| Body::new(limited(body)))
+        response.map(|body| Body::new(limited(body)))
     }
 }
 
 /// A response body that enforces the call's limits.
-struct LimitedAnswer {
+struct LimitedResponse {
     body: Body,
     connection: Arc<Connection>,
     response_memory: Option<Arc<ResponseMemory>>,
@@ -177,7 +177,7 @@ struct LimitedAnswer {
     _peek_permit: Option<OwnedSemaphorePermit>,
 }
 
-impl http_body::Body for LimitedAnswer {
+impl http_body::Body for LimitedResponse {
     type Data = Bytes;
     type Error = Status;
 

@@ -87,23 +87,23 @@ impl Service<http::Request<Body>> for LocalApi {
         let mut routes = calls.routes.clone();
         let abort = calls.shutdown.abort.clone();
         Box::pin(async move {
-            let answer = abort.run_until_cancelled(Service::call(&mut routes, request)).await;
-            let Ok(answer) = answer.ok_or("the node has stopped")?;
+            let response = abort.run_until_cancelled(Service::call(&mut routes, request)).await;
+            let Ok(response) = response.ok_or("the node has stopped")?;
             let abort = Box::pin(abort.cancelled_owned());
-            Ok(answer.map(|body| Body::new(LocalAnswer { body: Some(body), abort, _active: active })))
+            Ok(response.map(|body| Body::new(LocalResponse { body: Some(body), abort, _active: active })))
         })
     }
 }
 
 /// A response body that ends with an error when the node is aborted.
-struct LocalAnswer {
+struct LocalResponse {
     /// `None` after an abort.
     body: Option<Body>,
     abort: Pin<Box<WaitForCancellationFutureOwned>>,
     _active: TaskTrackerToken,
 }
 
-impl http_body::Body for LocalAnswer {
+impl http_body::Body for LocalResponse {
     type Data = Bytes;
     type Error = Status;
 

@@ -206,7 +206,7 @@ impl BudgetedBody {
     }
 
     /// Whether the request has stalled while it holds memory that another request is waiting for.
-    fn is_in_the_way(&mut self, cx: &mut Context<'_>) -> bool {
+    fn is_blocking_others(&mut self, cx: &mut Context<'_>) -> bool {
         let free_bytes = &self.budget.free_bytes;
         if !self.held.0.lock().iter().any(|permit| Arc::ptr_eq(permit.semaphore(), free_bytes)) {
             return false;
@@ -231,7 +231,7 @@ impl BudgetedBody {
         if self.is_stream && !self.prefix.is_inside() {
             return Poll::Pending;
         }
-        if self.is_in_the_way(cx) {
+        if self.is_blocking_others(cx) {
             return Poll::Ready(Some(Err(overloaded())));
         }
         let arrival_max = self.arrival_max;

@@ -43,7 +43,7 @@ pub(super) fn run(
             disk,
             on_fatal,
             rows: BTreeMap::new(),
-            told: BTreeSet::new(),
+            reported_groups: BTreeSet::new(),
             segments: Vec::new(),
             damaged_values: 0,
             reopened: JoinSet::new(),
@@ -63,7 +63,7 @@ struct Repairer {
     /// The damaged rows of each open replica that has any.
     rows: BTreeMap<ReplicaId, DamagedRows>,
     /// The groups that have been reported as needing a refill, and are not repaired yet.
-    told: BTreeSet<u64>,
+    reported_groups: BTreeSet<u64>,
     /// The damaged segments of the log that have been counted.
     segments: Vec<String>,
     /// The checkpoint store's count of damaged values at the last check.
@@ -96,7 +96,8 @@ impl Repairer {
             self.report();
             while self.reopened.try_join_next().is_some() {}
             rounds.send_modify(|count| *count += 1);
-            let is_sound = self.rows.is_empty() && self.segments.is_empty() && self.told.is_empty();
+            let is_sound =
+                self.rows.is_empty() && self.segments.is_empty() && self.reported_groups.is_empty();
             let pause =
                 if is_sound { self.state.groups.survey_pause(CHECK_INTERVAL) } else { CHECK_INTERVAL };
             phalanx_raft::sleep_about(pause).await;
@@ -125,7 +126,7 @@ impl Repairer {
 
     fn report(&self) {
         let pending_rows: usize = self.rows.values().map(DamagedRows::pending_count).sum();
-        let pending = pending_rows + self.segments.len() + self.told.len();
+        let pending = pending_rows + self.segments.len() + self.reported_groups.len();
         let unreadable = || self.rows.values().flat_map(DamagedRows::unreadable);
         let named =
             unreadable().take(UNREADABLE_NAMED_MAX).map(rows::UnreadableMessage::into_proto).collect();

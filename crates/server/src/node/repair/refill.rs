@@ -28,14 +28,14 @@ impl Repairer {
         for (replica, why) in &replicas {
             let why = store_damage.as_ref().or(why.as_ref());
             replica.group.mark_for_refill(why.is_some());
-            if why.is_none() && self.told.remove(&replica.id()) {
+            if why.is_none() && self.reported_groups.remove(&replica.id()) {
                 self.state.health.reported.clear(replica.id(), ConditionKind::Unrepaired);
                 self.state.scrub.repaired(Some(replica.id()), 1, "its checkpoint is sound again".to_owned());
             }
         }
         // A replica that has been removed from this node needs no repair.
         let hosted = self.manager.hosted_replicas();
-        self.told.retain(|group| hosted.iter().any(|one| one.group == *group));
+        self.reported_groups.retain(|group| hosted.iter().any(|one| one.group == *group));
         if let Some(why) = store_damage {
             let replicas: Vec<_> = replicas.into_iter().map(|(replica, _)| replica).collect();
             // A replica that is being opened uses the store, and cannot be stopped.
@@ -44,7 +44,7 @@ impl Repairer {
         }
         for (replica, why) in replicas {
             let Some(why) = why else { continue };
-            self.tell_once(&replica, &why);
+            self.report_once(&replica, &why);
             if replica.id() == CATALOG {
                 self.rewrite_catalog(&why).await;
             } else if !replica.group.can_be_refilled().await {
@@ -55,8 +55,8 @@ impl Repairer {
         }
     }
 
-    fn tell_once(&mut self, replica: &Replica, why: &str) {
-        if self.told.insert(replica.id()) {
+    fn report_once(&mut self, replica: &Replica, why: &str) {
+        if self.reported_groups.insert(replica.id()) {
             self.state.scrub.count_found(1);
             self.state.scrub.tell(Some(replica.id()), format!("its checkpoint must be replaced: {why}"));
         }
@@ -74,7 +74,7 @@ impl Repairer {
     }
 
     async fn replace_store(&mut self, replicas: &[Arc<Replica>], why: &str, are_all_open: bool) {
-        replicas.iter().for_each(|replica| self.tell_once(replica, why));
+        replicas.iter().for_each(|replica| self.report_once(replica, why));
         let shards: Vec<&Arc<Replica>> = replicas.iter().filter(|replica| replica.id() != CATALOG).collect();
         let can_be_refilled = join_all(shards.iter().map(|shard| shard.group.can_be_refilled())).await;
         if !are_all_open || can_be_refilled.contains(&false) {

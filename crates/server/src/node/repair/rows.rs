@@ -58,7 +58,7 @@ struct DamagedPage {
     name: QueueName,
     missing: BTreeMap<Sequence, BodyLoss>,
     /// Whether the loss has been reported in the scrubber's findings.
-    is_told: bool,
+    is_reported: bool,
 }
 
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -100,7 +100,7 @@ impl DamagedRows {
     /// The messages that are known to be unreadable.
     pub(super) fn unreadable(&self) -> impl Iterator<Item = UnreadableMessage<'_>> {
         let pages = self.by_key.values().filter_map(|row| match &row.damage {
-            RowDamage::Page(page) if page.is_told => Some(page),
+            RowDamage::Page(page) if page.is_reported => Some(page),
             _ => None,
         });
         pages.flat_map(|page| {
@@ -264,16 +264,16 @@ async fn keep_page(
         batch.add(&incomplete.page);
         incomplete.missing.values_mut().for_each(|loss| *loss = BodyLoss::Lost);
     }
-    let was_told = matches!(&row.damage, RowDamage::Page(page) if page.is_told);
+    let was_reported = matches!(&row.damage, RowDamage::Page(page) if page.is_reported);
     let is_certain = incomplete.missing.values().all(|loss| *loss >= BodyLoss::Unreadable);
-    let is_told = was_told || is_certain || row.since.elapsed() >= GRACE;
-    if is_given_up || (is_told && !was_told) {
+    let is_reported = was_reported || is_certain || row.since.elapsed() >= GRACE;
+    if is_given_up || (is_reported && !was_reported) {
         let sequences: Vec<Sequence> = incomplete.missing.keys().copied().collect();
         let kept = kept.map_or(String::new(), |file| format!("; what is left is in {file}"));
         let text = format!("{}: no replica can read message {}{kept}", name.name, listed(&sequences));
         state.scrub.tell(Some(replica.id()), text);
     }
-    RowDamage::Page(DamagedPage { uid: incomplete.page.uid, name, missing: incomplete.missing, is_told })
+    RowDamage::Page(DamagedPage { uid: incomplete.page.uid, name, missing: incomplete.missing, is_reported })
 }
 
 /// Saves what is left of a page whose payloads may be marked as lost. Returns the path of the file.

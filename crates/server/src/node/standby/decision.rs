@@ -16,7 +16,7 @@ use phalanx_state_machine::promotion::{self, Inventory, Promotion, ShardLosses};
 use prost::Message as _;
 
 use super::layout;
-use super::state::{StandbyState, Survey};
+use super::state::{PeerStatuses, StandbyState};
 use crate::backup::lineage::RestoredLineage;
 use crate::control::catalog_reconciler;
 use crate::control::placement::catalog_watch::nodes_of;
@@ -32,7 +32,7 @@ const NO_CATALOG: &str = "this standby has no copy of the catalog yet";
 
 /// The most up-to-date replica of a group.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Furthest {
+pub(super) struct MostAdvanced {
     node: NodeId,
     pub next_index: u64,
     /// The lowest lag among all replicas of the group.
@@ -48,34 +48,34 @@ struct Comparison {
     report: v1::PromoteResponse,
 }
 
-pub(super) fn furthest(survey: &Survey) -> BTreeMap<RaftGroupId, Furthest> {
-    let mut furthest: BTreeMap<_, Furthest> = BTreeMap::new();
-    for (&node, response) in survey {
+pub(super) fn most_advanced(statuses: &PeerStatuses) -> BTreeMap<RaftGroupId, MostAdvanced> {
+    let mut most_advanced: BTreeMap<_, MostAdvanced> = BTreeMap::new();
+    for (&node, response) in statuses {
         for position in &response.positions {
-            let best = furthest.entry(position.group).or_default();
+            let best = most_advanced.entry(position.group).or_default();
             best.lag_ms = best.lag_ms.into_iter().chain(position.lag_ms).min();
             if position.next_index >= best.next_index {
-                *best = Furthest { node, next_index: position.next_index, ..*best };
+                *best = MostAdvanced { node, next_index: position.next_index, ..*best };
             }
         }
     }
-    furthest
+    most_advanced
 }
 
-pub(super) fn absent_nodes(state: &StandbyState, survey: &Survey) -> Vec<NodeId> {
-    state.siblings.keys().copied().filter(|node| !survey.contains_key(node)).collect()
+pub(super) fn absent_nodes(state: &StandbyState, statuses: &PeerStatuses) -> Vec<NodeId> {
+    state.siblings.keys().copied().filter(|node| !statuses.contains_key(node)).collect()
 }
 
 /// Checks that every group would have a quorum after the promotion. Even `--force` cannot override this.
-pub(super) fn check_majorities(state: &StandbyState, survey: &Survey) -> Result<(), String> {
+pub(super) fn check_majorities(state: &StandbyState, statuses: &PeerStatuses) -> Result<(), String> {
     state.read_catalog(|_| ()).ok_or(NO_CATALOG)?;
     let layout = state.layout();
     for group in state.known_groups() {
         let replicas = layout::replicas(&layout, group);
-        if replicas.iter().filter(|row| survey.contains_key(&row.1)).count() * 2 <= replicas.len() {
+        if replicas.iter().filter(|row| statuses.contains_key(&row.1)).count() * 2 <= replicas.len() {
             return Err(format!(
                 "group {group} would have no majority: start the standbys {:?}, with empty disks if need be",
-                absent_nodes(state, survey)
+                absent_nodes(state, statuses)
             ));
         }
     }
@@ -84,25 +84,26 @@ pub(super) fn check_majorities(state: &StandbyState, survey: &Survey) -> Result<
 
 /// The replication factor of the first region. It is capped at `wanted`, because a shard has extra replicas
 /// while one is being moved.
-fn lasting_replica_count<'a>(shards: impl Iterator<Item = &'a GroupRow>, wanted: usize) -> usize {
+fn replication_factor<'a>(shards: impl Iterator<Item = &'a GroupRow>, wanted: usize) -> usize {
     shards.map(|row| row.replicas.len()).max().unwrap_or(0).min(wanted)
 }
 
 /// The reasons against a promotion that `--force` overrides.
-fn objections(state: &StandbyState, survey: &Survey) -> Vec<String> {
+fn objections(state: &StandbyState, statuses: &PeerStatuses) -> Vec<String> {
     let mut objections = Vec::new();
-    if survey.values().any(|node| node.sees_first_region) {
+    if statuses.values().any(|node| node.sees_first_region) {
         objections.push("the first region serves, and would be stopped for good".to_owned());
     }
     objections
-        .extend(absent_nodes(state, survey).iter().map(|node| format!("standby {node} does not answer")));
-    let furthest = furthest(survey);
+        .extend(absent_nodes(state, statuses).iter().map(|node| format!("standby {node} does not answer")));
+    let most_advanced = most_advanced(statuses);
     let replica_count = state.config.replicas();
     state.read_catalog(|catalog| {
         let shards = || catalog.groups().filter(|row| row.group != CATALOG && row.is_open());
-        let empty = shards().filter(|row| furthest.get(&row.group).is_none_or(|best| best.next_index == 0));
+        let empty =
+            shards().filter(|row| most_advanced.get(&row.group).is_none_or(|best| best.next_index == 0));
         objections.extend(empty.map(|row| format!("no standby has an open copy of shard {}", row.group)));
-        let promised = lasting_replica_count(shards(), catalog.replicas_per_shard());
+        let promised = replication_factor(shards(), catalog.replicas_per_shard());
         if replica_count < promised {
             objections.push(format!("messages would be kept on {replica_count} nodes instead of {promised}"));
         }
@@ -118,7 +119,7 @@ pub(super) fn own_inventory(state: &StandbyState, group: RaftGroupId) -> Option<
 async fn read_inventory(
     state: &StandbyState,
     group: RaftGroupId,
-    best: Furthest,
+    best: MostAdvanced,
 ) -> Option<(Inventory, u64)> {
     let response = match state.siblings.get(&best.node).cloned() {
         _ if best.next_index == 0 => InventoryResponse::default(),
@@ -131,13 +132,17 @@ async fn read_inventory(
     Some((Inventory::decode(response.inventory).ok()?, response.next_index))
 }
 
-async fn compare(state: &StandbyState, survey: &Survey, surveyed_ms: u64) -> Result<Comparison, String> {
-    let furthest = furthest(survey);
+async fn compare(
+    state: &StandbyState,
+    statuses: &PeerStatuses,
+    polled_ms: u64,
+) -> Result<Comparison, String> {
+    let most_advanced = most_advanced(statuses);
     let groups = state.known_groups();
     let mut inventories = BTreeMap::new();
     let mut next_indexes = Vec::new();
     for &group in groups.iter().filter(|group| **group != CATALOG) {
-        let read = read_inventory(state, group, furthest.get(&group).copied().unwrap_or_default()).await;
+        let read = read_inventory(state, group, most_advanced.get(&group).copied().unwrap_or_default()).await;
         let (inventory, next_index) = read.ok_or_else(|| format!("shard {group} cannot be read now"))?;
         inventories.insert(group, inventory);
         next_indexes.push(next_index);
@@ -147,7 +152,7 @@ async fn compare(state: &StandbyState, survey: &Survey, surveyed_ms: u64) -> Res
     });
     next_indexes.insert(0, next_index);
     let (changes, losses) = planned.ok_or(NO_CATALOG)?;
-    let complete_ms = |group| Some(surveyed_ms.saturating_sub(furthest.get(&group)?.lag_ms?));
+    let complete_ms = |group| Some(polled_ms.saturating_sub(most_advanced.get(&group)?.lag_ms?));
     let earliest_ms = groups.iter().map(|group| complete_ms(*group)).min().flatten();
     let none = ShardLosses::default();
     let describe = |group| {
@@ -166,7 +171,7 @@ async fn compare(state: &StandbyState, survey: &Survey, surveyed_ms: u64) -> Res
         objections: unmet_dependencies(&inventories, &groups, &next_indexes),
         former_cluster_id: state.layout().cluster_id,
         groups: groups.into_iter().map(describe).collect(),
-        absent_nodes: absent_nodes(state, survey),
+        absent_nodes: absent_nodes(state, statuses),
         ..Default::default()
     };
     Ok(Comparison { changes, losses, next_indexes, report })
@@ -192,12 +197,15 @@ fn unmet_dependencies(
 }
 
 /// A dry run: returns the report that a promotion would give at this moment.
-pub(super) async fn rehearse(state: &StandbyState, survey: &Survey) -> Result<v1::PromoteResponse, String> {
-    let mut report = compare(state, survey, state.platform.clock.wall_ms()).await?.report;
-    let mut objections = objections(state, survey);
+pub(super) async fn dry_run_report(
+    state: &StandbyState,
+    statuses: &PeerStatuses,
+) -> Result<v1::PromoteResponse, String> {
+    let mut report = compare(state, statuses, state.platform.clock.wall_ms()).await?.report;
+    let mut objections = objections(state, statuses);
     // While entries still arrive, the shards are read at different moments, so an unmet dependency means
     // nothing.
-    if survey.values().all(|node| !node.sees_first_region) {
+    if statuses.values().all(|node| !node.sees_first_region) {
         objections.append(&mut report.objections);
     }
     let emptied = report.groups.iter().filter_map(|group| group.emptied_queues.first());
@@ -206,18 +214,19 @@ pub(super) async fn rehearse(state: &StandbyState, survey: &Survey) -> Result<v1
 }
 
 /// Makes the decision. All nodes must have caught up with each other, and their statuses must be fresh.
-pub(super) async fn make(state: &StandbyState, survey: &Survey) -> Result<PromotionDecision, String> {
+pub(super) async fn make(state: &StandbyState, statuses: &PeerStatuses) -> Result<PromotionDecision, String> {
     let Comparison { mut changes, losses, next_indexes, mut report } =
-        compare(state, survey, state.platform.clock.wall_ms()).await?;
-    let furthest = furthest(survey);
-    let surveyed = report.groups.iter().map(|row| furthest.get(&row.group).map_or(0, |best| best.next_index));
-    if !surveyed.eq(next_indexes.iter().copied()) {
+        compare(state, statuses, state.platform.clock.wall_ms()).await?;
+    let most_advanced = most_advanced(statuses);
+    let polled_indexes =
+        report.groups.iter().map(|row| most_advanced.get(&row.group).map_or(0, |best| best.next_index));
+    if !polled_indexes.eq(next_indexes.iter().copied()) {
         return Err("a standby has found more entries".to_owned());
     }
-    let plan = new_plan(state, survey);
+    let plan = new_plan(state, statuses);
     report.cluster_id = plan.cluster_id.clone();
     changes.cluster = catalog_reconciler::bootstrap(&ClusterPlan::from_proto(&plan).ok_or("a malformed id")?);
-    for absent in changes.cluster.nodes.iter_mut().filter(|row| !survey.contains_key(&row.node)) {
+    for absent in changes.cluster.nodes.iter_mut().filter(|row| !statuses.contains_key(&row.node)) {
         absent.set_state(NodeState::Lost);
     }
     let mut lineage = RestoredLineage::new(&report.cluster_id, &report.former_cluster_id, 0);
@@ -244,10 +253,10 @@ fn predecessor(state: &StandbyState) -> Option<Predecessor> {
 
 /// Plans the new cluster. An absent node stays a voter, with the id of a disk that does not exist. Quorums
 /// therefore keep their size, and an empty disk can replace the node later.
-fn new_plan(state: &StandbyState, survey: &Survey) -> WirePlan {
+fn new_plan(state: &StandbyState, statuses: &PeerStatuses) -> WirePlan {
     let new_id = || id_bytes(state.platform.entropy.new_id());
     let nodes = state.config.members().into_iter().map(|member| {
-        survey.get(&member.id).and_then(|response| response.node.clone()).unwrap_or_else(|| PlannedNode {
+        statuses.get(&member.id).and_then(|response| response.node.clone()).unwrap_or_else(|| PlannedNode {
             node: member.id,
             store_id: new_id(),
             client_address: member.client,
@@ -281,7 +290,7 @@ mod tests {
     fn a_replica_that_moves_is_not_counted_twice() {
         for (placed, expected) in [(1, 1), (3, 3), (4, 3)] {
             let shard = GroupRow { replicas: vec![ReplicaRow::default(); placed], ..GroupRow::default() };
-            assert_eq!(lasting_replica_count(std::iter::once(&shard), 3), expected);
+            assert_eq!(replication_factor(std::iter::once(&shard), 3), expected);
         }
     }
 }

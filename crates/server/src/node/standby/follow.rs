@@ -24,7 +24,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::lag::Sighting;
+use super::lag::SourceReport;
 use super::replicas::StandbyReplica;
 use super::state::{StandbyState, dial};
 use super::{StandbyError, layout, order};
@@ -53,7 +53,7 @@ struct Source {
     /// The id of the node at this address, or 0 before its first response.
     node: AtomicU64,
     /// Cancelled when replicas must stop accepting data from this source.
-    barred: CancellationToken,
+    cut_off: CancellationToken,
     copies: Arc<Semaphore>,
     /// Triggers the next poll immediately, because the source has more entries than it has sent.
     has_more: Notify,
@@ -73,11 +73,11 @@ fn configured_sources(state: &Arc<StandbyState>, copies: &Arc<Semaphore>) -> Vec
 pub(super) async fn find_cluster(state: &Arc<StandbyState>) -> Result<bool, StandbyError> {
     let sources = configured_sources(state, &Arc::new(Semaphore::new(0)));
     while state.record().layout.is_none() {
-        let survey = state.survey().await;
-        if survey.values().any(|node| node.is_member) {
+        let statuses = state.peer_statuses().await;
+        if statuses.values().any(|node| node.is_member) {
             return Ok(false);
         }
-        if survey.values().all(|node| node.promoted_cluster_id.is_empty()) {
+        if statuses.values().all(|node| node.promoted_cluster_id.is_empty()) {
             let responses = join_all(sources.iter().map(|source| source.ask(&[], Vec::new(), None))).await;
             if let Some(response) = responses.iter().flatten().next() {
                 state.change_record(|record| record.layout = Some(layout::new(&state.config, response)))?;
@@ -114,7 +114,7 @@ pub(super) async fn run(state: &Arc<StandbyState>) -> Infallible {
         for row in nodes {
             discovered.entry(row.peer_address).or_insert_with_key(|address| {
                 let source = Source::new(state, address, None, &copies);
-                let guard = source.barred.clone().drop_guard();
+                let guard = source.cut_off.clone().drop_guard();
                 tasks.spawn(source.keep_polling().boxed());
                 guard
             });
@@ -143,7 +143,7 @@ impl Source {
             client: dial(&state.platform, address),
             sibling,
             node: AtomicU64::new(0),
-            barred: if sibling.is_some() { &state.stop } else { &state.ordered }.child_token(),
+            cut_off: if sibling.is_some() { &state.stop } else { &state.ordered }.child_token(),
             copies: Arc::clone(copies),
             has_more: Notify::new(),
         })
@@ -185,7 +185,7 @@ impl Source {
     async fn keep_polling(self: Arc<Self>) {
         let mut round_trip_ms = 0;
         let mut round = 0;
-        while !self.barred.is_cancelled() {
+        while !self.cut_off.is_cancelled() {
             let next_poll = Instant::now() + POLL_INTERVAL;
             let asked_ms = self.state.now_ms();
             // The lag grows while the request is in transit.
@@ -229,7 +229,7 @@ impl Source {
             };
             let group = self.state.group(position.group);
             let own_position = own_of(position.group).map_or((0, 0), |own| (own.term, own.next_index));
-            let sighting = Sighting {
+            let report = SourceReport {
                 position: position.clone(),
                 sibling: self.sibling,
                 asked_ms,
@@ -237,7 +237,7 @@ impl Source {
                 own_position,
             };
             let mut lag = replica.lag.lock();
-            lag.observe(&self.address, sighting, &|index| group.as_ref()?.digest_before(index));
+            lag.observe(&self.address, report, &|index| group.as_ref()?.digest_before(index));
             if self.state.ordered.is_cancelled() {
                 lag.yield_to_siblings(self.state.config.node.id);
             }
@@ -279,7 +279,7 @@ impl Source {
         let position = response.positions.iter().find(|position| position.group == group_id)?.clone();
         let replica = self.replica(group_id)?;
         let intake = Arc::clone(&replica.intake).try_lock_owned().ok()?;
-        if self.barred.is_cancelled() || self.state.record().decision.is_some() {
+        if self.cut_off.is_cancelled() || self.state.record().decision.is_some() {
             return None;
         }
         let group = self.state.group(group_id)?;
@@ -311,9 +311,9 @@ impl Source {
         let source = Arc::clone(self);
         platform::spawn(async move {
             let _held = (intake, permit);
-            let copied = group.follow_by_copy(&source.address, &position, &source.barred).await;
+            let copied = group.follow_by_copy(&source.address, &position, &source.cut_off).await;
             if source.note_outcome(group_id, copied).is_none() {
-                source.barred.run_until_cancelled(tokio::time::sleep(COPY_RETRY)).await;
+                source.cut_off.run_until_cancelled(tokio::time::sleep(COPY_RETRY)).await;
             }
             if let Ok(next_index) = group.follow(Vec::new()).await {
                 if next_index != now.next_index {

@@ -27,7 +27,7 @@ pub(super) type OwnDigests<'a> = &'a dyn Fn(u64) -> Option<u64>;
 
 /// The latest position that a source has reported. Times are from this node's monotonic clock.
 #[derive(Clone, Default)]
-pub(super) struct Sighting {
+pub(super) struct SourceReport {
     pub position: ReplicaPosition,
     /// The source's node id if it is a sibling, or `None` if it is in the first region.
     pub sibling: Option<NodeId>,
@@ -37,7 +37,7 @@ pub(super) struct Sighting {
     pub own_position: (u64, u64),
 }
 
-impl Sighting {
+impl SourceReport {
     /// Whether this replica has entries that the source's log lacks. A current leader has all committed
     /// entries.
     fn is_behind(&self) -> bool {
@@ -63,7 +63,7 @@ struct Mark {
 #[derive(Default)]
 pub(super) struct LagTracker {
     /// The latest report of each source, by address.
-    sightings: BTreeMap<String, Sighting>,
+    reports: BTreeMap<String, SourceReport>,
     /// The marks that the replica has not reached yet, in ascending order of time.
     marks: VecDeque<Mark>,
     /// The index of the first entry that is not durable on this node.
@@ -71,7 +71,7 @@ pub(super) struct LagTracker {
     complete_ms: Option<i64>,
     /// When a quorum last confirmed a leader of the group in the first region.
     led_ms: Option<i64>,
-    is_abandoned: bool,
+    has_diverged: bool,
 }
 
 impl LagTracker {
@@ -80,33 +80,32 @@ impl LagTracker {
     }
 
     /// Whether the replica's history has diverged from that of the region that it follows.
-    pub(super) fn is_abandoned(&self) -> bool {
-        self.is_abandoned
+    pub(super) fn has_diverged(&self) -> bool {
+        self.has_diverged
     }
 
     pub(super) fn lag_ms(&self, now_ms: i64) -> Option<u64> {
-        Some(now_ms.abs_diff(self.complete_ms.filter(|_| !self.is_abandoned)?))
+        Some(now_ms.abs_diff(self.complete_ms.filter(|_| !self.has_diverged)?))
     }
 
     pub(super) fn is_led(&self, now_ms: i64) -> bool {
         self.led_ms.is_some_and(|led_ms| now_ms - led_ms < SILENCE_MS_MAX)
     }
 
-    pub(super) fn observe(&mut self, address: &str, mut sighting: Sighting, own_digests: OwnDigests<'_>) {
-        let position = &mut sighting.position;
+    pub(super) fn observe(&mut self, address: &str, mut report: SourceReport, own_digests: OwnDigests<'_>) {
+        let position = &mut report.position;
         let digests = own_digests(position.next_index).zip(position.digest);
         position.has_other_past |= digests.is_some_and(|(own, other)| own != other);
-        let told =
-            position.lag_ms.map(|lag_ms| sighting.mark(sighting.asked_ms.saturating_sub_unsigned(lag_ms)));
-        self.sightings.retain(|_, old| sighting.asked_ms - old.received_ms < SILENCE_MS_MAX);
-        self.sightings.insert(address.to_owned(), sighting);
-        let leaders = self.sightings.values().filter_map(|one| Some((one, self.confirm(one)?)));
+        let told = position.lag_ms.map(|lag_ms| report.mark(report.asked_ms.saturating_sub_unsigned(lag_ms)));
+        self.reports.retain(|_, old| report.asked_ms - old.received_ms < SILENCE_MS_MAX);
+        self.reports.insert(address.to_owned(), report);
+        let leaders = self.reports.values().filter_map(|one| Some((one, self.confirm(one)?)));
         let mut confirmed = None;
         if let Some((leader, time_ms)) = leaders.max_by_key(|(_, time_ms)| *time_ms) {
             self.led_ms = self.led_ms.max(Some(time_ms));
             // Being behind proves a rollback only if the leader was still confirmed at the time of the
             // request. A deposed leader may well lack entries.
-            self.is_abandoned |=
+            self.has_diverged |=
                 leader.position.has_other_past || leader.is_behind() && time_ms == leader.asked_ms;
             confirmed = (!leader.is_behind()).then(|| leader.mark(time_ms));
         }
@@ -124,18 +123,18 @@ impl LagTracker {
     /// history that was up to date more recently wins. In a tie, the lower node id wins.
     pub(super) fn yield_to_siblings(&mut self, own_node: NodeId) {
         let rank = |complete_ms: Option<i64>, node: NodeId| (complete_ms, Reverse(node));
-        let is_better = |one: &Sighting| {
+        let is_better = |one: &SourceReport| {
             let complete_ms = one.position.lag_ms.map(|lag_ms| one.asked_ms.saturating_sub_unsigned(lag_ms));
             one.sibling.is_some_and(|node| rank(complete_ms, node) > rank(self.complete_ms, own_node))
         };
-        self.is_abandoned |= self.sightings.values().any(|one| one.position.has_other_past && is_better(one));
+        self.has_diverged |= self.reports.values().any(|one| one.position.has_other_past && is_better(one));
     }
 
     /// The latest time at which a majority of the leader's voters were still in its term.
-    fn confirm(&self, leader: &Sighting) -> Option<i64> {
+    fn confirm(&self, leader: &SourceReport) -> Option<i64> {
         let ReplicaPosition { voters, term, .. } = &leader.position;
         let in_term_ms = |voter: &u64| {
-            let own = self.sightings.values().filter(|one| one.position.replica == *voter);
+            let own = self.reports.values().filter(|one| one.position.replica == *voter);
             own.filter(|one| one.position.term == *term).map(|one| one.asked_ms).max()
         };
         let mut times_ms: Vec<i64> = voters.iter().filter_map(in_term_ms).collect();
@@ -178,18 +177,18 @@ impl LagTracker {
     /// `preferred`, the leader, or the source with the longest log. During a promotion it is the sibling with
     /// the longest log.
     pub(super) fn supplier(&self, preferred: &[NodeId], is_promoting: bool, now_ms: i64) -> Option<&str> {
-        let is_usable = |one: &Sighting| {
+        let is_usable = |one: &SourceReport| {
             now_ms - one.received_ms < SILENCE_MS_MAX
                 && one.position.next_index > 0
                 && !one.position.has_other_past
                 && (one.sibling.is_some() || !is_promoting)
         };
-        let rank = |one: &Sighting| {
+        let rank = |one: &SourceReport| {
             let is_current = !is_promoting && one.position.lag_ms.is_some_and(|ms| ms < SIBLING_LAG_MS_MAX);
             let preference = preferred.iter().rev().position(|node| is_current && one.sibling == Some(*node));
             (preference, self.confirm(one).map(|_| one.position.term), one.position.next_index)
         };
-        let usable = self.sightings.iter().filter(|(_, one)| is_usable(one));
+        let usable = self.reports.iter().filter(|(_, one)| is_usable(one));
         usable.max_by_key(|(_, one)| rank(one)).map(|(address, _)| address.as_str())
     }
 }
@@ -203,14 +202,14 @@ mod tests {
     fn hear(tracker: &mut LagTracker, replica: u64, term: u64, at_ms: i64) {
         let voters = if replica == 1 { vec![1, 2, 3] } else { Vec::new() };
         let position = ReplicaPosition { replica, term, next_index: 10, voters, ..Default::default() };
-        let sighting = Sighting {
+        let report = SourceReport {
             position,
             sibling: None,
             asked_ms: at_ms,
             received_ms: at_ms + 80,
             own_position: (0, 0),
         };
-        tracker.observe(&replica.to_string(), sighting, &|_| None);
+        tracker.observe(&replica.to_string(), report, &|_| None);
     }
 
     #[test]
@@ -249,7 +248,7 @@ mod tests {
         let position = ReplicaPosition { replica: 1, voters: vec![1], ..position };
         tracker.observe(
             "1",
-            Sighting { position, own_position: (5, 60), ..Sighting::default() },
+            SourceReport { position, own_position: (5, 60), ..SourceReport::default() },
             own_digests,
         );
         tracker
@@ -265,11 +264,11 @@ mod tests {
             ..ReplicaPosition::default()
         };
         let has_not_applied_yet = after_hearing(at(5, 58, 58, 60));
-        assert_eq!((has_not_applied_yet.is_abandoned(), has_not_applied_yet.lag_ms(7)), (false, Some(7)));
+        assert_eq!((has_not_applied_yet.has_diverged(), has_not_applied_yet.lag_ms(7)), (false, Some(7)));
         let has_passed = ReplicaPosition { has_other_past: true, ..at(5, 100, 1, 100) };
         for position in [at(5, 10, 10, 10), at(5, 60, 1, 60), at(4, 100, 1, 100), has_passed] {
             let tracker = after_hearing(position.clone());
-            assert_eq!((tracker.is_abandoned(), tracker.lag_ms(7)), (true, None), "{position:?}");
+            assert_eq!((tracker.has_diverged(), tracker.lag_ms(7)), (true, None), "{position:?}");
         }
     }
 
@@ -295,7 +294,11 @@ mod tests {
             let mut tracker = LagTracker::default();
             (1..=3).for_each(|replica| hear(&mut tracker, replica, 5, 0));
             let position = ReplicaPosition { next_index: 8, lag_ms: Some(lag_ms), ..Default::default() };
-            tracker.observe("s", Sighting { position, sibling: Some(7), ..Sighting::default() }, &|_| None);
+            tracker.observe(
+                "s",
+                SourceReport { position, sibling: Some(7), ..SourceReport::default() },
+                &|_| None,
+            );
             assert_eq!(tracker.supplier(&[7], is_promoting, 100), Some(expected));
         }
     }

@@ -133,7 +133,7 @@ pub(super) fn run<'a>(
                 never = replicas::keep_open(&state, &groups, &runtime.health).boxed() => match never {},
                 never = follow::run(&state).boxed() => match never {},
             };
-            promotion::carry_out(&state, &groups, &decision).await
+            promotion::execute(&state, &groups, &decision).await
         };
         let outcome = promoted.boxed().await;
         runtime.health.set_unready_reason(Some("it starts as a member of its cluster".to_owned()));

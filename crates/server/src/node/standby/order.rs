@@ -26,7 +26,7 @@ use super::state::StandbyState;
 /// Timeout for a dependency. After it, the blocked entries are dropped and fetched again.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 /// How long a sibling's `AwaitIndex` request is held before it gets the index reached so far.
-const ANSWER_WAIT_MAX: Duration = Duration::from_millis(50);
+const AWAIT_INDEX_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// What an entry requires of another group before it may be stored.
 #[derive(Clone, Copy)]
@@ -99,7 +99,7 @@ pub(super) fn is_any_shard_ahead(state: &StandbyState) -> bool {
 pub(super) async fn await_index(state: &StandbyState, request: AwaitIndexRequest) -> u64 {
     let next_index = || own_index(state, request.group).unwrap_or(0);
     // A timeout is no error: the caller checks the returned index.
-    let _ = timeout(ANSWER_WAIT_MAX, wait_until(state, || next_index() >= request.next_index)).await;
+    let _ = timeout(AWAIT_INDEX_TIMEOUT, wait_until(state, || next_index() >= request.next_index)).await;
     next_index()
 }
 
@@ -143,7 +143,7 @@ impl DependencyCheck<'_> {
                 Dependency::Entries(on) if own_index(self.state, on.shard).is_none() => {
                     match self.ask_siblings(on).await {
                         Some(next_index) => _ = self.remote_indexes.insert(on.shard, next_index),
-                        None => tokio::time::sleep(ANSWER_WAIT_MAX).await,
+                        None => tokio::time::sleep(AWAIT_INDEX_TIMEOUT).await,
                     }
                 }
                 _ => wait_until(self.state, || self.is_met(dependency)).await,

@@ -18,7 +18,7 @@ use phalanx_raft::{Groups, PeerNode};
 use phalanx_state_machine::promotion::Promotion;
 use prost::Message as _;
 
-use super::state::{StandbyState, Survey};
+use super::state::{PeerStatuses, StandbyState};
 use super::{StandbyError, decision, replicas};
 use crate::identity::ClusterPlan;
 
@@ -37,7 +37,7 @@ const MALFORMED: StandbyError = StandbyError::Refused("the stored promotion is m
 /// Waits for a promotion order, and then returns the decision that a majority has stored.
 pub(super) async fn agree(state: &StandbyState) -> Result<PromotionDecision, StandbyError> {
     // The number of nodes that respond, and when that number last changed.
-    let mut attendance = (0, 0);
+    let mut responders = (0, 0);
     loop {
         if state.ordered.is_cancelled() && !state.is_detached.load(Ordering::Acquire) {
             for replica in state.all_replicas() {
@@ -45,14 +45,14 @@ pub(super) async fn agree(state: &StandbyState) -> Result<PromotionDecision, Sta
             }
             state.is_detached.store(true, Ordering::Release);
             tracing::warn!("this standby is being promoted, and follows the first region no more");
-            attendance = (0, 0);
+            responders = (0, 0);
         }
-        let survey = state.survey().await;
-        if attendance.0 != survey.len() {
-            attendance = (survey.len(), state.now_ms());
+        let statuses = state.peer_statuses().await;
+        if responders.0 != statuses.len() {
+            responders = (statuses.len(), state.now_ms());
         }
-        let own = &survey[&state.config.node.id];
-        let chosen = survey.values().find(|node| is_chosen(state, &survey, node));
+        let own = &statuses[&state.config.node.id];
+        let chosen = statuses.values().find(|node| is_chosen(state, &statuses, node));
         if let Some(decision) = &state.record().decision {
             match chosen {
                 Some(node) if node.promoted_cluster_id == own.promoted_cluster_id => {
@@ -67,9 +67,9 @@ pub(super) async fn agree(state: &StandbyState) -> Result<PromotionDecision, Sta
             }
             state.ordered.run_until_cancelled(tokio::time::sleep(IDLE_PAUSE)).await;
             continue;
-        } else if own.is_open && own.order.is_some() && !adopt(state, &survey).await? {
-            let has_waited = state.now_ms() - attendance.1 >= ABSENCE_MS_MAX;
-            match decide(state, survey, has_waited).await {
+        } else if own.is_open && own.order.is_some() && !adopt(state, &statuses).await? {
+            let has_waited = state.now_ms() - responders.1 >= ABSENCE_MS_MAX;
+            match decide(state, statuses, has_waited).await {
                 Ok(decision) => _ = store(state, decision).await?,
                 Err(why) => *state.waits_for.lock() = why,
             }
@@ -80,17 +80,17 @@ pub(super) async fn agree(state: &StandbyState) -> Result<PromotionDecision, Sta
 
 /// Whether the decision that `node` has stored is final: a majority has stored it, or the node has executed
 /// it.
-fn is_chosen(state: &StandbyState, survey: &Survey, node: &SurveyResponse) -> bool {
+fn is_chosen(state: &StandbyState, statuses: &PeerStatuses, node: &SurveyResponse) -> bool {
     let cluster = &node.promoted_cluster_id;
-    let count = survey.values().filter(|other| other.promoted_cluster_id == *cluster).count();
+    let count = statuses.values().filter(|other| other.promoted_cluster_id == *cluster).count();
     !cluster.is_empty() && (node.is_member || count * 2 > state.siblings.len() + 1)
 }
 
 /// Fetches and stores a sibling's decision. Returns `false` if no sibling has one that this node could store.
 /// A decision that could not be read counts as `true`, so that this node does not make a competing one.
-async fn adopt(state: &StandbyState, survey: &Survey) -> Result<bool, StandbyError> {
+async fn adopt(state: &StandbyState, statuses: &PeerStatuses) -> Result<bool, StandbyError> {
     let mut is_any_unread = false;
-    for (id, node) in survey.iter().filter(|(_, node)| !node.promoted_cluster_id.is_empty()) {
+    for (id, node) in statuses.iter().filter(|(_, node)| !node.promoted_cluster_id.is_empty()) {
         let Some(mut client) = state.siblings.get(id).cloned() else { continue };
         let read = client.read_promotion(ReadPromotionRequest {});
         let Ok(Ok(decision)) = tokio::time::timeout(decision::READ_DEADLINE, read).await else {
@@ -100,7 +100,7 @@ async fn adopt(state: &StandbyState, survey: &Survey) -> Result<bool, StandbyErr
         if store(state, decision.into_inner()).await? {
             return Ok(true);
         }
-        if is_chosen(state, survey, node) {
+        if is_chosen(state, statuses, node) {
             return Err(LEFT_OUT);
         }
     }
@@ -111,27 +111,27 @@ async fn adopt(state: &StandbyState, survey: &Survey) -> Result<bool, StandbyErr
 /// operators what the promotion is waiting for.
 async fn decide(
     state: &StandbyState,
-    mut survey: Survey,
+    mut statuses: PeerStatuses,
     has_waited: bool,
 ) -> Result<PromotionDecision, String> {
-    survey.retain(|_, node| node.promoted_cluster_id.is_empty());
-    decision::check_majorities(state, &survey)?;
+    statuses.retain(|_, node| node.promoted_cluster_id.is_empty());
+    decision::check_majorities(state, &statuses)?;
     let is_forced = state.record().order.is_some_and(|order| order.is_forced);
-    match decision::absent_nodes(state, &survey).first() {
+    match decision::absent_nodes(state, &statuses).first() {
         Some(node) if !is_forced => {
             return Err(format!("standby {node} does not answer: start it, or repeat this with --force"));
         }
         Some(node) if !has_waited => return Err(format!("standby {node} does not answer")),
         _ => {}
     }
-    let furthest = decision::furthest(&survey);
+    let most_advanced = decision::most_advanced(&statuses);
     let mut digests = BTreeMap::new();
-    for (id, node) in &survey {
+    for (id, node) in &statuses {
         if !node.is_open || node.order.is_none() {
             return Err(format!("standby {id} opens its replicas, or has a damaged one"));
         }
         if let Some(behind) =
-            node.positions.iter().find(|one| one.next_index < furthest[&one.group].next_index)
+            node.positions.iter().find(|one| one.next_index < most_advanced[&one.group].next_index)
         {
             return Err(format!("standby {id} takes the rest of group {} from the others", behind.group));
         }
@@ -142,11 +142,11 @@ async fn decide(
             return Err(format!("standby {id} has another history of group {} than the others", other.group));
         }
     }
-    match survey.keys().next() {
+    match statuses.keys().next() {
         Some(lowest) if *lowest != state.config.node.id => {
             Err(format!("standby {lowest} compares the shards"))
         }
-        _ => decision::make(state, &survey).await,
+        _ => decision::make(state, &statuses).await,
     }
 }
 
@@ -158,10 +158,11 @@ async fn store(state: &StandbyState, decision: PromotionDecision) -> Result<bool
     let replicas = state.all_replicas();
     let _intakes = join_all(replicas.iter().map(|replica| replica.intake.lock())).await;
     let here: BTreeMap<_, _> = state.positions().iter().map(|one| (one.group, one.next_index)).collect();
-    let is_level = plan.groups.iter().zip(&decision.next_indexes).all(|(group, next_index)| {
+    let has_caught_up = plan.groups.iter().zip(&decision.next_indexes).all(|(group, next_index)| {
         group.replicas.iter().all(|row| row.1 != own) || here.get(&group.group) == Some(next_index)
     });
-    let fits = is_level && plan.node(own).is_some_and(|row| row.store_id == state.identity_store.store_id());
+    let fits =
+        has_caught_up && plan.node(own).is_some_and(|row| row.store_id == state.identity_store.store_id());
     if fits {
         state.change_record(|record| record.decision = Some(decision))?;
     }
@@ -169,7 +170,7 @@ async fn store(state: &StandbyState, decision: PromotionDecision) -> Result<bool
 }
 
 /// Executes the decision, which makes this disk a member of the new cluster.
-pub(super) async fn carry_out(
+pub(super) async fn execute(
     state: &StandbyState,
     groups: &Groups,
     decision: &PromotionDecision,

@@ -98,7 +98,7 @@ pub(super) async fn keep_open(state: &StandbyState, groups: &Arc<Groups>, health
     let mut loaded_rules = None;
     let mut has_had_copy = false;
     loop {
-        if drop_abandoned(state, groups).await.is_some() {
+        if drop_diverged(state, groups).await.is_some() {
             add_new(state);
             join_all(state.all_replicas().iter().map(|replica| check(state, groups, replica))).await;
         }
@@ -115,7 +115,7 @@ pub(super) async fn keep_open(state: &StandbyState, groups: &Arc<Groups>, health
         let lag_ms = state.own_lag().lag_ms;
         has_had_copy |= lag_ms.is_some();
         if has_had_copy {
-            health.set_unready_reason(own_trouble(state, lag_ms).map(str::to_owned));
+            health.set_unready_reason(unready_reason(state, lag_ms).map(str::to_owned));
         }
         if state.wal.quarantined().node.is_some() && state.own_lag().lag_ms.is_some() {
             // A failure is ignored, because the next iteration retries.
@@ -127,7 +127,7 @@ pub(super) async fn keep_open(state: &StandbyState, groups: &Arc<Groups>, health
 
 /// The reason why this standby is not ready, if any. Losing the first region is no such reason, because that
 /// is when operators must be able to reach the standby.
-fn own_trouble(state: &StandbyState, lag_ms: Option<u64>) -> Option<&'static str> {
+fn unready_reason(state: &StandbyState, lag_ms: Option<u64>) -> Option<&'static str> {
     let sees_first_region = state.all_replicas().iter().all(|one| one.lag.lock().is_led(state.now_ms()));
     if state.wal.is_full() {
         Some("the disk of this standby is full")
@@ -141,11 +141,11 @@ fn own_trouble(state: &StandbyState, lag_ms: Option<u64>) -> Option<&'static str
 /// Deletes the replicas that have diverged from the first region. If the catalog has diverged, all shards are
 /// deleted before it, because the first region may not have them any more. Returns `None` if some replicas
 /// must wait for the next attempt.
-async fn drop_abandoned(state: &StandbyState, groups: &Groups) -> Option<()> {
+async fn drop_diverged(state: &StandbyState, groups: &Groups) -> Option<()> {
     let all = state.all_replicas();
-    let is_abandoned = |replica: &StandbyReplica| replica.lag.lock().is_abandoned();
-    let takes_all = all.iter().any(|replica| replica.group == CATALOG && is_abandoned(replica));
-    for replica in all.iter().rev().filter(|replica| takes_all || is_abandoned(replica)) {
+    let has_diverged = |replica: &StandbyReplica| replica.lag.lock().has_diverged();
+    let takes_all = all.iter().any(|replica| replica.group == CATALOG && has_diverged(replica));
+    for replica in all.iter().rev().filter(|replica| takes_all || has_diverged(replica)) {
         let group_id = replica.group;
         let _intake = replica.intake.try_lock().ok()?;
         if state.record().decision.is_some() {

@@ -27,14 +27,14 @@ use crate::status::{self, Reason};
 struct StandbyApi(Arc<StandbyState>);
 
 pub(super) fn peer_routes(state: &Arc<StandbyState>) -> Routes {
-    refusing_others(Routes::new(RegionServer::new(StandbyApi(Arc::clone(state)))))
+    reject_other_calls(Routes::new(RegionServer::new(StandbyApi(Arc::clone(state)))))
 }
 
 pub(super) fn client_routes(state: &Arc<StandbyState>) -> Routes {
-    refusing_others(Routes::new(StandbyServer::new(StandbyApi(Arc::clone(state)))))
+    reject_other_calls(Routes::new(StandbyServer::new(StandbyApi(Arc::clone(state)))))
 }
 
-fn refusing_others(routes: Routes) -> Routes {
+fn reject_other_calls(routes: Routes) -> Routes {
     let refuse = async || {
         status::unavailable("this node is a standby: it serves clients after `phalanx cluster promote`")
             .into_http::<axum::body::Body>()
@@ -72,11 +72,11 @@ impl Standby for StandbyApi {
     ) -> Result<Response<v1::GetStandbysResponse>, Status> {
         self.admit(&Caller::from_request(Listener::Client, &request)?, &authorize::GET_STANDBYS)?;
         let state = &self.0;
-        let survey = state.survey().await;
+        let statuses = state.peer_statuses().await;
         let nodes = state.config.members().into_iter().map(|member| v1::StandbyNode {
             node: member.id,
             peer_address: member.peer,
-            lag_ms: survey.get(&member.id).and_then(lag_ms_of),
+            lag_ms: statuses.get(&member.id).and_then(lag_ms_of),
         });
         let mut problems: Vec<String> =
             state.failures.lock().iter().map(|(address, why)| format!("{address}: {why}")).collect();
@@ -110,9 +110,9 @@ impl Standby for StandbyApi {
             if !own.is_open || !(force || own.sees_first_region) {
                 tokio::time::sleep(Duration::from_millis(unsure_ms)).await;
             }
-            let survey = state.survey().await;
-            decision::check_majorities(state, &survey).map_err(refusal)?;
-            let report = decision::rehearse(state, &survey).await.map_err(status::unavailable)?;
+            let statuses = state.peer_statuses().await;
+            decision::check_majorities(state, &statuses).map_err(refusal)?;
+            let report = decision::dry_run_report(state, &statuses).await.map_err(status::unavailable)?;
             if dry_run {
                 return Ok(Response::new(report));
             }

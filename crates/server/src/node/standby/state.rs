@@ -33,7 +33,7 @@ use crate::routing::standbys::MESSAGE_BYTES_MAX;
 const SURVEY_DEADLINE: Duration = Duration::from_secs(2);
 
 /// The status of each standby node that has responded, including this one.
-pub(super) type Survey = BTreeMap<NodeId, SurveyResponse>;
+pub(super) type PeerStatuses = BTreeMap<NodeId, SurveyResponse>;
 
 pub(super) struct StandbyState {
     pub config: NodeConfig,
@@ -172,7 +172,7 @@ impl StandbyState {
                 digest: group.digest_before(next_index),
                 ..group.position()
             };
-            Some(position).filter(|_| !lag.is_abandoned())
+            Some(position).filter(|_| !lag.has_diverged())
         };
         self.all_replicas().iter().filter_map(position_of).collect()
     }
@@ -225,7 +225,7 @@ impl StandbyState {
 
     /// Collects the statuses of all standbys, and forwards the promotion order if there is one. Siblings that
     /// do not respond are omitted.
-    pub(super) async fn survey(&self) -> Survey {
+    pub(super) async fn peer_statuses(&self) -> PeerStatuses {
         let record = self.record();
         let request = &SurveyRequest { layout: record.layout.clone(), order: record.order };
         let asked_ms = self.now_ms();
@@ -235,12 +235,12 @@ impl StandbyState {
             let response = response.ok()?.ok()?.into_inner();
             response.node.as_ref().is_none_or(|row| row.node == *node).then_some((*node, response))
         });
-        let mut survey: Survey = join_all(asked).await.into_iter().flatten().collect();
+        let mut statuses: PeerStatuses = join_all(asked).await.into_iter().flatten().collect();
         let waited_ms = self.now_ms().abs_diff(asked_ms);
-        for position in survey.values_mut().flat_map(|node| &mut node.positions) {
+        for position in statuses.values_mut().flat_map(|node| &mut node.positions) {
             position.lag_ms = position.lag_ms.map(|lag_ms| lag_ms.saturating_add(waited_ms));
         }
-        survey.insert(self.config.node.id, self.describe());
-        survey
+        statuses.insert(self.config.node.id, self.describe());
+        statuses
     }
 }
