@@ -122,7 +122,8 @@ fn find(place: Place, key: &str) -> Option<&'static Keys> {
 mod tests {
     use super::*;
 
-    const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/protocols/rabbitmq-arguments.md");
+    const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/protocols/rabbitmq.md");
+    const TABLE_HEADER: &str = "| Key | Set on | Effect |\n|---|---|---|\n";
 
     fn row(keys: &Keys) -> String {
         let prefix = if matches!(keys.places[0], Place::Queue | Place::QuorumQueue) { "x-" } else { "" };
@@ -136,7 +137,7 @@ mod tests {
             Place::Consumer => "consumer",
         });
         format!(
-            "| {} | {} | {} |\n",
+            "| {} | {} | {} |",
             names.join(", "),
             Vec::from_iter(places).join(", "),
             keys.effect.text("RabbitMQ")
@@ -146,10 +147,11 @@ mod tests {
     #[test]
     fn the_guide_has_the_table_of_the_code() {
         let page = std::fs::read_to_string(PAGE).unwrap();
-        let (head, rows) = page.split_once("---|\n").unwrap();
-        let expected: String = TABLE.iter().map(row).collect();
+        let (head, rest) = page.split_once(TABLE_HEADER).unwrap();
+        let (rows, tail) = rest.split_once("\n\n").unwrap();
+        let expected = Vec::from_iter(TABLE.iter().map(row)).join("\n");
         if std::env::var_os("PHALANX_GOLDEN").is_some() {
-            return std::fs::write(PAGE, format!("{head}---|\n{expected}")).unwrap();
+            return std::fs::write(PAGE, format!("{head}{TABLE_HEADER}{expected}\n\n{tail}")).unwrap();
         }
         assert_eq!(rows, expected, "run this test with PHALANX_GOLDEN=add");
     }

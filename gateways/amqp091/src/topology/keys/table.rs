@@ -5,7 +5,7 @@ use phalanx_gateway::SettingEffect::{AsInOriginal, Different, Irrelevant, Own, R
 use super::Keys;
 use super::Place::{Binding, Consumer, Exchange, Policy, Queue, QuorumQueue};
 
-const SEE_DIFFERENCES: &str = "see [what differs](rabbitmq.md#what-differs)";
+const SEE_DIFFERENCES: &str = "see [what differs](#what-differs)";
 
 pub(super) const TABLE: &[Keys] = &[
     Keys { names: &["message-ttl"], places: &[Queue, Policy], effect: Different(SEE_DIFFERENCES) },
@@ -13,7 +13,7 @@ pub(super) const TABLE: &[Keys] = &[
     Keys {
         names: &["max-length", "max-length-bytes"],
         places: &[Queue, Policy],
-        effect: Different("with parts, 0 counts as 1. See [length limits](rabbitmq.md#length-limits)"),
+        effect: Different("0 counts as 1 in a partitioned queue. See [length limits](#length-limits)"),
     },
     Keys { names: &["overflow"], places: &[Queue, Policy], effect: Different(SEE_DIFFERENCES) },
     Keys {
@@ -29,29 +29,21 @@ pub(super) const TABLE: &[Keys] = &[
     Keys {
         names: &["delivery-limit"],
         places: &[QuorumQueue, Policy],
-        effect: Different("see [what differs](rabbitmq.md#what-differs). The default is 20"),
+        effect: Different("see [what differs](#what-differs). The default is 20"),
     },
     Keys {
         names: &["delayed-retry-type", "delayed-retry-min", "delayed-retry-max"],
         places: &[Queue, Policy],
-        effect: Different("see [delayed retry](rabbitmq.md#delayed-retry)"),
+        effect: Different("see [delayed retry](#delayed-retry)"),
     },
     Keys { names: &["consumer-timeout"], places: &[Queue, Policy], effect: AsInOriginal },
     Keys { names: &["queue-type"], places: &[Queue], effect: Different("`stream` is refused") },
-    Keys {
-        names: &["max-priority"],
-        places: &[Queue],
-        effect: Different(
-            "it ends at 31 below level 10. Without it, a quorum queue has the order of RabbitMQ 4.2: \
-             two messages with a priority from 5 on, then the oldest. Below feature level 9 the priorities \
-             are strict",
-        ),
-    },
+    Keys { names: &["max-priority"], places: &[Queue], effect: Different("see [priorities](#priorities)") },
     Keys { names: &["single-active-consumer"], places: &[Queue], effect: Different(SEE_DIFFERENCES) },
     Keys {
         names: &["phalanx-parts"],
         places: &[Queue],
-        effect: Own("only in Phalanx: makes a [partitioned queue](../guide/partitioned-queues.md)"),
+        effect: Own("only in Phalanx: creates a [partitioned queue](../guide/partitioned-queues.md)"),
     },
     Keys { names: &["message-deduplication"], places: &[Queue], effect: AsInOriginal },
     Keys {
