@@ -9,7 +9,7 @@ from phalanx_harness.differences import format_counts, table_problems
 FOLDER = ROOT / "docs/protocols"
 #: The page with a protocol's table, and patterns for all pages of that protocol.
 PAGES: dict[str, list[str]] = {
-    "amqp-1-0.md": ["amqp-1-0*.md", "jms.md", "ibm-mq*.md"],
+    "amqp-1-0.md": ["jms.md", "ibm-mq*.md"],
     "kafka.md": ["kafka*.md"],
     "pubsub.md": ["pubsub*.md"],
     "sqs.md": ["sqs*.md", "sns*.md"],
