@@ -1,5 +1,5 @@
 # Three nodes on three machines, with TLS, access rules and all gateways. It needs no operator.
-# First make the two secrets, and set the storage class in strict.yaml: docs/operating/kustomize.md.
+# First make the two secrets, and set the storage class in strict.yaml: docs/operating/kubernetes.md#kustomize.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: phalanx
