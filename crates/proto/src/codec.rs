@@ -100,7 +100,7 @@ pub fn check(data: &[u8], shape: &Shape) -> Result<(), Status> {
     if subtract_parts(data, shape, &mut left, DEPTH_MAX).is_some() {
         return Ok(());
     }
-    Err(Status::invalid_argument("the request has more parts than its size is worth: send fewer at a time"))
+    Err(Status::invalid_argument("the request has too many parts for its size: send fewer at a time"))
 }
 
 /// Subtracts the memory that a message's submessages need from `left`. Returns `None` if that is not enough.

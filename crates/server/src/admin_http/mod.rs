@@ -60,7 +60,7 @@ impl Health {
                 log_stall: Duration::ZERO,
                 log_heartbeat: 0,
             }),
-            unready_reason: Mutex::new(Some("it joins its cluster, or opens the catalog".to_owned())),
+            unready_reason: Mutex::new(Some("it is joining its cluster, or opening the catalog".to_owned())),
             is_stopping: AtomicBool::new(false),
             failure: Mutex::new(None),
         })

@@ -64,7 +64,8 @@ pub fn to_status(principal: &Principal, denied: &Denied, target: &Target<'_>) ->
         Principal::Named(_) | Principal::Vouched(_) => format!("{} may not {what} {whom}", principal.name()),
         Principal::Anonymous => {
             format!(
-                "who says no name may not {what} {whom}: give a certificate, a user name and a password, or a token"
+                "a caller who says no name may not {what} {whom}: give a certificate, a user name and a \
+                 password, or a token"
             )
         }
     };

@@ -68,7 +68,7 @@ impl Cut {
             };
             match taken {
                 Err(error) if status::is_transient(&error) && Instant::now() < until => {
-                    tracing::debug!(message = error.message(), "the cut of a backup is tried again");
+                    tracing::debug!(message = error.message(), "retrying the consistent cut of a backup");
                     // Add jitter, so that two backups that have collided do not collide again.
                     let spread = state.clock.monotonic().subsec_micros() % 1_000;
                     tokio::time::sleep(RETRY_PAUSE + RETRY_PAUSE * spread / 1_000).await;

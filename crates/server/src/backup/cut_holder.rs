@@ -124,5 +124,5 @@ async fn confirm_leadership(state: &NodeState, id: RaftGroupId) -> Result<Arc<Gr
 
 async fn within<T>(limit_ms: u64, step: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
     let outcome = tokio::time::timeout(Duration::from_millis(limit_ms), step).await;
-    outcome.unwrap_or_else(|_| Err(status::unavailable("the shards did not stand still together in time")))
+    outcome.unwrap_or_else(|_| Err(status::unavailable("the shards could not all be paused in time")))
 }

@@ -279,7 +279,7 @@ impl Recovery {
     ) -> Result<Result<Vec<ReplicaId>, String>, RecoverError> {
         let mut newest = None::<(NodeId, OfflineReplica)>;
         let mut usable = Vec::new();
-        let mut why = "no disk has anything of it".to_owned();
+        let mut why = "no disk has any data of this group".to_owned();
         for disk in &self.disks {
             match disk.open_replica(group).await {
                 Some(Err(OpenError::Storage { source: phalanx_storage::Error::DiskFull { .. }, .. })) => {

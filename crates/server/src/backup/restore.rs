@@ -64,7 +64,7 @@ pub(crate) async fn restore(
     match outcome {
         Ok(response) => Ok(v1::RestoreBackupResponse { bytes: reader.bytes(), ..response }),
         Err(error) => {
-            tracing::warn!(message = error.message(), "a restore is given up");
+            tracing::warn!(message = error.message(), "aborting a restore");
             progress.give_up().await;
             Err(error)
         }

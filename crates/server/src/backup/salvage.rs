@@ -60,7 +60,8 @@ impl SalvagedQueues {
 
     /// The changed value of a row; `None` if it stays as it is.
     pub(super) fn change_row(&self, key: &Bytes, value: &Bytes) -> Result<Option<Bytes>, Status> {
-        let unreadable = |why: String| status::internal(format!("a row of what is left: {why}"));
+        let unreadable =
+            |why: String| status::internal(format!("a row of a recovered disk does not decode: {why}"));
         if let Some(entry) = decode_queue_entry(key, value).map_err(|error| unreadable(error.to_string()))? {
             let now = self.entry(&entry);
             return Ok((now != entry).then(|| now.encode_to_vec().into()));

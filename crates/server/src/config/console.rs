@@ -95,8 +95,8 @@ pub(super) fn check(config: &NodeConfig) -> Result<(), ConfigError> {
     let is_open = split_address(address).is_some() && !console.is_on_loopback();
     require(is_protected || !is_open, "console.access", || {
         format!(
-            "console.listen = {address:?} can be reached from elsewhere: that needs access.enabled and [tls]. \
-             Without them, keep it on loopback, or run `phalanx console` on your own machine"
+            "console.listen = {address:?} can be reached from elsewhere: that needs access.enabled and \
+             [tls]. Without them, keep it on loopback, or run `phalanx console` on your own machine"
         )
     })?;
     check_listener(config, "console.listen", address)

@@ -138,7 +138,7 @@ pub(super) fn check(access: &AccessSection) -> Result<(), ConfigError> {
     )?;
     rule(
         oidc.name_claim == NAME_CLAIM_DEFAULT || !oidc.name_prefix.is_empty(),
-        "name_prefix must be set, or a user of the issuer could pass for a subject of access.token_keys",
+        "name_prefix must be set, or a user of the issuer could impersonate a subject of access.token_keys",
     )
 }
 

@@ -115,7 +115,8 @@ pub(super) fn check_listener(config: &NodeConfig, key: &str, address: &str) -> R
         .ok_or_else(|| ConfigError::new("listen.address", format!("{key} = {address:?} is not host:port")))?;
     require(config.insecure || config.tls.is_enabled() || is_loopback(host), "listen.insecure", || {
         format!(
-            "{key} = {address:?} can be reached from elsewhere without TLS: give it certificates with [tls], or set insecure = true to allow that"
+            "{key} = {address:?} can be reached from elsewhere without TLS: give it certificates with [tls], \
+             or set insecure = true to allow that"
         )
     })
 }
@@ -157,8 +158,8 @@ fn check_access(config: &NodeConfig) -> Result<(), ConfigError> {
     };
     let is_named = access.administrators().any(can_prove);
     require(is_named || !access.password_file.as_os_str().is_empty(), "access.administrators", || {
-        "access.enabled, but nobody could prove to be an administrator: set access.password_file, or name a \
-         certificate in access.administrators and use [tls], or a token and set access.token_keys or \
+        "access.enabled, but nobody could authenticate as an administrator: set access.password_file, or \
+         name a certificate in access.administrators and use [tls], or a token and set access.token_keys or \
          access.oidc.issuer"
             .to_owned()
     })?;
@@ -283,7 +284,8 @@ fn check_sizes(config: &NodeConfig) -> Result<(), ConfigError> {
         "wal.segment_bytes",
         || {
             format!(
-                "wal.segment_bytes is {segment}, must be a multiple of {WAL_BLOCK_BYTES} from {WAL_SEGMENT_BYTES_MIN} to {WAL_SEGMENT_BYTES_MAX}"
+                "wal.segment_bytes is {segment}, must be a multiple of {WAL_BLOCK_BYTES} from \
+                 {WAL_SEGMENT_BYTES_MIN} to {WAL_SEGMENT_BYTES_MAX}"
             )
         },
     )?;
@@ -306,7 +308,8 @@ fn check_sizes(config: &NodeConfig) -> Result<(), ConfigError> {
     let record_max = segment / 2 - 2 * WAL_BLOCK_BYTES;
     require(limits.request_bytes + ENTRY_MARGIN_BYTES <= record_max, "wal.segment_bytes", || {
         format!(
-            "wal.segment_bytes is {segment}: its half must hold limits.request_bytes ({}) and {ENTRY_MARGIN_BYTES} more",
+            "wal.segment_bytes is {segment}: its half must hold limits.request_bytes ({}) and \
+             {ENTRY_MARGIN_BYTES} more",
             limits.request_bytes
         )
     })?;

@@ -114,7 +114,9 @@ async fn write_first_entry(state: &NodeState) {
             return;
         }
         match catalog.batcher.submit(command.clone()).await {
-            Ok(Reply::Rejected(rejection)) => tracing::error!(%rejection, "the catalog refuses its plan"),
+            Ok(Reply::Rejected(rejection)) => {
+                tracing::error!(%rejection, "the catalog rejected the cluster plan")
+            }
             Ok(_) => return,
             Err(error) => tracing::debug!(%error, "the catalog's first entry was not written"),
         }
@@ -185,7 +187,7 @@ async fn attempt_row(state: &NodeState, uid: QueueUid) -> AttemptResult {
         queue = entry.name,
         group_id = entry.group,
         message = error.message(),
-        "a queue's change waits"
+        "failed to apply a queue's change: will retry"
     );
     AttemptResult::Failed
 }

@@ -57,7 +57,7 @@ pub(crate) async fn resume(state: &NodeState, entry: &QueueEntry, moving: Migrat
     let closed_ms = state.catalog().clock.now_ms().saturating_sub(moving.begun_ms);
     let is_deleted = entry.state() == QueueState::Deleting;
     if is_deleted || closed_ms > CLOSED_MS_MAX {
-        let why = if is_deleted { "it was deleted" } else { "the shards did not manage it in time" };
+        let why = if is_deleted { "it was deleted" } else { "the shards did not complete the move in time" };
         return record_step(state, entry.uid, moving.id, MoveStep::GiveUp, why.to_owned()).await.map(drop);
     }
     let begun = record_step(state, entry.uid, 0, MoveStep::Begin, String::new()).await?;
@@ -87,7 +87,11 @@ pub(crate) async fn resume(state: &NodeState, entry: &QueueEntry, moving: Migrat
         }
         Err(error) if status::is_transient(&error) => Err(error),
         Err(error) => {
-            tracing::warn!(queue = entry.name, message = error.message(), "a queue stays on its shard");
+            tracing::warn!(
+                queue = entry.name,
+                message = error.message(),
+                "a move was aborted: the queue stays on its shard"
+            );
             let why = error.message().to_owned();
             record_step(state, entry.uid, moving.id, MoveStep::GiveUp, why).await.map(drop)
         }
@@ -284,7 +288,7 @@ pub(crate) async fn read_page_local(
         replica.group.checkpoint_now().await.map_err(failed)?;
     }
     let Some(&(uid, row_uid)) = queues.get(position.member as usize) else {
-        return Err(status::invalid("from", "is behind the last queue"));
+        return Err(status::invalid("from", "is beyond the last queue"));
     };
     let (start, end) = rows::queue_row_range(row_uid);
     let first = if position.after.is_empty() { start } else { [&position.after[..], &[0]].concat().into() };

@@ -69,7 +69,11 @@ pub async fn record_log_started(
                 identity_store.set_replica_record(ReplicaRecord { has_log: true, ..replica_record })
         {
             // The next start retries.
-            tracing::error!(group_id = replica_record.group, %error, "could not record that the new replica has a log");
+            tracing::error!(
+                group_id = replica_record.group,
+                %error,
+                "could not record that the new replica has a log"
+            );
         }
     };
     stop.run_until_cancelled(noted).await;
@@ -89,7 +93,7 @@ pub async fn acquire_vote(
                 group_id = replica_record.group,
                 replica = replica_record.replica,
                 why,
-                "the new replica has no vote yet"
+                "the new replica is not a voter yet"
             );
             tokio::time::sleep(VOTE_RETRY_PAUSE).await;
         }
@@ -113,7 +117,7 @@ async fn request_vote(
     identity: &Identity,
     replica_record: ReplicaRecord,
 ) -> Result<(), String> {
-    let leader = peers.ask_leader(replica_record.group).await.ok_or("nobody knows the leader")?;
+    let leader = peers.ask_leader(replica_record.group).await.ok_or("no node knows the group's leader")?;
     let channel = peers.channel(leader).ok_or("the leader has no address")?;
     let request = ReplaceReplicaRequest {
         group: replica_record.group,

@@ -235,8 +235,9 @@ impl ReplicaManager {
             if round.is_multiple_of(ROUNDS_PER_LOG_LINE) {
                 tracing::error!(
                     group_id = group,
-                    "the log of this replica is damaged and no majority of the others serves: nothing is given up until one does; if \
-                     their logs are damaged as well, restore one of them from a backup"
+                    "the log of this replica is damaged and no majority of the others serves: nothing is \
+                     given up until one does; if their logs are damaged as well, restore one of them from a \
+                     backup"
                 );
             }
             tokio::time::sleep(OPEN_RETRY).await;
@@ -355,7 +356,7 @@ async fn initialize_group(
         let pause = match group.initialize(members.clone()).await {
             Ok(()) => POLL_INTERVAL,
             Err(error) => {
-                tracing::warn!(group_id = group.id(), %error, "a new group was not founded yet");
+                tracing::warn!(group_id = group.id(), %error, "failed to initialize a new group: will retry");
                 INITIALIZE_RETRY
             }
         };

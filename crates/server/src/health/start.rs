@@ -24,10 +24,10 @@ impl NodeHealth {
             return Some(describe(damage));
         }
         if !self.history.lock().is_open {
-            return Some("it opens its replicas".to_owned());
+            return Some("it is opening its replicas".to_owned());
         }
         if !self.peers.has_probed() {
-            return Some("it looks for the other nodes".to_owned());
+            return Some("it is looking for the other nodes".to_owned());
         }
         let others = self.peers.others();
         if let Some((node, _)) = others.iter().find(|(_, peer)| peer.contact().owes_hello()) {
@@ -49,7 +49,7 @@ impl NodeHealth {
         }
         // Gateways reject every login until the rules are current, and some clients do not retry a login.
         let awaits_rules = self.access.check_rules_are_current().is_err() && self.can_be_served(CATALOG);
-        awaits_rules.then(|| "it waits for the current access rules".to_owned())
+        awaits_rules.then(|| "it is waiting for the current access rules".to_owned())
     }
 
     /// Whether a majority of a group's nodes respond. A group without a majority must not keep this node from

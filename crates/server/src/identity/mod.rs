@@ -126,8 +126,8 @@ pub enum IdentityError {
     },
     /// The content of the file is damaged. Nothing was changed.
     #[error(
-        "the identity file {path} is damaged ({why}); the node does not start with it. Restore the file from a backup, or wipe the \
-         data directory and replace the node as docs/operating describes"
+        "the identity file {path} is damaged ({why}); the node does not start with it. Restore the file from \
+         a backup, or wipe the data directory and replace the node as docs/operating describes"
     )]
     Damaged {
         /// The path of the file.
@@ -137,8 +137,8 @@ pub enum IdentityError {
     },
     /// Another cluster was restored from this disk, and may have delivered its messages already.
     #[error(
-        "what {dir} holds was taken for a new cluster with `phalanx cluster recover`: this node must not serve it again. Wipe the data directory \
-         to use the machine for another node"
+        "what {dir} holds was taken for a new cluster with `phalanx cluster recover`: this node must not \
+         serve it again. Wipe the data directory to use the machine for another node"
     )]
     Recovered {
         /// Data directory.
@@ -214,7 +214,11 @@ impl IdentityRecord {
                 FileContent::Valid(_) | FileContent::Missing => {}
                 FileContent::Damaged(why) => {
                     let file = dir.join(name);
-                    tracing::error!(file = %file.display(), why, "a copy of the identity is damaged: written anew from the other");
+                    tracing::error!(
+                        file = %file.display(),
+                        why,
+                        "a copy of the identity is damaged: restoring it from the other copy"
+                    );
                 }
             }
             self.write(disk, dir, name)?;
@@ -319,7 +323,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<IdentityRecord, &'static str> {
         return Err("not an identity file");
     }
     if field_at(8) as usize != body.len() {
-        return Err("cut, or longer than it says");
+        return Err("its length does not match its header");
     }
     if crc32c::crc32c_append(crc32c::crc32c(&header[..12]), body) != field_at(12) {
         return Err("checksum");

@@ -43,8 +43,8 @@ pub enum IdentityStoreError {
     Identity(#[from] IdentityError),
     /// There is a log, but no identity.
     #[error(
-        "{dir} holds a log but no identity file: it belonged to a node once. Restore the identity file, or wipe the data directory and replace the \
-         node as docs/operating/configuration.md describes"
+        "{dir} holds a log but no identity file: it belonged to a node once. Restore the identity file, or \
+         wipe the data directory and replace the node as docs/operating/configuration.md describes"
     )]
     LogWithoutIdentity {
         /// Data directory.
@@ -52,8 +52,9 @@ pub enum IdentityStoreError {
     },
     /// There is an identity, but no log.
     #[error(
-        "the log of group {group} in {dir} is gone although this node has taken part in it: starting without it could lose what it has \
-         acknowledged. Restore the wal directory, or wipe the data directory and replace the node as docs/operating/configuration.md describes"
+        "the log of group {group} in {dir} is gone although this node has taken part in it: starting without \
+         it could lose what it has acknowledged. Restore the wal directory, or wipe the data directory and \
+         replace the node as docs/operating/configuration.md describes"
     )]
     LogGone {
         /// Data directory.
@@ -317,7 +318,12 @@ impl IdentityStore {
         if let (Some(recorded), Some(shown)) = (recorded, read_id(&request.store_id))
             && recorded != shown
         {
-            tracing::warn!(node = request.node, %recorded, %shown, "a node came back with another disk: it is refused");
+            tracing::warn!(
+                node = request.node,
+                %recorded,
+                %shown,
+                "a node came back with another disk: it is refused"
+            );
         }
         HelloResponse {
             node: record.node,

@@ -54,7 +54,9 @@ impl BrowserTls {
         if self.reread_timer.is_due() {
             match read(&self.files).await {
                 Ok(config) => *self.config.lock() = config,
-                Err(error) => tracing::error!(%error, "the console's certificate in use is kept"),
+                Err(error) => {
+                    tracing::error!(%error, "failed to reload the console's certificate: the old one stays")
+                }
             }
         }
         let acceptor = TlsAcceptor::from(Arc::clone(&self.config.lock()));

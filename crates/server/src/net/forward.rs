@@ -236,7 +236,7 @@ fn request<T>(caller: &Caller, message: T) -> Result<Request<T>, Status> {
         return Err(status::internal("a forwarded request must not be forwarded again"));
     }
     let principal = MetadataValue::try_from(caller.principal.to_header())
-        .map_err(|_| status::unauthenticated("the caller's name cannot be carried to another node"))?;
+        .map_err(|_| status::unauthenticated("the caller's name cannot be forwarded to another node"))?;
     let mut request = Request::new(message);
     request.metadata_mut().insert(HOP_HEADER, MetadataValue::from_static("1"));
     request.metadata_mut().insert(PRINCIPAL_HEADER, principal);
@@ -273,8 +273,8 @@ fn unknown_call_error(remote: &RemoteLeader, error: &Status) -> Option<Status> {
     let is_unknown = error.code() == Code::Unimplemented && status::reason_of(error).is_none();
     is_unknown.then(|| {
         let why = format!(
-            "node {} leads, and its older version does not know this call: when all nodes run the new version, \
-             run `phalanx cluster upgrade`",
+            "node {} leads, and its older version does not know this call: when all nodes run the new \
+             version, run `phalanx cluster upgrade`",
             remote.node
         );
         status::new(Reason::Unsupported, why)

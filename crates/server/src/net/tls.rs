@@ -280,7 +280,7 @@ impl Tls {
                 }
                 error.to_string()
             }
-            Err(_) => format!("nothing was heard for {} s", HANDSHAKE_MAX.as_secs()),
+            Err(_) => format!("the handshake timed out after {} s", HANDSHAKE_MAX.as_secs()),
         };
         if let Some(silent) = self.failed_handshakes.admit() {
             tracing::info!(

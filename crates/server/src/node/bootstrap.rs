@@ -47,9 +47,10 @@ const ROUNDS_PER_LOG_LINE: u64 = 25;
 pub enum BootstrapError {
     /// The cluster knows this node id with a different disk.
     #[error(
-        "this disk is empty or new (store {own}), but node {node} of cluster {cluster} had store {recorded}: its data are gone, and it is refused \
-         under its old identity. The cluster goes on without it as long as a majority of each group's replicas is left. Put the old disk back, or, if it is \
-         gone for good, run `phalanx cluster replace {node}` and start this node again; do not wipe further nodes"
+        "this disk is empty or new (store {own}), but node {node} of cluster {cluster} had store {recorded}: \
+         its data are gone, and it is refused under its old identity. The cluster goes on without it as long \
+         as a majority of each group's replicas is left. Put the old disk back, or, if it is gone for good, \
+         run `phalanx cluster replace {node}` and start this node again; do not wipe further nodes"
     )]
     Wiped {
         /// This node's id.
@@ -63,8 +64,8 @@ pub enum BootstrapError {
     },
     /// The configured peers form a cluster that does not include this node.
     #[error(
-        "node {asked} belongs to cluster {cluster}, which does not know node {node}: check node.id and peers, or start it with \
-         --join to let it join as a new node"
+        "node {asked} belongs to cluster {cluster}, which does not know node {node}: check node.id and \
+         peers, or start it with --join to let it join as a new node"
     )]
     NotMember {
         /// This node's id.
@@ -111,7 +112,7 @@ pub enum BootstrapError {
         why: String,
     },
     /// This node could not store the cluster plan.
-    #[error("keep the plan of the new cluster: {0}")]
+    #[error("failed to store the plan of the new cluster: {0}")]
     StorePlan(String),
 }
 
@@ -158,7 +159,7 @@ impl Bootstrapper {
         loop {
             match self.join_unless_refused().await {
                 Err(error @ (NotAdmitted { .. } | Wiped { .. } | WrongNode { .. })) if is_pod => {
-                    tracing::error!(%error, "this node is refused: it asks again");
+                    tracing::error!(%error, "this node was rejected: retrying");
                     tokio::time::sleep(REFUSAL_PAUSE).await;
                 }
                 outcome => return outcome,
@@ -195,7 +196,7 @@ impl Bootstrapper {
             match self.ask_admission(channel, true).await? {
                 None => return Ok(()),
                 Some(why) if round.is_multiple_of(ROUNDS_PER_LOG_LINE) => {
-                    tracing::info!(address, why, "this node is empty and wants to join: it asks again");
+                    tracing::info!(address, why, "this empty node could not join yet: retrying");
                 }
                 Some(_) => {}
             }
@@ -218,13 +219,13 @@ impl Bootstrapper {
         let response =
             tokio::time::timeout(JOIN_DEADLINE, NodeClient::new(channel.clone()).join(request)).await;
         let response = match response {
-            Err(_) => return Ok(Some("no answer in time".to_owned())),
+            Err(_) => return Ok(Some("the request timed out".to_owned())),
             Ok(Err(status)) => match status.code() {
                 Code::InvalidArgument => {
                     return Err(BootstrapError::NotAdmitted { why: status.message().to_owned() });
                 }
                 Code::Unimplemented => {
-                    let why = "the address answers, but not as a node does: name the address where nodes come in (peer.listen)";
+                    let why = "the address is not a node's peer listener: use that node's peer.listen";
                     return Err(BootstrapError::NotAdmitted { why: why.to_owned() });
                 }
                 _ => return Ok(Some(status.message().to_owned())),
@@ -232,8 +233,8 @@ impl Bootstrapper {
             Ok(Ok(response)) => response.into_inner(),
         };
         let plan = response.plan.as_ref().and_then(ClusterPlan::from_proto);
-        let plan = plan.ok_or_else(|| BootstrapError::StorePlan("the answer is malformed".to_owned()))?;
-        tracing::info!(cluster = %plan.cluster, nodes = plan.nodes.len(), "was admitted to a cluster");
+        let plan = plan.ok_or_else(|| BootstrapError::StorePlan("the response is malformed".to_owned()))?;
+        tracing::info!(cluster = %plan.cluster, nodes = plan.nodes.len(), "joined a cluster");
         self.identity_store.store_joined_plan(&plan, response.since).map_err(BootstrapError::StorePlan)?;
         Ok(None)
     }
@@ -255,7 +256,7 @@ impl Bootstrapper {
         if !is_new && self.is_unexpected().await? {
             return Err(refused);
         }
-        tracing::warn!(asked, "this disk is new, and the catalog has no leader to admit it: it asks again");
+        tracing::warn!(asked, "this disk is new, and the catalog has no leader to admit it: retrying");
         Ok(())
     }
 
@@ -282,7 +283,7 @@ impl Bootstrapper {
             if round.is_multiple_of(ROUNDS_PER_LOG_LINE) {
                 tracing::info!(
                     ?missing,
-                    "this node is empty: a new cluster is founded only when all its nodes answer"
+                    "this node is empty: a new cluster is created only when all its nodes respond"
                 );
             }
             return Ok(());
@@ -295,7 +296,12 @@ impl Bootstrapper {
                 return self.join_existing(round).await;
             }
             let plan = self.plan(&responses);
-            tracing::info!(cluster = %plan.cluster, nodes = plan.nodes.len(), groups = plan.groups.len(), "founds a cluster");
+            tracing::info!(
+                cluster = %plan.cluster,
+                nodes = plan.nodes.len(),
+                groups = plan.groups.len(),
+                "creating a new cluster"
+            );
             self.identity_store.store_new_plan(&plan).map_err(BootstrapError::StorePlan)?;
         }
         Ok(())
@@ -356,7 +362,7 @@ impl Bootstrapper {
         }
         if stored_count < self.channels.len() && round.is_multiple_of(ROUNDS_PER_LOG_LINE) {
             let missing: Vec<_> = self.channels.keys().filter(|node| !responses.contains_key(node)).collect();
-            tracing::info!(?missing, "waits until all nodes of the new cluster have kept its plan");
+            tracing::info!(?missing, "waiting until all nodes of the new cluster have stored its plan");
         }
         Ok(stored_count == self.channels.len())
     }
@@ -374,7 +380,8 @@ impl Bootstrapper {
             if round.is_multiple_of(ROUNDS_PER_LOG_LINE) {
                 tracing::error!(
                     node = asked,
-                    "this node was wiped during the first start of the cluster; nothing was stored yet: wipe all nodes and start again"
+                    "this node was wiped during the first start of the cluster; nothing was stored yet: wipe \
+                     all nodes and start again"
                 );
             }
             return Ok(false);

@@ -63,7 +63,8 @@ fn log_change(verdict: &ClockComparison, was_wrong: bool) {
     } else if !verdict.is_right() && !was_wrong {
         tracing::warn!(
             ahead_ms = verdict.median_ms.saturating_neg(),
-            "the wall clock of this node is wrong by the median of all: it leads nothing until it agrees"
+            "the wall clock of this node differs from the cluster's median: it gives up its leaderships \
+             until the clock is corrected"
         );
     }
 }
@@ -78,7 +79,7 @@ async fn compare_clocks(state: &NodeState, wall_ms: u64, now: Duration) -> Optio
     let error_ms = u64::try_from(took.as_millis() / 2).unwrap_or(u64::MAX);
     if let Some(step) = time_of_day.update(wall_ms, now, verdict.median_ms.saturating_neg(), error_ms) {
         let by_ms = step.by_ms;
-        tracing::warn!(by_ms, "the clocks were set: deliver-at and schedules go by the new time of day");
+        tracing::warn!(by_ms, "the clocks were set: deliver-at and schedules follow the new time of day");
     }
     state.replicas().iter().for_each(|shard| shard.clock.set_wall_trusted(verdict.is_right()));
     Some(verdict)

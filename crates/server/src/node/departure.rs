@@ -79,9 +79,14 @@ impl Departure {
         }
         let resumed = async { set_own_state(&state, Life::Up).await.and_then(|()| self.store(None)) };
         match self.begun.run_until_cancelled(resumed).await {
-            Some(Ok(())) => tracing::info!("this node had begun to leave its cluster, and stays"),
+            Some(Ok(())) => {
+                tracing::info!("this node had begun to leave its cluster: the drain was cancelled")
+            }
             Some(Err(why)) => {
-                tracing::warn!(why, "this node had begun to leave its cluster, and cannot stay")
+                tracing::warn!(
+                    why,
+                    "this node had begun to leave its cluster, and the drain could not be cancelled"
+                )
             }
             None => {}
         }

@@ -102,7 +102,7 @@ impl Fencing {
         if let Some(successor) = responses.await.into_iter().flatten().next()
             && let Err(error) = note_replacement(&self.state, successor).await
         {
-            tracing::warn!(why = error.message(), "this disk does not say that its cluster was replaced");
+            tracing::warn!(why = error.message(), "failed to record on disk that this cluster was replaced");
         }
     }
 }

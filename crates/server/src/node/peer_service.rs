@@ -130,7 +130,7 @@ impl Node for NodeService {
         };
         let refusal = self.identity_store.store_new_plan(&plan).err().unwrap_or_default();
         if !refusal.is_empty() {
-            tracing::warn!(cluster = %plan.cluster, refusal, "refuses the plan of a cluster");
+            tracing::warn!(cluster = %plan.cluster, refusal, "rejected the plan of a new cluster");
         }
         Ok(Response::new(PrepareResponse { refusal }))
     }

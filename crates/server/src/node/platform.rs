@@ -180,7 +180,11 @@ fn open_engine(disk: &dyn Disk, config: &NodeConfig, dir: &Path) -> Result<Arc<d
     if let Some(quarantined) = quarantined {
         let kept = quarantined.path.display();
         let why = quarantined.why;
-        tracing::error!(%kept, why, "the checkpoint store is damaged and was set aside: its replicas are refilled from their peers");
+        tracing::error!(
+            %kept,
+            why,
+            "the checkpoint store is damaged and was set aside: its replicas are refilled from their peers"
+        );
     }
     Ok(engine)
 }

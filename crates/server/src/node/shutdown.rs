@@ -40,7 +40,7 @@ impl RunningNode {
             // This ends streams and long polls. Their clients find the new leaders through the other nodes.
             self.runtime.stop.cancel();
             if tokio::time::timeout(DRAIN_MAX, self.runtime.clients_done.cancelled()).await.is_err() {
-                tracing::info!("calls of clients are cut off");
+                tracing::info!("aborting client calls that did not finish in time");
             }
             let node = state.node();
             drop(state);

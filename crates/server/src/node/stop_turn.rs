@@ -29,7 +29,7 @@ impl RunningNode {
             let mut reported = None;
             while let Some(group) = self.try_turn_to_stop().await {
                 if reported.replace(group).is_none() {
-                    tracing::warn!(group_id = group, "the stop waits: it would cost this group its quorum");
+                    tracing::warn!(group_id = group, "shutdown is delayed: this group would lose its quorum");
                 }
                 tokio::time::sleep(RETRY_PAUSE + RETRY_STAGGER * rank).await;
             }

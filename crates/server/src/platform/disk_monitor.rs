@@ -144,13 +144,13 @@ impl DiskMonitor {
         let reserve_bytes_max = self.reserve_bytes_max;
         self.executor.blocking(Box::new(move || {
             let space = disk.space(&dir).unwrap_or_else(|error| {
-                tracing::debug!(%error, "how much space is free is not known");
+                tracing::debug!(%error, "failed to measure the free disk space");
                 None
             });
             let reserve_bytes =
                 space.map_or(0, |space| reserve_bytes_max.min(space.total_bytes / RESERVE_DIVISOR));
             let is_reserve_complete = engine.reserve_space(reserve_bytes).unwrap_or_else(|error| {
-                tracing::warn!(%error, "no disk space is kept back for checkpoints");
+                tracing::warn!(%error, "failed to reserve disk space for checkpoints");
                 true
             });
             let checkpoint_bytes = measures_store.then(|| engine.disk_bytes());
@@ -176,9 +176,9 @@ impl DiskMonitor {
                 %dir,
                 free_bytes,
                 min_bytes,
-                "the disk is nearly full: messages are refused until there is space, consumers go on"
+                "the disk is nearly full: sends are rejected until there is space; consumers keep working"
             ),
-            (true, false) => tracing::info!(%dir, free_bytes, "the disk has space again: messages are taken"),
+            (true, false) => tracing::info!(%dir, free_bytes, "the disk has space again: sends are accepted"),
             _ => {}
         }
     }

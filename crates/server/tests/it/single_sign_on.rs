@@ -152,7 +152,7 @@ async fn each_valid_token_has_its_own_roles_through_every_node() {
         (signer.sign(&with("exp", json!(1_000))), "expired"),
         (signer.sign(&with("aud", json!("other"))), "audience"),
         (signer.sign(&of_another_issuer), "not valid"),
-        (format!("{}.", unsigned(&json!({ "alg": "none" }), &good)), "no signed token"),
+        (format!("{}.", unsigned(&json!({ "alg": "none" }), &good)), "cannot be read"),
         (format!("{}.", unsigned(&json!({ "alg": "HS256" }), &good)), "signed by nobody"),
         (Signer::new("a").sign(&good), "signed by nobody"),
         // The file's keys prove names as before, but neither tokens of the issuer nor roles.

@@ -76,7 +76,7 @@ impl GuessThrottle {
         }
         let shared = self.history_of(attempt);
         let mut history = timeout(TURN_WAIT_MAX, shared.lock()).await.map_err(|_| {
-            status::overloaded("too many passwords are being tried for this user from here", GUESS_INTERVAL)
+            status::overloaded("too many login attempts for this user from this network", GUESS_INTERVAL)
         })?;
         // A client that retries an outdated password learns nothing new, and must not delay instances that
         // have the new one.

@@ -110,7 +110,8 @@ impl ClusterSecret {
         while text.pop_if(|last| matches!(last, b'\r' | b'\n')).is_some() {}
         if text.len() < CLUSTER_SECRET_BYTES_MIN {
             return Err(format!(
-                "it must have at least {CLUSTER_SECRET_BYTES_MIN} random bytes, as from `openssl rand -base64 32`"
+                "it must have at least {CLUSTER_SECRET_BYTES_MIN} random bytes, as from `openssl rand \
+                 -base64 32`"
             ));
         }
         Ok(Self(hmac::Key::new(hmac::HMAC_SHA256, &text)))

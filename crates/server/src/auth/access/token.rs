@@ -108,7 +108,7 @@ impl TokenVerifier {
             Ok(text) if text == self.current.lock().text => return,
             Ok(text) => text,
             Err(error) => {
-                return tracing::error!(%file, %error, "the keys for tokens that are in use are kept");
+                return tracing::error!(%file, %error, "failed to reload the token keys: the old ones stay");
             }
         };
         match read_keys(&text) {
@@ -118,7 +118,9 @@ impl TokenVerifier {
                 current.keys = keys;
                 tracing::info!(%file, "new keys for tokens are in use");
             }
-            Err(why) => tracing::error!(%file, why, "the keys for tokens that are in use are kept"),
+            Err(why) => {
+                tracing::error!(%file, why, "failed to reload the token keys: the old ones stay")
+            }
         }
     }
 }
@@ -231,13 +233,11 @@ pub(super) fn describe(error: &Error) -> String {
     match error.kind() {
         ErrorKind::ExpiredSignature => "it has expired".to_owned(),
         ErrorKind::ImmatureSignature => "it is not valid yet".to_owned(),
-        ErrorKind::InvalidAudience => {
-            "it is for somebody else: its audience is not that of this cluster".to_owned()
-        }
-        ErrorKind::InvalidIssuer => "it is not from the issuer that this cluster believes".to_owned(),
-        ErrorKind::MissingRequiredClaim(claim) => format!("it does not say `{claim}`"),
+        ErrorKind::InvalidAudience => "its audience is not that of this cluster".to_owned(),
+        ErrorKind::InvalidIssuer => "it is not from the issuer that this cluster trusts".to_owned(),
+        ErrorKind::MissingRequiredClaim(claim) => format!("it lacks the claim `{claim}`"),
         ErrorKind::InvalidClaimFormat(claim) => format!("its `{claim}` is malformed"),
-        _ => "it is no signed token that can be read".to_owned(),
+        _ => "it cannot be read as a signed token".to_owned(),
     }
 }
 

@@ -227,7 +227,7 @@ async fn catch_up(journal: &MoveJournal, destination: &mut Destination<'_>) -> R
             fewest = left;
             gained = Instant::now();
         } else if gained.elapsed() > GAIN_TIMEOUT {
-            return Err(MoveFailure::Final("it changes faster than the other shard can follow".to_owned()));
+            return Err(MoveFailure::Final("it changes faster than the other shard can catch up".to_owned()));
         }
     }
 }

@@ -117,7 +117,7 @@ async fn make_attempt(state: &NodeState, source: &Replica, asked: WantedMove) ->
     match outcome {
         Ok(()) => _ = record(state, wanted.step(MoveStep::Switch)).await.ok()?,
         Err(MoveFailure::Interrupted(why)) if wanted.migration.attempts < ATTEMPTS_MAX => {
-            tracing::info!(uid = wanted.uid, why, "a move begins again");
+            tracing::info!(uid = wanted.uid, why, "retrying a move");
             return None;
         }
         Err(MoveFailure::Interrupted(why) | MoveFailure::Final(why)) => give_up(state, wanted, why).await?,
@@ -126,7 +126,7 @@ async fn make_attempt(state: &NodeState, source: &Replica, asked: WantedMove) ->
 }
 
 async fn give_up(state: &NodeState, wanted: WantedMove, reason: String) -> Option<()> {
-    tracing::warn!(uid = wanted.uid, reason, "a queue stays on its shard");
+    tracing::warn!(uid = wanted.uid, reason, "a move was aborted: the queue stays on its shard");
     record(state, StepMove { reason, ..wanted.step(MoveStep::GiveUp) }).await.ok().map(drop)
 }
 

@@ -32,9 +32,12 @@ pub async fn run(state: Arc<NodeState>, zone: Arc<OnceLock<String>>) {
             if let Some(update) = update {
                 let command = Command::from(CommandKind::JoinNode(update));
                 match run_on_leader(&state, CATALOG, command, ANNOUNCE_DEADLINE).await {
-                    Ok(_) => tracing::info!("the cluster knows where this node is reached now"),
+                    Ok(_) => tracing::info!("updated this node's addresses in the catalog"),
                     Err(error) => {
-                        tracing::info!(message = error.message(), "this node's addresses are not known yet");
+                        tracing::info!(
+                            message = error.message(),
+                            "failed to update this node's addresses in the catalog: will retry"
+                        );
                     }
                 }
             }

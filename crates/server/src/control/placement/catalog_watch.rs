@@ -212,7 +212,7 @@ async fn open(
         has_log: false,
         is_removed: false,
     })?;
-    tracing::info!(group_id = group, replica, "a replica is moved here");
+    tracing::info!(group_id = group, replica, "opening a replica that was assigned to this node");
     let opened = replica_manager.open(&HostedReplica { group, replica, committed_at_start: 0 }).await?;
     state.replicas.write().insert(group, Arc::clone(&opened));
     tasks.spawn(replica_tasks::run(Arc::clone(state), opened));
@@ -248,7 +248,7 @@ async fn close_and_remove(
         }
     };
     if tokio::time::timeout(RELEASE_TIMEOUT, let_go).await.is_err() {
-        tracing::warn!(group_id = group, "something still holds a replica that has left");
+        tracing::warn!(group_id = group, "a removed replica is still in use");
     }
     delete_data(replica_manager, removed).await?;
     Ok(true)

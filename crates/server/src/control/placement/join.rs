@@ -74,7 +74,8 @@ fn version_problem(catalog: &Catalog, level: u32) -> Option<String> {
     let needed = catalog.level();
     (level < needed).then(|| {
         format!(
-            "this version knows feature level {level}, and the cluster uses level {needed}: start a newer version"
+            "this version knows feature level {level}, and the cluster uses level {needed}: start a newer \
+             version"
         )
     })
 }
@@ -99,14 +100,16 @@ pub fn refusal_reason(catalog: &Catalog, hello: &HelloRequest) -> Option<String>
     }
     if row.slots_above > hello.since {
         return Some(format!(
-            "another disk has taken the place of this one as node {node}: wipe the data directory before this machine joins again"
+            "another disk has taken the place of this one as node {node}: wipe the data directory before \
+             this machine joins again"
         ));
     }
     let is_same = row.slots_above == hello.since && read_id(&hello.store_id) == Some(row.disk_id);
     match row.state() {
         Life::Removed if is_same => Some(removal_notice(node)),
         Life::Lost if is_same => Some(format!(
-            "the disk of node {node} was given up with `phalanx cluster replace`: wipe the data directory, and the node takes its place again"
+            "the disk of node {node} was given up with `phalanx cluster replace`: wipe the data directory, \
+             and the node takes its place again"
         )),
         _ => None,
     }

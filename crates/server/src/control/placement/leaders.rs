@@ -162,7 +162,7 @@ async fn transfer(state: &NodeState, group: RaftGroupId, node: NodeId) -> bool {
     if let Err(error) = &outcome {
         // Balance is not essential, so a node that cannot lead at the moment does not block the other
         // transfers.
-        tracing::info!(group_id = group, node, message = error.message(), "leadership stays where it is");
+        tracing::info!(group_id = group, node, message = error.message(), "a leadership transfer failed");
     }
     outcome.is_ok()
 }

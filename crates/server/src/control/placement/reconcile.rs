@@ -83,12 +83,16 @@ async fn take_step(state: &NodeState, row: &GroupRow) {
         if arrange::request_step(state, arrange_request(state, row, 0)).await?.done {
             let confirm = CommandKind::ConfirmGroup(ConfirmGroup { group, epoch: row.epoch });
             propose(state, confirm).await?;
-            tracing::info!(group_id = group, epoch = row.epoch, "the replicas are on their nodes now");
+            tracing::info!(group_id = group, epoch = row.epoch, "the membership change is complete");
         }
         Ok::<_, Status>(())
     };
     if let Err(error) = stepped.await {
-        tracing::debug!(group_id = group, message = error.message(), "a change of replicas waits");
+        tracing::debug!(
+            group_id = group,
+            message = error.message(),
+            "a step of a membership change failed: will retry"
+        );
     }
 }
 
@@ -116,7 +120,7 @@ async fn write_next_change(state: &NodeState) -> bool {
     let command = match input.next_change() {
         Some(change) => {
             let nodes: Vec<NodeId> = change.replicas.iter().map(|replica| replica.node).collect();
-            tracing::info!(group_id = change.group, ?nodes, "replicas are to be on these nodes");
+            tracing::info!(group_id = change.group, ?nodes, "starting a membership change");
             CommandKind::PlaceGroup(change)
         }
         None if is_rebalance_requested(state)

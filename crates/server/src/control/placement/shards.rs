@@ -112,7 +112,7 @@ async fn open_if_replicated(state: &NodeState, shard: OpenShard) {
         return;
     }
     match run_on_leader(state, CATALOG, Command::from(CommandKind::OpenShard(shard)), RECORD_DEADLINE).await {
-        Ok(_) => tracing::info!(group_id, "a new shard takes queues"),
+        Ok(_) => tracing::info!(group_id, "a new shard is open for queues"),
         Err(error) => tracing::debug!(group_id, message = error.message(), "a new shard is not open yet"),
     }
 }

@@ -73,7 +73,7 @@ async fn run_as_leader(state: &NodeState, round: Duration) {
         for command in read_catalog(state, |catalog| decide(state, &mut planner, catalog, answers, may_move))
         {
             if let Err(error) = run_local(state.catalog(), CommandKind::BalanceQueues(command).into()).await {
-                tracing::debug!(message = error.message(), "the catalog refused a step of the balancer");
+                tracing::debug!(message = error.message(), "the catalog rejected a step of the balancer");
             }
         }
     }

@@ -240,7 +240,8 @@ impl ClientRoutes {
         if let Some((own, _)) = &self.clusters
             && request.headers().get_all(REPLACED_CLUSTER_HEADER).iter().any(|id| id == own.as_ref())
         {
-            let why = "this client has used the cluster that has replaced this one: remove this address";
+            let why =
+                "this cluster was replaced by one that this client has already used: remove this address";
             return Box::pin(std::future::ready(Ok(status::unavailable(why).into_http())));
         }
         if !self.access.is_enabled() {

@@ -251,7 +251,7 @@ impl BudgetedBody {
 }
 
 fn overloaded() -> Status {
-    status::overloaded("the node is taking in as many large requests as it may", status::RETRY_OVERLOAD)
+    status::overloaded("the node's memory for large requests is used up", status::RETRY_OVERLOAD)
 }
 
 impl http_body::Body for BudgetedBody {

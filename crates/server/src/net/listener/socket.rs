@@ -89,7 +89,7 @@ impl GuardedSocket {
 
     fn check_open(&mut self, cx: &mut Context<'_>) -> std::io::Result<()> {
         if !self.socket.client.connection.may_stay() {
-            tracing::warn!("a client was cut off: it does not read its answers");
+            tracing::warn!("disconnected a client that does not read its responses");
             return Err(std::io::ErrorKind::TimedOut.into());
         }
         if self.socket.client.connection.has_grants() {
@@ -131,7 +131,7 @@ impl GuardedSocket {
             stall.as_mut().reset(end);
         }
         std::task::ready!(stall.as_mut().poll(cx));
-        tracing::warn!("a connection was cut: the other side reads nothing");
+        tracing::warn!("closed a connection because the remote side stopped reading");
         Poll::Ready(Err(std::io::ErrorKind::TimedOut.into()))
     }
 }

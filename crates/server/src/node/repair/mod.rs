@@ -120,7 +120,7 @@ impl Repairer {
                 }
             }
             // If the log has failed, its committer reports that.
-            Err(error) => tracing::debug!(%error, "a damaged segment stays in the log for now"),
+            Err(error) => tracing::debug!(%error, "failed to retire a damaged log segment: will retry"),
         }
     }
 

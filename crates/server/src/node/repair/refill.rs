@@ -67,7 +67,7 @@ impl Repairer {
         match catalog.write_catalog_anew().await {
             Ok(()) => _ = self.rows.remove(&catalog.replica()),
             Err(error) => {
-                tracing::debug!(%error, "the catalog's checkpoint stays damaged for now");
+                tracing::debug!(%error, "failed to rewrite the catalog's damaged checkpoint: will retry");
                 self.state.health.reported.report(CATALOG, ConditionKind::Unrepaired, why);
             }
         }

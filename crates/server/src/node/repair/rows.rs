@@ -179,7 +179,11 @@ impl DamagedRows {
                 }
                 Ok(RowState::Other(why)) => row.damage = RowDamage::Other(why),
                 Err(why) => {
-                    tracing::warn!(group_id = replica.id(), why, "a damaged row is looked at again later")
+                    tracing::warn!(
+                        group_id = replica.id(),
+                        why,
+                        "failed to examine a damaged row: will retry"
+                    )
                 }
             }
             row.next_try =
@@ -288,7 +292,12 @@ async fn save_remains(
     let shard = replica.id();
     let StoredPage { uid, first, .. } = incomplete.page;
     let saved = state.groups.on_disk(move |_, _| folder.save(shard, uid, first, &remains));
-    saved.await.inspect_err(|error| tracing::warn!(%error, "a damaged page stays as it is for now")).ok()
+    saved
+        .await
+        .inspect_err(
+            |error| tracing::warn!(%error, "failed to save the remains of a damaged page: will retry"),
+        )
+        .ok()
 }
 
 fn name_of(replica: &Replica, uid: QueueUid) -> QueueName {

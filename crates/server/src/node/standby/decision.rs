@@ -221,7 +221,7 @@ pub(super) async fn make(state: &StandbyState, statuses: &PeerStatuses) -> Resul
     let polled_indexes =
         report.groups.iter().map(|row| most_advanced.get(&row.group).map_or(0, |best| best.next_index));
     if !polled_indexes.eq(next_indexes.iter().copied()) {
-        return Err("a standby has found more entries".to_owned());
+        return Err("a standby received more entries during the comparison".to_owned());
     }
     let plan = new_plan(state, statuses);
     report.cluster_id = plan.cluster_id.clone();

@@ -177,7 +177,7 @@ impl Source {
             Err(_) => "no response in time".to_owned(),
         };
         if self.state.failures.lock().insert(self.address.clone(), why.clone()).is_none() {
-            tracing::warn!(address = self.address, why, "this standby gets nothing from a node");
+            tracing::warn!(address = self.address, why, "this standby failed to poll a node");
         }
         None
     }
@@ -260,7 +260,11 @@ impl Source {
         if let Err(error) = &outcome {
             failures.insert(subject, error.message().to_owned());
             if !was_failing {
-                tracing::warn!(group_id, why = error.message(), "a standby replica gets no further");
+                tracing::warn!(
+                    group_id,
+                    why = error.message(),
+                    "a standby replica failed to store replicated data"
+                );
             }
         }
         outcome.ok()

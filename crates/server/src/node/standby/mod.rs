@@ -52,7 +52,7 @@ pub enum StandbyError {
     #[error(transparent)]
     Identity(#[from] IdentityError),
     /// A replica could not be rewritten for the promotion.
-    #[error("promote a replica of this standby; if that keeps failing, replace the node's disk")]
+    #[error("failed to promote a replica of this standby; if that keeps failing, replace the node's disk")]
     Replica(#[from] phalanx_raft::OpenError),
     /// The data directory conflicts with the configuration, or with the state of the other nodes.
     #[error("{0}")]
@@ -75,7 +75,7 @@ pub(super) fn is_wanted(
             ));
         }
         if is_configured {
-            tracing::warn!("this region was promoted and follows nothing: remove cluster.standby_of");
+            tracing::warn!("this region was promoted and is no standby any more: remove cluster.standby_of");
         }
         return Ok(false);
     }

@@ -44,7 +44,7 @@ pub(super) async fn agree(state: &StandbyState) -> Result<PromotionDecision, Sta
                 drop(replica.intake.lock().await);
             }
             state.is_detached.store(true, Ordering::Release);
-            tracing::warn!("this standby is being promoted, and follows the first region no more");
+            tracing::warn!("this standby is being promoted, and has stopped following the first region");
             responders = (0, 0);
         }
         let statuses = state.peer_statuses().await;
@@ -59,7 +59,10 @@ pub(super) async fn agree(state: &StandbyState) -> Result<PromotionDecision, Sta
                     return Ok(decision.clone());
                 }
                 Some(_) => return Err(LEFT_OUT),
-                None => *state.waits_for.lock() = "most standbys have yet to store the decision".to_owned(),
+                None => {
+                    *state.waits_for.lock() =
+                        "a majority of the standbys has not stored the decision yet".to_owned()
+                }
             }
         } else if !state.ordered.is_cancelled() {
             if chosen.is_some() {
@@ -119,7 +122,7 @@ async fn decide(
     let is_forced = state.record().order.is_some_and(|order| order.is_forced);
     match decision::absent_nodes(state, &statuses).first() {
         Some(node) if !is_forced => {
-            return Err(format!("standby {node} does not answer: start it, or repeat this with --force"));
+            return Err(format!("standby {node} does not answer: start it, or retry with --force"));
         }
         Some(node) if !has_waited => return Err(format!("standby {node} does not answer")),
         _ => {}
@@ -128,23 +131,26 @@ async fn decide(
     let mut digests = BTreeMap::new();
     for (id, node) in &statuses {
         if !node.is_open || node.order.is_none() {
-            return Err(format!("standby {id} opens its replicas, or has a damaged one"));
+            return Err(format!("standby {id} is opening its replicas, or has a damaged one"));
         }
         if let Some(behind) =
             node.positions.iter().find(|one| one.next_index < most_advanced[&one.group].next_index)
         {
-            return Err(format!("standby {id} takes the rest of group {} from the others", behind.group));
+            return Err(format!(
+                "standby {id} is fetching missing entries of group {} from the others",
+                behind.group
+            ));
         }
         let mut differs = |one: &&ReplicaPosition| {
             one.digest.is_some_and(|digest| *digests.entry(one.group).or_insert(digest) != digest)
         };
         if let Some(other) = node.positions.iter().find(&mut differs) {
-            return Err(format!("standby {id} has another history of group {} than the others", other.group));
+            return Err(format!("standby {id} has diverged from the others in group {}", other.group));
         }
     }
     match statuses.keys().next() {
         Some(lowest) if *lowest != state.config.node.id => {
-            Err(format!("standby {lowest} compares the shards"))
+            Err(format!("standby {lowest} is comparing the shards"))
         }
         _ => decision::make(state, &statuses).await,
     }
@@ -175,7 +181,7 @@ pub(super) async fn execute(
     groups: &Groups,
     decision: &PromotionDecision,
 ) -> Result<(), StandbyError> {
-    *state.waits_for.lock() = "the standbys rewrite their replicas".to_owned();
+    *state.waits_for.lock() = "the standbys are rewriting their replicas".to_owned();
     let plan = &decision.plan.as_ref().and_then(ClusterPlan::from_proto).ok_or(MALFORMED)?;
     let changes = &Promotion::decode(decision.changes.clone()).map_err(|_| MALFORMED)?;
     let promoted = plan.groups.iter().zip(&decision.next_indexes).map(|(group, &next_index)| async move {

@@ -132,7 +132,7 @@ fn unready_reason(state: &StandbyState, lag_ms: Option<u64>) -> Option<&'static 
     if state.wal.is_full() {
         Some("the disk of this standby is full")
     } else if sees_first_region && lag_ms.is_none_or(|lag_ms| lag_ms > STANDBY_LAG_MS_MAX) {
-        Some("this standby is far behind a region that it reaches")
+        Some("this standby lags far behind, although the first region is reachable")
     } else {
         None
     }
@@ -153,13 +153,13 @@ async fn drop_diverged(state: &StandbyState, groups: &Groups) -> Option<()> {
         }
         tracing::error!(
             group_id,
-            "the first region has gone back to an earlier state: this copy is made anew"
+            "the first region has gone back to an earlier state: this replica is copied again"
         );
         replica.is_open.store(false, Ordering::Release);
         groups.close(group_id).await;
         let discarded = groups.discard(group_id, replica.replica).await;
         discarded
-            .inspect_err(|error| tracing::warn!(group_id, %error, "a standby replica stays for now"))
+            .inspect_err(|error| tracing::warn!(group_id, %error, "failed to discard a diverged replica"))
             .ok()?;
         state.replicas.lock().remove(&group_id);
     }

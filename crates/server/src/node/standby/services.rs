@@ -136,7 +136,10 @@ impl Region for StandbyApi {
     async fn follow(&self, request: Request<FollowRequest>) -> Result<Response<FollowResponse>, Status> {
         let state = &self.0;
         let request = request.into_inner();
-        let groups = state.groups.get().ok_or_else(|| status::unavailable("it follows no cluster yet"))?;
+        let groups = state
+            .groups
+            .get()
+            .ok_or_else(|| status::unavailable("this standby has not found the cluster to follow yet"))?;
         let layout = state.layout();
         if !request.cluster_id.is_empty() && request.cluster_id != layout.cluster_id {
             return Err(refusal("it follows another cluster"));
@@ -189,6 +192,11 @@ impl Region for StandbyApi {
         &self,
         _: Request<ReadPromotionRequest>,
     ) -> Result<Response<PromotionDecision>, Status> {
-        self.0.record().decision.clone().map(Response::new).ok_or_else(|| refusal("nothing is decided"))
+        self.0
+            .record()
+            .decision
+            .clone()
+            .map(Response::new)
+            .ok_or_else(|| refusal("no promotion has been decided"))
     }
 }

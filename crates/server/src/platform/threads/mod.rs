@@ -94,7 +94,7 @@ impl LogDriver for ThreadLogDriver {
             let end = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| commit_loop(&wal, &inner)));
             match end {
                 Ok(Ok(())) => {}
-                Ok(Err(error)) => fatal(format!("the log cannot go on: {error}")),
+                Ok(Err(error)) => fatal(format!("the write-ahead log has failed: {error}")),
                 Err(_) => fatal("the log's committer panicked".to_owned()),
             }
         });
@@ -224,7 +224,7 @@ impl ThreadExecutor {
 impl Executor for ThreadExecutor {
     fn blocking(&self, job: Job) {
         if self.jobs.send(job).is_err() {
-            tracing::error!("a blocking job was refused: its threads have ended");
+            tracing::error!("a blocking job was dropped: the executor's threads have ended");
         }
     }
 }

@@ -49,7 +49,7 @@ impl LogDriver for TaskLogDriver {
         wal.on_pending(Arc::new(move || waker.notify_one()));
         let task = tokio::spawn(async move {
             if let Err(error) = commit_loop(&wal, &pending, sync_time).await {
-                on_fatal(format!("the log cannot go on: {error}"));
+                on_fatal(format!("the write-ahead log has failed: {error}"));
             }
         });
         Box::new(CommitterTask { task: task.abort_handle(), since: Instant::now() })

@@ -42,7 +42,7 @@ fn name_of(claims: &Value, section: &OidcSection) -> Result<String, String> {
     let claim = section.name_claim.as_str();
     // Falling back to another claim would let a caller escape its own denials by leaving out a scope.
     let value = find(claims, claim).and_then(Value::as_str).filter(|value| !value.is_empty());
-    let value = value.ok_or_else(|| format!("it does not say `{claim}`"))?;
+    let value = value.ok_or_else(|| format!("it lacks the claim `{claim}`"))?;
     if claim == "email" && claims.get("email_verified").is_some_and(|verified| !is_true(verified)) {
         return Err("its `email` is not verified".to_owned());
     }
@@ -137,7 +137,7 @@ mod tests {
     #[test]
     fn a_token_whose_name_or_roles_are_in_doubt_is_refused() {
         for (claims, why) in [
-            (json!({ "email": null }), "does not say"),
+            (json!({ "email": null }), "lacks the claim"),
             (json!({ "email_verified": false }), "not verified"),
             (json!({ "email": "a".repeat(NAME_BYTES_MAX) }), "more than"),
             (json!({ "_claim_names": { "groups": "src1" } }), "left out"),
