@@ -1,16 +1,18 @@
-//! A standby over real gRPC: who may promote it and when, and what both sides show. The simulation has the
-//! faults.
+//! A standby region over real gRPC: who may promote it and when, and what both regions report. Faults are
+//! tested in the simulation.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use phalanx_client::{Access, AccessAction, AccessRule, Client, Error, PromoteMode, QueueSettings};
+use phalanx_client::{
+    Access, AccessAction, AccessRule, Client, Error, PromoteMode, Promotion, QueueSettings,
+};
 use phalanx_server::{RunningNode, StartError};
 use tokio::task::JoinHandle;
 
 use crate::access::{PASSWORD, user, with_access_rules};
 use crate::support::{TestCluster, eventually, http_get};
 
-/// Starts node 1 of `standby`. The task ends with its promotion.
+/// Starts node 1 of `standby` as a standby of `first`. The task ends when the node has been promoted.
 pub fn follow(first: &TestCluster, standby: &mut TestCluster) -> JoinHandle<Result<RunningNode, StartError>> {
     standby.config_mut(1).cluster.standby_of = first.config(1).peer.listen.clone();
     tokio::spawn(standby.start(1))
@@ -26,11 +28,99 @@ fn client_of(standby: &TestCluster, name: &str) -> Client {
     Client::builder().addresses([standby.client_address(1)]).user(name, PASSWORD).build().unwrap()
 }
 
+fn anonymous_client(region: &TestCluster) -> Client {
+    Client::builder().addresses([region.client_address(1)]).build().unwrap()
+}
+
+/// Two regions of one node each. The first has one message in the queue `orders`, on shard 1.
+struct Regions {
+    first: TestCluster,
+    standby: TestCluster,
+    /// The standby's startup, which ends with its promotion.
+    following: JoinHandle<Result<RunningNode, StartError>>,
+}
+
+impl Regions {
+    /// Starts both regions without access rules.
+    async fn start() -> Self {
+        let first = TestCluster::started(1).await;
+        let client = anonymous_client(&first);
+        Self::replicate(first, &client, TestCluster::new(1)).await
+    }
+
+    /// Sends the message and starts the standby. Returns when both regions report a lag that includes it.
+    async fn replicate(first: TestCluster, client: &Client, mut standby: TestCluster) -> Self {
+        client.admin().create_queue("orders", QueueSettings::default()).await.unwrap();
+        client.send("orders", ["a"]).await.unwrap();
+        let sent = Instant::now();
+        let following = follow(&first, &mut standby);
+        for side in [&first, &standby] {
+            let has_it = |lag: &f64| *lag < sent.elapsed().as_secs_f64();
+            eventually("the standby has the message", async || lag_metric(side).await.filter(has_it)).await;
+        }
+        // With the standby's record in a checkpoint, a restarted node knows the standby before any election.
+        first.node(1).state().catalog().group.checkpoint_now().await.unwrap();
+        Self { first, standby, following }
+    }
+
+    /// Stops the first region, and promotes the standby through `operator`.
+    async fn fail_over(&mut self, operator: &Client) -> Promotion {
+        self.first.stop_all().await;
+        let report = eventually("it is promoted", async || {
+            let report = operator.admin().promote(PromoteMode::Forced).await.ok();
+            report.filter(|report| report.waits_for.is_none())
+        })
+        .await;
+        let node = (&mut self.following).await.unwrap().unwrap();
+        self.standby.keep(1, node);
+        report
+    }
+
+    /// Restarts the first region. The standby is gone by then.
+    async fn lose_standby_and_restart(&mut self) {
+        self.first.stop_all().await;
+        self.following.abort();
+        drop((&mut self.following).await);
+        self.first.start_all().await;
+    }
+
+    async fn stop(mut self) {
+        self.following.abort();
+        self.first.stop_all().await;
+        self.standby.stop_all().await;
+    }
+}
+
+/// Waits until the standby knows that the first region is serving, which is an objection to a promotion.
+async fn wait_for_objection(operator: &Client) {
+    eventually("it sees the first region", async || {
+        operator.admin().promote(PromoteMode::DryRun).await.ok()?.objections.pop()
+    })
+    .await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_standby_is_promoted_by_the_copied_rules_once_the_first_region_is_gone() {
+async fn a_promotion_without_force_is_rejected_while_the_first_region_serves() {
+    let regions = Regions::start().await;
+    let operator = anonymous_client(&regions.standby);
+    wait_for_objection(&operator).await;
+    let refusal = operator.admin().promote(PromoteMode::Checked).await.unwrap_err();
+    assert!(refusal.to_string().contains("the first region serves"), "{refusal}");
+    regions.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_first_region_cannot_be_promoted() {
+    let regions = Regions::start().await;
+    let refusal = anonymous_client(&regions.first).admin().promote(PromoteMode::Forced).await.unwrap_err();
+    assert!(refusal.to_string().contains("is no standby"), "{refusal}");
+    regions.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_replicated_access_rules_decide_who_may_promote_when_the_first_region_is_gone() {
     let dir = tempfile::tempdir().unwrap();
-    let [mut first, mut standby] =
-        [(); 2].map(|()| with_access_rules(TestCluster::new(1), 1, dir.path(), ""));
+    let [mut first, standby] = [(); 2].map(|()| with_access_rules(TestCluster::new(1), 1, dir.path(), ""));
     first.start_all().await;
     let root = user(&first, 1, "administrator", PASSWORD).await.unwrap();
     for (name, actions) in [("user:ops", AccessAction::ALL.to_vec()), ("user:shop", vec![AccessAction::Send])]
@@ -39,56 +129,93 @@ async fn a_standby_is_promoted_by_the_copied_rules_once_the_first_region_is_gone
             Access { name: name.into(), rules: vec![AccessRule::everywhere(actions)], ..Access::default() };
         root.admin().put_access(access, Some(PASSWORD)).await.unwrap();
     }
-    root.admin().create_queue("orders", QueueSettings::default()).await.unwrap();
-    root.send("orders", ["a"]).await.unwrap();
-    let sent = std::time::Instant::now();
-    let promoted = follow(&first, &mut standby);
-    for side in [&first, &standby] {
-        let has_it = |lag: &f64| *lag < sent.elapsed().as_secs_f64();
-        eventually("the standby has the message", async || lag_metric(side).await.filter(has_it)).await;
-    }
-    let ops = client_of(&standby, "ops");
-    eventually("it sees the first region", async || {
-        ops.admin().promote(PromoteMode::DryRun).await.ok()?.objections.pop()
-    })
-    .await;
-    let refusal = ops.admin().promote(PromoteMode::Checked).await.unwrap_err();
-    assert!(refusal.to_string().contains("the first region serves"), "{refusal}");
-    let refusal = root.admin().promote(PromoteMode::Forced).await.unwrap_err();
-    assert!(refusal.to_string().contains("is no standby"), "{refusal}");
+    let mut regions = Regions::replicate(first, &root, standby).await;
+    let ops = client_of(&regions.standby, "ops");
+    wait_for_objection(&ops).await;
 
-    first.stop_all().await;
-    let denied = client_of(&standby, "shop").admin().promote(PromoteMode::Forced).await;
+    regions.first.stop_all().await;
+    let denied = client_of(&regions.standby, "shop").admin().promote(PromoteMode::Forced).await;
     assert!(matches!(denied, Err(Error::Denied { .. })), "{denied:?}");
-    let report = eventually("it is promoted", async || {
-        ops.admin().promote(PromoteMode::Forced).await.ok().filter(|report| report.waits_for.is_none())
-    })
-    .await;
-    standby.keep(1, promoted.await.unwrap().unwrap());
-    assert_ne!(report.cluster_id, report.former_cluster_id);
-    assert_eq!(ops.admin().promote(PromoteMode::Checked).await.unwrap().groups, report.groups);
-    assert_eq!(ops.receiver("orders").receive(9, Duration::ZERO).await.unwrap().len(), 1);
-    assert_eq!(ops.admin().standbys().await.unwrap().nodes, []);
+    regions.fail_over(&ops).await;
+    ops.admin().queue_info("orders").await.expect("the new cluster has the same users");
+    regions.stop().await;
+}
 
-    let refusal = first.start(1).await.err().unwrap();
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_promoted_standby_is_a_new_cluster_with_the_replicated_messages() {
+    let mut regions = Regions::start().await;
+    let operator = anonymous_client(&regions.standby);
+    let report = regions.fail_over(&operator).await;
+    assert_ne!(report.cluster_id, report.former_cluster_id);
+    assert_eq!(operator.receiver("orders").receive(9, Duration::ZERO).await.unwrap().len(), 1);
+    regions.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_retried_promotion_gets_the_same_report() {
+    let mut regions = Regions::start().await;
+    let operator = anonymous_client(&regions.standby);
+    let report = regions.fail_over(&operator).await;
+    assert_eq!(operator.admin().promote(PromoteMode::Checked).await.unwrap().groups, report.groups);
+    regions.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_promoted_standby_does_not_list_itself_as_a_standby() {
+    let mut regions = Regions::start().await;
+    let operator = anonymous_client(&regions.standby);
+    regions.fail_over(&operator).await;
+    assert_eq!(operator.admin().standbys().await.unwrap().nodes, []);
+    regions.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replaced_region_starts_again_only_after_its_marker_file_is_deleted() {
+    let mut regions = Regions::start().await;
+    let operator = anonymous_client(&regions.standby);
+    regions.fail_over(&operator).await;
+    let refusal = regions.first.start(1).await.err().unwrap();
     assert!(refusal.to_string().contains("was replaced"), "{refusal}");
-    standby.stop_all().await;
-    let refusal = first.start(1).await.err().unwrap();
+    regions.standby.stop_all().await;
+    let refusal = regions.first.start(1).await.err().unwrap();
     assert!(refusal.to_string().contains("was replaced"), "its disk says so: {refusal}");
 
-    // As the manual says for running both.
-    std::fs::remove_file(first.data_dir(1).join("replaced")).unwrap();
-    // Without a process that ends, the tasks of the first refused start let go of the log a moment later.
-    let node = eventually("it starts", async || first.start(1).await.ok()).await;
-    first.keep(1, node);
-    assert_eq!(lag_metric(&first).await, Some(f64::INFINITY), "a silent standby is missed after a restart");
-    let refusal = root.admin().move_queue("orders", 2).await.unwrap_err();
+    // This is what the manual prescribes for running both clusters.
+    std::fs::remove_file(regions.first.data_dir(1).join("replaced")).unwrap();
+    // No process ends in a test, so the tasks of the first failed start release the log a moment later.
+    let node = eventually("it starts", async || regions.first.start(1).await.ok()).await;
+    regions.first.keep(1, node);
+    regions.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lost_standby_has_an_infinite_lag_across_a_restart_until_it_is_forgotten() {
+    let mut regions = Regions::start().await;
+    regions.lose_standby_and_restart().await;
+    assert_eq!(lag_metric(&regions.first).await, Some(f64::INFINITY));
+    let address = &regions.standby.config(1).peer.listen;
+    anonymous_client(&regions.first).admin().forget_standby(address).await.unwrap();
+    assert_eq!(lag_metric(&regions.first).await, None);
+    regions.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_queue_moves_to_another_shard_while_a_standby_is_lost() {
+    let mut regions = Regions::start().await;
+    regions.lose_standby_and_restart().await;
+    let client = anonymous_client(&regions.first);
+    let refusal = client.admin().move_queue("orders", 2).await.unwrap_err();
     assert!(refusal.to_string().contains("while the standby"), "{refusal}");
-    root.admin().move_queue("orders", 1).await.expect("naming its own shard would cancel a move");
-    root.admin().forget_standby(&standby.config(1).peer.listen).await.unwrap();
-    assert_eq!(lag_metric(&first).await, None);
-    first.stop_all().await;
-    let refusal = follow(&standby, &mut first).await.unwrap().err().unwrap();
+    client.admin().move_queue("orders", 1).await.expect("naming its own shard would cancel a move");
+    regions.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_disk_of_a_cluster_member_cannot_become_a_standby() {
+    let mut member = TestCluster::started(1).await;
+    member.stop_all().await;
+    let other_region = TestCluster::new(1);
+    let refusal = follow(&other_region, &mut member).await.unwrap().err().unwrap();
     assert!(refusal.to_string().contains("empty data directory"), "{refusal}");
 }
 
@@ -101,7 +228,7 @@ async fn a_region_that_serves_is_told_of_a_promotion_and_refuses_the_clients_of_
     let [old, new] =
         [&first, &standby].map(|side| Client::builder().addresses([side.client_address(1)]).build().unwrap());
     old.admin().create_queue("orders", QueueSettings::default()).await.unwrap();
-    let created = std::time::Instant::now();
+    let created = Instant::now();
     let promoted = follow(&first, &mut standby);
     let has_it = |lag: &f64| *lag < created.elapsed().as_secs_f64();
     eventually("it follows", async || lag_metric(&first).await.filter(has_it)).await;
@@ -113,7 +240,7 @@ async fn a_region_that_serves_is_told_of_a_promotion_and_refuses_the_clients_of_
     let why = eventually("the first region is told", async || first.fatal_errors().pop()).await;
     assert!(why.contains("has replaced this one"), "{why}");
 
-    // A test's node goes on after that, like one that has not been reached.
+    // In a test, a node keeps serving after a fatal error, like one that the new region has not reached.
     both.send("orders", ["to the new cluster"]).await.unwrap();
     standby.stop_all().await;
     assert!(both.send("orders", ["to neither"]).await.is_err());
