@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use phalanx_client::{Client, Conditions, Error, Message, Place, QueueSettings, TopicSettings};
+use phalanx_client::{Binding, Client, Conditions, Error, Message, Place, QueueSettings, TopicSettings};
 
 use crate::message_calls::move_leader;
-use crate::support::TestCluster;
-use crate::topics::{client, drain, settings_for};
+use crate::support::{TestCluster, eventually};
+use crate::topics::{client, drain, settings_for, started_with_client};
 
 /// Number of messages that are published while leaders change.
 const MESSAGES: usize = 600;
@@ -35,74 +35,147 @@ fn numbers() -> Vec<String> {
     (0..MESSAGES).map(|number| number.to_string()).collect()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_topic_feeds_queues_and_topics_wherever_they_are() {
-    let mut cluster = TestCluster::started(3).await;
-    let client = client(&cluster).await;
+/// Creates the topic `orders` with three bindings: `near` for `*.eu` to a queue on its shard, `far` for all
+/// messages to a queue on another shard, and `audit` for `new.#` to a topic. Returns the two queues.
+async fn bind_orders(client: &Client) -> (String, String) {
     let admin = client.admin();
-    let (near, far) = near_and_far(&client, "orders").await;
+    let (near, far) = near_and_far(client, "orders").await;
     admin.create_topic("audit", TopicSettings::default()).await.unwrap();
     admin.create_subscription("audit", "all", settings_for("", "")).await.unwrap();
     let made = admin.create_binding("orders", "near", &near, key("*.eu"), None).await.unwrap();
     assert_eq!((made.target.as_str(), made.conditions), (near.as_str(), key("*.eu")));
     admin.create_binding("orders", "far", &far, Conditions::default(), None).await.unwrap();
     admin.create_binding("orders", "audit", "audit", key("new.#"), None).await.unwrap();
+    (near, far)
+}
 
-    let info = admin.topic_info("audit").await.unwrap();
-    assert_eq!(info.subscriptions, 1);
-    assert_eq!(admin.topic_info("orders").await.unwrap().subscriptions, 0, "bindings are none");
+fn order(body: &str, routing_key: &str) -> Message {
+    Message::new(body.to_owned()).routing_key(routing_key)
+}
 
-    let order = |body: &str, key: &str| Message::new(body.to_owned()).routing_key(key);
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_topic_feeds_queues_and_topics_wherever_they_are() {
+    let (mut cluster, client) = started_with_client(3).await;
+    let (near, far) = bind_orders(&client).await;
     let sent = client.send("orders", [order("a", "new.eu"), order("b", "old.us")]).await.unwrap();
     assert_eq!(sent[0].matched, 4, "three and one");
-    assert_eq!(admin.queue_info(&near).await.unwrap().ready, 1, "on one shard: in the same entry");
+    assert_eq!(client.admin().queue_info(&near).await.unwrap().ready, 1, "on one shard: in the same entry");
     assert_eq!(drain(&client, &near, 1).await, ["a"]);
     assert_eq!(drain(&client, &far, 2).await, ["a", "b"]);
     assert_eq!(drain(&client, "audit/all", 1).await, ["a"]);
-
-    admin.update_binding("orders", "near", key("*.us"), None).await.unwrap();
-    client.send("orders", [order("c", "new.us")]).await.unwrap();
-    assert_eq!(drain(&client, &near, 1).await, ["c"]);
-    let names: Vec<String> =
-        admin.list_bindings("orders").await.unwrap().into_iter().map(|b| b.name).collect();
-    assert_eq!(names, ["audit", "far", "near"]);
-    assert!(admin.list_subscriptions("orders").await.unwrap().is_empty());
-
-    assert_eq!(drain(&client, &far, 1).await, ["c"]);
-    let info = admin.binding_info("orders", "far").await.unwrap();
-    assert_eq!((info.waiting, info.carried_total, info.target_gone), (0, 3, false));
-    admin.delete_binding("orders", "far").await.unwrap();
-    client.send("orders", [order("d", "new.us")]).await.unwrap();
-    assert_eq!(drain(&client, &near, 1).await, ["d"]);
-    assert_eq!(admin.queue_info(&far).await.unwrap().ready, 0, "it is fed no more");
     cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_cannot_be_bound_is_refused_with_a_reason() {
-    let mut cluster = TestCluster::started(3).await;
-    let client = client(&cluster).await;
+async fn bindings_are_listed_by_name_and_do_not_count_as_subscriptions() {
+    let (mut cluster, client) = started_with_client(1).await;
+    let admin = client.admin();
+    bind_orders(&client).await;
+    assert_eq!(admin.topic_info("audit").await.unwrap().subscriptions, 1);
+    assert_eq!(admin.topic_info("orders").await.unwrap().subscriptions, 0);
+    let names: Vec<String> =
+        admin.list_bindings("orders").await.unwrap().into_iter().map(|b| b.name).collect();
+    assert_eq!(names, ["audit", "far", "near"]);
+    assert!(admin.list_subscriptions("orders").await.unwrap().is_empty());
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_updated_binding_matches_by_its_new_pattern() {
+    let (mut cluster, client) = started_with_client(1).await;
+    let (near, far) = bind_orders(&client).await;
+    client.admin().update_binding("orders", "near", key("*.us"), None).await.unwrap();
+    client.send("orders", [order("c", "new.us")]).await.unwrap();
+    assert_eq!(drain(&client, &near, 1).await, ["c"]);
+    assert_eq!(drain(&client, &far, 1).await, ["c"]);
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_binding_counts_the_messages_that_it_has_transferred() {
+    let (mut cluster, client) = started_with_client(1).await;
+    let admin = client.admin();
+    bind_orders(&client).await;
+    client.send("orders", ["a", "b", "c"].map(|body| order(body, "new.us"))).await.unwrap();
+    let info = eventually("all are transferred", async || {
+        Some(admin.binding_info("orders", "far").await.unwrap()).filter(|info| info.carried_total >= 3)
+    })
+    .await;
+    assert_eq!((info.waiting, info.carried_total, info.target_gone), (0, 3, false));
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deleted_binding_stops_feeding_its_target() {
+    let (mut cluster, client) = started_with_client(1).await;
+    let admin = client.admin();
+    let (near, far) = bind_orders(&client).await;
+    admin.delete_binding("orders", "far").await.unwrap();
+    client.send("orders", [order("d", "new.eu")]).await.unwrap();
+    assert_eq!(drain(&client, &near, 1).await, ["d"]);
+    assert_eq!(admin.queue_info(&far).await.unwrap().ready, 0);
+    cluster.stop_all().await;
+}
+
+async fn bind(client: &Client, topic: &str, name: &str, target: &str) -> Result<Binding, Error> {
+    client.admin().create_binding(topic, name, target, Conditions::default(), None).await
+}
+
+fn error_text(outcome: Result<Binding, Error>) -> String {
+    outcome.unwrap_err().to_string()
+}
+
+/// A cluster with the queue `jobs`, and the topics `a`, `b` and `c`, chained by `a/b` and `b/c`.
+async fn with_chained_topics(nodes: u64) -> (TestCluster, Client) {
+    let (cluster, client) = started_with_client(nodes).await;
     let admin = client.admin();
     for topic in ["a", "b", "c"] {
         admin.create_topic(topic, TopicSettings::default()).await.unwrap();
     }
     admin.create_queue("jobs", QueueSettings::default()).await.unwrap();
-    let bind = async |topic: &str, name: &str, target: &str| {
-        admin.create_binding(topic, name, target, Conditions::default(), None).await
-    };
-    let said = |outcome: Result<phalanx_client::Binding, Error>| outcome.unwrap_err().to_string();
-    bind("a", "b", "b").await.unwrap();
-    bind("b", "c", "c").await.unwrap();
-    assert!(said(bind("c", "a", "a").await).contains("go round for ever"));
-    assert!(said(bind("a", "a", "a").await).contains("go round for ever"));
-    assert!(said(bind("a", "x", "nothing").await).contains("no queue \"nothing\""));
-    assert!(said(bind("nothing", "x", "jobs").await).contains("no topic \"nothing\""));
-    admin.create_subscription("a", "all", settings_for("", "")).await.unwrap();
-    assert!(said(bind("a", "all", "jobs").await).contains("is the name of a subscription"));
-    assert!(said(bind("b", "x", "a/all").await).contains("feeds a queue or a topic"));
+    bind(&client, "a", "b", "b").await.unwrap();
+    bind(&client, "b", "c", "c").await.unwrap();
+    (cluster, client)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_binding_that_would_close_a_cycle_is_rejected() {
+    let (mut cluster, client) = with_chained_topics(3).await;
+    assert!(error_text(bind(&client, "c", "a", "a").await).contains("go round for ever"));
+    assert!(error_text(bind(&client, "a", "a", "a").await).contains("go round for ever"));
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_binding_needs_an_existing_topic_and_target() {
+    let (mut cluster, client) = with_chained_topics(1).await;
+    assert!(error_text(bind(&client, "a", "x", "nothing").await).contains("no queue \"nothing\""));
+    assert!(error_text(bind(&client, "nothing", "x", "jobs").await).contains("no topic \"nothing\""));
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_binding_can_neither_replace_nor_feed_a_subscription() {
+    let (mut cluster, client) = with_chained_topics(1).await;
+    client.admin().create_subscription("a", "all", settings_for("", "")).await.unwrap();
+    assert!(error_text(bind(&client, "a", "all", "jobs").await).contains("is the name of a subscription"));
+    assert!(error_text(bind(&client, "b", "x", "a/all").await).contains("feeds a queue or a topic"));
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_malformed_filter_of_a_binding_is_rejected_with_its_column() {
+    let (mut cluster, client) = with_chained_topics(1).await;
     let filter = Conditions { filter: "region = eu".into(), ..Conditions::default() };
-    let wrong = admin.create_binding("a", "x", "jobs", filter, None).await;
-    assert!(said(wrong).contains("filter: column 10"));
+    let wrong = client.admin().create_binding("a", "x", "jobs", filter, None).await;
+    assert!(error_text(wrong).contains("filter: column 10"));
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_binding_cannot_be_used_as_a_queue_or_subscription() {
+    let (mut cluster, client) = with_chained_topics(1).await;
+    let admin = client.admin();
     let wrong = client.receiver("a/b").receive(1, Duration::ZERO).await.unwrap_err();
     assert!(wrong.to_string().contains("a binding has no consumers"), "{wrong}");
     let wrong = client.consumer("a/b").open().await.map(drop);
@@ -110,8 +183,14 @@ async fn what_cannot_be_bound_is_refused_with_a_reason() {
     let wrong = client.send("a/b", ["x"]).await.unwrap_err();
     assert!(wrong.to_string().contains("publish to its topic"), "{wrong}");
     assert!(matches!(admin.delete_subscription("a", "b").await, Err(Error::QueueNotFound { .. })));
-    assert_eq!(bind("a", "b", "b").await.unwrap().name, "b", "the same once more is the same");
-    assert!(matches!(bind("a", "b", "jobs").await, Err(Error::AlreadyExists { .. })));
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn creating_a_binding_again_succeeds_only_with_the_same_target() {
+    let (mut cluster, client) = with_chained_topics(1).await;
+    assert_eq!(bind(&client, "a", "b", "b").await.unwrap().name, "b");
+    assert!(matches!(bind(&client, "a", "b", "jobs").await, Err(Error::AlreadyExists { .. })));
     cluster.stop_all().await;
 }
 

@@ -62,32 +62,57 @@ async fn read_all(log: &TopicLog) -> Vec<(u64, u32, Bytes)> {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn offsets_count_records_and_are_found_by_time_until_they_are_trimmed() {
-    let mut cluster = TestCluster::started(1).await;
+/// A node whose topic has four messages, which hold 1, 10, 5 and 1 records. The second has the time 500 ms,
+/// and the third the highest possible time.
+async fn with_seventeen_records() -> (TestCluster, Client, TopicLog) {
+    let cluster = TestCluster::started(1).await;
     let client = client_of_one(&cluster).await;
     let log = create(&client, kept()).await;
     client.send(TOPIC, ["before"]).await.unwrap();
     let results = log.append(vec![batch("ten", 10, 500), batch("five", 5, u64::MAX)]).await.unwrap();
     assert_eq!(results.into_iter().map(|one| one.unwrap().first_offset).collect::<Vec<_>>(), [1, 11]);
     client.send(TOPIC, ["after"]).await.unwrap();
+    (cluster, client, log)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn offsets_count_records_and_a_fetch_begins_with_the_message_that_holds_its_offset() {
+    let (mut cluster, _client, log) = with_seventeen_records().await;
     let all = [(0, 1, "before"), (1, 10, "ten"), (11, 5, "five"), (16, 1, "after")];
     assert_eq!(read_all(&log).await, all.map(|(offset, records, body)| (offset, records, body.into())));
-
     let page = log.fetch(4, 1).await.unwrap();
     assert_eq!((page.messages.len(), page.messages[0].offset, page.next_offset), (1, 1, 11));
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn offsets_are_found_by_time_until_they_are_trimmed() {
+    let (mut cluster, _client, log) = with_seventeen_records().await;
     assert_eq!(log.find_highest_time().await.unwrap().unwrap().offset, 11);
     assert_eq!(log.find_time(500).await.unwrap().unwrap().offset, 0, "it was published later than that");
+    log.trim(4).await.unwrap();
+    assert_eq!(log.find_time(500).await.unwrap().unwrap().offset, 1);
+    cluster.stop_all().await;
+}
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_trim_only_moves_the_first_offset_forward_and_within_the_log() {
+    let (mut cluster, client, log) = with_seventeen_records().await;
     let trimmed = log.trim(4).await.unwrap();
     assert_eq!(offsets(trimmed), 4..17);
     assert_eq!(
         (log.trim(4).await, log.trim(2).await, log.bounds().await),
         (Ok(trimmed), Ok(trimmed), Ok(trimmed))
     );
-    assert_eq!(log.find_time(500).await.unwrap().unwrap().offset, 1);
     assert_eq!(client.admin().topic_info(TOPIC).await.unwrap().stored, 3);
     assert!(matches!(log.trim(18).await, Err(Error::Invalid { .. })));
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_fetch_beyond_the_end_returns_the_bounds_and_no_messages() {
+    let (mut cluster, _client, log) = with_seventeen_records().await;
+    let trimmed = log.trim(4).await.unwrap();
     let beyond = log.fetch_or_wait(99, 0, LONG_WAIT).await.unwrap();
     assert_eq!((beyond.messages.len(), beyond.bounds), (0, trimmed));
     cluster.stop_all().await;

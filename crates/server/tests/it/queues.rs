@@ -32,45 +32,70 @@ async fn get(cluster: &TestCluster, at: u64, name: &str) -> Result<Queue, Status
     Ok(info.queue.expect("information names its queue"))
 }
 
+/// The three nodes in each of their rotations, so that every step of a test goes through every node.
+const ROTATIONS: [[u64; 3]; 3] = [[1, 2, 3], [2, 3, 1], [3, 1, 2]];
+
+async fn create_through(cluster: &TestCluster, node: u64, name: &str) -> Queue {
+    cluster.queues(node).create_queue(create(name, None)).await.unwrap().into_inner()
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn queue_lives_its_whole_life_through_every_node() {
+async fn a_queue_created_through_one_node_exists_with_its_settings_for_the_others() {
     let mut cluster = TestCluster::started(3).await;
-    let mut uids = BTreeSet::new();
-    // Each step goes through another node than the one before.
-    for round in 0..3_u64 {
-        let at = |step: u64| (round + step) % 3 + 1;
-        let made = cluster.queues(at(0)).create_queue(create("orders", None)).await.unwrap().into_inner();
+    for [first, second, third] in ROTATIONS {
+        let name = format!("orders-{first}");
+        let made = create_through(&cluster, first, &name).await;
         assert_eq!(
             (made.name.as_str(), made.namespace.as_str(), made.state.as_str()),
-            ("orders", "default", "live")
+            (name.as_str(), "default", "live")
         );
-        assert!(uids.insert(made.uid), "a uid is never reused");
-        assert_eq!(get(&cluster, at(1), "orders").await.unwrap(), made);
+        assert_eq!(get(&cluster, second, &name).await.unwrap(), made);
 
-        let again = cluster.queues(at(2)).create_queue(create("orders", None)).await.unwrap().into_inner();
+        let again = create_through(&cluster, third, &name).await;
         assert_eq!(again.uid, made.uid, "creating it again with the same settings finds it");
-        let other = cluster.queues(at(2)).create_queue(create("orders", strict())).await.unwrap_err();
+        let other = cluster.queues(third).create_queue(create(&name, strict())).await.unwrap_err();
         assert!(status::has_reason(&other, Reason::AlreadyExists), "{other}");
+    }
+    cluster.stop_all().await;
+}
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_update_through_any_node_applies_only_to_the_expected_version() {
+    let mut cluster = TestCluster::started(3).await;
+    for [first, second, third] in ROTATIONS {
+        let name = format!("orders-{first}");
+        let made = create_through(&cluster, first, &name).await;
         let update = |if_version| UpdateQueueRequest {
-            name: "orders".to_owned(),
+            name: name.clone(),
             settings: Some(QueueSettings { lease_ms: 5_000, ..Default::default() }),
             if_version,
             ..Default::default()
         };
-        let stale = cluster.queues(at(0)).update_queue(update(made.version + 7)).await.unwrap_err();
+        let stale = cluster.queues(first).update_queue(update(made.version + 7)).await.unwrap_err();
         assert!(status::has_reason(&stale, Reason::VersionMismatch), "{stale}");
-        let updated = cluster.queues(at(1)).update_queue(update(made.version)).await.unwrap().into_inner();
+        let updated = cluster.queues(second).update_queue(update(made.version)).await.unwrap().into_inner();
         assert_eq!((updated.uid, updated.version), (made.uid, made.version + 1));
-        assert_eq!(get(&cluster, at(2), "orders").await.unwrap().settings.unwrap().lease_ms, 5_000);
+        assert_eq!(get(&cluster, third, &name).await.unwrap().settings.unwrap().lease_ms, 5_000);
+    }
+    cluster.stop_all().await;
+}
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deleted_queue_is_gone_for_every_node_and_its_uid_is_never_reused() {
+    let mut cluster = TestCluster::started(3).await;
+    let mut uids = BTreeSet::new();
+    for [first, second, third] in ROTATIONS {
+        let made = create_through(&cluster, first, "orders").await;
+        assert!(uids.insert(made.uid), "a uid is never reused");
+        assert_eq!(get(&cluster, second, "orders").await.unwrap(), made);
         let purge = PurgeQueueRequest { name: "orders".to_owned(), ..Default::default() };
-        assert_eq!(cluster.queues(at(0)).purge_queue(purge).await.unwrap().into_inner().removed, 0);
+        assert_eq!(cluster.queues(first).purge_queue(purge).await.unwrap().into_inner().removed, 0);
+
         let delete = DeleteQueueRequest { name: "orders".to_owned(), ..Default::default() };
-        cluster.queues(at(1)).delete_queue(delete.clone()).await.unwrap();
-        let gone = get(&cluster, at(2), "orders").await.unwrap_err();
+        cluster.queues(second).delete_queue(delete.clone()).await.unwrap();
+        let gone = get(&cluster, third, "orders").await.unwrap_err();
         assert_eq!(gone.code(), Code::NotFound);
-        let gone = cluster.queues(at(0)).delete_queue(delete).await.unwrap_err();
+        let gone = cluster.queues(first).delete_queue(delete).await.unwrap_err();
         assert!(status::has_reason(&gone, Reason::QueueNotFound), "{gone}");
     }
     cluster.stop_all().await;

@@ -7,7 +7,7 @@ use phalanx_client::{Admin, Client, Error, LogMessage, Message, Place, Subscript
 
 use crate::message_calls::move_leader;
 use crate::support::{TestCluster, eventually};
-use crate::topics::{client, drain, settings_for};
+use crate::topics::{client, drain, settings_for, started_with_client};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -40,10 +40,9 @@ async fn log(admin: &Admin, topic: &str, page: u32) -> Vec<LogMessage> {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_settled_can_be_had_again_from_any_place() {
-    let mut cluster = TestCluster::started(3).await;
-    let client = client(&cluster).await;
+/// A cluster with the topic `t`, which keeps the messages 0 to 149. Its subscription `s` has settled them.
+async fn with_settled_messages(nodes: u64) -> (TestCluster, Client) {
+    let (cluster, client) = started_with_client(nodes).await;
     let admin = client.admin();
     admin.create_topic("t", kept()).await.unwrap();
     admin.create_subscription("t", "s", SubscriptionSettings::default()).await.unwrap();
@@ -51,32 +50,70 @@ async fn what_was_settled_can_be_had_again_from_any_place() {
     // Lets the cluster's time advance, so that a time identifies a position.
     tokio::time::sleep(Duration::from_millis(20)).await;
     publish(&client, "t", 100..150).await;
+    assert_eq!(drain(&client, "t/s", 150).await, numbers(0..150));
+    (cluster, client)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_topic_with_retention_keeps_settled_messages() {
+    let (mut cluster, client) = with_settled_messages(1).await;
+    assert_eq!(client.admin().topic_info("t").await.unwrap().stored, 150);
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_seek_to_a_sequence_delivers_settled_messages_again() {
+    let (mut cluster, client) = with_settled_messages(1).await;
+    assert_eq!(client.admin().seek_subscription("t", "s", Place::Sequence(141)).await.unwrap(), 141);
+    assert_eq!(drain(&client, "t/s", 10).await, numbers(140..150));
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_seek_to_a_time_begins_with_the_first_message_published_then() {
+    let (mut cluster, client) = with_settled_messages(3).await;
+    let admin = client.admin();
     let published: Vec<SystemTime> =
         log(&admin, "t", 50).await.into_iter().map(|one| one.published).collect();
     assert!(published[100] > published[99], "so that a time stands for a place");
-    assert_eq!(drain(&client, "t/s", 150).await, numbers(0..150));
-    assert_eq!(admin.topic_info("t").await.unwrap().stored, 150, "all of it is kept");
-
-    assert_eq!(admin.mark_subscription("t", "s", "end of day").await.unwrap(), 151);
-    assert_eq!(admin.seek_subscription("t", "s", Place::Sequence(141)).await.unwrap(), 141);
-    assert_eq!(drain(&client, "t/s", 10).await, numbers(140..150));
     assert_eq!(admin.seek_subscription("t", "s", Place::Time(published[100])).await.unwrap(), 101);
     assert_eq!(drain(&client, "t/s", 50).await, numbers(100..150));
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_seek_to_a_mark_returns_to_where_the_subscription_was_marked() {
+    let (mut cluster, client) = with_settled_messages(1).await;
+    let admin = client.admin();
+    assert_eq!(admin.mark_subscription("t", "s", "end of day").await.unwrap(), 151);
+    admin.seek_subscription("t", "s", Place::Sequence(141)).await.unwrap();
     publish(&client, "t", 150..160).await;
-    let mark = Place::Mark("end of day".into());
-    assert_eq!(admin.seek_subscription("t", "s", mark.clone()).await.unwrap(), 151);
+    assert_eq!(admin.seek_subscription("t", "s", Place::Mark("end of day".into())).await.unwrap(), 151);
     assert_eq!(drain(&client, "t/s", 10).await, numbers(150..160));
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_mark_is_listed_until_it_is_removed() {
+    let (mut cluster, client) = with_settled_messages(1).await;
+    let admin = client.admin();
+    admin.mark_subscription("t", "s", "end of day").await.unwrap();
     let info = admin.queue_info("t/s").await.unwrap();
     assert_eq!(
         info.marks.iter().map(|mark| (mark.name.as_str(), mark.sequence)).collect::<Vec<_>>(),
         [("end of day", 151)]
     );
     admin.remove_mark("t", "s", "end of day").await.unwrap();
-    let gone = admin.seek_subscription("t", "s", mark).await.unwrap_err();
+    let gone = admin.seek_subscription("t", "s", Place::Mark("end of day".into())).await.unwrap_err();
     assert!(matches!(gone, Error::Invalid { .. }), "{gone}");
+    cluster.stop_all().await;
+}
 
-    // A new subscription can read everything, with conditions, and after a restart of all nodes and a change
-    // of leader.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_subscriptions_and_readers_get_the_retained_log_after_restarts_and_a_leader_change() {
+    let (mut cluster, client) = with_settled_messages(3).await;
+    let admin = client.admin();
+    publish(&client, "t", 150..160).await;
     for node in 1..=3 {
         cluster.stop(node).await;
         cluster.start_some(&[node]).await;
@@ -99,34 +136,63 @@ async fn what_was_settled_can_be_had_again_from_any_place() {
     cluster.stop_all().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_topic_keeps_no_more_than_it_is_told_to() {
-    let mut cluster = TestCluster::started(3).await;
-    let client = client(&cluster).await;
+/// Sends `count` messages of 1,000 bytes to the topic `t`, each in a call of its own.
+async fn send_kilobytes(client: &Client, count: usize) {
+    for _ in 0..count {
+        client.send("t", ["x".repeat(1_000)]).await.unwrap();
+    }
+}
+
+/// A cluster whose topic `t` retains 20,000 bytes, and has been sent five times as much. Its subscription `s`
+/// was created after that.
+async fn with_full_retention(nodes: u64) -> (TestCluster, Client) {
+    let (cluster, client) = started_with_client(nodes).await;
     let admin = client.admin();
     let small = TopicSettings { retain_bytes: Some(20_000), ..TopicSettings::default() };
     admin.create_topic("t", small).await.unwrap();
-    let body = "x".repeat(1_000);
-    for _ in 0..100 {
-        client.send("t", [body.clone()]).await.unwrap();
-    }
-    let info = admin.topic_info("t").await.unwrap();
+    send_kilobytes(&client, 100).await;
+    admin.create_subscription("t", "s", SubscriptionSettings::default()).await.unwrap();
+    (cluster, client)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_topic_retains_the_newest_messages_that_fit_its_retain_bytes() {
+    let (mut cluster, client) = with_full_retention(1).await;
+    let info = client.admin().topic_info("t").await.unwrap();
     assert!(info.bytes <= 20_000 && info.stored >= 18, "{info:?}");
     assert_eq!(info.first_sequence + info.stored, 101);
-    admin.create_subscription("t", "s", SubscriptionSettings::default()).await.unwrap();
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_seek_reaches_back_no_further_than_the_first_retained_message() {
+    let (mut cluster, client) = with_full_retention(1).await;
+    let admin = client.admin();
+    let first = admin.topic_info("t").await.unwrap().first_sequence;
     let refused = admin.seek_subscription("t", "s", Place::Sequence(1)).await.unwrap_err();
-    let first = info.first_sequence;
     assert!(refused.to_string().contains(&format!("the first that is kept is {first}")), "{refused}");
     assert_eq!(admin.seek_subscription("t", "s", Place::Earliest).await.unwrap(), first);
-    // Retention does not delete messages that a subscription still has to deliver.
-    for _ in 0..40 {
-        client.send("t", [body.clone()]).await.unwrap();
-    }
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn retention_deletes_no_message_that_a_subscription_still_has_to_deliver() {
+    let (mut cluster, client) = with_full_retention(3).await;
+    let admin = client.admin();
+    let retained = admin.topic_info("t").await.unwrap().stored;
+    admin.seek_subscription("t", "s", Place::Earliest).await.unwrap();
+    send_kilobytes(&client, 40).await;
     let waiting = admin.queue_info("t/s").await.unwrap().ready;
-    assert_eq!((waiting, admin.topic_info("t").await.unwrap().stored), (info.stored + 40, info.stored + 40));
+    assert_eq!((waiting, admin.topic_info("t").await.unwrap().stored), (retained + 40, retained + 40));
     drain(&client, "t/s", usize::try_from(waiting).unwrap()).await;
     assert!(admin.topic_info("t").await.unwrap().bytes <= 20_000);
-    // The topic keeps no more messages than its length either, and refuses no publish because of it.
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn retained_messages_make_room_for_new_ones_at_the_length_limit() {
+    let (mut cluster, client) = with_full_retention(1).await;
+    let admin = client.admin();
     let many = TopicSettings { length_max: Some(10), retain: Some(HOUR), ..TopicSettings::default() };
     admin.update_topic("t", many, None).await.unwrap();
     for round in 0..5 {
@@ -139,9 +205,16 @@ async fn a_topic_keeps_no_more_than_it_is_told_to() {
         .await;
     }
     assert_eq!(admin.topic_info("t").await.unwrap().stored, 10);
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn retained_messages_are_deleted_after_the_retention_time() {
+    let (mut cluster, client) = with_full_retention(1).await;
+    let admin = client.admin();
     let short = TopicSettings { retain: Some(Duration::from_millis(1)), ..TopicSettings::default() };
     admin.update_topic("t", short, None).await.unwrap();
-    eventually("time lets it go", async || (admin.topic_info("t").await.unwrap().stored == 0).then_some(()))
+    eventually("they are deleted", async || (admin.topic_info("t").await.unwrap().stored == 0).then_some(()))
         .await;
     cluster.stop_all().await;
 }

@@ -21,6 +21,13 @@ pub async fn client(cluster: &TestCluster) -> Client {
     Client::connect((1..=3).map(|node| cluster.client_address(node))).await.unwrap()
 }
 
+/// Starts a cluster of `nodes`, and connects a client to all of them.
+pub async fn started_with_client(nodes: u64) -> (TestCluster, Client) {
+    let cluster = TestCluster::started(nodes).await;
+    let client = Client::connect((1..=nodes).map(|node| cluster.client_address(node))).await.unwrap();
+    (cluster, client)
+}
+
 /// Receives and acknowledges the `count` messages of a queue, and checks that there are no more.
 pub async fn drain(client: &Client, queue: &str, count: usize) -> Vec<String> {
     let mut consumer = client.consumer(queue).open().await.unwrap();
@@ -36,10 +43,9 @@ pub async fn drain(client: &Client, queue: &str, count: usize) -> Vec<String> {
     bodies
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_message_goes_to_every_subscription_that_it_matches() {
-    let mut cluster = TestCluster::started(3).await;
-    let client = client(&cluster).await;
+/// A cluster with the topic `orders`, and its subscriptions `all`, `eu`, `dear` and `none`.
+async fn with_orders_topic(nodes: u64) -> (TestCluster, Client) {
+    let (cluster, client) = started_with_client(nodes).await;
     let admin = client.admin();
     admin.create_topic("orders", TopicSettings::default()).await.unwrap();
     for (name, pattern, filter) in [
@@ -51,31 +57,73 @@ async fn a_message_goes_to_every_subscription_that_it_matches() {
         let made = admin.create_subscription("orders", name, settings_for(pattern, filter)).await.unwrap();
         assert_eq!((made.queue, made.topic.as_str()), (format!("orders/{name}"), "orders"));
     }
-    let order = |body: &str, key: &str, amount: &str| {
-        Message::new(body.to_owned()).routing_key(key).header("amount", amount.to_owned())
-    };
-    let sent = client.send("orders", [order("a", "new.eu", "99.99")]).await.unwrap();
-    assert_eq!((sent[0].sequence, sent[0].matched), (1, 2));
-    let sent =
-        client.send("orders", [order("b", "new.us", "100"), order("c", "new.eu", "1000")]).await.unwrap();
-    assert_eq!(sent[0].matched, 5, "two and three");
-    let info = admin.topic_info("orders").await.unwrap();
-    assert_eq!((info.stored, info.subscriptions, info.published_total), (3, 4, 3));
+    (cluster, client)
+}
 
+fn order(body: &str, key: &str, amount: &str) -> Message {
+    Message::new(body.to_owned()).routing_key(key).header("amount", amount.to_owned())
+}
+
+/// `a` matches `all` and `eu`, `b` matches `all` and `dear`, and `c` matches all three.
+fn three_orders() -> [Message; 3] {
+    [order("a", "new.eu", "99.99"), order("b", "new.us", "100"), order("c", "new.eu", "1000")]
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_message_goes_to_every_subscription_that_it_matches() {
+    let (mut cluster, client) = with_orders_topic(3).await;
+    let [a, b, c] = three_orders();
+    let sent = client.send("orders", [a]).await.unwrap();
+    assert_eq!((sent[0].sequence, sent[0].matched), (1, 2));
+    let sent = client.send("orders", [b, c]).await.unwrap();
+    assert_eq!(sent[0].matched, 5, "two and three");
     assert_eq!(drain(&client, "orders/all", 3).await, ["a", "b", "c"]);
     assert_eq!(drain(&client, "orders/eu", 2).await, ["a", "c"]);
-    assert_eq!(admin.topic_info("orders").await.unwrap().stored, 2, "what nobody needs any more is gone");
     assert_eq!(drain(&client, "orders/dear", 2).await, ["b", "c"]);
-    assert_eq!(admin.topic_info("orders").await.unwrap().stored, 0);
+    cluster.stop_all().await;
+}
 
-    admin.update_subscription("orders", "none", settings_for("#.us", ""), None).await.unwrap();
-    let refused = client.send_mandatory("orders", [order("d", "new.us", "1")]).await.unwrap();
-    assert_eq!(refused[0].matched, 2);
-    admin.delete_subscription("orders", "all").await.unwrap();
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_topic_stores_a_message_until_its_last_subscription_has_settled_it() {
+    let (mut cluster, client) = with_orders_topic(1).await;
+    let admin = client.admin();
+    for message in three_orders() {
+        client.send("orders", [message]).await.unwrap();
+    }
+    let info = admin.topic_info("orders").await.unwrap();
+    assert_eq!((info.stored, info.subscriptions, info.published_total), (3, 4, 3));
+    drain(&client, "orders/all", 3).await;
+    drain(&client, "orders/eu", 2).await;
+    assert_eq!(admin.topic_info("orders").await.unwrap().stored, 2, "what nobody needs any more is gone");
+    drain(&client, "orders/dear", 2).await;
+    assert_eq!(admin.topic_info("orders").await.unwrap().stored, 0);
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_updated_subscription_matches_by_its_new_pattern() {
+    let (mut cluster, client) = with_orders_topic(1).await;
+    client.admin().update_subscription("orders", "none", settings_for("#.us", ""), None).await.unwrap();
+    let sent = client.send_mandatory("orders", [order("d", "new.us", "1")]).await.unwrap();
+    assert_eq!(sent[0].matched, 2);
+    assert_eq!(drain(&client, "orders/none", 1).await, ["d"]);
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_mandatory_message_that_matches_no_subscription_is_rejected() {
+    let (mut cluster, client) = with_orders_topic(1).await;
+    client.admin().delete_subscription("orders", "all").await.unwrap();
     let refused = client.send_mandatory("orders", [order("e", "nowhere", "1")]).await.unwrap_err();
     assert!(matches!(refused, Error::Unroutable { .. }), "{refused}");
-    assert_eq!(drain(&client, "orders/none", 1).await, ["d"]);
+    cluster.stop_all().await;
+}
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deleted_topic_takes_its_subscriptions_with_it() {
+    let (mut cluster, client) = with_orders_topic(3).await;
+    let admin = client.admin();
+    client.send("orders", three_orders()).await.unwrap();
     admin.delete_topic("orders").await.unwrap();
     assert!(matches!(client.send("orders", ["x"]).await, Err(Error::QueueNotFound { .. })));
     admin.create_topic("orders", TopicSettings::default()).await.unwrap();

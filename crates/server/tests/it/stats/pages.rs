@@ -4,15 +4,16 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
 use phalanx_client::{
-    Conditions, Error, Message, QueueFilter, QueueOrder, QueueSettings, QueueStatsQuery, Schedule,
+    Admin, Conditions, Error, Message, QueueFilter, QueueOrder, QueueSettings, QueueStatsQuery, Schedule,
     SubscriptionSettings, TopicSettings,
 };
 
 use super::{client_of, create_with_messages, names, names_with, query, whole_page};
 use crate::support::{SOON, TestCluster, eventually};
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_node_orders_and_pages_all_shards_also_those_of_which_it_has_no_replica() {
+/// Three nodes with one replica per shard, so that each must ask the others. The namespace `default` has five
+/// queues with 20 messages, and `other` has one queue.
+async fn with_spread_queues() -> TestCluster {
     let mut cluster = TestCluster::new(3);
     (1..=3).for_each(|node| cluster.config_mut(node).cluster.replicas = 1);
     cluster.start_all().await;
@@ -22,35 +23,80 @@ async fn every_node_orders_and_pages_all_shards_also_those_of_which_it_has_no_re
         create_with_messages(&client, name, QueueSettings::default(), count).await;
     }
     create_with_messages(&client.in_namespace("other"), "f", QueueSettings::default(), 9).await;
+    cluster
+}
+
+/// The names on a page of [`with_spread_queues`], and the number of matching queues. Checks that the totals
+/// cover all five queues, whatever the page shows.
+async fn summary(admin: &Admin, query: QueueStatsQuery) -> String {
+    let page = whole_page(admin, &query).await;
+    assert_eq!((page.totals.queues, page.totals.waiting, page.is_estimate), (5, 20, false));
+    assert!(page.queues.iter().all(|queue| queue.trend.last() == Some(&queue.waiting)), "{page:?}");
+    format!("{} of {}", names(&page).join(" "), page.matching)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_node_orders_and_pages_all_shards_also_those_of_which_it_has_no_replica() {
+    let mut cluster = with_spread_queues().await;
+    let by_waiting = |offset, reverse| {
+        query(|all| {
+            (all.order, all.offset, all.limit, all.reverse) = (QueueOrder::Waiting, offset, 2, reverse)
+        })
+    };
     for node in 1..=3 {
         let admin = client_of(&cluster, node).await.admin();
-        let found = async |query: QueueStatsQuery| {
-            let page = whole_page(&admin, &query).await;
-            assert_eq!((page.totals.queues, page.totals.waiting, page.is_estimate), (5, 20, false));
-            assert!(page.queues.iter().all(|queue| queue.trend.last() == Some(&queue.waiting)), "{page:?}");
-            format!("{} of {}", names(&page).join(" "), page.matching)
-        };
-        let by_waiting = |offset, reverse| {
-            query(|all| {
-                (all.order, all.offset, all.limit, all.reverse) = (QueueOrder::Waiting, offset, 2, reverse)
-            })
-        };
-        assert_eq!(found(QueueStatsQuery::default()).await, "D.eu.old a.eu b.eu c.us e.us of 5");
-        assert_eq!(found(by_waiting(0, false)).await, "D.eu.old b.eu of 5");
-        assert_eq!(found(by_waiting(2, false)).await, "e.us a.eu of 5");
-        assert_eq!(found(by_waiting(4, false)).await, "c.us of 5");
-        assert_eq!(found(by_waiting(u32::MAX, false)).await, " of 5");
-        assert_eq!(found(by_waiting(2, true)).await, "e.us D.eu.old of 5");
-        assert_eq!(found(query(|all| all.name = "d.EU".into())).await, "D.eu.old of 1");
-        assert_eq!(found(query(|all| all.name = "*.us".into())).await, "c.us e.us of 2");
-        assert_eq!(found(query(|all| all.pattern = "*.eu".into())).await, "a.eu b.eu of 2");
+        assert_eq!(summary(&admin, QueueStatsQuery::default()).await, "D.eu.old a.eu b.eu c.us e.us of 5");
+        assert_eq!(summary(&admin, by_waiting(0, false)).await, "D.eu.old b.eu of 5");
+        assert_eq!(summary(&admin, by_waiting(2, false)).await, "e.us a.eu of 5");
+        assert_eq!(summary(&admin, by_waiting(4, false)).await, "c.us of 5");
+        assert_eq!(summary(&admin, by_waiting(u32::MAX, false)).await, " of 5");
+        assert_eq!(summary(&admin, by_waiting(2, true)).await, "e.us D.eu.old of 5");
+    }
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_node_selects_the_queues_of_all_shards_by_name_and_pattern() {
+    let mut cluster = with_spread_queues().await;
+    for node in 1..=3 {
+        let admin = client_of(&cluster, node).await.admin();
+        assert_eq!(summary(&admin, query(|all| all.name = "d.EU".into())).await, "D.eu.old of 1");
+        assert_eq!(summary(&admin, query(|all| all.name = "*.us".into())).await, "c.us e.us of 2");
+        assert_eq!(summary(&admin, query(|all| all.pattern = "*.eu".into())).await, "a.eu b.eu of 2");
+    }
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_node_leaves_hidden_and_internal_queues_out_of_rows_and_counts() {
+    let mut cluster = with_spread_queues().await;
+    for node in 1..=3 {
+        let admin = client_of(&cluster, node).await.admin();
         let hiding = whole_page(&admin, &query(|all| all.hidden_prefix = "b.".into())).await;
         assert_eq!((hiding.queues.len(), hiding.matching, hiding.totals.waiting), (4, 4, 13));
         let internal = whole_page(&admin, &query(|all| all.internal_prefix = "c.".into())).await;
         assert_eq!((internal.matching, internal.totals.queues, internal.totals.waiting), (4, 4, 20));
+    }
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_node_finds_the_queues_and_namespaces_of_other_nodes() {
+    let mut cluster = with_spread_queues().await;
+    for node in 1..=3 {
+        let admin = client_of(&cluster, node).await.admin();
+        // Waits until this node gets a response from every shard.
+        whole_page(&admin, &QueueStatsQuery::default()).await;
         assert_eq!(admin.queue_stats_of("b.eu").await.unwrap().waiting, 7);
         assert_eq!(admin.list_namespaces().await.unwrap(), ["default", "other"]);
     }
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_query_with_an_overlong_name_is_rejected() {
+    let mut cluster = TestCluster::started(1).await;
+    let client = client_of(&cluster, 1).await;
     let refused = client.admin().queue_stats(&query(|all| all.name = "n".repeat(2_000))).await;
     assert!(matches!(refused, Err(Error::Invalid { .. })), "{refused:?}");
     cluster.stop_all().await;
