@@ -1,4 +1,4 @@
-//! `Check` says who calls, agrees with what the calls themselves do, and names the rule that decides.
+//! `Check` identifies the caller, agrees with real calls, and names the deciding rule.
 
 use std::path::Path;
 use std::time::Duration;
@@ -80,7 +80,7 @@ async fn a_decision_names_its_rule_and_the_user_or_role_that_has_it() {
     cluster.stop_all().await;
 }
 
-/// Whether the call that needs this right goes through.
+/// Whether the call that needs this permission succeeds.
 async fn attempt(client: &Client, AccessQuestion { action, queue, .. }: &AccessQuestion) -> bool {
     let admin = client.admin();
     let outcome = match action {

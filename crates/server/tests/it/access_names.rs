@@ -1,4 +1,4 @@
-//! Rules by the names that clients use, on a node that runs no gateway; their warnings; and `subscribe`.
+//! Rules that use clients' names on a node without gateways, their warnings, and the `subscribe` permission.
 
 use std::sync::Arc;
 

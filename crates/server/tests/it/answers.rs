@@ -1,4 +1,4 @@
-//! A repeated call gets the answer of the first one, even if queues or settings have changed since.
+//! A retried call gets the response of the first attempt, even if queues or settings have changed since.
 
 use std::time::Duration;
 
@@ -62,7 +62,7 @@ async fn a_transaction_that_is_repeated_has_its_answer_although_a_queue_was_dele
         sends: sends(&["two", "one"]),
         ..v1::TransactRequest::default()
     };
-    // Its first queue is deleted, and that is where repeated transactions are recognised.
+    // The transaction's first queue, where retries are recognized, is deleted.
     let without_home = v1::TransactRequest {
         request_id: id(3),
         sends: sends(&["one", "three"]),

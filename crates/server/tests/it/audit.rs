@@ -1,4 +1,5 @@
-//! `ReadAudit`: who changed what, merged from all nodes, bounded, and only for those who may know.
+//! `ReadAudit` shows who changed what. It is merged from all nodes, bounded, and shown only to authorized
+//! callers.
 
 use std::time::Duration;
 
@@ -224,7 +225,7 @@ async fn who_manages_a_queue_reads_about_it_and_the_rest_needs_the_cluster() {
     denied(ann.read_audit(&about("bills")).await, "may not administrate \"bills\"");
     user(&cluster, 3, "mallory", ANN).await.unwrap_err();
 
-    // A client repeats a call that finds no leader yet.
+    // A client retries a call that finds no leader yet.
     let decided = async |admin: &Admin, query| {
         let mut lines = lines(admin, &query).await;
         lines.retain(|line| line.ends_with(" ok") || line.ends_with("DENIED") || line.ends_with("CATED"));

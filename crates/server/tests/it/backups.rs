@@ -1,4 +1,4 @@
-//! A backup is one moment of all shards, and a restore gives back a cluster that its programs can use.
+//! A backup is a consistent snapshot of all shards, and a restore gives a cluster that applications can use.
 
 use std::time::Duration;
 

@@ -13,7 +13,7 @@ use phalanx_storage::disk::RealDisk;
 
 use crate::support::{SOON, TestCluster, eventually, files, http_get};
 
-/// Enough for several rounds of questions between nodes. Tests only wait for this time, so a longer one does
+/// Long enough for several polling rounds between nodes. Tests only wait for this time, so a longer one does
 /// no harm.
 const SEVERAL_ROUNDS: Duration = Duration::from_secs(2);
 

@@ -1,4 +1,4 @@
-//! Cancelling what was scheduled, over real gRPC.
+//! Cancelling scheduled messages, over real gRPC.
 
 use phalanx_client::{Annotations, Extended, Message, SubscriptionSettings, TopicSettings};
 

@@ -1,4 +1,4 @@
-//! Configuration: every rule, the environment, and the page that describes the keys.
+//! Configuration: every validation rule, the environment, and the page that describes the keys.
 
 use phalanx_server::config::{self, EngineKind, KEYS, environment_names};
 

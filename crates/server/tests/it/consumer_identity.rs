@@ -1,4 +1,4 @@
-//! A queue says who its consumers are, and who the last one was.
+//! A queue reports who its consumers are, and who the last one was.
 
 use std::net::SocketAddr;
 

@@ -1,4 +1,4 @@
-//! From effects to streams and waiting receives.
+//! Dispatch: from the state machine's effects to streams and waiting receives.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! `Gateways`: questions reach gateways through any node, in the name of who has proved to ask.
+//! `Gateways`: requests reach gateways through any node, on behalf of the authenticated caller.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! A node that is ill says so everywhere, hands over its leaderships, and gets none until it is well.
+//! An unhealthy node reports that everywhere, transfers its leaderships, and gets none until it has
+//! recovered.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -132,7 +133,7 @@ async fn give_leadership(cluster: &TestCluster, group: u64) -> Result<(), tonic:
     cluster.cluster(1).transfer_leader(TransferLeaderRequest { group, node: ILL }).await.map(drop)
 }
 
-/// Waits until the answer of `/readyz` begins so.
+/// Waits until the response of `/readyz` begins with the given text.
 async fn readiness(cluster: &TestCluster, node: u64, start: &str) {
     let address = &cluster.node(node).addresses().admin;
     let says_so = async || http_get(address, "/readyz").await.1.starts_with(start).then_some(());

@@ -1,4 +1,4 @@
-//! An update keeps the settings that its sender does not know.
+//! An update keeps the settings that its sender does not know about.
 
 use std::time::Duration;
 

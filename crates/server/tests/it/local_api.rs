@@ -1,4 +1,4 @@
-//! Calls from the node's own process in the name of others: they are treated like calls over a socket.
+//! In-process calls on behalf of other principals are treated like calls over a socket.
 
 use std::fs::File;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Members of a cluster: which disks are admitted and refused, and transfers of leadership.
+//! Cluster membership: which disks are admitted and rejected, and leadership transfers.
 
 use phalanx_proto::raft::v1::node_client::NodeClient;
 use phalanx_proto::raft::v1::{HelloRequest, JoinRequest};

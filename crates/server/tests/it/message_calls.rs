@@ -107,7 +107,7 @@ pub fn assert_reason<T: std::fmt::Debug>(result: Result<T, Status>, reason: Reas
     error
 }
 
-/// Whether a client may simply repeat the call.
+/// Whether a client may simply retry the call.
 pub fn is_retryable(error: &Status) -> bool {
     status::retry_delay_of(error).is_some() || status::reason_of(error).is_none()
 }
@@ -152,7 +152,7 @@ impl Consumer {
         })
     }
 
-    /// Like [`Consumer::attach`], through node `through`. Repeated until a leader accepts it.
+    /// Like [`Consumer::attach`], through node `through`. Retries until a leader accepts it.
     pub async fn attach_soon(cluster: &TestCluster, through: u64, attach: v1::ConsumerAttach) -> Self {
         eventually("the consumer is attached", async || {
             Consumer::attach(cluster.channel(through), attach.clone()).await.ok()

@@ -150,8 +150,8 @@ async fn receives_that_find_nothing_write_no_entries_and_responses_name_the_queu
     assert_eq!(response.queue_uid, queue.uid);
 }
 
-/// A delayed first attempt may arrive after its repetition was answered with nothing. It must not lease a
-/// message, because its answer reaches nobody.
+/// A delayed first attempt may arrive after its retry got an empty response. It must not lease a message,
+/// because its response reaches nobody.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_attempt_that_comes_after_a_repetition_found_nothing_leases_nothing() {
     let cluster = orders(v1::QueueSettings::default()).await;

@@ -1,4 +1,4 @@
-//! The status of one node through another, with its numbers, and what is said about a node that is silent.
+//! One node's status and statistics through another node, and the status of an unresponsive node.
 
 use std::time::{Duration, SystemTime};
 
@@ -8,7 +8,7 @@ use crate::support::{SOON, TestCluster, eventually};
 
 /// A client that only ever calls node 1.
 async fn through_first(cluster: &TestCluster) -> Client {
-    // So a call that were repeated until its deadline would fail the test.
+    // So a call that was retried until its deadline would fail the test.
     let builder = Client::builder().request_deadline(10 * SOON).go_to_leader(false);
     builder.addresses([cluster.client_address(1)]).connect().await.unwrap()
 }

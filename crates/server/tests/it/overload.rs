@@ -1,4 +1,4 @@
-//! A node whose log is blocked: what it refuses, and that it loses nothing.
+//! A node whose log is blocked: which calls it rejects, and that it loses nothing.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

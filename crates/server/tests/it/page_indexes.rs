@@ -1,4 +1,4 @@
-//! A start leaves indexed pages out. Damage in them is still found, never delivered, and repaired.
+//! Startup skips indexed pages. Damage in them is still found and repaired, and is never delivered.
 
 use std::sync::Arc;
 

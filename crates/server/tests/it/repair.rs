@@ -1,4 +1,4 @@
-//! Repairs of a running node that the tests with real processes cannot bring about at will.
+//! Repairs of a running node that tests with real processes cannot trigger deterministically.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::damage::{agree, flip_bit};
 use crate::support::{TestCluster, eventually, files};
 use crate::topics::{client, drain};
 
-/// A real store that can be made to fail as one does whose engine cannot read its files.
+/// A real store that can be made to fail as if its engine could not read its files.
 struct FailingStore {
     inner: Arc<dyn Engine>,
     is_damaged: AtomicBool,

@@ -1,4 +1,4 @@
-//! Idle shards sleep, and nobody notices.
+//! Idle shards sleep, without any effect that clients can see.
 
 use std::sync::Arc;
 

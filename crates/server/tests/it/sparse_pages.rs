@@ -1,4 +1,4 @@
-//! A few messages that stay do not keep the space of their neighbours, on any replica.
+//! A few long-lived messages do not pin the disk space of their neighbours, on any replica.
 
 use bytes::Bytes;
 use phalanx_client::{Client, Message, QueueSettings, SubscriptionSettings, TopicSettings};

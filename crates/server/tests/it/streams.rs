@@ -145,7 +145,7 @@ async fn stream_over_a_crash_of_the_leader_loses_nothing_and_repeats_nothing() {
     let others: Vec<u64> = (1..=3).filter(|node| *node != leader).collect();
     send_all(&cluster, &[leader], 100, |_| {}).await;
     cluster.crash(leader).await;
-    // The same producer goes on, so its first hundred batches are recognised when they are repeated.
+    // The same producer continues, so its first hundred batches are recognized when they are retried.
     send_all(&cluster, &others, 300, |_| {}).await;
     assert_eq!(drain(&cluster, others[0], 300).await, numbers(1..=300));
 }

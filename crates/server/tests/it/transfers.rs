@@ -1,4 +1,4 @@
-//! Transfers of leadership under load: no error reaches the application.
+//! Leadership transfers under load: no error reaches the application.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Waiting receives: which one is woken, and that none is woken without need.
+//! Long-polling receives: which one is woken, and that none is woken needlessly.
 
 use std::time::Duration;
 

@@ -93,7 +93,10 @@ impl DamagedRows {
     /// The number of rows that still await a repair. A page whose missing payloads are all recorded as lost
     /// does not count.
     pub(super) fn pending_count(&self) -> usize {
-        let is_settled = |row: &&DamagedRow| matches!(&row.damage, RowDamage::Page(page) if page.missing.values().all(|loss| *loss == BodyLoss::Lost));
+        let is_settled = |row: &&DamagedRow| match &row.damage {
+            RowDamage::Page(page) => page.missing.values().all(|loss| *loss == BodyLoss::Lost),
+            RowDamage::Suspected | RowDamage::Other(_) => false,
+        };
         self.by_key.len() - self.by_key.values().filter(is_settled).count()
     }
 

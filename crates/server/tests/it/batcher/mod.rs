@@ -1,4 +1,4 @@
-//! The batcher, with a log whose answers are given by the test.
+//! The batcher, with a mock log whose responses the test controls.
 
 mod pacing;
 mod starvation;

@@ -1,4 +1,4 @@
-//! The batchers of several groups, on a node whose entries queue.
+//! The batchers of several groups, on a node whose log entries queue up.
 
 use std::sync::Arc;
 use std::time::Duration;

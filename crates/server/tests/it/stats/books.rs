@@ -1,4 +1,4 @@
-//! The books, from the calls that end messages to those that read the counts.
+//! The books: calls that end messages are counted, and the counts can be read.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Conditions that take time.
+//! Queue conditions that appear only after some time.
 
 use std::time::Duration;
 

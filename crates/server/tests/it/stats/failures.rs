@@ -1,4 +1,4 @@
-//! Leaders that do not answer, and nodes that are too old to.
+//! Statistics when leaders do not respond, and when nodes are too old to provide them.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use tower::ServiceExt as _;
 use super::{client_of, create_with_messages, names, query, whole_page};
 use crate::support::{TestCluster, eventually};
 
-/// What becomes of the calls for numbers. All other calls work.
+/// A fault that is injected into the calls for statistics. All other calls work.
 #[derive(Clone, Copy, Default)]
 enum StatsFault {
     #[default]

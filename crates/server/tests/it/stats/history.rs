@@ -1,4 +1,4 @@
-//! The last hour while leaders change, and queues move or are made again.
+//! The last hour of history survives leader changes, and follows queues that move or are recreated.
 
 use phalanx_client::{Client, History, QueueSettings, QueueStatsQuery};
 

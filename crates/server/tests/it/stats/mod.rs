@@ -50,8 +50,8 @@ async fn create_with_messages(client: &Client, name: &str, settings: QueueSettin
     }
 }
 
-/// Lets half a minute pass on the nodes from 1 to `nodes`, once all their replicas are level, and waits until
-/// each has sampled them.
+/// Advances the clocks of the nodes from 1 to `nodes` by half a minute, once all their replicas have caught
+/// up, and waits until each node has sampled them.
 async fn next_round(cluster: &TestCluster, nodes: u64) {
     let states: Vec<_> = (1..=nodes).map(|node| cluster.node(node).state()).collect();
     for replica in states.iter().flat_map(|state| state.replicas()) {
