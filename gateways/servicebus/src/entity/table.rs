@@ -1,4 +1,4 @@
-//! Every property that a description may have, and its effect. The manual's table is made from this one.
+//! Every property that a description may have, and its effect. The manual's table is generated from this one.
 
 use phalanx_gateway::SettingEffect::{self, AsInOriginal, Different, Irrelevant, Refused};
 
@@ -31,7 +31,7 @@ pub(crate) const PROPERTIES: &[Property] = &[
     setting("LockDuration", RECEIVED_FROM, |all| Span(&mut all.lock_duration, 1..=LOCK_MAX_S))
         .with(Different("1 s to 12 h")),
     setting("MaxSizeInMegabytes", SENT_TO, |all| Number(&mut all.max_size_mib, 1..=SIZE_MAX_MIB))
-        .with(Different("any size up to 1 TiB, at most 10 million messages, and dead letters count apart")),
+        .with(Different("any size up to 1 TiB, at most 10 million messages, not counting dead letters")),
     annotated("RequiresDuplicateDetection", SENT_TO, |all| Flag(&mut all.requires_duplicate_detection))
         .fixed(),
     setting("RequiresSession", RECEIVED_FROM, |all| Flag(&mut all.requires_session)).fixed(),
@@ -40,11 +40,11 @@ pub(crate) const PROPERTIES: &[Property] = &[
     annotated("DeadLetteringOnFilterEvaluationExceptions", &[Subscription], |all| {
         Flag(&mut all.dead_letter_on_filter_error)
     })
-    .with(Different("see [errors in filters](service-bus-rules.md#errors)")),
+    .with(Different("see [errors in filters](#errors)")),
     setting("DuplicateDetectionHistoryTimeWindow", SENT_TO, |all| {
         Span(&mut all.duplicate_detection_window, 1..=WINDOW_MAX_S)
     })
-    .with(Different("the ids need [room](../reference/limits.md#ids-and-states)")),
+    .with(Different("the ids need [memory](../reference/limits.md#ids-and-states)")),
     setting("MaxDeliveryCount", RECEIVED_FROM, |all| Number(&mut all.max_delivery_count, 1..=COUNT_MAX)),
     annotated("EnableBatchedOperations", ALL, |all| Flag(&mut all.enable_batched_operations))
         .with(Irrelevant("writes are always batched")),
@@ -52,7 +52,7 @@ pub(crate) const PROPERTIES: &[Property] = &[
         .with(Refused("a sender is not told that no subscription matches")),
     setting("IsAnonymousAccessible", SENT_TO, |_| Off).with(Refused("the access rules decide who may call")),
     annotated("Status", ALL, |all| State(&mut all.status))
-        .with(Different("it does not stop other protocols")),
+        .with(Different("it does not stop clients of other protocols")),
     annotated("ForwardTo", RECEIVED_FROM, |all| Target(&mut all.forward_to)).with(FORWARDING),
     annotated("ForwardDeadLetteredMessagesTo", RECEIVED_FROM, |all| Target(&mut all.forward_dead_letters_to))
         .with(FORWARDING),
@@ -63,7 +63,7 @@ pub(crate) const PROPERTIES: &[Property] = &[
         .with(Different("see [idle entities](#idle-entities)")),
     annotated("EnablePartitioning", SENT_TO, |all| Flag(&mut all.enable_partitioning))
         .fixed()
-        .with(Different("the entity stays on one shard, with one order")),
+        .with(Different("the entity stays in one shard, and its messages stay in order")),
     setting("EnableSubscriptionPartitioning", &[Topic], |_| Off)
         .with(Refused("subscriptions are on the shard of their topic")),
     annotated("EnableExpress", SENT_TO, |all| Flag(&mut all.enable_express))
