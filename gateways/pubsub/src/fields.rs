@@ -1,4 +1,4 @@
-//! Every field that a request may have, and its effect. The manual's table is made from this one.
+//! Every field that a request may have, and its effect. The manual's table is generated from this one.
 
 use phalanx_gateway::SettingEffect::{self, AsInOriginal, Different, Irrelevant, Own, Refused};
 use prost_reflect::{DynamicMessage, ReflectMessage as _};
@@ -11,6 +11,8 @@ const TRANSFORMS: SettingEffect = Refused("Phalanx runs no code on messages");
 const OUTPUT_ONLY: SettingEffect = Own("ignored in a request, as in Pub/Sub");
 const TAGS: SettingEffect = Own("ignored: Pub/Sub does not return them either");
 const DIFFERS: SettingEffect = Own("see [What differs](pubsub.md#what-differs)");
+const CLIENT_ID: SettingEffect =
+    Own("names the consumer, and enables [early redelivery](pubsub.md#message-ordering)");
 const IAM: SettingEffect = Irrelevant("the cluster's access rules alone allow, deny and audit");
 
 /// A message, some of its fields between spaces, and their effect.
@@ -41,8 +43,7 @@ const FIELDS: &[(&str, &str, SettingEffect)] = &[
     ("PushConfig", "pubsub_wrapper no_wrapper", AsInOriginal),
     ("OidcToken", "service_account_email audience", AsInOriginal),
     ("NoWrapper", "write_metadata", AsInOriginal),
-    ("PubsubMessage", "data ordering_key", AsInOriginal),
-    ("PubsubMessage", "attributes", Different("they share 64 KiB below feature level 10")),
+    ("PubsubMessage", "data ordering_key attributes", AsInOriginal),
     ("PubsubMessage", "message_id publish_time", OUTPUT_ONLY),
     ("Snapshot", "name labels", AsInOriginal),
     ("Snapshot", "topic expire_time", Own("an update mask that names them is refused")),
@@ -58,9 +59,9 @@ const FIELDS: &[(&str, &str, SettingEffect)] = &[
     ("ModifyAckDeadlineRequest", "ack_deadline_seconds", AsInOriginal),
     ("StreamingPullRequest", "modify_deadline_ack_ids modify_deadline_seconds", AsInOriginal),
     ("StreamingPullRequest", "stream_ack_deadline_seconds protocol_version", AsInOriginal),
-    ("StreamingPullRequest", "max_outstanding_messages", Different("65,536 is the most")),
-    ("StreamingPullRequest", "max_outstanding_bytes", Different("128 MiB is the most below level 10")),
-    ("StreamingPullRequest", "client_id", Own("names the consumer, and makes extensions count as receipts")),
+    ("StreamingPullRequest", "max_outstanding_messages", Different("at most 65,536")),
+    ("StreamingPullRequest", "max_outstanding_bytes", AsInOriginal),
+    ("StreamingPullRequest", "client_id", CLIENT_ID),
     ("ModifyPushConfigRequest", "push_config", AsInOriginal),
     ("CreateSnapshotRequest", "labels", AsInOriginal),
     ("CreateSnapshotRequest", "tags", TAGS),
