@@ -75,7 +75,7 @@ pub(crate) const ATTRIBUTES: &[(&str, Of, Form, SettingEffect)] = &[
         "MessageRetentionPeriod",
         Of::All,
         Form::Number(60, RETENTION_MAX),
-        Different("it counts anew in a dead-letter queue"),
+        Different("it starts again in a dead-letter queue"),
     ),
     ("MaximumMessageSize", Of::All, Form::Number(1_024, MESSAGE_BYTES_MAX), AsInOriginal),
     ("ReceiveMessageWaitTimeSeconds", Of::All, Form::Number(0, 20), AsInOriginal),
@@ -284,7 +284,8 @@ pub fn policy(annotations: &Annotations) -> &str {
 /// All attributes of a queue. Those that it does not have are left out.
 #[must_use]
 pub fn read(stored: &StoredQueue, arn: &Arn) -> AttributeValues {
-    let (info, settings) = (&stored.info, &stored.info.queue.settings);
+    let info = &stored.info;
+    let settings = &stored.info.queue.settings;
     let seconds =
         |span: Option<Duration>, default: u64| span.map_or(default, |span| span.as_secs()).to_string();
     let mut values = AttributeValues::from([
