@@ -26,12 +26,12 @@ pub(crate) enum ValueType {
     List(&'static [&'static str]),
 }
 
-const POLICY: SettingEffect = Different("when `compact` is added, it replaces only later records");
+const POLICY: SettingEffect = Different("adding `compact` compacts only later records");
 const RETENTION: SettingEffect =
-    Different("time counts at the earliest from the arrival of a record, and there are no segments");
+    Different("there are no segments, and a record's age never counts from before its arrival");
 const SIZE: SettingEffect = Different("a batch has at most 16 MiB");
 const MAJORITY: SettingEffect =
-    Different("a majority must always have a record, and a higher number only logs a warning");
+    Different("a majority of the replicas is always required, and a higher number only logs a warning");
 const MESSAGES: SettingEffect = Own("`true` stores each record as a message, for other programs");
 const BARRIER: SettingEffect =
     Own("below feature level 10, `true` makes the end of a partition wait for open transactions");
