@@ -1,4 +1,4 @@
-//! Logins and their end, and access checks for what a gateway does in its own name.
+//! Logins and their expiry or revocation, and access checks for what a gateway does in its own name.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -58,7 +58,7 @@ pub struct Caller {
     pub revoked: CancellationToken,
     /// Where the caller has logged in from, for the audit log.
     pub address: Option<SocketAddr>,
-    /// See [`Self::renewable`].
+    /// The shared state of a caller whose token can be renewed: see [`Self::renewable`].
     pub(crate) renewal: Option<Arc<TokenRenewal>>,
 }
 
@@ -80,9 +80,9 @@ pub enum Resource<'a> {
     Namespace(&'a str),
     /// A queue, or an object of a gateway that rules name like one.
     Name {
-        /// Its namespace.
+        /// The resource's namespace.
         namespace: &'a str,
-        /// Its name.
+        /// The resource's name.
         name: &'a str,
     },
 }
@@ -123,9 +123,9 @@ impl Caller {
         Self { revoked: key.revoked.clone(), ..Self::proven(&key.name, None) }
     }
 
-    /// The same caller, for what the gateway has checked against its protocol's permissions. Where it has
-    /// a [note](crate::Directory::notes), it may do all that no rule denies. Its quota holds. Needs feature
-    /// level 9.
+    /// Returns this caller for operations that the gateway has checked against its protocol's permissions.
+    /// Where it has a [note](crate::Directory::notes), it may do all that no rule denies. Its quota holds.
+    /// Needs feature level 9.
     #[must_use]
     pub fn vouched(&self) -> Self {
         Self { name: self.name.as_ref().map(|name| format!("vouched:{name}")), ..self.clone() }
@@ -133,7 +133,8 @@ impl Caller {
 
     /// Resolves, with the reason, when what proved the caller no longer holds.
     pub fn ended(&self) -> impl Future<Output = &'static str> + Send + use<> {
-        let (revoked, expires_at) = (self.revoked.clone(), self.expires_at);
+        let revoked = self.revoked.clone();
+        let expires_at = self.expires_at;
         async move {
             let expired = async {
                 match expires_at {
@@ -164,7 +165,7 @@ impl Callers {
         Ok(self.accept(self.check_credentials(credentials, origin).await?, origin))
     }
 
-    /// Completes a login that the gateway has checked by itself: records it, and notes the caller's address.
+    /// Completes a login that the gateway has checked itself: records it, and notes the caller's address.
     #[must_use]
     pub fn accept(&self, caller: Caller, origin: LoginOrigin) -> Caller {
         if let Some(name) = &caller.name {
@@ -211,7 +212,7 @@ impl Callers {
         }
     }
 
-    /// Writes a line into the audit log for a login that the gateway has refused by itself. `key_id` is the
+    /// Writes a line into the audit log for a login that the gateway has refused itself. `key_id` is the
     /// access key that the client named, if it got that far.
     pub fn record_failed_login(&self, key_id: Option<&str>, origin: LoginOrigin) {
         let name = key_id.map_or_else(|| ANONYMOUS.to_owned(), |id| format!("key:{id}"));
@@ -247,8 +248,8 @@ impl Callers {
         caller.name.as_ref().is_some_and(|name| self.directory().denies(name, action, resource))
     }
 
-    /// As [`Self::allows`], for an object that may be no queue or topic of the cluster. A rule for the SNS
-    /// topic `logs` must not open the exchange `logs.topic`.
+    /// Checks access like [`Self::allows`], for an object that need not be a queue or topic of the cluster. A
+    /// rule for the SNS topic `logs` must not open the exchange `logs.topic`.
     #[must_use]
     pub fn allows_literally(
         &self,

@@ -1,4 +1,4 @@
-//! Who calls, and the client that acts for them.
+//! The identity of a caller, and the client that acts on its behalf.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -41,7 +41,7 @@ impl fmt::Debug for AccessKey {
 pub struct NodeCertificates {
     /// The node's own and that of its gateways, and those between them and their authorities.
     pub chain_pem: Vec<u8>,
-    /// Those that it trusts.
+    /// The certificate authorities that the node trusts, in PEM.
     pub authorities_pem: Vec<u8>,
 }
 
@@ -96,7 +96,7 @@ pub trait Directory: Send + Sync + 'static {
     }
     /// Records a caller that has ended the session of its cookie.
     fn record_logout(&self, _name: &str, _origin: LoginOrigin) {}
-    /// Changes whenever the answers of [`Self::allows`] may have; `None` if they never do.
+    /// Changes whenever the results of [`Self::allows`] may have changed; `None` if they never do.
     fn rule_changes(&self) -> Option<watch::Receiver<u64>> {
         None
     }
@@ -110,7 +110,8 @@ pub trait Directory: Send + Sync + 'static {
     ) -> bool {
         !self.is_proof_required()
     }
-    /// As [`Self::allows`] with an operation, and the audit log gets the caller's address.
+    /// Checks access like [`Self::allows`] with an operation, and records the caller's address in the audit
+    /// log.
     fn allows_recorded(
         &self,
         caller: &Caller,
@@ -142,7 +143,7 @@ pub trait Directory: Send + Sync + 'static {
     fn notes(&self, _name: &str, _namespace: &str) -> Vec<String> {
         Vec::new()
     }
-    /// Writes a line into the audit log for an operation that the gateway has refused by itself.
+    /// Writes a line into the audit log for an operation that the gateway has refused itself.
     fn record_refusal(
         &self,
         _caller: &Caller,
@@ -225,7 +226,7 @@ impl Callers {
         self.named_from(name, None)
     }
 
-    /// As [`Self::named`]. The audit log gets `address` as that of its calls.
+    /// Returns a client like [`Self::named`], whose calls appear in the audit log with `address`.
     #[must_use]
     pub fn named_from(&self, name: &str, address: Option<SocketAddr>) -> Client {
         let token = stated_name(name, address);

@@ -1,4 +1,4 @@
-//! What gateways need to read and check their sections of the configuration.
+//! Support for reading and validating a gateway's section of the configuration.
 
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
@@ -120,12 +120,12 @@ pub fn is_unspecified(host: &str) -> bool {
     host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
 }
 
-/// The items of a text in which commas separate them.
+/// The items of a string in which commas separate them.
 pub fn split_list(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 
-/// The names and values of a text like `a=1,b=2`. An item without a `=` has an empty value.
+/// The names and values of a string like `a=1,b=2`. An item without a `=` has an empty value.
 pub fn split_pairs(text: &str) -> impl Iterator<Item = (&str, &str)> {
     split_list(text).map(|pair| {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -133,7 +133,8 @@ pub fn split_pairs(text: &str) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
-/// For `#[serde(with)]`: a list as one text with commas, which an environment variable can hold.
+/// A `#[serde(with)]` adapter for a list as one comma-separated string, which an environment variable can
+/// hold.
 pub mod comma_separated {
     use serde::{Deserialize as _, Deserializer, Serializer};
 
@@ -148,13 +149,13 @@ pub mod comma_separated {
     /// Reads the list.
     ///
     /// # Errors
-    /// Unless the value is a text.
+    /// Unless the value is a string.
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
         Ok(super::split_list(&String::deserialize(deserializer)?).map(str::to_owned).collect())
     }
 }
 
-/// For `#[serde(with)]`: a duration as a number of milliseconds.
+/// A `#[serde(with)]` adapter for a duration as a number of milliseconds.
 pub mod milliseconds {
     use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Whether all nodes understand what a gateway is about to store.
+//! Checks the cluster's feature level, that is, whether all nodes understand what a gateway is about to
+//! store.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -14,7 +15,7 @@ const READ_WAIT_MAX: Duration = Duration::from_secs(3);
 const FOUNDING_LOOKS_MAX: u32 = 50;
 const FOUNDING_PAUSE: Duration = Duration::from_millis(50);
 
-/// From this feature level on, queues count why their messages have ended.
+/// The feature level from which queues count why their messages have ended.
 pub const BOOKS_LEVEL: u32 = 10;
 /// The level that [`Client::record_relay`] needs.
 const RELAYS_LEVEL: u32 = 10;
@@ -52,8 +53,8 @@ impl FeatureLevel {
         }
     }
 
-    /// As [`Self::has_reached`], for the path of messages: it asks at most once a second, and says `false` in
-    /// doubt.
+    /// A cheap [`Self::has_reached`] for the message path. It asks the cluster at most once a second, and
+    /// returns `false` when in doubt.
     pub async fn is_at_least(&self, level: u32) -> bool {
         if !self.knows(level) {
             Box::pin(self.refresh()).await;
@@ -61,10 +62,10 @@ impl FeatureLevel {
         self.knows(level)
     }
 
-    /// As [`Client::record_relay`], but does nothing in a cluster that cannot record relays yet.
+    /// Calls [`Client::record_relay`], unless the cluster cannot record relays yet.
     ///
     /// # Errors
-    /// One of the two queues is not served now. The relay must not acknowledge its messages then.
+    /// One of the two queues is unavailable. The relay must not acknowledge its messages then.
     pub async fn record_relay(
         &self,
         client: &Client,

@@ -23,7 +23,8 @@ const UNDECIDED_COUNT_MAX: usize = 65_536;
 /// Connections that wait for their gateway to take them.
 const DECIDED_COUNT_MAX: usize = 64;
 
-/// As long as the header of AMQP, and no longer than the first message of any protocol.
+/// The first bytes of a connection: as many as the AMQP protocol header has, and no more than the first
+/// message of any protocol.
 pub type FirstBytes = [u8; 8];
 
 /// Where the gateways of a port meet if first bytes cannot tell their clients apart. What each leaves here in

@@ -1,4 +1,4 @@
-//! What a protocol implements to be served by nodes and by `phalanx dev`.
+//! The trait that a protocol implements to be served by nodes and by `phalanx dev`.
 
 use futures::future::BoxFuture;
 use phalanx_client::{Annotations, Client, Id, Message};
@@ -18,7 +18,7 @@ pub const PART_MARK: char = '~';
 
 /// A gateway for the clients of another system. docs/internals/first-change.md builds one step by step.
 pub trait Gateway {
-    /// Its section of the configuration is `[gateway.NAME]`.
+    /// The gateway's name. Its section of the configuration is `[gateway.NAME]`.
     const NAME: &'static str;
     /// The other system, as people call it in a sentence.
     const SYSTEM: &'static str;
@@ -27,8 +27,8 @@ pub trait Gateway {
     /// How the [first bytes](crate::FirstBytes) of its clients begin. With these, its listeners may have the
     /// address of a [`Transport::Tcp`] listener that is opened earlier, which keeps all other clients.
     const SHARED_PORT_PREFIXES: &'static [&'static [u8]] = &[];
-    /// For clients that always use TLS: `phalanx dev` offers it beside plain connections, and names the file
-    /// of its certificate in this environment variable.
+    /// The environment variable for clients that always use TLS. If it is set, `phalanx dev` offers TLS in
+    /// addition to plain connections, and puts the path of its certificate into this variable.
     const DEV_CERTIFICATE_VARIABLE: Option<&'static str> = None;
     /// Shows its messages and dead letters to operators.
     const INSPECTOR: Option<&'static dyn MessageInspector> = None;
@@ -37,9 +37,9 @@ pub trait Gateway {
     /// The kinds of the records that define its objects. While it is off, they tell `export` what is missing.
     const RECORD_KINDS: &'static [&'static str] = &[];
 
-    /// The keys of its section, beside those of the listeners. Each field that serde writes of the default is
-    /// a key with an environment variable, and must be a text, a whole number or a boolean. Derive
-    /// `Deserialize` with `#[serde(default)]`.
+    /// The keys of its section, in addition to those of the listeners. Each field that serde writes of the
+    /// default is a key with an environment variable, and must be a string, a whole number or a boolean.
+    /// Derive `Deserialize` with `#[serde(default)]`.
     type Config: Default + Serialize + DeserializeOwned + Send + 'static;
 
     /// Checks the configuration before anything is opened, also if the gateway is off.
@@ -123,7 +123,7 @@ pub struct Listener {
     pub address: String,
     /// Whether clients connect with TLS.
     pub is_tls: bool,
-    /// Their connections.
+    /// The incoming client connections.
     pub clients: IncomingClients,
     /// What all gateways of this port have in common.
     pub shared: PortState,
@@ -143,7 +143,7 @@ pub struct GatewayContext {
     pub node: NodeSettings,
     /// The id of the cluster. It never changes.
     pub cluster_id: Id,
-    /// The same for all gateways of the process.
+    /// The registry of interfaces that all gateways of the process share.
     pub interfaces: Interfaces,
     /// Takes the source of the gateway's objects.
     pub objects: ObjectSlot,

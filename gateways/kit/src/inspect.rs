@@ -1,6 +1,6 @@
 //! How a protocol shows stored messages to operators. No gateway needs to run for this.
 //!
-//! Programs that use the API can write any header, so all that is read here is a user's text.
+//! Native clients can write any header, so everything that is read here is untrusted input.
 
 use std::fmt::Display;
 
@@ -17,7 +17,7 @@ pub trait MessageInspector: Sync {
     /// The names of its properties, up to their first dot. Filters with other names are left to the nodes.
     fn names(&self) -> &'static [&'static str];
 
-    /// Those of the names whose values may follow from [`InspectedMessage::ids`].
+    /// The names of the properties whose values may be derived from [`InspectedMessage::ids`].
     fn id_names(&self) -> &'static [&'static str] {
         &[]
     }
@@ -47,7 +47,8 @@ pub trait MessageInspector: Sync {
         false
     }
 
-    /// As [`Gateway::unpack`](crate::Gateway::unpack), with the place and the time of each record.
+    /// Unpacks a batch like [`Gateway::unpack`](crate::Gateway::unpack), with the offset and the time of each
+    /// record.
     fn records(&self, _message: &Message) -> Option<Box<dyn Iterator<Item = PackedRecord> + Send>> {
         None
     }
@@ -58,27 +59,28 @@ pub trait MessageInspector: Sync {
 pub enum Relation {
     /// Nothing.
     Foreign,
-    /// Its clients may have sent it, but they leave no trace. Shown if it is no other protocol's own.
+    /// The protocol's clients may have sent the message, but they leave no trace. Shown only if no other
+    /// protocol owns the message.
     Possible,
-    /// Its clients have sent it, or have made its queue.
+    /// The protocol's clients have sent the message, or have created its queue.
     Own,
 }
 
 /// A message, and where it is.
 pub struct InspectedMessage<'a> {
-    /// Its body may be cut off.
+    /// The message. Its body may be truncated.
     pub message: &'a Message,
     /// Name of the queue, subscription or topic.
     pub queue: &'a str,
     /// Whether that is a topic.
     pub is_in_topic: bool,
-    /// Of the queue.
+    /// The annotations of the queue.
     pub annotations: &'a Annotations,
-    /// Of the queue.
+    /// The uid of the queue.
     pub uid: u64,
-    /// Of the topic, for a standalone subscription; otherwise `uid`.
+    /// The uid of the topic for a standalone subscription, and otherwise equal to `uid`.
     pub topic_uid: u64,
-    /// Of the message.
+    /// The sequence of the message.
     pub sequence: u64,
     /// When it was stored here, ms since 1970.
     pub enqueued_ms: u64,
@@ -95,7 +97,7 @@ pub struct MessageProperties(pub Vec<(String, Bytes)>);
 pub struct DeadLetter {
     /// The queue or subscription that it goes back to.
     pub source: String,
-    /// In the words of its protocol. Dead letters are grouped by it.
+    /// The reason, in the protocol's own wording. Dead letters are grouped by it.
     pub reason: String,
     /// Details; may be empty.
     pub cause: String,
@@ -105,7 +107,7 @@ pub struct DeadLetter {
 
 /// One of the records that a message holds.
 pub struct PackedRecord {
-    /// Its offset, less that of the message.
+    /// The record's offset relative to that of the message.
     pub offset_delta: u64,
     /// The time that its sender gave it, ms since 1970.
     pub time_ms: Option<u64>,
@@ -139,7 +141,7 @@ impl MessageProperties {
         self.add_bytes(name, value.map(|value| value.to_string().into()));
     }
 
-    /// The same for a value that need not be text.
+    /// Adds a property whose value need not be a string, unless it is missing or empty.
     pub fn add_bytes(&mut self, name: &str, value: Option<Bytes>) {
         self.0.extend(value.filter(|value| !value.is_empty()).map(|value| (name.to_owned(), value)));
     }

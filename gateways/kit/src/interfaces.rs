@@ -9,8 +9,8 @@ use parking_lot::Mutex;
 pub struct Interfaces(Arc<Mutex<http::Extensions>>);
 
 impl Interfaces {
-    /// To be called in [`Gateway::start`](crate::Gateway::start), and not in its future: no gateway serves
-    /// before all have started.
+    /// Offers an interface to other gateways. Call this in [`Gateway::start`](crate::Gateway::start), and not
+    /// in its future: no gateway serves before all have started.
     pub fn offer<T: ?Sized + Send + Sync + 'static>(&self, implementation: Arc<T>) {
         self.0.lock().insert(implementation);
     }

@@ -11,12 +11,12 @@
 //! - [`publish`] stores what clients send: in order, in batches, once, and through outages.
 //! - [`publish::UnroutedBooks`] counts confirmed messages that have reached no queue. A stored message that
 //!   no consumer gets is never simply acknowledged, but discarded with its reason.
-//! - [`deliver`] feeds the consumers of clients, and carries their settles back.
+//! - [`deliver`] feeds the consumers of clients, and sends their settlements.
 //! - [`relay`] passes messages on to other queues, and with [`push`] to the HTTP endpoints of clients.
 //! - [`secret`] keeps the keys with which gateways sign.
-//! - [`sasl`] logs clients in with PLAIN, OAUTHBEARER or SCRAM.
+//! - [`sasl`] authenticates clients with PLAIN, OAUTHBEARER or SCRAM.
 //! - A [`MemoryPool`] from the gateway's [`MemoryShare`] bounds what all connections hold together.
-//! - [`is_transient`] says which errors to wait out, and a [`Backoff`] for how long.
+//! - [`is_transient`] says which errors to retry, and a [`Backoff`] when.
 //! - [`message_ids`] gives each message an id that all protocols agree on.
 //! - [`QueueRoom`] tells whether a queue is full, and [`quote`] writes strings into filters and XML.
 //! - [`named_properties`] shows the properties of a message as attributes.
@@ -28,7 +28,7 @@
 //! - [`test_message`] is the action with which an operator sends a message to an object.
 //! - [`metrics`] collects what the node shows of its gateways on `/metrics`.
 //!
-//! A gateway keeps nothing that must last, and many gateways work on one cluster. These parts help with that:
+//! A gateway keeps no durable state, and many gateways work on one cluster. These parts help with that:
 //!
 //! | If a gateway must | It uses | As in |
 //! |---|---|---|

@@ -26,9 +26,9 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin + 'static> Socket for T {}
 /// What the transport knows of a client.
 #[derive(Clone, Debug, Default)]
 pub struct Peer {
-    /// Where it connects from.
+    /// The client's address.
     pub address: Option<SocketAddr>,
-    /// Where it has connected to.
+    /// The local address that the client has connected to.
     pub local_address: Option<SocketAddr>,
     /// Whether it connects with TLS.
     pub is_tls: bool,
@@ -38,9 +38,9 @@ pub struct Peer {
 
 /// A new connection.
 pub struct Accepted {
-    /// Its bytes, after the handshake of TLS.
+    /// The connection's byte stream, after the TLS handshake.
     pub socket: Box<dyn Socket>,
-    /// Its client.
+    /// The client at the other end.
     pub peer: Peer,
 }
 

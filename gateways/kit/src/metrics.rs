@@ -1,6 +1,6 @@
 //! Metrics of the gateways of one process.
 //!
-//! Values of labels must come from a fixed set, never from a client: each value takes memory for good.
+//! Values of labels must come from a fixed set, never from a client: each value takes memory permanently.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Gateways without their types, for whoever handles all of them alike: the host, the command line and the
+//! Type-erased gateways, for code that handles all of them uniformly: the host, the command line and the
 //! console.
 
 use std::fmt;
@@ -22,23 +22,23 @@ pub type Starter = Box<dyn FnOnce(GatewayContext) -> BoxFuture<'static, ()> + Se
 /// One [`Gateway`].
 #[derive(Clone, Copy)]
 pub struct Protocol {
-    /// See [`Gateway::NAME`].
+    /// The gateway's name in the configuration ([`Gateway::NAME`]).
     pub name: &'static str,
-    /// See [`Gateway::SYSTEM`].
+    /// The name of the system whose protocol it serves ([`Gateway::SYSTEM`]).
     pub system: &'static str,
-    /// See [`Gateway::LISTENERS`].
+    /// The gateway's listeners ([`Gateway::LISTENERS`]).
     pub listeners: &'static [ListenerSpec],
-    /// See [`Gateway::SHARED_PORT_PREFIXES`].
+    /// The first bytes that identify its clients on a shared port ([`Gateway::SHARED_PORT_PREFIXES`]).
     pub shared_port_prefixes: &'static [&'static [u8]],
-    /// See [`Gateway::DEV_CERTIFICATE_VARIABLE`].
+    /// The variable that names the certificate of `phalanx dev` ([`Gateway::DEV_CERTIFICATE_VARIABLE`]).
     pub dev_certificate_variable: Option<&'static str>,
-    /// See [`Gateway::KINDS`].
+    /// The kinds of objects that it shows ([`Gateway::KINDS`]).
     pub kinds: &'static [Kind],
-    /// See [`Gateway::RECORD_KINDS`].
+    /// The kinds of the records that define its objects ([`Gateway::RECORD_KINDS`]).
     pub record_kinds: &'static [&'static str],
-    /// See [`Gateway::INSPECTOR`].
+    /// Shows its messages to operators ([`Gateway::INSPECTOR`]).
     pub inspector: Option<&'static dyn MessageInspector>,
-    /// See [`Gateway::preview_upgrade`].
+    /// Describes the effects of a higher feature level ([`Gateway::preview_upgrade`]).
     pub preview_upgrade: fn(Client, LevelStep) -> UpgradePreview,
     defaults: fn() -> Table,
     configure: fn(Table, &NodeSettings) -> Result<Starter, ConfigError>,
@@ -71,7 +71,7 @@ impl Protocol {
         }
     }
 
-    /// Its kind of this name.
+    /// Returns the protocol's object kind with this name.
     #[must_use]
     pub fn kind(&self, name: &str) -> Option<&'static Kind> {
         self.kinds.iter().find(|kind| kind.name == name)
@@ -109,7 +109,7 @@ impl Protocol {
         (self.configure)(section, node)
     }
 
-    /// See [`Gateway::dev_environment`].
+    /// Returns the environment variables for clients of `phalanx dev` ([`Gateway::dev_environment`]).
     ///
     /// # Errors
     /// The section cannot be read.
@@ -125,7 +125,7 @@ impl fmt::Debug for Protocol {
 }
 
 impl ListenerSpec {
-    /// Its key within the gateway's section.
+    /// The listener's key within the gateway's section.
     #[must_use]
     pub fn field(&self) -> &'static str {
         self.key.rsplit_once('.').map_or(self.key, |(_, field)| field)
@@ -155,7 +155,7 @@ fn configure<G: Gateway>(section: Table, node: &NodeSettings) -> Result<Starter,
     Ok(Box::new(move |context| G::start(config, context)))
 }
 
-/// The protocols of a binary. Each question is answered by the first that knows the object.
+/// The protocols of a binary. Each query goes to the first protocol that knows the object.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Protocols(pub &'static [Protocol]);
 
@@ -171,19 +171,20 @@ impl Protocols {
         self.0.iter().flat_map(|protocol| protocol.kinds.iter().map(move |kind| (protocol, kind)))
     }
 
-    /// See [`Gateway::owner_of`].
+    /// Finds the gateway object that a queue or topic belongs to ([`Gateway::owner_of`]).
     #[must_use]
     pub fn owner_of(self, stored: &Stored, annotations: &Annotations) -> Option<(&'static Protocol, Owner)> {
         self.0.iter().find_map(|protocol| Some((protocol, (protocol.owner_of)(stored, annotations)?)))
     }
 
-    /// See [`Gateway::packed_count`]. The text is [`Gateway::SYSTEM`].
+    /// Returns the [`Gateway::SYSTEM`] that has packed a message, and its record count
+    /// ([`Gateway::packed_count`]).
     #[must_use]
     pub fn packed_count(self, message: &Message) -> Option<(&'static str, u32)> {
         self.0.iter().find_map(|protocol| Some((protocol.system, (protocol.packed_count)(message)?)))
     }
 
-    /// See [`Gateway::unpack`].
+    /// Returns the records that a gateway has packed into a message ([`Gateway::unpack`]).
     #[must_use]
     pub fn unpack(self, message: &Message) -> Option<Records> {
         self.0.iter().find_map(|protocol| (protocol.unpack)(message))

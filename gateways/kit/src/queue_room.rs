@@ -1,6 +1,7 @@
-//! How far a queue is from its limits, by its counts.
+//! A queue's remaining capacity, computed from its counts.
 //!
-//! A send finds that out by itself. A move to another shard does not: it succeeds, and its messages wait.
+//! A send to a full queue fails, so it needs no such check. A move to another shard does: it succeeds, and
+//! its messages wait.
 
 use phalanx_client::{ExtraQueueSettings, Overflow, QueueInfo};
 

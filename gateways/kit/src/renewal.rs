@@ -1,5 +1,5 @@
-//! A connection whose client may show a new token. Its channels and links hold clones of one [`Caller`], and
-//! the new token's roles replace the old ones in all of them.
+//! Token renewal on an open connection. Its channels and links hold clones of one [`Caller`], and the new
+//! token's roles replace the old ones in all of them.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -84,7 +84,7 @@ impl Caller {
         }
     }
 
-    /// As [`Self::ended`], for whichever token is the newest.
+    /// Waits like [`Self::ended`], but for whichever token is the newest.
     pub async fn last_token_ended(&self) -> &'static str {
         let mut renewals = self.subscribe();
         loop {
@@ -103,7 +103,7 @@ impl Caller {
 }
 
 impl Callers {
-    /// As [`Self::wait_for_denial`], and asks again after each renewal of the caller's token.
+    /// Waits like [`Self::wait_for_denial`], and checks again after each renewal of the caller's token.
     pub async fn wait_for_denial_of(&self, caller: &Caller, is_allowed: impl Fn() -> bool) {
         let mut renewals = caller.subscribe();
         let mut changes = self.directory().rule_changes();

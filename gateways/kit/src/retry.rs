@@ -1,4 +1,4 @@
-//! Which errors pass, and how long to wait before the next attempt.
+//! Retries: which errors are transient, and the back-off between attempts.
 
 use std::time::Duration;
 

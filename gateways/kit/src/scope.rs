@@ -1,4 +1,4 @@
-//! In whose name, and in which namespace, a link or a request acts.
+//! The identity and namespace under which a link or a request acts.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ pub struct AccessDenied {
 }
 
 impl Scope {
-    /// Checks nothing yet: the caller may have no rights in this namespace.
+    /// Checks nothing yet: the caller may have no permissions in this namespace.
     #[must_use]
     pub fn new(callers: &Callers, namespace: &str, caller: Caller) -> Self {
         Self {
@@ -58,7 +58,7 @@ impl Scope {
         self.callers.denies(&self.caller, action, Resource::Name { namespace: &self.namespace, name })
     }
 
-    /// As [`Self::allows`], and the audit log records it as `operation`.
+    /// Requires what [`Self::allows`] checks, and records it in the audit log as `operation`.
     ///
     /// # Errors
     /// If the action is not allowed.

@@ -1,4 +1,4 @@
-//! Keys that all gateways of a cluster share. The first that needs one makes it.
+//! Secret keys that all gateways of a cluster share. The first gateway that needs a key creates it.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -92,7 +92,7 @@ impl SecretRecord {
         }
     }
 
-    /// The same for an RSA key, whose certificate has the common name `subject`.
+    /// Finds or creates an RSA key, whose certificate has the common name `subject`.
     ///
     /// # Errors
     /// See [`SecretError`].

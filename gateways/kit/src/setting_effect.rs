@@ -1,19 +1,19 @@
-//! What a setting of the original system does here. Each gateway has a table of these, by which it checks
-//! requests, and from which its page of the manual is made.
+//! The effect that a setting of the original system has in Phalanx. Each gateway has a table of these, which
+//! validates requests and generates its page of the manual.
 
 /// The effect of an argument, attribute or setting that clients may send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SettingEffect {
-    /// The same as in the original.
+    /// The setting has the same effect as in the original system.
     AsInOriginal,
-    /// It has its effect, but for this.
+    /// The setting takes effect, with this difference.
     Different(&'static str),
     /// The original does not have it. It does this.
     Own(&'static str),
-    /// It is kept and read back, and changes nothing for messages, for this reason.
+    /// The setting is stored and can be read back, but does not affect messages, for this reason.
     Irrelevant(&'static str),
-    /// Only its default is taken, for this reason.
+    /// Only the setting's default is accepted, for this reason.
     Refused(&'static str),
 }
 

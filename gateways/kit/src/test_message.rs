@@ -13,7 +13,7 @@ const HEADERS: &str = "headers";
 #[derive(Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TestMessage {
-    /// Its body.
+    /// The message body.
     pub body: String,
     /// What orders it in its protocol, such as a session id.
     pub key: Option<String>,

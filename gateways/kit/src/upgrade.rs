@@ -9,7 +9,7 @@ pub const DORMANT_SETTINGS_LEVEL: u32 = 10;
 /// What [`Gateway::preview_upgrade`](crate::Gateway::preview_upgrade) returns.
 pub type UpgradePreview = BoxFuture<'static, Result<Vec<UpgradeNote>, Error>>;
 
-/// From the feature level of a cluster to the highest that all its nodes know. The two may be equal.
+/// An upgrade from a cluster's feature level to the highest that all its nodes support. The two may be equal.
 #[derive(Clone, Copy, Debug)]
 pub struct LevelStep {
     /// The level before the upgrade.
@@ -22,9 +22,9 @@ pub struct LevelStep {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct UpgradeNote {
-    /// Its kind and name, such as `topic clicks`.
+    /// The object's kind and name, such as `topic clicks`.
     pub object: String,
-    /// For people, without the name of the object.
+    /// A human-readable explanation, without the name of the object.
     pub text: String,
     /// Nothing changes: a stored setting stays without effect until its owner sets it again.
     pub is_dormant: bool,

@@ -108,7 +108,7 @@ impl RawClient {
         expect!(self, link, Flow).await;
     }
 
-    /// Waits for the answer, and for the credit of a sender.
+    /// Waits for the response, and for the credit of a sender.
     pub async fn attached(&mut self, link: u16) -> Result<Attach, Error> {
         expect!(self, link, Begin).await;
         let answer = *expect!(self, link, Attach).await;
@@ -320,7 +320,7 @@ pub fn sender(address: &str) -> Attach {
     }
 }
 
-/// It gets its messages unsettled, and the server answers each outcome.
+/// The attach of a receiver that gets its messages unsettled. The server responds to each outcome.
 pub fn receiver(address: &str) -> Attach {
     Attach {
         role: Role::Receiver,

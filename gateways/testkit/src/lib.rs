@@ -37,15 +37,15 @@ const SOCKET_BUFFER_BYTES: usize = 64 * 1024;
 /// Time between two looks at a metric.
 const METRIC_POLL: Duration = Duration::from_millis(100);
 
-/// What a gateway is made of, beside its settings.
+/// What a gateway is made of, in addition to its settings.
 pub struct GatewayParts {
-    /// Its clients of the node.
+    /// The gateway's clients of the node.
     pub callers: Callers,
     /// Where it registers its metrics.
     pub metrics: Metrics,
     /// Stops it.
     pub shutdown: CancellationToken,
-    /// Its connections. They end when the last [`GatewayHandle`] is dropped.
+    /// The gateway's incoming connections. They end when the last [`GatewayHandle`] is dropped.
     pub incoming: IncomingClients,
 }
 
@@ -54,9 +54,9 @@ pub struct GatewayParts {
 pub struct GatewayHandle {
     /// Stops the gateway.
     pub shutdown: CancellationToken,
-    /// Its metrics.
+    /// The gateway's metrics.
     pub metrics: Metrics,
-    /// Its [`GatewayContext::objects`].
+    /// The gateway's [`GatewayContext::objects`].
     pub object_slot: ObjectSlot,
     /// Which gateway it is. After [`Self::new`], a test sets this to use [`Self::objects`].
     pub protocol: Option<Protocol>,
@@ -103,7 +103,7 @@ impl GatewayHandle {
         Self::start_in::<G>(Id::from_u128(1), native, config, directory)
     }
 
-    /// As [`Self::start`], for tests that tell clusters apart.
+    /// Starts a gateway like [`Self::start`], for tests that tell clusters apart.
     pub fn start_in<G: Gateway>(
         cluster_id: Id,
         native: &Client,
@@ -113,7 +113,7 @@ impl GatewayHandle {
         Self::start_as::<G>(cluster_id, 1, native, config, directory)
     }
 
-    /// As [`Self::start`], on one node of a cluster.
+    /// Starts a gateway like [`Self::start`], on one node of a cluster.
     pub fn start_at<G: Gateway>(
         cluster: &MemoryCluster,
         node_id: u64,

@@ -1,4 +1,4 @@
-//! An operator who looks at the objects of a gateway, in the namespace `default`.
+//! A test operator who inspects the objects of a gateway, in the namespace `default`.
 
 use std::sync::Arc;
 
@@ -41,7 +41,7 @@ impl Directory for ObserverRules {
 }
 
 impl Operator {
-    /// One without a name.
+    /// Returns an operator without a name.
     #[must_use]
     pub fn of(gateway: &GatewayHandle) -> Self {
         let protocol = gateway.protocol.expect("the handle knows its protocol").name;
@@ -73,13 +73,14 @@ impl Operator {
 
     /// Runs an action without inputs. Its preview must foresee whether that works.
     pub async fn run(&self, kind: &str, name: &str, action: &str) -> Result<(), ObjectError> {
-        let (id, inputs) = (self.id(kind, name), Inputs::new());
+        let id = self.id(kind, name);
+        let inputs = Inputs::new();
         let foreseen = self.source.act(&self.caller, &id, action, &inputs, true).await.map(drop);
         assert_eq!(self.source.act(&self.caller, &id, action, &inputs, false).await.map(drop), foreseen);
         foreseen
     }
 
-    /// Applies a spec. The dry run must foresee the result, and a repetition must change nothing.
+    /// Applies a spec. The dry run must predict the result, and applying it again must change nothing.
     pub async fn apply(&self, kind: &str, name: &str, spec: Value) -> Result<Change, ObjectError> {
         let definition = Definition::new(kind, name, spec.as_object().expect("a spec is a table").clone());
         let apply = |is_dry_run| self.source.apply(&self.caller, NAMESPACE, &definition, is_dry_run);

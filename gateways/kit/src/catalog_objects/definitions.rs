@@ -1,5 +1,5 @@
-//! `export` and `apply`. The gateway writes an object first, and its overlays follow. If that breaks off, the
-//! next `apply` finds the difference.
+//! `export` and `apply`. The gateway writes an object first, and then its overlays. If that is interrupted,
+//! the next `apply` finds the difference.
 
 use futures::future::try_join_all;
 use phalanx_client::{Annotations, QueueSettings, SubscriptionSettings, TopicSettings};
@@ -12,7 +12,7 @@ use super::{
 };
 use crate::push::mask_url;
 
-/// In the order of [`Entry::implied`].
+/// The keys of the overlays, in the order of [`Entry::implied`].
 const OVERLAY_KEYS: [&str; 2] = [OVERLAY_KEY, "phalanx_dead_letters"];
 
 /// A queue, topic or subscription as the catalog has it.
@@ -166,7 +166,8 @@ impl CatalogObjects {
     ) -> Result<Vec<String>, ObjectError> {
         let mut changed = Vec::new();
         for (index, (implied, overlay)) in entry.implied.iter().zip(overlays).enumerate() {
-            let (stored, key) = (&entry.object.stored[index], OVERLAY_KEYS[index]);
+            let stored = &entry.object.stored[index];
+            let key = OVERLAY_KEYS[index];
             let Some(row) = NativeRow::read(viewer, stored).await? else { continue };
             let mut settings = implied.clone();
             let mut annotations = row.annotations.clone();

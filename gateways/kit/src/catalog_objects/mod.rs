@@ -1,7 +1,8 @@
 //! An [`ObjectSource`] for a gateway whose objects are each one queue, topic or subscription.
 //!
-//! Its [`Catalog`] translates. This module walks namespaces, cuts pages, reads counts, shows a definition as
-//! facts, and carries what operators have set natively through `export` and `apply`.
+//! The gateway's [`Catalog`] translates the objects. This module iterates over namespaces, paginates, reads
+//! counts, shows a definition as facts, and carries what operators have set natively through `export` and
+//! `apply`.
 
 mod definitions;
 mod overlay;
@@ -48,10 +49,11 @@ pub trait Catalog: Send + Sync {
         Box::pin(std::future::ready(Ok(Vec::new())))
     }
 
-    /// Those that the viewer may see: for a name at most one, and for a query possibly more than it wants.
+    /// Returns the entries that the viewer may see: for a name at most one, and for a query possibly more
+    /// than it wants.
     fn entries<'a>(&'a self, viewer: &'a Viewer, selection: Selection<'a>) -> Answer<'a, Vec<Entry>>;
 
-    /// Checks a definition and the viewer's rights. `current` is the spec of the object, if it exists.
+    /// Checks a definition and the viewer's permissions. `current` is the spec of the object, if it exists.
     fn plan<'a>(
         &'a self,
         _viewer: &'a Viewer,
@@ -88,9 +90,9 @@ pub struct Entry {
     pub edges: Vec<Edge>,
     /// Shown before the spec.
     pub facts: Vec<Field>,
-    /// In the one form that `export` writes.
+    /// The object's definition, in the canonical form that `export` writes.
     pub spec: Spec,
-    /// For each of [`Object::stored`], the native settings that follow from the spec.
+    /// The native settings that the spec implies, for each of [`Object::stored`].
     pub implied: Vec<SettingValues>,
     /// How a file has it.
     pub file_form: FileForm,
@@ -101,11 +103,11 @@ pub struct Entry {
 /// How `export` writes an object.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum FileForm {
-    /// In the terms of its protocol.
+    /// Exported in the terms of its protocol.
     Definition,
-    /// As the queue, topic, subscription or binding that it is.
+    /// Exported as the native queue, topic, subscription or binding.
     Native,
-    /// Not at all.
+    /// Not exported.
     Omitted,
 }
 
@@ -213,7 +215,8 @@ impl CatalogObjects {
         let viewer = self.viewer(caller, &id.namespace);
         let object = self.get(&viewer, id).await?.object;
         let message = TestMessage::read(&self.catalog.send_action(&viewer, &object)?, inputs)?;
-        let (kind, name) = (&id.kind, &object.id.name);
+        let kind = &id.kind;
+        let name = &object.id.name;
         if is_preview {
             return Ok(Outcome::new(format!(
                 "Would send the message to {kind} {name}, which checks it then."

@@ -1,4 +1,4 @@
-//! What operators have set natively on an object, and its protocol cannot say.
+//! Overlays: native settings that operators have given an object, and that its protocol cannot express.
 
 use phalanx_client::Annotations;
 use phalanx_formats::annotations::DeclaredAnnotations;
@@ -12,7 +12,8 @@ use serde_json::{Value as Json, json};
 pub const OVERLAY_KEY: &str = "phalanx";
 const ANNOTATIONS: &str = "annotations";
 
-/// In a file it has the keys of a native queue. An empty text stands for the default of Phalanx.
+/// The native settings of an object. In a file it has the keys of a native queue, and an empty string stands
+/// for Phalanx's default.
 #[derive(Default)]
 pub struct Overlay {
     settings: Vec<(&'static Setting, Option<Value>)>,

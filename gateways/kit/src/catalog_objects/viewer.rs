@@ -1,4 +1,4 @@
-//! Who asks, and for which objects.
+//! The caller of an object request, and the objects that it selects.
 
 use phalanx_client::{AccessAction, Client, Error, Extended, Queue, StandaloneSubscription, Topic};
 use phalanx_objects::{ObjectError, ObjectId, Query, Stored};
@@ -17,7 +17,8 @@ pub struct Viewer {
     callers: Callers,
 }
 
-/// Without a name and a query: all objects of the kind, for `export`.
+/// Which objects are wanted. With neither a name nor a query, it selects all objects of the kind, for
+/// `export`.
 #[derive(Clone, Copy)]
 #[non_exhaustive]
 pub struct Selection<'a> {
@@ -25,7 +26,7 @@ pub struct Selection<'a> {
     pub kind: &'a str,
     /// The one that clients would get by this name, whoever has made it.
     pub name: Option<&'a str>,
-    /// They are for a list, which needs no specs.
+    /// The query of a listing, which needs no specs.
     pub query: Option<&'a Query>,
 }
 
@@ -87,7 +88,7 @@ impl Viewer {
         self.callers.own().in_namespace(self.namespace())
     }
 
-    /// Its namespace.
+    /// The viewer's namespace.
     #[must_use]
     pub fn namespace(&self) -> &str {
         self.client.namespace()
@@ -105,7 +106,7 @@ impl Viewer {
         self.callers.allows(&self.caller, action, Resource::Name { namespace: self.namespace(), name }, None)
     }
 
-    /// As [`Self::allows`].
+    /// Requires what [`Self::allows`] checks.
     ///
     /// # Errors
     /// [`ObjectError::Denied`].
@@ -141,7 +142,7 @@ impl Viewer {
         })
     }
 
-    /// As [`Self::queues`].
+    /// Lists topics, as [`Self::queues`] lists queues.
     pub fn topics<'a>(&'a self, only: Option<&'a str>) -> Answer<'a, Vec<Extended<Topic>>> {
         Box::pin(async move {
             let admin = self.client.admin();
@@ -158,7 +159,7 @@ impl Viewer {
         })
     }
 
-    /// As [`Self::queues`]. Their names begin with a slash.
+    /// Lists standalone subscriptions, as [`Self::queues`] lists queues. Their names begin with a slash.
     pub fn standalone<'a>(&'a self, only: Option<&'a str>) -> Answer<'a, Vec<StandaloneSubscription>> {
         Box::pin(async move {
             let admin = self.client.admin();

@@ -41,7 +41,7 @@ struct Registry {
 struct Entry {
     number: u64,
     name: String,
-    /// Of a channel: its connection.
+    /// The connection that a channel belongs to. `None` for a connection.
     parent: Option<Arc<Entry>>,
     address: Option<SocketAddr>,
     since_ms: u64,
@@ -81,9 +81,9 @@ pub struct ConsumerGuard {
 }
 
 impl Connections {
-    /// For [`Gateway::KINDS`](crate::Gateway::KINDS).
+    /// The object kind of connections, for [`Gateway::KINDS`](crate::Gateway::KINDS).
     pub const KIND: Kind = Kind::new("connection", "connection", "connections", Section::Connections).local();
-    /// For a gateway that calls [`ConnectionGuard::open_channel`].
+    /// The object kind of channels, for a gateway that calls [`ConnectionGuard::open_channel`].
     pub const CHANNEL_KIND: Kind = Kind::new("channel", "channel", "channels", Section::Connections).local();
 
     /// `protocol` is the [`Gateway::NAME`](crate::Gateway::NAME).
@@ -151,20 +151,20 @@ impl Entry {
 }
 
 impl ConnectionGuard {
-    /// For links from other objects.
+    /// The connection's object id, for links from other objects.
     #[must_use]
     pub fn id(&self) -> ObjectId {
         self.connections.id_of(&self.entry)
     }
 
-    /// For a client that logs in later, or again.
+    /// Sets the caller of a client that logs in later, or logs in again.
     pub fn set_caller(&self, caller: &Caller) {
         let mut state = self.entry.connection().state.lock();
         state.caller_name = caller.identity().map(str::to_owned);
         state.user = bounded(&caller.user);
     }
 
-    /// For a client that chooses its namespace later.
+    /// Sets the namespace of a client that chooses it later.
     pub fn set_namespace(&self, namespace: &str) {
         self.entry.connection().state.lock().namespace = bounded(namespace);
     }
@@ -186,7 +186,7 @@ impl ConnectionGuard {
         }
     }
 
-    /// Lists a channel of this connection, which can be closed by itself.
+    /// Lists a channel of this connection, which can be closed separately.
     #[must_use]
     pub fn open_channel(&self, channel: u32) -> Self {
         let Self { connections, entry } = self;
@@ -229,7 +229,7 @@ impl ConsumerGuard {
         self.state.held_count.store(count, Ordering::Relaxed);
     }
 
-    /// For a count that could not be read again.
+    /// Marks the count of held messages as unknown, after it could not be read again.
     pub fn set_held_unknown(&self) {
         self.set_held(HELD_UNKNOWN);
     }

@@ -16,7 +16,7 @@ use crate::{Answer, Caller, ObjectSource, Resource};
 const CLOSE: &str = "close";
 const REASON: &str = "reason";
 const DEFAULT_REASON: &str = "closed by an operator";
-/// With a prefix, a reason must fit a short string of AMQP.
+/// Longest reason for closing a connection. Together with a prefix, it must fit into an AMQP short string.
 const REASON_BYTES_MAX: usize = 200;
 
 /// What one caller may see of an entry.
@@ -66,7 +66,8 @@ impl Connections {
         self.0.callers.allows(caller, AccessAction::Manage, Resource::Namespace(&id.namespace), None)
     }
 
-    /// With `only`, the row counts what is held of that one.
+    /// Returns the caller's view of an entry. With `only`, the row counts just the messages held from that
+    /// queue.
     fn view(&self, caller: &Caller, entry: &Entry, only: Option<&Stored>) -> Option<View> {
         let id = self.id_of(entry);
         let may_observe = |resource| self.0.callers.allows(caller, AccessAction::Observe, resource, None);
@@ -79,7 +80,8 @@ impl Connections {
         }
         let state = entry.connection().state.lock();
         let is_own = caller.name.is_some() && caller.identity() == state.caller_name.as_deref();
-        let (user, client_name) = (state.user.clone(), state.client_name.clone());
+        let user = state.user.clone();
+        let client_name = state.client_name.clone();
         drop(state);
         if consumers.is_empty() && !is_own && !may_observe(Resource::Cluster) && !self.may_close(caller, &id)
         {

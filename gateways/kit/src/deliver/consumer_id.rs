@@ -1,4 +1,5 @@
-//! Ids of consumers that end with this process. The state machine reads them in `queue::commands::restarts`.
+//! Consumer ids that are tied to the lifetime of this process. The state machine decodes them in
+//! `queue::commands::restarts`.
 
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,12 +12,12 @@ const NODE_BITS: u32 = 16;
 const TIME_BITS: u32 = 44;
 const SERIAL_BITS: u32 = 36;
 
-/// It begins at random, so that ids differ even if the clock repeats itself.
+/// The serial number starts at a random value, so that ids are unique even if a timestamp recurs.
 static NEXT_SERIAL: LazyLock<AtomicU64> = LazyLock::new(|| AtomicU64::new(rand::random()));
 
-/// A new id for a consumer whose deliveries only a connection to this process can settle. Before a queue
-/// serves it, that takes back what such consumers of dead processes held.
-/// The node must run in this process, unless all gateways of its cluster do.
+/// Returns a new id for a consumer whose deliveries can only be settled over a connection to this process.
+/// Before a queue serves the consumer, it reclaims the messages held by such consumers of dead processes. The
+/// node must run in this process, unless all gateways of its cluster do.
 #[must_use]
 pub fn process_consumer_id(node_id: u64) -> Id {
     let serial = NEXT_SERIAL.fetch_add(1, Ordering::Relaxed);

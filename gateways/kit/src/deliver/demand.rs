@@ -1,16 +1,17 @@
-//! How much of a client's credit its consumer gets.
+//! Decides how much of a client's credit is passed on to its consumer.
 //!
-//! A client may give billions, and would lock messages long before it reads them. So the consumer gets credit
-//! in steps. Each change is an entry in the log, so a step is renewed only when half of it is used.
+//! A client may grant billions of credits, which would lock messages long before it reads them. So the
+//! consumer gets credit in steps. Each change of credit is a log entry, so the credit is only topped up when
+//! half of a step is used.
 
 use phalanx_client::EncodedStream;
 
-/// About what is leased ahead of one client.
+/// Approximate size of the messages that are leased ahead of one client, bytes.
 const STEP_BYTES: usize = 4 * 1024 * 1024;
-/// The same for all consumers of a connection. Each may still have one message.
+/// Total of the steps of all consumers on a connection, bytes. Each consumer may still have one message.
 const CONNECTION_STEP_BYTES: usize = 32 * 1024 * 1024;
 const STEP_MESSAGES_MAX: usize = 4096;
-/// Until the size of the messages is known.
+/// Message size that is assumed until the first delivery arrives.
 const ASSUMED_MESSAGE_BYTES: usize = 128 * 1024;
 
 #[derive(Default)]
@@ -19,11 +20,11 @@ pub(super) struct Demand {
     pub(super) credit: u32,
     pub(super) is_draining: bool,
     pub(super) may_raise: bool,
-    /// How many share the connection of the client.
+    /// Number of feeds that share the client's connection.
     pub(super) sharer_count: usize,
     /// The credit that the consumer has left.
     granted: u32,
-    /// The average of the last deliveries.
+    /// Average message size in the last batch of deliveries.
     message_bytes: Option<usize>,
     drain: DrainState,
 }
@@ -35,12 +36,12 @@ enum DrainState {
     Asked,
     /// The queue had fewer messages than the consumer had credit.
     Exhausted,
-    /// Its answer no longer counts.
+    /// The drain was restarted, so the pending response must be ignored.
     Outdated,
 }
 
 impl Demand {
-    /// For a client whose credit is never used up.
+    /// Returns the demand of a client whose credit never runs out.
     pub(super) fn unlimited() -> Self {
         Self { credit: u32::MAX, may_raise: true, ..Self::default() }
     }

@@ -1,4 +1,4 @@
-//! A gateway's end of one consumer.
+//! The gateway's handle to one consumer and its buffered deliveries.
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -19,38 +19,41 @@ use super::state::{Limit, Shared, State};
 use super::task::FeedTask;
 use crate::MemoryPool;
 
-/// Each step from the disk to the client's socket makes one copy of a message, and drops the one before.
+/// Copies of a message that are in memory at once. Each step from the disk to the client's socket makes one
+/// copy and drops the previous one.
 const COPIES: usize = 2;
 /// The longest lease that a queue allows.
 const CONNECTION_LEASE: Duration = Duration::from_secs(12 * 3600);
-/// That of [`Tenure::Renewed`].
+/// Lease duration for [`Tenure::Renewed`].
 pub(super) const RENEWED_LEASE: Duration = Duration::from_secs(30);
 
-/// How a client limits its deliveries.
+/// The kind of flow control that a client uses.
 #[derive(Clone, Copy, Debug)]
 pub enum Flow {
-    /// By the window of the consumer, in which a settle through any node makes room.
+    /// The consumer's window limits deliveries. A settlement through any node makes room in it.
     Window,
-    /// By this number of unsettled deliveries. Each must end with [`Feed::finish`]. The messages of such a
-    /// client wait for it unless memory is short.
+    /// At most this many deliveries are unsettled. Each must end with [`Feed::finish`]. Buffered messages are
+    /// kept for a slow client unless memory is short.
     Prefetch(u32),
-    /// By [`Feed::set_credit`], whatever it settles.
+    /// The credit from [`Feed::set_credit`] limits deliveries, regardless of settlements.
     Credit,
 }
 
 /// How long a client may keep a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tenure {
-    /// For as long as the feed lives. If its node dies, the messages return after the queue's `resume`.
+    /// As long as the feed lives. If its node dies, the messages are requeued after the queue's `resume`
+    /// period.
     Connection,
-    /// For as long as the feed lives, and 20 to 30 s beyond a break. Each renewal is an entry in the log, so
-    /// this only stands in for [`ConsumerBuilder::resume_min`] below feature level 10.
+    /// As long as the feed lives, and for 20 to 30 s after an interruption. Each renewal is a log entry, so
+    /// this is only a fallback for [`ConsumerBuilder::resume_min`] below feature level 10.
     Renewed,
     /// Until the deadline that the client was promised, which outlasts the feed and its node.
     Deadline,
 }
 
-/// The deliveries for one consumer of a client. Dropping it is like the loss of the node.
+/// The stream of deliveries for one consumer of a client. To the queue, dropping a feed looks like the loss
+/// of the node.
 pub struct Feed {
     shared: Arc<Shared>,
     consumer: Id,
@@ -61,10 +64,10 @@ pub struct Feed {
 }
 
 impl Feed {
-    /// Attaches the consumer.
+    /// Attaches the consumer to its queue.
     ///
     /// # Errors
-    /// As [`ConsumerBuilder::open`].
+    /// Any error of [`ConsumerBuilder::open`].
     pub async fn open(
         consumer: ConsumerBuilder,
         flow: Flow,
@@ -119,37 +122,37 @@ impl Feed {
         Self { _stall_check: Some(AbortOnDropHandle::new(task)), ..self }
     }
 
-    /// `Some` if [`Self::watch`] has failed for this reason, and the consumer is still attached.
+    /// Returns the stall that made [`Self::watch`] fail, provided that the consumer is still attached.
     #[must_use]
     pub fn stall(&self) -> Option<Stall> {
         let state = self.shared.state.lock();
         state.stall.filter(|_| state.error.is_none())
     }
 
-    /// The id under which its deliveries are settled.
+    /// The consumer id under which the feed's deliveries are settled.
     #[must_use]
     pub fn consumer(&self) -> Id {
         self.consumer
     }
 
-    /// Uid of the queue that had the name, if it is known.
+    /// Uid of the queue that the consumer attached to, if known.
     #[must_use]
     pub fn queue_uid(&self) -> Option<u64> {
         self.queue_uid
     }
 
-    /// Its share of the pool.
+    /// The feed's share of the memory pool.
     #[must_use]
     pub fn memory(&self) -> &Arc<FeedMemory> {
         &self.shared.memory
     }
 
-    /// Wakes the caller once when deliveries have come or gone, a drain is complete, or the feed has paused
-    /// or ended. Call it before looking at any of these.
+    /// Registers the caller's waker. It is woken once when deliveries arrive or are dropped, a drain
+    /// completes, or the feed pauses or ends. Call this before checking any of those conditions.
     ///
     /// # Errors
-    /// Why the queue has ended the consumer, which is permanent. A [stall](Self::stall) is reported once, so
-    /// that the gateway can end the consumer in the usual way.
+    /// The reason why the queue has permanently ended the consumer. A [stall](Self::stall) is reported only
+    /// once, so that the gateway can close the consumer normally.
     pub fn watch(&self, cx: &Context<'_>) -> Result<(), Error> {
         let mut state = self.shared.state.lock();
         state.gateway = Some(cx.waker().clone());
@@ -160,7 +163,7 @@ impl Feed {
     /// Waits until `condition` holds. Cancel safe.
     ///
     /// # Errors
-    /// As [`Self::watch`].
+    /// Any error of [`Self::watch`].
     pub async fn until(&self, condition: impl Fn(&Self) -> bool) -> Result<(), Error> {
         std::future::poll_fn(|cx| {
             self.watch(cx)?;
@@ -169,28 +172,29 @@ impl Feed {
         .await
     }
 
-    /// How many deliveries can be taken.
+    /// Number of buffered deliveries that are ready to be taken.
     #[must_use]
     pub fn ready_count(&self) -> usize {
         self.shared.state.lock().buffer.len()
     }
 
-    /// Whether so many deliveries can be taken, or fewer that have `bytes` together.
+    /// Whether the buffer holds at least `count` deliveries, or at least `bytes` bytes.
     #[must_use]
     pub fn has_run(&self, count: usize, bytes: usize) -> bool {
         let buffer = &self.shared.state.lock().buffer;
         buffer.len() >= count || buffer.iter().map(|(_, delivery)| delivery.size()).sum::<usize>() >= bytes
     }
 
-    /// Whether it has lost its leader at some time. It goes on, but a client that reconnects by itself may be
-    /// better off at another node.
+    /// Whether the feed has ever lost its leader. The feed recovers, but a client that reconnects
+    /// automatically may be better off at another node.
     #[must_use]
     pub fn was_interrupted(&self) -> bool {
         self.shared.state.lock().was_interrupted
     }
 
-    /// The oldest deliveries, within both limits unless the first alone is larger. Take only what the client
-    /// can be sent now. They count in the pool, with one encoded copy, until they are dropped.
+    /// Takes the oldest deliveries, within both limits unless the first alone exceeds `bytes_max`. Take only
+    /// what can be sent to the client immediately. The deliveries, and one encoded copy of each, are charged
+    /// to the pool until they are dropped.
     #[must_use]
     pub fn take(&self, count_max: usize, bytes_max: usize) -> Vec<EncodedDelivery> {
         let state = &mut *self.shared.state.lock();
@@ -223,7 +227,7 @@ impl Feed {
         run
     }
 
-    /// Releases deliveries that were taken and did not reach the client, and with them all later ones.
+    /// Releases deliveries that were taken but did not reach the client, together with all later ones.
     pub fn give_back(&self, tokens: impl IntoIterator<Item = u64>) {
         self.request(|state| {
             state.release_buffer();
@@ -231,8 +235,9 @@ impl Feed {
         });
     }
 
-    /// With [`Flow::Credit`]: settles deliveries that were taken, and that the client must not get. A drain
-    /// starts again, so that it finds what they held up. `has_returns`: later leases may end with them.
+    /// Settles deliveries that were taken but must not reach the client ([`Flow::Credit`] only). A drain in
+    /// progress restarts, so that it finds the messages that these deliveries were blocking. Set
+    /// `has_returns` if a message is requeued, which may also end later leases.
     pub fn decline(&self, settles: impl Iterator<Item = SettleItem>, has_returns: bool) {
         self.request(|state| {
             state.settles.extend(settles);
@@ -244,13 +249,14 @@ impl Feed {
         });
     }
 
-    /// Whether it waits for [`Self::resume`]. A feed also pauses when its client does not take what is ready.
+    /// Whether the feed is waiting for [`Self::resume`]. A feed also pauses automatically when its client
+    /// does not take the buffered deliveries.
     #[must_use]
     pub fn is_paused(&self) -> bool {
         self.shared.state.lock().is_paused
     }
 
-    /// Releases all that was not taken, and leases nothing more.
+    /// Releases all deliveries that were not taken, and stops leasing messages.
     pub fn pause(&self) {
         self.request(|state| {
             if !std::mem::replace(&mut state.is_paused, true) {
@@ -266,7 +272,7 @@ impl Feed {
         }
     }
 
-    /// With [`Flow::Prefetch`]: changes the count.
+    /// Changes the prefetch count ([`Flow::Prefetch`] only).
     pub fn set_prefetch(&self, count: u32) {
         self.request(|state| {
             if let Limit::Prefetch(prefetch) = &mut state.limit {
@@ -275,8 +281,9 @@ impl Feed {
         });
     }
 
-    /// With [`Flow::Credit`]: how many deliveries the client may still take, and whether it wants only those
-    /// that are there now. Without `may_raise`, the consumer gets no more credit than it has.
+    /// Sets how many deliveries the client may still take, and whether it is draining, that is, wants only
+    /// the messages that are available immediately ([`Flow::Credit`] only). Unless `may_raise` is set, the
+    /// consumer's credit is not increased.
     pub fn set_credit(&self, credit: u32, is_draining: bool, may_raise: bool) {
         let Limit::Credit(demand) = &mut self.shared.state.lock().limit else { return };
         if demand.is_draining != is_draining {
@@ -290,27 +297,28 @@ impl Feed {
         self.shared.changed.notify_one();
     }
 
-    /// With [`Flow::Credit`]: so many feeds share what may be leased ahead of one connection.
+    /// Sets the number of feeds that share one connection's read-ahead budget ([`Flow::Credit`] only).
     pub fn share_with(&self, count: usize) {
         if let Limit::Credit(demand) = &mut self.shared.state.lock().limit {
             demand.sharer_count = count;
         }
     }
 
-    /// Whether a client that drains has taken all that the queue had.
+    /// Whether a draining client has taken all messages that the queue had.
     #[must_use]
     pub fn is_drained(&self) -> bool {
         let state = self.shared.state.lock();
         state.buffer.is_empty() && matches!(&state.limit, Limit::Credit(demand) if demand.is_exhausted())
     }
 
-    /// With [`Tenure::Deadline`]: changes the lease of the deliveries that are not on their way yet.
+    /// Changes the lease duration of deliveries that are not in flight yet ([`Tenure::Deadline`] only).
     pub fn set_lease(&self, lease: Duration) {
         self.request(|state| state.lease = Some(lease));
     }
 
-    /// Ends a delivery of this [size](EncodedDelivery::size) that was taken. `settle` is carried out in order
-    /// with the others, however long the cluster is away; `None`: it was settled in another way.
+    /// Completes a taken delivery of this [size](EncodedDelivery::size). `settle` is applied in order with
+    /// the other settlements, however long the cluster is unavailable. Pass `None` if the delivery was
+    /// settled by other means.
     pub fn finish(&self, size: usize, settle: Option<SettleItem>) {
         let mut state = self.shared.state.lock();
         if let Limit::Prefetch(prefetch) = &mut state.limit {
@@ -323,13 +331,13 @@ impl Feed {
         state.settles.extend(settle);
     }
 
-    /// Settles deliveries that were taken, so that the queue delivers nothing between their nacks. Each must
-    /// still end with [`Self::finish`].
+    /// Settles taken deliveries as one batch, so that the queue delivers nothing between their nacks. Each
+    /// delivery must still end with [`Self::finish`].
     pub fn settle_together(&self, settles: impl Iterator<Item = SettleItem>) {
         self.request(|state| state.settles.extend(settles));
     }
 
-    /// Waits until the cluster has carried out all settles and releases, but no longer than for a call.
+    /// Waits until the cluster has applied all settlements and releases, or until the settle deadline passes.
     pub async fn flush(&self) {
         let (flush, flushed) = oneshot::channel();
         self.request(|state| {
@@ -339,11 +347,11 @@ impl Feed {
         let _ = timeout(SETTLE_DEADLINE, flushed).await;
     }
 
-    /// For a consumer that has ended for its client, which still holds deliveries: see
-    /// [`EncodedStream::retire`](phalanx_client::EncodedStream::retire). It waits as [`Self::flush`] does.
+    /// Retires a consumer that its client has cancelled while still holding deliveries: see
+    /// [`EncodedStream::retire`](phalanx_client::EncodedStream::retire). Waits like [`Self::flush`].
     ///
     /// # Errors
-    /// As [`Self::watch`]. The queue is missing if it was deleted with its last consumer.
+    /// Any error of [`Self::watch`]. The queue is reported missing if it was deleted with its last consumer.
     pub async fn retire(&self) -> Result<(), Error> {
         self.pause();
         self.request(|state| state.must_retire = true);
@@ -351,13 +359,14 @@ impl Feed {
         self.shared.state.lock().error.clone().map_or(Ok(()), Err)
     }
 
-    /// Ends the consumer behind its last settles. All its other deliveries return, and count no attempt.
+    /// Closes the consumer after its pending settlements. All its other deliveries are requeued without
+    /// counting an attempt.
     pub async fn detach(self) {
         self.request(|state| {
             state.buffer.clear();
             state.must_detach = true;
         });
-        // After that, the queue ends the consumer as one that was lost.
+        // After the timeout, the queue treats the consumer as lost.
         let _ = timeout(SETTLE_DEADLINE, self.task).await;
     }
 

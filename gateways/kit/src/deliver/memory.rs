@@ -13,17 +13,19 @@ use tokio::time::timeout;
 
 use crate::{MemoryPool, Reservation};
 
-/// One consumer holds at most this fraction of the pool and [`SHARE_BYTES_MAX`], or else one message.
+/// One consumer holds at most the pool size divided by this, and at most [`SHARE_BYTES_MAX`]. A single
+/// message may exceed both limits.
 const SHARE_DIVISOR: usize = 8;
 const SHARE_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// What a consumer gets at a time while memory is short, unless one message is larger, bytes.
 const SHORT_RUN_BYTES: usize = 32 * 1024;
-/// How long a consumer that has never settled keeps its place in the pool's line: at first, and from then on.
-/// So thousands that never read cannot stay ahead of one that works, or of one that has just come.
+/// How long a consumer that has never settled keeps its place in the pool's wait queue on the first attempt.
+/// Later attempts use `PATIENCE`. This keeps thousands of consumers that never read from staying ahead of an
+/// active or a new one.
 const FIRST_PATIENCE: Duration = Duration::from_secs(10);
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Reserves the deliveries of one consumer in a pool.
+/// Reserves memory in a pool for the deliveries of one consumer.
 pub struct FeedMemory {
     pool: MemoryPool,
     copies: usize,
@@ -34,16 +36,18 @@ pub struct FeedMemory {
 
 #[derive(Default)]
 struct Held {
-    /// The oldest first. They stay apart, because a pool tells small reservations from large ones.
+    /// Reservations, oldest first. They are not merged, because the pool treats small and large ones
+    /// differently.
     reservations: VecDeque<Reservation>,
     bytes: usize,
-    /// Some of them were counted only when they had arrived.
+    /// Whether some of the held bytes were charged only after they had arrived.
     is_overdrawn: bool,
     was_overdrawn: bool,
 }
 
 impl FeedMemory {
-    /// Each message counts `copies` times. On its way through a node it is in memory twice for a moment.
+    /// Creates a share in which each message is charged `copies` times. A message that passes through a node
+    /// is briefly in memory twice.
     #[must_use]
     pub fn new(pool: &MemoryPool, copies: usize) -> Arc<Self> {
         Arc::new(Self {
@@ -55,7 +59,7 @@ impl FeedMemory {
         })
     }
 
-    /// Notes that the receiver works on its messages, which gives it precedence while memory is short.
+    /// Records that the receiver is processing its messages, which gives it precedence while memory is short.
     pub fn note_settled(&self) {
         self.has_settled.store(true, Ordering::Relaxed);
     }
@@ -64,19 +68,19 @@ impl FeedMemory {
         self.pool.is_contended()
     }
 
-    /// Whether an older leader has sent more than the pool has room for.
+    /// Whether a leader of an older version has sent more than the pool has room for.
     pub(super) fn is_overdrawn(&self) -> bool {
         let held = self.held.lock();
         held.is_overdrawn && self.pool.is_full()
     }
 
-    /// Whether a leader has ever sent without a grant.
+    /// Whether a leader has ever sent deliveries without a memory grant.
     pub(super) fn was_overdrawn(&self) -> bool {
         self.held.lock().was_overdrawn
     }
 
-    /// What can be had without making memory short, in bytes of deliveries. Each consumer leaves most of that
-    /// to the others.
+    /// Bytes of deliveries that can be reserved without causing memory pressure. Each consumer leaves most of
+    /// the free memory to the others.
     fn spare_bytes(&self) -> usize {
         if self.is_short() {
             return 0;

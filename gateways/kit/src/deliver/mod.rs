@@ -1,14 +1,14 @@
-//! The way out: from the lease of a message until its client has settled it.
+//! The delivery path: from leasing a message until the client settles it.
 //!
-//! A gateway opens a [`Feed`] for each consumer, takes deliveries from it while its client reads, and encodes
-//! them. The feed promises:
+//! A gateway opens a [`Feed`] for each consumer, takes deliveries from it as fast as the client reads, and
+//! encodes them. The feed guarantees:
 //!
-//! - Memory is reserved before the leader reads or sends a body ([`FeedMemory`]). An idle feed has none.
-//! - The cluster's stream is always read, because it shares a connection between nodes with other calls.
-//! - What the client does not take is released, in order, and counts no attempt.
-//! - No outage ends it, and its settles are retried until they are carried out.
+//! - Memory is reserved before the leader reads or sends a body ([`FeedMemory`]). An idle feed holds none.
+//! - The stream from the cluster is always read, because it shares an inter-node connection with other calls.
+//! - Deliveries that the client does not take are released in order, without counting an attempt.
+//! - The feed survives outages, and its settlements are retried until they are applied.
 //!
-//! Settles whose outcomes a client waits for go through a [`Settler`].
+//! If a client waits for the outcome of its settlements, they go through a [`Settler`].
 
 mod consumer_id;
 mod demand;

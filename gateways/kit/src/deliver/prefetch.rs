@@ -1,15 +1,15 @@
-//! The window that keeps a consumer just ahead of a client with a prefetch count.
+//! Sizes the consumer's window so that it stays just ahead of a client with a prefetch count.
 //!
-//! A prefetch count knows no bytes, and may be unlimited. So the window is what the client holds plus a
-//! bounded read-ahead, and a client that does not read keeps little from others.
+//! A prefetch count has no byte limit, and may be unlimited. So the window is what the client holds plus a
+//! bounded read-ahead, and a client that stops reading withholds few messages from other consumers.
 
 use phalanx_client::EncodedStream;
 use phalanx_client::limits::{BATCH_MESSAGES_MAX, MESSAGE_BYTES_MAX};
 
-/// The read-ahead is between one and four times this, so that the window seldom changes.
+/// The read-ahead is between one and four times this many bytes, so that the window seldom changes.
 const AHEAD_BYTES: u64 = 2 * 1024 * 1024;
-/// The same in messages. It must hold the batches that are stored before the window moves: what is beyond it
-/// waits in the queue, where it expires or is cut by a length limit.
+/// The unit of read-ahead in messages. It must cover the batches that are stored before the window moves:
+/// messages beyond the window wait in the queue, where they may expire or be dropped by a length limit.
 const AHEAD_MESSAGES: u64 = 8 * BATCH_MESSAGES_MAX as u64;
 
 pub(super) struct Prefetch {
@@ -17,9 +17,10 @@ pub(super) struct Prefetch {
     /// Deliveries that the client has taken and not settled.
     pub(super) held_count: u32,
     pub(super) held_bytes: u64,
-    /// Whether the window has room for the largest message. A client may ack only when it has more.
+    /// Whether the window has extra room for a message of the maximum size. A client may be waiting for more
+    /// messages before it acks.
     pub(super) is_widened: bool,
-    /// Messages and bytes.
+    /// The current window, as messages and bytes.
     pub(super) window: (u32, u64),
 }
 

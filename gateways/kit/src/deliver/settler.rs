@@ -1,5 +1,5 @@
-//! Settles whose outcomes a gateway needs. One call runs at a time, and all that come meanwhile share the
-//! next.
+//! Batches settlements whose outcomes a gateway needs. One call is in flight at a time, and all settlements
+//! that arrive meanwhile share the next call.
 
 use std::time::Duration;
 
@@ -9,36 +9,36 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::{Backoff, is_transient};
 
-/// With so much waiting, the client's settles are not read.
+/// Back-pressure limit: while this many bytes of settlements are pending, no more are read from the client.
 const WAITING_BYTES_MAX: usize = 128 * 1024;
-/// Settles that nobody waits for gather for so long, or until they are so many. A log entry for each would
-/// hold up the sends between them.
+/// Settlements that nobody awaits are batched for up to this time, or up to `LINGERING_COUNT_MAX` items. A
+/// log entry for each would delay the sends between them.
 const LINGER: Duration = Duration::from_millis(5);
 const LINGERING_COUNT_MAX: usize = 64;
 const RETRY: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
 
-/// Who waits for a settle.
+/// Who is waiting for a settlement to be applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Urgency {
-    /// Nobody.
+    /// Nobody is waiting, so the settlement may be delayed for batching.
     Unawaited,
-    /// Its client.
+    /// The client is waiting for the outcome.
     Awaited,
-    /// Consumers: it returns a message to its place in the queue.
+    /// Consumers are waiting: the settlement requeues a message at its original position.
     Returning,
 }
 
-/// Batches the settles `S` of one consumer. The call for a batch has the result `R`.
+/// Batches the settlements `S` of one consumer. The call for a batch returns `R`.
 pub struct Settler<'a, S, R> {
     waiting: Vec<S>,
     waiting_bytes: usize,
     urgency: Urgency,
     linger_until: Option<Instant>,
     running: Option<(Urgency, BoxFuture<'a, R>)>,
-    /// A waiting settle came before earlier ones were carried out. So deliveries do not wait for settles, as
-    /// they do in a strict queue.
+    /// Whether a pending settlement arrived before earlier ones were applied. That shows that deliveries do
+    /// not wait for settlements, as they would in a strict queue.
     overlaps: bool,
-    /// The same for the last call.
+    /// The value of `overlaps` for the batch of the last call.
     overlapped: bool,
 }
 
@@ -57,7 +57,7 @@ impl<S, R> Default for Settler<'_, S, R> {
 }
 
 impl<'a, S, R> Settler<'a, S, R> {
-    /// Whether more of the client's settles may be read.
+    /// Whether more settlements may be read from the client.
     #[must_use]
     pub fn has_room(&self) -> bool {
         self.waiting_bytes < WAITING_BYTES_MAX
@@ -69,13 +69,13 @@ impl<'a, S, R> Settler<'a, S, R> {
         self.running.is_some() || !self.waiting.is_empty()
     }
 
-    /// Whether a message is being returned, which must be delivered before those behind it.
+    /// Whether a message is being requeued. It must be redelivered before the messages behind it.
     #[must_use]
     pub fn is_returning(&self) -> bool {
         self.urgency == Urgency::Returning || matches!(self.running, Some((Urgency::Returning, _)))
     }
 
-    /// Adds settles that came together, and take about `bytes` of memory.
+    /// Adds settlements that arrived together and occupy about `bytes` of memory.
     pub fn add(&mut self, settles: Vec<S>, bytes: usize, urgency: Urgency) {
         if !settles.is_empty() {
             self.overlaps |= self.has_work();
@@ -85,7 +85,7 @@ impl<'a, S, R> Settler<'a, S, R> {
         }
     }
 
-    /// Completes the running call, or else makes one with all that waits. Cancel safe.
+    /// Completes the call in flight, or else makes a call with all pending settlements. Cancel safe.
     pub async fn work(&mut self, call: impl FnOnce(Vec<S>) -> BoxFuture<'a, R>) -> R {
         let may_linger = self.urgency == Urgency::Unawaited && self.waiting.len() < LINGERING_COUNT_MAX;
         if self.running.is_none() && self.overlapped && may_linger {
@@ -106,8 +106,9 @@ impl<'a, S, R> Settler<'a, S, R> {
     }
 }
 
-/// Retries a call that is safe to make twice, while its error is transient and its client `is_there`. `call`
-/// is told whether an earlier attempt may have been carried out.
+/// Retries an idempotent call with exponential back-off, as long as its error is transient and `is_there`
+/// reports that the client is still connected. `call` is told whether an earlier attempt may have taken
+/// effect.
 ///
 /// # Errors
 /// The last error of the call.

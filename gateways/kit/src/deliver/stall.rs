@@ -1,8 +1,8 @@
-//! Finds a client that waits for more messages than it or its queue may have in flight.
+//! Detects a client that waits for more messages than it or its queue may have in flight.
 //!
-//! A slow worker without a prefetch count is at that limit too, and must go on. So a client counts as stalled
-//! only when it has neither received nor settled anything for some time, although messages wait. The cluster
-//! is asked for the counts, because leases also end through other nodes.
+//! A slow worker without a prefetch count also reaches that limit, and must not be interrupted. So a client
+//! counts as stalled only when it has neither received nor settled anything for some time, although messages
+//! are waiting. The counts come from the cluster, because messages can also be settled through other nodes.
 
 use std::fmt;
 use std::sync::Arc;
@@ -15,23 +15,24 @@ use tokio::time::{Instant, sleep};
 use super::Tenure;
 use super::state::Shared;
 
-/// How long a client may be stalled if the report costs it its messages. Programs that acknowledge every
-/// quarter of an hour go on, and the report still comes before RabbitMQ's default consumer timeout.
+/// How long a client may be stalled, if reporting the stall requeues its messages. Programs that acknowledge
+/// every 15 minutes are unaffected, and the report still comes before RabbitMQ's default consumer timeout.
 pub const STALL_MAX: Duration = Duration::from_secs(20 * 60);
 const CHECK_INTERVAL: Duration = Duration::from_secs(4 * 60);
-/// The same if the client keeps its messages, and gets further ones through its next consumer.
+/// How long a client may be stalled if it keeps its messages, and gets more through its next consumer.
 const SHORT_STALL_MAX: Duration = Duration::from_secs(10);
 const SHORT_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const WINDOW_MAX: u64 = CONSUMER_WINDOW_MESSAGES_MAX as u64;
-/// A consumer with fewer messages is not why its queue is at the limit: a queue has at most 16,384 streams.
+/// A consumer that holds fewer messages is not the reason why its queue is at the limit, since a queue has at
+/// most 16,384 streams.
 const HELD_COUNT_MIN: u64 = QUEUE_IN_FLIGHT_MAX / 16_384;
 
-/// Whose limit of messages in flight a client waits at. It displays the reason for that client.
+/// The in-flight limit that has stalled a client. `Display` gives the explanation for that client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stall {
-    /// Another consumer would get more.
+    /// The consumer's limit: another consumer would still get messages.
     Consumer,
-    /// No consumer gets more.
+    /// The queue's limit: no consumer gets more messages.
     Queue,
 }
 
@@ -42,7 +43,7 @@ pub(super) struct StallCheck {
     pub(super) tenure: Tenure,
     /// The client's own limit of messages in flight.
     pub(super) wanted_count: u64,
-    /// What the consumer held at the last read, and all that it has received since.
+    /// Upper bound of the consumer's in-flight count: the count at the last read, plus all deliveries since.
     pub(super) held_count_max: u64,
 }
 
@@ -80,10 +81,11 @@ impl StallCheck {
         }
     }
 
-    /// Also `None` during an outage, in which the client cannot settle.
+    /// Reads the counts, and returns the limit that is reached. Returns `None` during an outage, in which the
+    /// client cannot settle.
     async fn read(&mut self) -> Option<Stall> {
         let admin = self.own.admin();
-        // The list of consumers can be long, so the queue's numbers come first.
+        // The list of consumers can be long, so check the queue's statistics first.
         let stats = admin.queue_stats_of(&self.queue).await.ok()?;
         self.held_count_max = self.held_count_max.min(stats.in_flight);
         if stats.waiting == 0 || (self.held_count_max < WINDOW_MAX && stats.in_flight < QUEUE_IN_FLIGHT_MAX) {

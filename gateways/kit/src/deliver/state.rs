@@ -1,4 +1,4 @@
-//! What a feed shares with its task.
+//! The state that a feed shares with its task.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,16 +24,17 @@ pub(super) struct Shared {
 
 #[derive(Default)]
 pub(super) struct State {
-    /// Leased, and not taken by the gateway, each with the time of its arrival.
+    /// Leased deliveries that the gateway has not taken yet, each with its arrival time.
     pub(super) buffer: VecDeque<(Instant, EncodedDelivery)>,
     pub(super) limit: Limit,
-    /// Nothing is leased, and what arrives is released.
+    /// While paused, the feed leases nothing and releases any deliveries that still arrive.
     pub(super) is_paused: bool,
     pub(super) was_interrupted: bool,
     pub(super) error: Option<Error>,
     /// Deliveries since the last check for a stall.
     pub(super) received_count: u64,
-    /// The client has drained since the last delivery. Between its polls it has no credit.
+    /// Whether the client has completed a drain since the last delivery. A polling client has no credit
+    /// between its polls.
     pub(super) has_polled: bool,
     pub(super) stall: Option<Stall>,
     pub(super) unreported_stall: Option<Stall>,
@@ -42,7 +43,7 @@ pub(super) struct State {
     pub(super) stop: Option<Vec<u64>>,
     pub(super) settles: Vec<SettleItem>,
     pub(super) lease: Option<Duration>,
-    /// Dropped when the cluster has carried out all requests.
+    /// Senders that are dropped when the cluster has applied all requests, which wakes the flushing callers.
     pub(super) flushes: Vec<oneshot::Sender<()>>,
     pub(super) must_retire: bool,
     pub(super) must_detach: bool,
@@ -58,7 +59,7 @@ pub(super) enum Limit {
 }
 
 impl State {
-    /// Releases the buffer, and all that is on its way.
+    /// Releases the buffered deliveries, and those still in transit from the cluster.
     pub(super) fn release_buffer(&mut self) {
         let tokens = std::mem::take(&mut self.buffer).into_iter().map(|(_, delivery)| delivery.token());
         self.stop.get_or_insert_default().extend(tokens);
@@ -67,7 +68,7 @@ impl State {
         }
     }
 
-    /// The deliveries since the last call, and whether the client would take another one.
+    /// Returns the number of deliveries since the last call, and whether the client would take another one.
     pub(super) fn take_activity(&mut self) -> (u64, bool) {
         let has_room = match &self.limit {
             Limit::Window => true,

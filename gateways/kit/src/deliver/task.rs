@@ -1,4 +1,5 @@
-//! The task of a feed. It reads the cluster's stream and sends settles, whatever the gateway waits for.
+//! The background task of a feed. It reads the cluster's stream and sends settlements, even while the gateway
+//! is blocked.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -12,9 +13,10 @@ use super::demand::Demand;
 use super::feed::RENEWED_LEASE;
 use super::state::{Limit, Shared, State};
 
-/// A message that has waited so long for its client goes to others. The shortest lock has 5 s.
+/// A message that its client has not taken within this time is released to other consumers. The shortest lock
+/// lasts 5 s.
 const BUFFER_AGE_MAX: Duration = Duration::from_secs(2);
-/// How often a busy feed looks at what waits. An idle one does not.
+/// How often a busy feed checks the age of its buffer. An idle feed does not tick.
 const TICK: Duration = Duration::from_millis(100);
 /// How often the leases of [`Tenure::Connection`] are extended. Several attempts in a row may fail.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(3600);
@@ -23,7 +25,7 @@ pub(super) struct FeedTask {
     shared: Arc<Shared>,
     stream: EncodedStream,
     tenure: Tenure,
-    /// The stream has no credit, until the feed goes on.
+    /// Whether the stream's credit is withdrawn until the feed resumes.
     is_stopped: bool,
     has_received_since_tick: bool,
 }
@@ -45,7 +47,7 @@ impl FeedTask {
         }
     }
 
-    /// Returns `Ok` when the consumer is to detach.
+    /// Runs the feed. Returns `Ok` when the consumer should detach.
     async fn serve(&mut self) -> Result<(), Error> {
         let shared = Arc::clone(&self.shared);
         let mut tick = pin!(sleep(TICK));
@@ -102,7 +104,7 @@ impl FeedTask {
         if self.stream.is_settled() {
             state.flushes.clear();
         }
-        // Also during a pause, because quotas count the window.
+        // The window is updated even during a pause, because it counts towards quotas.
         if let Limit::Prefetch(prefetch) = &mut state.limit {
             prefetch.apply_window(&mut self.stream);
         }
@@ -110,7 +112,7 @@ impl FeedTask {
             return;
         }
         if self.is_stopped && matches!(state.limit, Limit::Window) && self.shared.memory.was_overdrawn() {
-            // An older leader would send the whole window again, which has just been too much.
+            // A leader of an older version would resend the whole window, which has just overdrawn the pool.
             state.limit = Limit::Credit(Demand::unlimited());
         }
         if std::mem::take(&mut self.is_stopped) && !matches!(state.limit, Limit::Credit(_)) {
@@ -135,7 +137,7 @@ impl FeedTask {
                 state.has_polled = false;
                 let now = Instant::now();
                 match &mut state.stop {
-                    // They would overtake those that the gateway has just given back.
+                    // Release these too, or they would overtake the deliveries that were just given back.
                     Some(unused) => unused.extend(run.iter().map(EncodedDelivery::token)),
                     None => state.buffer.extend(run.into_iter().map(|delivery| (now, delivery))),
                 }
@@ -149,7 +151,7 @@ impl FeedTask {
             }
             (StreamEvent::Interrupted, _) => {
                 state.was_interrupted = true;
-                // Their leases may end unnoticed now, and another consumer may get the messages.
+                // The buffered leases may expire unnoticed, and another consumer may get the messages.
                 self.drop_buffer(state);
             }
             _ => return,
@@ -157,8 +159,8 @@ impl FeedTask {
         state.wake_gateway();
     }
 
-    /// A client with a prefetch count would see a release, so its messages are fetched again under the leases
-    /// that they have.
+    /// Discards the buffer after an interruption. A client with a prefetch count would notice a release, so
+    /// its messages are fetched again under their existing leases.
     fn drop_buffer(&mut self, state: &mut State) {
         let (Some((_, first)), Some((_, last))) = (state.buffer.front(), state.buffer.back()) else { return };
         if matches!(state.limit, Limit::Prefetch(_)) && self.stream.rewind(first.token(), last.token()) {

@@ -1,4 +1,4 @@
-//! Feeds at a node that forwards, with clients that stall and clusters that fail.
+//! Tests of feeds on a forwarding node, with stalled clients and cluster failures.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -28,7 +28,7 @@ impl Fixture {
         Self { client: cluster.client(1), cluster, pool: MemoryPool::new(1024 * KIB, None) }
     }
 
-    /// A feed of a new queue, whose lease has 5 s.
+    /// Opens a feed on a new queue with a lease of 5 s.
     async fn open(&self, queue: &str, flow: Flow) -> Feed {
         let settings = QueueSettings { lease: Some(Duration::from_secs(5)), ..QueueSettings::default() };
         self.client.admin().create_queue(queue, settings).await.unwrap();
@@ -50,7 +50,7 @@ impl Fixture {
             .unwrap();
     }
 
-    /// Ready and leased messages.
+    /// Returns the counts of ready and leased messages.
     async fn counts(&self, queue: &str) -> (u64, u64) {
         let info = self.client.admin().queue_info(queue).await.unwrap();
         (info.ready, info.leased)
@@ -240,7 +240,7 @@ async fn the_parts_of_a_queue_share_one_prefetch_count_and_a_pause_releases_in_a
     assert_eq!((fixture.counts("q").await, fixture.pool.used_bytes()), ((0, 0), 0));
 }
 
-/// With a short lease, since hours of a cluster would take too long.
+/// Uses a short lease, since simulating hours of a cluster would take too long.
 #[tokio::test(start_paused = true)]
 async fn one_renewal_extends_all_leases_of_a_stream() {
     let fixture = Fixture::start().await;

@@ -1,7 +1,8 @@
-//! One gateway does a job, and another takes over when that one is gone.
+//! Leader election among gateways: one gateway does a job, and another takes over when it is gone.
 //!
-//! The candidates are the consumers of a queue with a single active consumer, so the cluster decides. The
-//! queue and the names of its consumers are all that gateways share: keep both the same between versions.
+//! The candidates are the consumers of a queue with a single active consumer, so the cluster picks the
+//! winner. The queue and the names of its consumers are all that gateways share: keep both the same between
+//! versions.
 
 #[cfg(test)]
 mod tests;
@@ -20,7 +21,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(250);
 const POLL_PAUSE: Duration = Duration::from_millis(400);
 /// The first pause. It doubles until a winner is known, so that the job of a new cluster starts soon.
 const FIRST_POLL_PAUSE: Duration = Duration::from_millis(25);
-/// A candidate is gone after so many polls without it. All consumers attach again after a change of leader.
+/// A candidate is gone after this many polls without it. All consumers attach again after a change of leader.
 const POLLS_UNTIL_GONE: u32 = 3;
 /// A gateway that cannot read the queue for this long knows no winner.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
@@ -45,7 +46,7 @@ pub struct Election {
 pub struct ElectionState {
     /// The names of all candidates. The first is this one's, even if the cluster does not know it.
     pub candidates: Vec<String>,
-    /// Those that have lost their connection within the last seconds, and may come back.
+    /// The candidates that have lost their connection within the last seconds, and may come back.
     pub absent: Vec<String>,
     /// `None`: there is none, or this gateway is cut off from the cluster.
     pub winner: Option<String>,
@@ -65,13 +66,14 @@ impl Election {
         Self { client, queue: queue.into(), is_preferred: false }
     }
 
-    /// In a [campaign](Self::campaign), a preferred candidate takes the job from one that is not.
+    /// Marks this candidate as preferred. In a [campaign](Self::campaign), a preferred candidate takes over
+    /// from one that is not.
     #[must_use]
     pub fn preferred(self, is_preferred: bool) -> Self {
         Self { is_preferred, ..self }
     }
 
-    /// Asks the cluster whether this candidate is the winner. Reported standings may be out of date, most of
+    /// Asks the cluster whether this candidate is the winner. A reported state may be out of date, most of
     /// all in a process that was paused.
     ///
     /// # Errors
@@ -94,7 +96,7 @@ impl Election {
         }
     }
 
-    /// Stands under this name, and reports each change of the standings. At the shutdown it resigns, so that
+    /// Stands under this name, and reports each change of the state. At the shutdown it resigns, so that
     /// another candidate takes over at once. It creates the queue whenever there is none.
     ///
     /// For some seconds, two candidates may take themselves for the winner: the job must fence its writes.
@@ -122,7 +124,7 @@ impl Election {
         }
     }
 
-    /// Reports the standings to a candidate that has resigned, from when the others have noticed that. Its
+    /// Reports the state to a candidate that has resigned, from when the others have noticed that. Its
     /// own name is empty in them. Never returns.
     pub async fn watch_after_resigning(&self, report: impl FnMut(&ElectionState)) {
         sleep(POLL_PAUSE * POLLS_UNTIL_GONE).await;
@@ -145,20 +147,20 @@ impl Election {
 
     async fn poll(&self, name: &str, mut report: impl FnMut(&ElectionState)) {
         let admin = self.client.admin();
-        let mut standings = SteadyElectionState { known: ElectionState::alone(name), miss_count: 0 };
+        let mut state = SteadyElectionState { known: ElectionState::alone(name), miss_count: 0 };
         let mut backoff = Backoff::new(FIRST_POLL_PAUSE, POLL_PAUSE);
         loop {
             let has_changed = match timeout(SILENCE_MAX, admin.queue_info(&self.queue)).await {
-                Ok(Ok(info)) => standings.observe(ElectionState::read(name, &info)),
+                Ok(Ok(info)) => state.observe(ElectionState::read(name, &info)),
                 Ok(Err(_)) => false,
                 // This node may be cut off, and the others may have another winner by now.
-                Err(_) => standings.known.winner.take().is_some(),
+                Err(_) => state.known.winner.take().is_some(),
             };
             if has_changed {
-                report(&standings.known);
+                report(&state.known);
             }
             let pause = backoff.next_pause();
-            sleep(if standings.known.winner.is_some() { POLL_PAUSE } else { pause }).await;
+            sleep(if state.known.winner.is_some() { POLL_PAUSE } else { pause }).await;
         }
     }
 }
@@ -169,23 +171,23 @@ impl ElectionState {
     }
 
     fn read(own_name: &str, info: &QueueInfo) -> Self {
-        let mut standings = Self::alone(own_name);
+        let mut state = Self::alone(own_name);
         for consumer in info.consumers.iter().filter(|consumer| consumer.attached) {
             if !consumer.stands_by {
-                standings.winner = Some(consumer.name.clone());
+                state.winner = Some(consumer.name.clone());
             }
-            if !standings.candidates.contains(&consumer.name) {
-                standings.candidates.push(consumer.name.clone());
+            if !state.candidates.contains(&consumer.name) {
+                state.candidates.push(consumer.name.clone());
             }
         }
         let names = info.consumers.iter().map(|consumer| &consumer.name);
-        standings.absent = names.filter(|name| !standings.candidates.contains(name)).cloned().collect();
-        standings
+        state.absent = names.filter(|name| !state.candidates.contains(name)).cloned().collect();
+        state
     }
 }
 
 impl SteadyElectionState {
-    /// Takes the outcome of a poll. Returns whether the known standings have changed.
+    /// Takes the outcome of a poll. Returns whether the known state has changed.
     fn observe(&mut self, seen: ElectionState) -> bool {
         let misses_candidate = self.known.candidates.iter().any(|name| !seen.candidates.contains(name));
         let misses_winner = self.known.winner.is_some() && self.known.winner != seen.winner;

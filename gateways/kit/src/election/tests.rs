@@ -9,31 +9,31 @@ const QUEUE: &str = "job";
 const PATIENCE: Duration = Duration::from_secs(30);
 
 struct Candidate {
-    standings: watch::Receiver<ElectionState>,
+    state: watch::Receiver<ElectionState>,
     shutdown: CancellationToken,
 }
 
 impl Candidate {
     fn start(client: &Client, name: &'static str) -> Self {
         let election = Election::new(client.clone(), QUEUE);
-        let (reports, standings) = watch::channel(ElectionState::alone(name));
+        let (reports, state) = watch::channel(ElectionState::alone(name));
         let shutdown = CancellationToken::new();
         let stop = shutdown.clone();
         tokio::spawn(async move {
             election.campaign(name, &stop, |seen| drop(reports.send_replace(seen.clone()))).await;
         });
-        Self { standings, shutdown }
+        Self { state, shutdown }
     }
 
     async fn sees(&mut self, candidates: &[&str], winner: Option<&str>) {
-        let expected = standings(candidates, winner);
+        let expected = election_state(candidates, winner);
         let fits = |seen: &ElectionState| seen.candidates == candidates && seen.winner == expected.winner;
-        let is_seen = timeout(PATIENCE, self.standings.wait_for(fits)).await.is_ok();
-        assert!(is_seen, "{:?} instead of {expected:?}", *self.standings.borrow());
+        let is_seen = timeout(PATIENCE, self.state.wait_for(fits)).await.is_ok();
+        assert!(is_seen, "{:?} instead of {expected:?}", *self.state.borrow());
     }
 }
 
-fn standings(candidates: &[&str], winner: Option<&str>) -> ElectionState {
+fn election_state(candidates: &[&str], winner: Option<&str>) -> ElectionState {
     let candidates = candidates.iter().map(|name| (*name).to_owned()).collect();
     ElectionState { candidates, absent: Vec::new(), winner: winner.map(str::to_owned) }
 }
@@ -103,8 +103,8 @@ async fn a_winner_that_is_cut_off_steps_down_until_the_cluster_is_back() {
 
 #[test]
 fn a_newcomer_counts_at_once_and_an_absence_only_if_it_lasts() {
-    let both = standings(&["ann", "bob"], Some("bob"));
-    let alone = standings(&["ann"], Some("ann"));
+    let both = election_state(&["ann", "bob"], Some("bob"));
+    let alone = election_state(&["ann"], Some("ann"));
     let mut steady = SteadyElectionState { known: ElectionState::alone("ann"), miss_count: 0 };
     let polls = [&both, &alone, &alone, &both, &alone, &alone, &alone];
     let changes = polls.map(|seen| steady.observe(seen.clone()));

@@ -1,4 +1,4 @@
-//! Bodies of requests, read as a whole, and bodies of responses.
+//! Request bodies, which are read completely, and response bodies.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -14,13 +14,13 @@ use hyper::body::Incoming;
 use super::{BODY_TIMEOUT, HttpLimits};
 use crate::{MemoryPool, MemoryShare, Pace, Reservation};
 
-/// Part of each body and answer that is not counted, bytes: the number of connections bounds it. So small
+/// Part of each body and response that is not counted, bytes: the number of connections bounds it. So small
 /// calls are served while slow clients hold all the counted memory.
 pub(super) const UNCOUNTED_BYTES: usize = 16 * 1024;
 /// Longest wait for the memory of a body. A stalled client gives its own back in less.
 const MEMORY_WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// Memory for the bodies of all requests of a listener, and for answers that clients have not read.
+/// Memory for the bodies of all requests of a listener, and for responses that clients have not read.
 #[derive(Clone)]
 pub(super) struct RequestMemory {
     pub(super) requests: MemoryPool,

@@ -1,4 +1,4 @@
-//! One connection: its requests, one after the other.
+//! Serves the requests of one HTTP connection, one at a time.
 
 use std::convert::Infallible;
 use std::pin::pin;

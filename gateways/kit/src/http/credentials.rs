@@ -1,4 +1,4 @@
-//! The header `Authorization`.
+//! Parses the `Authorization` header.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -14,7 +14,7 @@ pub struct HttpCredentials {
 }
 
 impl HttpCredentials {
-    /// For [`Callers::log_in`](crate::Callers::log_in).
+    /// Returns the credentials in the form that [`Callers::log_in`](crate::Callers::log_in) takes.
     #[must_use]
     pub fn as_credentials(&self) -> Credentials<'_> {
         Credentials::Password { user: &self.user, password: &self.password }

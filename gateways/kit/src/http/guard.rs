@@ -49,7 +49,7 @@ pub enum Login {
     Required,
     /// Nothing: whoever reaches it may do everything.
     None,
-    /// As `None`, and not even programs have a reason to call it by a domain name.
+    /// Like `None`, on a listener that not even programs have a reason to call by a domain name.
     NoneOnLoopback,
 }
 
@@ -59,7 +59,7 @@ pub enum Login {
 pub enum Refusal {
     /// A page that is not the listener's own may have sent it.
     ForeignOrigin,
-    /// It names the listener in a way that another site could have set up.
+    /// The request names the listener by a host that another site could have set up.
     ForeignHost,
 }
 
@@ -169,7 +169,7 @@ fn origin<B>(request: &Request<B>) -> Option<&str> {
     header(request, "origin").map(|origin| origin.split_once("://").unwrap_or_default().1)
 }
 
-/// In lower case, and without the brackets of an IPv6 address.
+/// Returns the host name in lower case, and without the brackets of an IPv6 address.
 fn host_name(host_and_port: &str) -> Option<String> {
     let authority = host_and_port.parse::<Authority>().ok()?;
     Some(authority.host().trim_matches(['[', ']']).to_ascii_lowercase())
@@ -181,7 +181,7 @@ fn is_loopback(host_and_port: &str) -> bool {
 }
 
 /// Whether a stranger could own the name. Names without a dot are those of the local network, and browsers
-/// resolve `*.localhost` by themselves.
+/// resolve `*.localhost` on their own.
 fn is_domain(host_and_port: &str) -> bool {
     let name = host_name(host_and_port).unwrap_or_else(|| host_and_port.to_owned());
     name.contains('.') && name.parse::<IpAddr>().is_err() && !name.ends_with(".localhost")

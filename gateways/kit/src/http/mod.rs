@@ -1,7 +1,7 @@
 //! An HTTP/1.1 listener that reads whole requests, within limits, and drains before it ends.
 //!
 //! Invariants: every request passes the listener's [`Guard`] first. A request for which there is no memory in
-//! time is refused. When a client goes away before it has its answer, the future that makes it is dropped.
+//! time is rejected. When a client disconnects before it has its response, the handler's future is dropped.
 
 mod body;
 mod connection;
@@ -33,7 +33,7 @@ pub const HEADERS_MAX: usize = 100;
 pub const HEAD_TIMEOUT: Duration = Duration::from_secs(75);
 /// Time for the body of a request to arrive.
 pub const BODY_TIMEOUT: Duration = Duration::from_secs(60);
-/// A connection ends if its client reads nothing of an answer for this time.
+/// A connection ends if its client reads nothing of a response for this time.
 pub const WRITE_STALL_MAX: Duration = Duration::from_secs(30);
 
 /// Limits of one listener.
@@ -49,7 +49,7 @@ pub struct HttpLimits {
 }
 
 /// What the connections of a listener share. A gateway that also has another protocol on its port accepts
-/// connections by itself and uses this, instead of [`serve`].
+/// connections itself and uses this, instead of [`serve`].
 #[derive(Clone)]
 pub struct HttpServer {
     guard: Guard,
@@ -80,7 +80,8 @@ pub async fn serve<S, F>(
 }
 
 impl HttpServer {
-    /// After `drain`, each connection finishes its open request and accepts no other.
+    /// Creates a server. Once `drain` is cancelled, each connection finishes its open request and accepts no
+    /// other.
     #[must_use]
     pub fn new(guard: Guard, limits: HttpLimits, memory: &MemoryShare, drain: CancellationToken) -> Self {
         let memory = RequestMemory::new(limits, memory);
@@ -93,8 +94,8 @@ impl HttpServer {
         Self { refuse, ..self }
     }
 
-    /// For a listener whose responses carry messages that are gone from their queues. Cutting a slow reader
-    /// would lose them, so only [`WRITE_STALL_MAX`] applies.
+    /// Tolerates slow readers, for a listener whose responses carry messages that are already gone from their
+    /// queues. Disconnecting a slow reader would lose them, so only [`WRITE_STALL_MAX`] applies.
     #[must_use]
     pub fn with_slow_readers(self) -> Self {
         Self { paced_by: MemoryPool::new(usize::MAX, None), ..self }
@@ -109,7 +110,7 @@ impl HttpServer {
         connection::serve(accepted, service, self)
     }
 
-    /// Counts requests from their arrival until they are answered.
+    /// Counts requests from their arrival until their response.
     #[must_use]
     pub fn request_memory(&self) -> &MemoryPool {
         &self.memory.requests
@@ -121,7 +122,8 @@ impl HttpServer {
         &self.memory.responses
     }
 
-    /// For a body that the gateway reads by itself. It counts with those of all other requests.
+    /// Returns a buffer for a body that the gateway reads itself. It is charged together with the bodies of
+    /// all other requests.
     #[must_use]
     pub fn body_buffer(&self, bytes_max: usize) -> BodyBuffer {
         self.memory.buffer(bytes_max)
@@ -141,7 +143,7 @@ mod tests {
     use super::*;
     use crate::{MemoryBudget, Peer};
 
-    /// A request is slow if its path is `/slow`. Counts those that are being answered.
+    /// A request is slow if its path is `/slow`. Counts the requests in progress.
     struct Server {
         connect: mpsc::UnboundedSender<io::Result<Accepted>>,
         active: Arc<AtomicUsize>,

@@ -1,4 +1,4 @@
-//! One call in flight for each target: what arrives during a call goes with the next.
+//! Batches by key, with one call in flight for each key: items that arrive during a call go into the next.
 //!
 //! Invariant: a key with waiting items has exactly one [`Lane`], which takes them in the order in which they
 //! were pushed. An idle key costs nothing.
@@ -33,7 +33,8 @@ pub struct KeyedBatcher<K, T> {
     hasher: RandomState,
 }
 
-/// The right, and the duty, to take the items of one key. Dropping it early drops those that wait.
+/// The exclusive right, and the duty, to take the items of one key. Dropping it early drops the waiting
+/// items.
 pub struct Lane<K: Eq, T> {
     batcher: KeyedBatcher<K, T>,
     key: K,
@@ -42,7 +43,8 @@ pub struct Lane<K: Eq, T> {
     has_ended: bool,
 }
 
-/// Not a `HashMap`, so that one hash of a key finds both its stripe and its entry.
+/// One stripe of the table. It is not a `HashMap`, so that one hash of a key finds both its stripe and its
+/// entry.
 type Stripe<K, T> = HashTable<Waiting<K, T>>;
 
 struct Waiting<K, T> {
@@ -59,7 +61,7 @@ struct Gathering<T> {
 }
 
 impl<K, T> KeyedBatcher<K, T> {
-    /// For a batcher that many threads use: the keys are spread over this many locks, at least one.
+    /// Creates a batcher for many threads, whose keys are spread over `count` locks (at least one).
     #[must_use]
     pub fn with_stripes(count: usize) -> Self {
         let stripes = (0..count.max(1)).map(|_| Mutex::default()).collect();
@@ -119,8 +121,8 @@ impl<K: Eq, T> Lane<K, T> {
         &self.key
     }
 
-    /// Resolves when items of this `weight` have come beside those that wait now. For a lane that has not
-    /// ended.
+    /// Resolves when items of this `weight` have come in addition to those that wait now. For a lane that has
+    /// not ended.
     pub async fn gather(&mut self, weight: usize, weigh: fn(&T) -> usize) {
         let mut has_begun = false;
         std::future::poll_fn(|cx| {
@@ -160,7 +162,7 @@ impl<K: Eq, T> Lane<K, T> {
     }
 }
 
-/// A task that panics or is aborted must not leave its key without a lane for ever.
+/// A task that panics or is aborted must not leave its key without a lane forever.
 impl<K: Eq, T> Drop for Lane<K, T> {
     fn drop(&mut self) {
         if self.has_ended {

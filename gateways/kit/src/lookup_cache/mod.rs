@@ -1,9 +1,9 @@
-//! What a gateway has read from the cluster a moment ago, with one read for concurrent callers.
+//! A short-lived cache of lookups in the cluster, in which concurrent callers share one read.
 //!
 //! Invariants:
-//! - A caller gets a value that is kept and young enough, or the value of a read that began after it asked.
-//!   So it is never told of an error or an absence from before it asked.
-//! - After a key is forgotten, no new caller gets the value of a read that began before.
+//! - A caller gets either a cached value that is fresh enough, or the result of a read that began after it
+//!   asked. So it never gets an error or a "not found" from before it asked.
+//! - After a key is invalidated, no new caller gets the result of a read that began earlier.
 
 #[cfg(test)]
 mod tests;
@@ -40,14 +40,14 @@ pub enum Retention {
     Keep,
     /// Neither it nor the earlier value is kept. This is for an object that does not exist.
     Discard,
-    /// It is not kept, and the earlier value stays. This is for a read that has failed.
+    /// The result is not cached, and the earlier value stays. Use this for a read that has failed.
     KeepEarlier,
 }
 
 struct State<K, V> {
     kept: LruCache<K, Kept<V>>,
-    /// Only keys that callers wait for. They are apart from `kept`, so that names which do not exist evict
-    /// nothing.
+    /// The keys that callers are waiting for. They are separate from `kept`, so that names which do not exist
+    /// evict nothing.
     reading: HashMap<K, Readers<V>>,
 }
 
@@ -138,9 +138,9 @@ impl<K: Hash + Eq, V: Clone> LookupCache<K, V> {
         Box::pin(self.share_read(key, None, read)).await
     }
 
-    /// As [`Self::get`], for work that must go on while the catalog has no leader. One caller reads an
-    /// expired value again, and the others use it meanwhile. If that takes longer than `wait` or ends with
-    /// [`Retention::KeepEarlier`], the expired value is used for another `age_max`.
+    /// Looks up a key like [`Self::get`], for work that must continue while the catalog has no leader. One
+    /// caller reads an expired value again, and the others use it meanwhile. If that takes longer than `wait`
+    /// or ends with [`Retention::KeepEarlier`], the expired value is used for another `age_max`.
     pub async fn get_or_stale<Q, F>(&self, key: &Q, wait: Duration, read: impl FnOnce() -> F) -> V
     where
         K: Borrow<Q>,
@@ -181,7 +181,7 @@ impl<K: Hash + Eq, V: Clone> LookupCache<K, V> {
         state.reading.remove(key);
     }
 
-    /// As [`Self::forget`], for all keys that match. It looks at every key.
+    /// Invalidates all keys that match, like [`Self::forget`]. It scans every key.
     pub fn forget_where(&self, matches: impl Fn(&K) -> bool) {
         let mut state = self.state.lock();
         state.kept.retain(|key, _| !matches(key));

@@ -22,13 +22,14 @@ const BUDGET_BYTES_DEFAULT: usize = 2048 << 20;
 const POOL_BYTES_MAX: usize = 256 << 20;
 /// A pool is guaranteed the budget divided by this. All gateways together have about 40 of buffers.
 const GUARANTEE_DIVISOR: usize = 256;
-/// The same for connections, which other gateways never give back.
+/// A pool for connections is guaranteed the budget divided by this, because other gateways never give such
+/// memory back.
 const CONNECTIONS_GUARANTEE_DIVISOR: usize = 64;
 /// The estimated tasks and buffers of a connection, bytes.
 const CONNECTION_BYTES: usize = 24 * 1024;
-/// The same for a channel, or a link on which a client sends, bytes.
+/// Estimated memory of a channel, or of a link on which a client sends, bytes.
 const CHANNEL_BYTES: usize = 8 * 1024;
-/// The same for a consumer or a waiting receive, with its call to the node, bytes.
+/// Estimated memory of a consumer or a waiting receive, including its call to the node, bytes.
 const STREAM_BYTES: usize = 40 * 1024;
 
 /// The memory of all gateways of a process. Clones share it.
@@ -65,9 +66,10 @@ pub(super) struct Allotment {
 
 #[derive(Clone, Copy)]
 enum PoolKind {
-    /// Under pressure, they are returned within seconds.
+    /// Buffers, which are freed within seconds under memory pressure.
     Buffers,
-    /// They stay, so they displace buffers. A burst of messages must not lock clients out.
+    /// Connections, which are long-lived and so displace buffers. A burst of messages must not lock clients
+    /// out.
     Connections,
 }
 
@@ -139,7 +141,7 @@ impl MemoryShare {
         self.pool_up_to(name, POOL_BYTES_MAX, gauge)
     }
 
-    /// As [`Self::pool`], for a pool whose largest size is a setting.
+    /// Returns a pool like [`Self::pool`], whose maximum size comes from a setting.
     #[must_use]
     pub fn pool_up_to(&self, name: &'static str, bytes_max: usize, gauge: Option<&IntGauge>) -> MemoryPool {
         self.budget.add_pool([self.gateway, name], PoolKind::Buffers, bytes_max, gauge.cloned())

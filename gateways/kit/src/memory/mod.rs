@@ -1,8 +1,8 @@
 //! The memory of all gateways of a process (docs/adr/0079).
 //!
 //! The host makes one [`MemoryBudget`], and gives each gateway a [`MemoryShare`]. From that, a gateway takes
-//! a [`MemoryPool`] for each stage that must not hold up another, such as sends and deliveries. A [`Pace`]
-//! takes memory back from clients that hold it without making progress.
+//! a [`MemoryPool`] for each stage that must not block another, such as sends and deliveries. A [`Pace`]
+//! reclaims memory from clients that hold it without making progress.
 
 mod budget;
 mod pace;

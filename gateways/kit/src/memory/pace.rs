@@ -1,5 +1,5 @@
-//! Finds clients that hold memory and make no progress. They are left alone until others need that memory:
-//! a client with one thread does not read while its program works.
+//! Detects clients that hold memory and make no progress. They are tolerated until others need that memory,
+//! because a single-threaded client does not read while its application is busy.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -12,7 +12,7 @@ use crate::MemoryPool;
 
 /// How far a transfer may fall behind the slowest rate.
 const GRACE: Duration = Duration::from_secs(5);
-/// The slowest rate, so that a trickle cannot keep memory for ever.
+/// The slowest rate, so that a trickle cannot keep memory forever.
 const BYTES_PER_SECOND_MIN: u64 = 64 * 1024;
 /// How often a transfer that is behind looks at its pool.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -23,14 +23,14 @@ pub struct Pace {
     pool: MemoryPool,
     grace: Duration,
     is_needed: fn(&MemoryPool) -> bool,
-    /// That of the pool at the last check.
+    /// The pool's count of failed reservations at the last check.
     refusal_count: u64,
     /// `None` until the transfer waits for the first time.
     deadline: Option<Pin<Box<Sleep>>>,
 }
 
 impl Pace {
-    /// For a transfer that holds memory of `pool`.
+    /// Creates the deadline of a transfer that holds memory of `pool`.
     #[must_use]
     pub fn new(pool: &MemoryPool) -> Self {
         Self {
@@ -42,14 +42,15 @@ impl Pace {
         }
     }
 
-    /// For streams that clients reopen without a loss. Their time counts as soon as other consumers get less.
+    /// Creates a deadline for streams that clients can reopen without loss. Their time counts as soon as
+    /// other consumers get less memory.
     #[must_use]
     pub fn strict(pool: &MemoryPool) -> Self {
         Self { is_needed: MemoryPool::is_contended, ..Self::new(pool) }
     }
 
-    /// For clients that routinely stop reading, and lose their work with their connection. They get twice the
-    /// time, and may fill a pool that nobody else asks for.
+    /// Creates a deadline for clients that routinely stop reading, and lose their work with their connection.
+    /// They get twice the time, and may fill a pool that nobody else asks for.
     #[must_use]
     pub fn lenient(pool: &MemoryPool) -> Self {
         Self { grace: 2 * GRACE, is_needed: MemoryPool::has_waiters, ..Self::new(pool) }
@@ -64,7 +65,7 @@ impl Pace {
         }
     }
 
-    /// The client has sent or read so many bytes.
+    /// The client has sent or read this many bytes.
     pub fn advance(&mut self, bytes: usize) {
         if let Some(timer) = &mut self.deadline {
             let earned = Duration::from_micros(bytes as u64 * 1_000_000 / BYTES_PER_SECOND_MIN);

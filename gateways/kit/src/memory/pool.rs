@@ -1,11 +1,11 @@
-//! Memory that many holders share.
+//! A memory limit that many holders share.
 //!
 //! A pool only counts. What a holder does when it is full depends on the protocol: wait
-//! ([`MemoryPool::reserve`]), refuse ([`Reservation::try_grow`]), or take what it has already read and slow
+//! ([`MemoryPool::reserve`]), reject ([`Reservation::try_grow`]), or take what it has already read and slow
 //! down afterwards ([`Reservation::grow`], [`MemoryPool::wait_below`]).
 //!
-//! In a pool of the [budget](super::MemoryBudget), each size class of reservations has its own line and a
-//! part of the guarantee. While the others of its class use less than that part, a reservation of any size
+//! In a pool of the [budget](super::MemoryBudget), each size class of reservations has its own wait queue and
+//! a part of the guarantee. While the others of its class use less than that part, a reservation of any size
 //! succeeds. So no holder depends on another pool, and a small message never waits for a large one.
 
 use std::cmp::Reverse;
@@ -84,7 +84,7 @@ struct WaiterKey {
 /// Counts a task as waiting.
 struct Waiter<'a> {
     pool: &'a Pool,
-    /// Its place among the tasks in [`MemoryPool::wait_below`].
+    /// The waiter's position among the tasks in [`MemoryPool::wait_below`].
     key: Option<WaiterKey>,
 }
 
@@ -210,7 +210,7 @@ impl MemoryPool {
 }
 
 impl Reservation {
-    /// Its size, bytes.
+    /// The size of the reservation, bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes
@@ -259,7 +259,7 @@ impl Reservation {
         }
     }
 
-    /// The same bytes, which keep this reservation until their last part is dropped.
+    /// Ties the reservation to `bytes`, so that it is released when their last slice is dropped.
     #[must_use]
     pub fn attach_to(self, bytes: Bytes) -> Bytes {
         Bytes::from_owner(CountedBytes { bytes, _memory: self })

@@ -70,7 +70,8 @@ impl MessageIdCache {
         }
     }
 
-    /// For the messages of this queue or topic. Ask before a call takes effect: afterwards it must not fail.
+    /// Returns the id generator for the messages of this queue or topic. Fetch it before a call takes effect,
+    /// since the call must not fail afterwards.
     ///
     /// # Errors
     /// If the records of restores cannot be read.
@@ -109,8 +110,8 @@ impl MessageIds {
         self.at(ClusterQueue { cluster: self.cluster, uid }, sequence)
     }
 
-    /// As [`Self::of`], for protocols whose ids are numbers. It is below 2^63, and unique within its queue.
-    /// Those of other queues and clusters begin somewhere else.
+    /// Returns an id like [`Self::of`], for protocols whose ids are numbers. It is below 2^63, and unique
+    /// within its queue. The ids of other queues and clusters start elsewhere.
     #[must_use]
     pub fn number_of(&self, uid: u64, sequence: u64) -> u64 {
         let first = self.first_queue(ClusterQueue { cluster: self.cluster, uid }, sequence);

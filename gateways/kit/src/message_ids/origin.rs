@@ -1,5 +1,5 @@
-//! Where a message was first stored. A dead letter is the same message in another queue, and a message
-//! that was moved from there is a new one.
+//! The place where a message was first stored. A dead letter keeps its identity in the dead-letter queue, but
+//! a message that is moved from there becomes a new one.
 
 use phalanx_client::headers::dead_letter;
 use phalanx_client::{Message, ReceivedMessage};

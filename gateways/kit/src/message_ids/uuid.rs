@@ -16,7 +16,9 @@ pub(super) fn message_id(queue_uid: u64, sequence: u64) -> String {
 /// A UUID of version 8 with these 122 bits.
 #[must_use]
 pub fn uuid(bits: u128) -> String {
-    let (high, middle, low) = (bits >> 74 & 0xFFFF_FFFF_FFFF, bits >> 62 & 0xFFF, bits & ((1 << 62) - 1));
+    let high = bits >> 74 & 0xFFFF_FFFF_FFFF;
+    let middle = bits >> 62 & 0xFFF;
+    let low = bits & ((1 << 62) - 1);
     let digits = format!("{:032x}", high << 80 | 8 << 76 | middle << 64 | 0b10 << 62 | low);
     format!("{}-{}-{}-{}-{}", &digits[..8], &digits[8..12], &digits[12..16], &digits[16..20], &digits[20..])
 }

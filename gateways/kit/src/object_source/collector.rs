@@ -15,7 +15,7 @@ use crate::{Caller, Callers};
 
 /// Shortest time between two collections.
 const PAUSE_MIN: Duration = Duration::from_secs(5);
-/// After a slow collection, the pause is this many times as long as it took.
+/// The pause after a slow collection, as a multiple of the time that it took.
 const PAUSE_FACTOR: u32 = 10;
 /// Time to list one kind.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,4 +1,4 @@
-//! How a gateway shows operators what its clients made.
+//! The interface through which a gateway shows operators the objects that its clients created.
 
 mod collector;
 mod server;
@@ -16,15 +16,16 @@ pub use server::ObjectServer;
 /// What an [`ObjectSource`] returns.
 pub type Answer<'a, T> = BoxFuture<'a, Result<T, ObjectError>>;
 
-/// Answers the console, the command line and the collector of metrics.
+/// Serves the console, the command line and the collector of metrics.
 ///
 /// The cluster has only authenticated `caller`: the source must check what it may see and do. A kind is
 /// always one of [`Gateway::KINDS`](crate::Gateway::KINDS).
 pub trait ObjectSource: Send + Sync {
-    /// See [`Query::page`].
+    /// Lists one page of objects: see [`Query::page`].
     fn list<'a>(&'a self, caller: &'a Caller, query: &'a Query) -> Answer<'a, Page>;
 
-    /// For a local kind, all gateways but the one that has the object say [`ObjectError::NotFound`].
+    /// Describes one object. For a local kind, every gateway except the one that has the object returns
+    /// [`ObjectError::NotFound`].
     fn describe<'a>(&'a self, caller: &'a Caller, id: &'a ObjectId) -> Answer<'a, Detail>;
 
     /// Runs one of [`Detail::actions`]. A preview changes nothing, and refuses what the real run would.
@@ -78,7 +79,8 @@ pub trait ObjectSource: Send + Sync {
 pub struct ObjectSlot(Arc<OnceLock<Arc<dyn ObjectSource>>>);
 
 impl ObjectSlot {
-    /// To be called once in [`Gateway::start`](crate::Gateway::start), and not in its future.
+    /// Registers the gateway's source of objects. Call this once in
+    /// [`Gateway::start`](crate::Gateway::start), and not in its future.
     pub fn serve(&self, source: Arc<dyn ObjectSource>) {
         assert!(self.0.set(source).is_ok(), "a gateway has one source of objects");
     }

@@ -1,4 +1,4 @@
-//! Answers the questions that a node relays to the gateways of this process.
+//! Serves the object requests that a node relays to the gateways of this process.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ const QUESTIONS_MAX: usize = 256;
 const READ_TIMEOUT: Duration = Duration::from_secs(14);
 /// Time between two attempts to attach.
 const ATTACH_PAUSE: Duration = Duration::from_millis(50);
-/// The same after a failure, which the client has retried already.
+/// Delay before attaching again after a failure, which the client has already retried.
 const FAILURE_PAUSE: Duration = Duration::from_secs(1);
 
 /// The sources of one process, for whoever runs its gateways.
@@ -40,7 +40,7 @@ impl ObjectServer {
     }
 
     /// Attaches to a node through `client`, which is [`Callers::own`](crate::Callers::own). The future that
-    /// it returns answers until it is dropped, and attaches again when a node goes away.
+    /// it returns serves requests until it is dropped, and attaches again when a node goes away.
     ///
     /// # Errors
     /// No node took it.
@@ -68,7 +68,8 @@ impl ObjectServer {
                 attachment = attach_again(&client, &names).await;
                 continue;
             };
-            let (server, answers) = (self.clone(), attachment.answers.clone());
+            let server = self.clone();
+            let answers = attachment.answers.clone();
             tasks.spawn(async move {
                 let reply =
                     server.reply(&caller, &request.unwrap_or_default()).await.unwrap_or_else(Reply::Failed);

@@ -1,4 +1,4 @@
-//! The messages that a lane has taken, as items that are stored or refused as a whole.
+//! Splits a lane's batch into items, each of which is stored or rejected as a whole.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -7,14 +7,14 @@ use phalanx_client::EncodedMessage;
 
 use super::{Entry, Outcome};
 
-/// A batch takes further entries up to so many messages, or bytes.
+/// A batch accepts more entries until it reaches this many messages, or `BATCH_BYTES`.
 const BATCH_MESSAGES: usize = 2048;
 const BATCH_BYTES: usize = 512 * 1024;
 
-/// One message of a run, or all of an atomic publication.
+/// One message of a non-atomic publication, or all messages of an atomic one.
 pub(super) struct Item {
     pub(super) entry: Arc<Entry>,
-    /// Which of the publication's outcomes is its own.
+    /// Index of this item's outcome in the publication.
     position: usize,
 }
 
@@ -34,13 +34,14 @@ impl Item {
         if self.entry.publication.is_atomic { all } else { &all[self.position..=self.position] }
     }
 
-    /// The messages as the queue gets them.
+    /// Returns the messages in the form that the queue stores, after the entry's adapter.
     pub(super) fn copies(&self) -> impl Iterator<Item = EncodedMessage> {
         let adapter = self.entry.adapter.as_ref();
         self.messages().iter().map(move |one| adapter.map_or_else(|| one.clone(), |adapt| adapt(one)))
     }
 
-    /// Whether its sender hears that it was a duplicate. An id that the queue has derived does not count.
+    /// Whether the sender is told if this item is a duplicate. A deduplication id that the queue has derived
+    /// does not count.
     pub(super) fn is_refused_as_duplicate(&self) -> bool {
         self.entry.sender.overflow.is_some()
             && self.copies().any(|copy| !copy.view().fields.deduplication_id.is_empty())
@@ -50,13 +51,13 @@ impl Item {
         self.messages().iter().map(EncodedMessage::size).sum()
     }
 
-    /// What its copies and their part of a request take.
+    /// Memory needed for the item's copies and their part of a request, bytes.
     pub(super) fn call_bytes(&self) -> usize {
         self.bytes() * if self.entry.adapter.is_some() { 2 } else { 1 }
     }
 
-    /// Whether a queue that has no room for `refused` may still take this. Its limits count messages, their
-    /// bytes, and their bodies.
+    /// Whether a queue that has no room for `refused` may still accept this item. A queue's limits count
+    /// messages, total bytes and body bytes.
     pub(super) fn may_fit_after(&self, refused: &Self) -> bool {
         let body_bytes =
             |item: &Self| item.messages().iter().map(|one| one.view().fields.body.len()).sum::<usize>();
@@ -66,7 +67,7 @@ impl Item {
     }
 }
 
-/// How many of the oldest entries fit one batch.
+/// Returns how many of the oldest entries fit into one batch.
 pub(super) fn fitting_count(waiting: &VecDeque<Entry>) -> usize {
     let mut count = 0;
     let mut bytes = 0;
@@ -78,7 +79,7 @@ pub(super) fn fitting_count(waiting: &VecDeque<Entry>) -> usize {
     fitting.count()
 }
 
-/// A call goes to one of the `part_count` parts of a partitioned queue.
+/// Groups items by part, because a call goes to only one of the `part_count` parts of a partitioned queue.
 pub(super) fn split_by_part(items: Vec<Item>, part_count: u32) -> Vec<Vec<Item>> {
     let mut shares: BTreeMap<Option<u32>, Vec<Item>> = BTreeMap::new();
     for item in items {

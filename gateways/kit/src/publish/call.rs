@@ -1,4 +1,4 @@
-//! One call of a lane, with the retries that find out whether it was carried out.
+//! One send call of a lane, with the retries that resolve an unknown outcome.
 
 use std::time::Duration;
 
@@ -9,16 +9,16 @@ use super::batch::Item;
 use super::{BACKOFF, Publisher};
 use crate::is_transient;
 
-/// How long after an attempt with an unknown outcome another may begin. That takes up to 12 s, and a queue
-/// remembers a request id for 120 s, which also pass while it has no leader.
+/// How long after an attempt with an unknown outcome a retry may start. A retry takes up to 12 s, and a queue
+/// remembers a request id for 120 s, including time without a leader.
 const RETRY_WINDOW: Duration = Duration::from_secs(105);
-/// What a call counts beside its messages, bytes. It limits the number of calls.
+/// Memory charged for a call in addition to its messages, bytes. This bounds the number of concurrent calls.
 const CALL_OVERHEAD_BYTES: usize = 16 * 1024;
 
 impl Publisher {
-    /// Sends what `messages` returns, which takes `bytes` of memory meanwhile. Every error but an unknown
-    /// outcome proves that the queue does not have them, so they may be sent again in other calls. Retries
-    /// end when all `items`, of which the messages are made, are withdrawn.
+    /// Sends the result of `messages`, and reserves `bytes` of memory during each attempt. Every error except
+    /// an unknown outcome proves that the queue has not stored the messages, so they may be resent in other
+    /// calls. Retries stop when all `items`, from which the messages are built, are withdrawn.
     pub(super) async fn call(
         &self,
         client: &Client,
@@ -55,8 +55,8 @@ impl Publisher {
             match &first_unknown {
                 None if error.is_outcome_unknown() => first_unknown = Some((started_at, error)),
                 Some(_) if is_transient(&error) => {}
-                // The earlier attempt may still be on its way, so this refusal proves nothing. A queue that
-                // is gone may have delivered the messages, so the lane must not try its successor.
+                // The earlier attempt may still be in flight, so this rejection proves nothing. A deleted
+                // queue may have delivered the messages, so the lane must not try its successor.
                 Some((_, unknown)) if !matches!(error, Error::QueueNotFound { .. }) => {
                     return Err(unknown.clone());
                 }
@@ -66,8 +66,8 @@ impl Publisher {
         }
     }
 
-    /// An unknown outcome is reported only when the outage is over. Then a client that reconnects finds a
-    /// cluster, and the messages behind the call do not get into doubt one batch after the other.
+    /// Delays the report of an unknown outcome until the outage is over. A client that then reconnects finds
+    /// a working cluster, and the batches behind this call do not each end with an unknown outcome too.
     async fn wait_for_leader(&self, client: &Client, queue: &str) {
         let served = async {
             let mut backoff = BACKOFF;

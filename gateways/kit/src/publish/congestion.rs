@@ -1,25 +1,28 @@
-//! How long a queue's next call waits for its publishers, while calls are slowed by each other.
+//! Decides how long a lane lingers for more messages while concurrent calls slow each other down.
 //!
-//! A client with a window replaces what is confirmed, but in many small writes. Sent at once, the first of
-//! them would be a call and a log entry of its own. The wait follows the queueing delay, not the time of a
-//! call, so distant nodes or a slow disk alone cause none (docs/adr/0044).
+//! A client with a publish window replaces confirmed messages, but in many small writes. If sent immediately,
+//! the first write would cost a call and a log entry of its own. The linger time follows the queueing delay,
+//! not the latency of a call, so distant nodes or a slow disk alone cause no lingering (docs/adr/0044).
 
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
-/// The wait is this part of the mean queueing delay.
+/// The wait is the mean queueing delay divided by this.
 const DELAY_DIVISOR: u32 = 2;
-/// A shorter wait is none: it comes from jitter, and timers are too coarse for it.
+/// Shorter waits are skipped: they come from jitter, and timers are too coarse for them.
 const WAIT_MIN: Duration = Duration::from_millis(2);
 const WAIT_MAX: Duration = Duration::from_millis(16);
-/// Each call moves the mean queueing delay by this part of the difference.
+/// Smoothing of the moving average: each call moves the mean queueing delay by the difference divided by
+/// this.
 const DELAY_SMOOTHING: u32 = 16;
-/// Each call raises the base time by this part of its delay, so that it follows a disk that becomes slower.
+/// Each call raises the base latency by its delay divided by this, so that the base follows a disk that slows
+/// down.
 const BASE_DRIFT: u32 = 2048;
-/// A smaller batch is no sign of a window, and a larger one is worth a call. Messages.
+/// Batch sizes, in messages, after which a lane lingers. A smaller batch does not suggest a publish window,
+/// and a larger one is worth a call of its own.
 const GATHERED_COUNTS: std::ops::Range<usize> = 4..256;
-/// The same upper limit, bytes.
+/// A lane does not linger after a batch of this many bytes or more.
 const GATHERED_BYTES_MAX: usize = 64 * 1024;
 
 #[derive(Default)]
@@ -27,13 +30,13 @@ pub(super) struct CallCongestion(Mutex<CallTimes>);
 
 #[derive(Default)]
 struct CallTimes {
-    /// Of a call that need not queue.
+    /// Estimated latency of a call without queueing delay.
     base: Option<Duration>,
     queueing_delay: Duration,
 }
 
 impl CallCongestion {
-    /// Notes a call that has stored its messages.
+    /// Records the latency of a successful call.
     pub(super) fn record(&self, took: Duration) {
         let mut times = self.0.lock();
         let base = times.base.map_or(took, |base| base.min(took));
@@ -43,7 +46,7 @@ impl CallCongestion {
         times.queueing_delay = (times.queueing_delay * (DELAY_SMOOTHING - 1) + delay) / DELAY_SMOOTHING;
     }
 
-    /// How long to wait, at most, until a batch of this size is replaced.
+    /// Returns the longest time to wait for the messages that replace a confirmed batch of this size.
     pub(super) fn wait_after(&self, count: usize, bytes: usize) -> Option<Duration> {
         if !GATHERED_COUNTS.contains(&count) || bytes >= GATHERED_BYTES_MAX {
             return None;

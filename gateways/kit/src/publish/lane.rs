@@ -1,8 +1,9 @@
-//! Sends in order, and in batches: what arrives for a queue during one call goes with the next.
+//! Ordered, batched sends: messages that arrive for a queue during one call go into the next call.
 //!
-//! Invariant: one call at a time is made for each caller and queue, or part of a queue. All connections of a
-//! caller share these calls, and an idle queue costs nothing. A producer's stream would have to be opened for
-//! each reply queue, and would stay with a queue that was deleted and declared again.
+//! Invariant: at most one call is in flight for each caller and queue, or part of a queue. All connections of
+//! a caller share these calls, and an idle queue costs nothing. Producer streams are not used, because one
+//! would have to be opened for each reply queue, and would stay bound to a queue that was deleted and
+//! redeclared.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,9 +19,9 @@ use crate::{Lane, is_transient};
 
 /// Retries of a batch whose queue was deleted meanwhile. It may have been created again.
 const GONE_RETRIES: u32 = 3;
-/// How long a batch waits for a queue that cannot remember more ids. That may last for days.
+/// How long a batch waits for a queue whose deduplication table is full. That condition may last for days.
 const DEDUP_FULL_WAIT_MAX: Duration = Duration::from_secs(5);
-/// How long a queue may be overloaded, or unable to make room, before messages that cannot wait are refused.
+/// How long a queue may be overloaded, or unable to make room, before messages that cannot wait are rejected.
 const PUSHBACK_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// Stores the items of one batch.
@@ -28,19 +29,20 @@ struct BatchWriter<'a> {
     publisher: &'a Publisher,
     client: &'a Client,
     queue: &'a str,
-    /// Those without an outcome, oldest first.
+    /// The items that have no outcome yet, oldest first.
     items: Vec<Item>,
     halving: Halving,
     outage: Outage<'a>,
     room: RoomWatch,
     gone_count: u32,
     dedup_full_at: Option<Instant>,
-    /// Since when the queue has been served, and has taken nothing.
+    /// Start of the period in which the queue has been available but has accepted nothing.
     pushback_since: Option<Instant>,
 }
 
 impl Publisher {
-    /// Stores an entry in `queue`, behind all that were pushed for the same caller and queue.
+    /// Enqueues an entry for `queue`. It is stored after all entries that were pushed earlier for the same
+    /// caller and queue.
     pub fn push(&self, queue: Arc<str>, entry: Entry) {
         entry.publication.add_target();
         if let Some(lane) = self.0.lanes.push((Arc::clone(&entry.sender.key), queue), entry) {
@@ -49,7 +51,7 @@ impl Publisher {
     }
 
     async fn drain(self, mut lane: Lane<(Arc<str>, Arc<str>), Entry>) {
-        // It passes from batch to batch, or each batch of a backlog would wait anew.
+        // Carried over between batches, or each batch of a backlog would restart the timeout.
         let mut pushback_since = None;
         while let Some(entries) = lane.next_batch(fitting_count) {
             let (_, queue) = lane.key();
@@ -61,7 +63,7 @@ impl Publisher {
                 BatchWriter { pushback_since, ..BatchWriter::new(&self, &client, queue, items) }.run()
             };
             pushback_since = match client.known_parts(queue) {
-                // If it has parts that are not known yet, halving separates them.
+                // If the queue has parts that are not known yet, bisection separates their messages.
                 None => store(items).await,
                 Some(parts) => {
                     let ends = join_all(split_by_part(items, parts).into_iter().map(store)).await;
@@ -92,7 +94,7 @@ impl<'a> BatchWriter<'a> {
         }
     }
 
-    /// Returns since when the queue has pushed back, if it still does.
+    /// Gives every item an outcome. Returns when the queue began to push back, if it still does.
     async fn run(mut self) -> Option<Instant> {
         while !self.items.is_empty() {
             let count = self.halving.count(self.items.len());
@@ -114,7 +116,7 @@ impl<'a> BatchWriter<'a> {
         self.pushback_since
     }
 
-    /// Notes a pushback. If that has lasted too long, refuses the items that cannot wait, and returns whether
+    /// Records a pushback. If it has lasted too long, rejects the items that cannot wait, and returns whether
     /// there were any.
     fn refuse_overdue(&mut self, outcome: &Outcome) -> bool {
         if self.pushback_since.get_or_insert_with(Instant::now).elapsed() < PUSHBACK_WAIT_MAX {
@@ -126,7 +128,7 @@ impl<'a> BatchWriter<'a> {
         !overdue.is_empty()
     }
 
-    /// Returns whether there were any among the `count` oldest items.
+    /// Rejects the withdrawn items among the `count` oldest, and returns whether there were any.
     fn refuse_withdrawn(&mut self, count: usize) -> bool {
         let withdrawn: Vec<Item> =
             self.items.extract_if(..count, |item| item.entry.publication.is_withdrawn()).collect();
@@ -137,7 +139,7 @@ impl<'a> BatchWriter<'a> {
         !withdrawn.is_empty()
     }
 
-    /// Gives the `count` oldest items an outcome, or waits until they may be sent again.
+    /// Gives the `count` oldest items an outcome, or waits until they may be retried.
     async fn handle_error(&mut self, count: usize, error: Error) {
         let Self { client, queue, .. } = *self;
         let oldest = &self.items[0];
@@ -199,12 +201,12 @@ impl<'a> BatchWriter<'a> {
         self.finish(self.items.len(), &Outcome::failed(Error::Unavailable { message }));
     }
 
-    /// Refuses items that the queue has no room for, or diverts them.
+    /// Rejects or diverts the items that the queue has no room for.
     async fn overflow(&mut self, count: usize, refusal: Error) {
         match self.divert(&self.items[..count], false).await {
             Ok(true) => self.finish(count, &Outcome::Stored),
             Ok(false) => self.finish(count, &Outcome::Full(refusal.into())),
-            // It passes, and is no mistake for which a gateway may end the sender's channel.
+            // A full diversion queue is transient, and no reason for a gateway to close the sender's channel.
             Err(Error::QueueFull { message, retry_after }) => {
                 self.wait_or_fail(count, Error::Overloaded { message, retry_after }).await;
             }
@@ -212,7 +214,7 @@ impl<'a> BatchWriter<'a> {
         }
     }
 
-    /// Gives the `count` oldest items their outcomes, after a call of which the queue has dropped some.
+    /// Gives the `count` oldest items their outcomes, after a call in which the queue dropped duplicates.
     async fn finish_with_duplicates(&mut self, count: usize, sent: &[Sent]) {
         let mut rest = sent.iter();
         let is_refused = |item: &mut Item| {
@@ -225,7 +227,8 @@ impl<'a> BatchWriter<'a> {
         if refused.is_empty() {
             return;
         }
-        // They are not sent again: if their ids were free by then, they would come behind later messages.
+        // Duplicates are not resent: if their ids had expired by then, they would be stored after later
+        // messages.
         while let Err(error) = self.divert(&refused, true).await {
             let may_pass = is_transient(&error) || matches!(error, Error::QueueFull { .. });
             if error.is_outcome_unknown() || !may_pass || !self.outage.wait().await {
@@ -237,7 +240,7 @@ impl<'a> BatchWriter<'a> {
         report(&refused, &Outcome::Full(Error::Duplicate { message }.into()));
     }
 
-    /// Returns whether the items count as stored.
+    /// Sends the items to the diversion of the overflow policy, if any. Returns whether they count as stored.
     async fn divert(&self, items: &[Item], are_duplicates: bool) -> Result<bool, Error> {
         let Some(policy) = &items[0].entry.sender.overflow else { return Ok(false) };
         let Some(diversion) = policy.diversion(self.queue, are_duplicates).await? else { return Ok(false) };
@@ -249,7 +252,7 @@ impl<'a> BatchWriter<'a> {
 
     fn finish(&mut self, count: usize, outcome: &Outcome) {
         report(&self.items[..count], outcome);
-        // This tells the listeners, which may withdraw later items, and frees the memory.
+        // Dropping the items frees their memory, and notifies the listeners, which may withdraw later items.
         self.items.drain(..count);
         self.halving.widen(count);
         self.pushback_since = None;

@@ -1,13 +1,13 @@
-//! The way of messages into their queues.
+//! The publish path: stores clients' messages in their queues.
 //!
 //! | A client that | Is served by | In an outage |
 //! |---|---|---|
-//! | sends on without waiting, and needs order | [`Publisher::push`] | its messages wait |
+//! | pipelines its sends, and needs order | [`Publisher::push`] | its messages wait |
 //! | waits for the response to each request | [`Publisher::send`] | it gets an error after a deadline |
 //!
-//! Invariants: what is reported as stored is on disk on a majority. What is reported as refused is never
-//! stored. A call that may have been carried out is retried only under its request id, and only while the
-//! queue remembers that; then it is reported as unknown.
+//! Invariants: a message reported as stored is on disk on a majority. A message reported as rejected is never
+//! stored. A call that may have taken effect is retried only under the same request id, and only while the
+//! queue remembers that id; after that, its outcome is reported as unknown.
 
 mod batch;
 mod call;
@@ -35,9 +35,9 @@ pub use requests::SendRequest;
 pub use sender::{Diversion, OverflowPolicy, Sender};
 pub use unrouted::{UNROUTED_TOPIC, UnroutedBooks};
 
-/// Parts of the table of lanes, each with a lock of its own.
+/// Number of lock stripes in the table of lanes.
 const STRIPES: usize = 32;
-/// The pauses between attempts.
+/// Exponential back-off between attempts.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
 
 /// Stores the messages of all clients of a gateway. Clones share everything.
@@ -45,7 +45,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_
 pub struct Publisher(Arc<Shared>);
 
 struct Shared {
-    /// By the key of the sender, and the queue.
+    /// The lanes, keyed by sender key and queue name.
     lanes: KeyedBatcher<(Arc<str>, Arc<str>), Entry>,
     requests: requests::Requests,
     call_memory: MemoryPool,
@@ -60,8 +60,9 @@ pub struct Outage<'a> {
 }
 
 impl Publisher {
-    /// `call_memory` counts the copies that calls make. Calls wait for it, so it must not be a pool that the
-    /// waiting messages count in. After `shutdown`, messages no longer wait for the cluster.
+    /// Creates a publisher. The copies that calls make are charged to `call_memory`. Calls wait for that
+    /// pool, so it must not be the pool that pending messages are charged to. After `shutdown`, messages stop
+    /// waiting for the cluster.
     #[must_use]
     pub fn new(call_memory: MemoryPool, shutdown: CancellationToken) -> Self {
         Self(Arc::new(Shared {
@@ -73,7 +74,7 @@ impl Publisher {
         }))
     }
 
-    /// Begins with the shortest pause.
+    /// Returns a new back-off, which starts with the shortest delay.
     #[must_use]
     pub fn outage(&self) -> Outage<'_> {
         Outage { backoff: BACKOFF, shutdown: &self.0.shutdown }
@@ -81,7 +82,7 @@ impl Publisher {
 }
 
 impl Outage<'_> {
-    /// Waits for the time of the next attempt. `false`: there is none, because the gateway stops.
+    /// Waits until the next attempt is due. Returns `false` if the gateway is shutting down.
     pub async fn wait(&mut self) -> bool {
         // Boxed, because the routing of each message carries this future.
         Box::pin(self.shutdown.run_until_cancelled(self.backoff.wait())).await.is_some()

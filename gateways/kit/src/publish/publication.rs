@@ -1,4 +1,4 @@
-//! Messages while their queues store them, and what has become of them.
+//! Tracks messages while their queues store them, and collects the outcomes.
 
 use std::sync::Arc;
 
@@ -7,68 +7,73 @@ use phalanx_client::{EncodedMessage, Error};
 
 use super::Sender;
 
-/// Makes a queue's copy of a message. It runs for each call, so a fan-out keeps only one copy waiting.
+/// Builds a queue's copy of a message. It runs for each call, so a fan-out keeps only one copy in memory
+/// while it waits.
 pub type Adapter = Box<dyn Fn(&EncodedMessage) -> EncodedMessage + Send + Sync>;
 
-/// What has become of a message. Of the outcomes in several queues, the one that is listed last counts.
+/// The result of publishing a message. If the outcomes in several queues differ, the variant listed last
+/// wins.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It has no queue that exists.
+    /// The message was routed to no existing queue.
     Unroutable,
-    /// It is on disk on a majority of the replicas.
+    /// The message is on disk on a majority of the replicas.
     Stored,
-    /// A queue has no room for it, or it is a duplicate from a sender with a [policy](super::OverflowPolicy).
+    /// A queue has no room for the message, or the message is a duplicate from a sender with a
+    /// [policy](super::OverflowPolicy).
     Full(Arc<Error>),
-    /// A queue has not stored it, and never will.
+    /// A queue has not stored the message, and never will.
     Refused(Arc<Error>),
-    /// A queue may or may not have stored it.
+    /// A queue may or may not have stored the message.
     Unknown(Arc<Error>),
 }
 
-/// A gateway's end of a [`Publication`]. It must hold the memory that the messages count in: nothing else
-/// bounds the lanes.
+/// Receives the outcomes of a [`Publication`] for a gateway. The listener must hold the memory reservation
+/// for the messages, because nothing else bounds the lanes.
 pub trait OutcomeListener: Send + Sync {
-    /// Called once, by the task of a lane that other clients share. So it must not wait for its client.
+    /// Receives the outcomes, once. It runs on the task of a lane that other clients share, so it must not
+    /// block on its client.
     fn finish(self: Box<Self>, outcomes: Vec<Outcome>);
 
-    /// Called when one queue has failed, before it gets later messages. Other queues may still be at work.
+    /// Called when a queue has failed, before later messages are sent to that queue. Sends to other queues
+    /// may still be in flight.
     fn note_failure(&self, _outcome: &Outcome) {}
 
-    /// Whether the messages wait without a limit for a queue that is overloaded, or cannot make room.
+    /// Whether the messages wait indefinitely for a queue that is overloaded, or cannot make room.
     fn outlasts_pushback(&self) -> bool {
         true
     }
 
-    /// Whether the messages shall no longer be sent. Those that no call may have stored are then refused.
+    /// Whether sending should be abandoned. Messages that no call can have stored are then rejected.
     fn is_withdrawn(&self) -> bool {
         false
     }
 }
 
-/// Gathers the outcomes of messages in all their queues. Its listener gets them when it is dropped, by its
-/// creator and by each lane.
+/// Collects the outcomes of messages across all their queues. The listener gets them when the creator and
+/// every lane have dropped the publication.
 pub struct Publication {
     pub(super) is_atomic: bool,
     progress: Mutex<Progress>,
-    /// `None` only while it is dropped.
+    /// The listener. `None` only during `drop`.
     listener: Option<Box<dyn OutcomeListener>>,
 }
 
 struct Progress {
     outcomes: Vec<Outcome>,
-    /// Outcomes that lanes still owe.
+    /// Number of outcomes that lanes have yet to report.
     awaited_count: usize,
 }
 
-/// What one queue gets of a publication.
+/// The share of a publication that goes to one queue.
 pub struct Entry {
-    /// Who sends it.
+    /// The caller in whose name the messages are sent.
     pub sender: Arc<Sender>,
-    /// Gets the outcomes.
+    /// The publication that collects the outcomes.
     pub publication: Arc<Publication>,
-    /// As many as the publication has outcomes; at least one if it is atomic.
+    /// One message for each outcome of the publication, or at least one message if the publication is atomic.
     pub messages: Arc<[EncodedMessage]>,
-    /// `None`: the queue gets them as they are.
+    /// Builds this queue's copies. With `None`, the queue gets the messages unchanged.
     pub adapter: Option<Adapter>,
 }
 
@@ -83,19 +88,19 @@ impl Outcome {
         }
     }
 
-    /// For an error that says nothing about the existence of the message's queue, or its room.
+    /// Returns the outcome for an error that does not mean that the queue is missing or full.
     pub(super) fn failed(error: Error) -> Self {
         if error.is_outcome_unknown() { Self::Unknown(error.into()) } else { Self::Refused(error.into()) }
     }
 }
 
 impl Publication {
-    /// For `count` messages, each with an outcome of its own.
+    /// Creates a publication of `count` messages, each with its own outcome.
     pub fn of_run(count: usize, listener: impl OutcomeListener + 'static) -> Arc<Self> {
         Self::new(count, false, Box::new(listener))
     }
 
-    /// For messages that each queue stores all or none of. They have one outcome.
+    /// Creates a publication whose messages each queue stores atomically. They share one outcome.
     pub fn atomic(listener: impl OutcomeListener + 'static) -> Arc<Self> {
         Self::new(1, true, Box::new(listener))
     }
@@ -105,12 +110,12 @@ impl Publication {
         Arc::new(Self { is_atomic, progress: Mutex::new(progress), listener: Some(listener) })
     }
 
-    /// Adds the outcome of all messages at a target that is no queue.
+    /// Records the outcome of all messages at a target that is not a queue.
     pub fn record(&self, outcome: &Outcome) {
         self.report(0..self.add_target(), outcome);
     }
 
-    /// Returns how many outcomes the target owes.
+    /// Registers a target, and returns how many outcomes it must report.
     pub(super) fn add_target(&self) -> usize {
         let mut progress = self.progress.lock();
         progress.awaited_count += progress.outcomes.len();

@@ -1,7 +1,7 @@
-//! Sends whose client waits for a response. They have no order among each other, so none waits in a lane.
+//! Sends for request-response protocols. Requests are not ordered among each other, so they bypass the lanes.
 //!
-//! When a caller has many small requests for one queue, they share calls. Each keeps its own request id, by
-//! which any node recognises its client's retry, and its own result.
+//! When a caller has many small concurrent requests for one queue, they are batched into shared calls. Each
+//! keeps its own result, and its own request id, by which any node recognises a retry from the client.
 
 use std::collections::VecDeque;
 use std::hash::{BuildHasher as _, RandomState};
@@ -18,39 +18,39 @@ use tokio::time::{Instant, sleep, timeout};
 use super::Publisher;
 use crate::{KeyedBatcher, Lane, Reservation};
 
-/// So many concurrent requests of a caller to a queue leave at once. Only further ones wait for company.
+/// This many concurrent requests from a caller to a queue are sent immediately. Further ones are batched.
 pub(super) const UNSHARED_COUNT_MAX: usize = 16;
-/// How long they wait.
+/// How long a request waits for others to share its call.
 const LINGER: Duration = Duration::from_millis(1);
-/// A larger request gains little from sharing, bytes.
+/// Largest request that is batched, bytes. A larger one gains little from sharing a call.
 const SHARED_REQUEST_BYTES_MAX: usize = 16 * 1024;
 /// A shared call takes further requests up to this size, bytes.
 const SHARED_CALL_BYTES: usize = 96 * 1024;
-/// How long nothing is shared after a node was too old for it.
+/// How long batching is suspended after a node turns out to be too old to support it.
 const UNSUPPORTED_PAUSE: Duration = Duration::from_secs(10);
 /// How long a request waits for memory.
 const MEMORY_WAIT_MAX: Duration = Duration::from_secs(10);
-/// Counters of open requests. Keys with the same counter only begin to share earlier.
+/// Number of counters of open requests. A hash collision only makes the affected keys start batching earlier.
 const COUNTER_COUNT: usize = 1024;
 
-/// Where the messages of one request go.
+/// The destination, caller and options of one send request.
 #[derive(Clone, Copy)]
 pub struct SendRequest<'a> {
-    /// Acts for the caller, in the namespace of the queue.
+    /// The client that acts for the caller, in the namespace of the queue.
     pub client: &'a Client,
     /// The caller's name in access rules. Requests with the same name may be sent with each other's client.
     pub caller: Option<&'a str>,
-    /// A queue, or a topic.
+    /// Name of the destination queue or topic.
     pub queue: &'a str,
-    /// The same for all attempts of the protocol's client, if it marks them.
+    /// The request id. It stays the same across the protocol client's retries, if the client marks them.
     pub id: Id,
-    /// Whether each part of a partitioned queue may store its share by itself. Otherwise messages for several
-    /// parts are refused.
+    /// Whether each part of a partitioned queue may store its share independently. Otherwise a request with
+    /// messages for several parts is rejected.
     pub may_span_parts: bool,
 }
 
 pub(super) struct Requests {
-    /// By namespace, caller and queue.
+    /// Requests that wait for a shared call, keyed by namespace, caller and queue.
     gathering: KeyedBatcher<[String; 3], Waiting>,
     open_counts: Vec<AtomicUsize>,
     hasher: RandomState,
@@ -68,7 +68,7 @@ struct Waiting {
 struct OpenRequest<'a>(&'a AtomicUsize);
 
 impl<'a> SendRequest<'a> {
-    /// A request with a random id, whose messages are stored all or none.
+    /// Creates a request with a random id, whose messages are stored atomically.
     #[must_use]
     pub fn new(client: &'a Client, caller: Option<&'a str>, queue: &'a str) -> Self {
         Self { client, caller, queue, id: client.random_id(), may_span_parts: false }
@@ -78,7 +78,8 @@ impl<'a> SendRequest<'a> {
         [self.client.namespace(), self.caller.unwrap_or_default(), self.queue]
     }
 
-    /// Retries until the client's deadline, but not in the successor of a queue that may have the messages.
+    /// Sends the request in a call of its own. Retries until the client's deadline, but never in the
+    /// successor of a queue that may have stored the messages.
     async fn send_alone(
         self,
         messages: Vec<Message>,
@@ -97,10 +98,11 @@ impl Publisher {
     /// Stores the messages of a request, in order.
     ///
     /// # Errors
-    /// [`Error::OutcomeUnknown`] if they may be stored. After any other error they never will be.
+    /// [`Error::OutcomeUnknown`] if the messages may have been stored. After any other error they never will
+    /// be.
     pub async fn send(&self, request: SendRequest<'_>, messages: Vec<Message>) -> Result<SendReceipt, Error> {
         let bytes: usize = messages.iter().map(Message::size).sum();
-        // They are encoded, and then copied into the call.
+        // Twice the size, because the messages are encoded and then copied into the call.
         let reserved = timeout(MEMORY_WAIT_MAX, self.0.call_memory.reserve(2 * bytes)).await;
         let memory = Arc::new(reserved.map_err(|_| Error::Overloaded {
             message: "the gateway has no memory for more sends".to_owned(),
@@ -122,11 +124,11 @@ impl Publisher {
         }
         match self.send_shared(request, &messages, Arc::clone(&memory)).await {
             result @ (Ok(_) | Err(Error::QueueFull { .. })) => result,
-            // A refusal of the retry does not prove that the shared call has stored nothing.
+            // A rejected retry does not prove that the shared call stored nothing.
             Err(unknown) if unknown.is_outcome_unknown() => {
                 request.send_alone(messages, uid).await.or(Err(unknown))
             }
-            // The error may pass, or be one of the whole call.
+            // The error may be transient, or may concern the shared call rather than this request.
             Err(_) => request.send_alone(messages, None).await,
         }
     }

@@ -1,4 +1,4 @@
-//! In whose name messages are sent, and what becomes of those that a queue has no room for.
+//! The identity under which messages are sent, and the policy for messages that a queue has no room for.
 
 use std::sync::Arc;
 
@@ -14,15 +14,17 @@ pub struct Sender {
     pub(super) overflow: Option<Box<dyn OverflowPolicy>>,
 }
 
-/// Knows where the messages go that a full queue refuses. With a policy, a message whose deduplication id
-/// is taken is refused in the same way. Without one, it counts as stored.
+/// Decides where messages go when a full queue rejects them. With a policy, a message with a duplicate
+/// deduplication id is rejected in the same way. Without a policy, a duplicate counts as stored.
 pub trait OverflowPolicy: Send + Sync {
-    /// Tries to give a queue that has refused so many bytes room for them. `true`: they are sent again.
+    /// Tries to enlarge a queue that has rejected this many bytes. Returns `true` if the send should be
+    /// retried.
     fn enlarge<'a>(&'a self, _queue: &'a str, _bytes: usize) -> BoxFuture<'a, bool> {
         Box::pin(std::future::ready(false))
     }
 
-    /// `None`: nowhere. After a [transient](crate::is_transient) error, it is asked again.
+    /// Returns where rejected messages are diverted to, or `None` for nowhere. Retried after a
+    /// [transient](crate::is_transient) error.
     fn diversion<'a>(
         &'a self,
         queue: &'a str,
@@ -30,27 +32,27 @@ pub trait OverflowPolicy: Send + Sync {
     ) -> BoxFuture<'a, Result<Option<Diversion>, Error>>;
 }
 
-/// Another queue for refused messages.
+/// An alternative queue for rejected messages.
 pub struct Diversion {
-    /// May send to it.
+    /// A client with permission to send to the queue.
     pub client: Client,
-    /// Its name.
+    /// Name of the queue.
     pub queue: String,
-    /// Makes what it gets.
+    /// Builds the queue's copy of each message.
     pub adapter: Adapter,
-    /// Whether the messages are then reported as stored, and not as refused.
+    /// Whether diverted messages are reported as stored rather than rejected.
     pub counts_as_stored: bool,
 }
 
 impl Sender {
-    /// `client` acts for the caller whom access rules call `name`.
+    /// Creates a sender. `client` acts for the caller whose name in the access rules is `name`.
     #[must_use]
     pub fn new(client: &Client, name: Option<&str>) -> Self {
         let own = client.clone();
         Self::with_clients(client.namespace(), name, move |_| own.clone())
     }
 
-    /// For a caller whose client depends on the queue. All its senders must choose alike.
+    /// Creates a sender whose client depends on the queue. All senders of a caller must choose the same way.
     pub fn with_clients(
         namespace: &str,
         name: Option<&str>,
@@ -60,13 +62,13 @@ impl Sender {
         Self { key, client_for: Box::new(client_for), overflow: None }
     }
 
-    /// Sets the policy, which all senders of the caller must have.
+    /// Sets the overflow policy. All senders of the caller must have the same one.
     #[must_use]
     pub fn on_overflow(self, policy: impl OverflowPolicy + 'static) -> Self {
         Self { overflow: Some(Box::new(policy)), ..self }
     }
 
-    /// The same for all senders whose messages to a queue keep one order.
+    /// The lane key. Messages to one queue from senders with equal keys stay in order.
     #[must_use]
     pub fn key(&self) -> &Arc<str> {
         &self.key

@@ -1,4 +1,4 @@
-//! A gateway at node 1 of three nodes in memory. Time is simulated.
+//! Tests of a publisher on node 1 of an in-memory cluster of three. Time is simulated.
 
 use std::ops::Range;
 
@@ -20,7 +20,7 @@ struct Scenario {
     publisher: Publisher,
 }
 
-/// Gets a letter for each outcome. Dropping its receiver withdraws the messages.
+/// A listener that reports each outcome as a letter. Dropping its receiver withdraws the messages.
 struct Letters(oneshot::Sender<String>);
 
 impl OutcomeListener for Letters {
@@ -55,7 +55,7 @@ impl OutcomeListener for Failures {
     }
 }
 
-/// Is withdrawn by its token, and still gets its letters.
+/// A listener that is withdrawn by its token, and still reports its outcomes.
 struct Withdrawable(Letters, CancellationToken);
 
 impl OutcomeListener for Withdrawable {
@@ -69,7 +69,7 @@ impl OutcomeListener for Withdrawable {
 }
 
 impl Scenario {
-    /// Has the queue `q`.
+    /// A test fixture with the queue `q`.
     async fn start(length_max: Option<u64>) -> Self {
         let cluster = MemoryCluster::start().await;
         let client = cluster.client(1);
@@ -125,7 +125,7 @@ impl Scenario {
         self.publisher.push("q".into(), entry);
     }
 
-    /// The id of the request follows from `number`.
+    /// The request id is derived from `number`.
     async fn request(&self, number: u32, message: Message) -> Result<SendReceipt, Error> {
         let id = Id::from_u128(u128::from(number) + 1);
         self.publisher

@@ -1,9 +1,9 @@
-//! The books of messages that are confirmed although they have reached no queue.
+//! Accounting for messages that are confirmed although they were routed to no queue.
 //!
-//! An empty stand-in for each goes to an internal topic without subscriptions, which counts it as
-//! [`EndReason::NoRoute`](phalanx_client::EndReason::NoRoute) and stores nothing. The confirmation waits for
-//! that, so a gateway that dies has confirmed nothing that the books lack. Only while that topic is not
-//! served do confirmations go ahead, and the count follows.
+//! For each such message, an empty placeholder is sent to an internal topic without subscriptions, which
+//! counts it as [`EndReason::NoRoute`](phalanx_client::EndReason::NoRoute) and stores nothing. The
+//! confirmation waits for that send, so a gateway that crashes has confirmed nothing that is missing from the
+//! books. Only while the topic is unavailable are confirmations sent first and counted later.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,11 +18,11 @@ use tokio_util::sync::CancellationToken;
 use super::{BACKOFF, Outcome, OutcomeListener};
 use crate::{BOOKS_LEVEL, FeatureLevel, LogLimit, is_transient};
 
-/// The topic in whose books the messages of a namespace count that have reached no queue.
+/// The topic whose books count the unroutable messages of a namespace.
 pub const UNROUTED_TOPIC: &str = "~gateway.unrouted";
 
-/// Longest wait of confirmations for one write. A publisher whose queues are all served must not time out
-/// for the sake of a count.
+/// Longest time that confirmations wait for one write. A publisher whose queues are all available must not
+/// time out because of accounting.
 const BOOKING_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// Counts the unroutable messages of one namespace. All that arrive during a call share the next one.
@@ -30,23 +30,23 @@ pub struct UnroutedBooks {
     client: Client,
     level: FeatureLevel,
     closed: CancellationToken,
-    /// `None`: no task is at work.
+    /// The counts that are not written yet. `None` if no task is running.
     waiting: Mutex<Option<Unbooked>>,
 }
 
 #[derive(Default)]
 struct Unbooked {
     count: usize,
-    /// The memory that their listeners hold bounds them.
+    /// Outcomes that wait for the write. The memory reservations of their listeners bound this list.
     held: Vec<HeldOutcomes>,
-    /// The write before them takes too long, so nothing is held until it ends.
+    /// Whether the preceding write has timed out. No outcomes are held back until it completes.
     is_overdue: bool,
 }
 
-/// Tells its listener when it is dropped.
+/// Outcomes that are passed to their listener on drop.
 struct HeldOutcomes(Option<Box<dyn OutcomeListener>>, Vec<Outcome>);
 
-/// Tells how many outcomes it has got.
+/// A listener that reports how many outcomes it received.
 struct CountWaiter(oneshot::Sender<usize>);
 
 struct BookingListener<L> {
@@ -55,7 +55,8 @@ struct BookingListener<L> {
 }
 
 impl UnroutedBooks {
-    /// `client` acts in the gateway's name. The first message creates the topic, unless it is `closed`.
+    /// Creates the books. `client` acts in the gateway's name. The first message creates the topic, unless
+    /// `closed` is cancelled.
     #[must_use]
     pub fn new(client: Client, closed: CancellationToken) -> Arc<Self> {
         let level = FeatureLevel::new(client.clone());
@@ -123,7 +124,7 @@ impl UnroutedBooks {
         booking.await
     }
 
-    /// Returns what was held, so that no listener is told under the lock.
+    /// Stops holding outcomes back. Returns the held ones, so that no listener is called under the lock.
     fn stop_holding(&self) -> Vec<HeldOutcomes> {
         let mut waiting = self.waiting.lock();
         let unbooked = waiting.get_or_insert_default();
@@ -131,7 +132,7 @@ impl UnroutedBooks {
         std::mem::take(&mut unbooked.held)
     }
 
-    /// After `None`, the next message starts another task.
+    /// Takes the pending counts. After it returns `None`, the next message starts a new task.
     fn next_batch(&self) -> Option<Unbooked> {
         let mut waiting = self.waiting.lock();
         let batch = waiting.take().filter(|batch| batch.count > 0)?;
@@ -156,7 +157,8 @@ impl UnroutedBooks {
         Ok(())
     }
 
-    /// All attempts have one request id, so a lost response counts nothing twice.
+    /// Sends the placeholders. All attempts share one request id, so a retry after a lost response counts
+    /// nothing twice.
     async fn send(&self, stand_ins: &[EncodedMessage]) -> Result<(), Error> {
         let mut attempts = SendAttempts::new(self.client.random_id());
         let mut backoff = BACKOFF;

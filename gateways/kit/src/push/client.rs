@@ -1,4 +1,5 @@
-//! The HTTP client of pushes. It is hyper's, because reqwest does not show informational responses.
+//! The HTTP client for push deliveries. It uses hyper directly, because reqwest does not expose informational
+//! (1xx) responses.
 
 use std::error::Error;
 use std::time::Duration;

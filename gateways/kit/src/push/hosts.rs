@@ -1,7 +1,8 @@
-//! The hosts that an operator lets a gateway call.
+//! The allowlist of hosts that a gateway may call.
 //!
-//! Clients name the endpoints, and nodes can reach more than their clients do. So no host is allowed unless
-//! it is listed. A name is compared as it is written: listing it trusts whoever controls its addresses.
+//! Clients name the endpoints, and nodes can reach more hosts than their clients can. So no host is allowed
+//! unless an operator lists it. A name is compared as written: listing it trusts whoever controls its DNS
+//! records.
 
 use reqwest::Url;
 
@@ -16,7 +17,7 @@ pub struct AllowedHosts(Vec<HostPattern>);
 
 #[derive(Clone, Debug)]
 struct HostPattern {
-    /// In the form that a parsed URL has.
+    /// The host, normalised as in a parsed URL.
     host: String,
     /// Whether the names below `host` are meant.
     is_wildcard: bool,

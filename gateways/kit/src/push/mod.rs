@@ -34,7 +34,7 @@ pub const URL_BYTES_MAX: usize = 2_048;
 #[derive(Debug)]
 pub struct Pusher {
     hosts: AllowedHosts,
-    /// For `http`. It works on a system without certificates.
+    /// The client for `http` URLs. It works on a system without certificates.
     plain_client: OnceLock<Result<HttpClient, PushError>>,
     tls_client: OnceLock<Result<HttpClient, PushError>>,
     requests: Semaphore,
@@ -70,7 +70,7 @@ impl Pusher {
         }
     }
 
-    /// Replaces [`REQUESTS_MAX`], for relays, which share their requests out by themselves.
+    /// Replaces [`REQUESTS_MAX`], for relays, which share their requests out on their own.
     #[must_use]
     pub(crate) fn with_requests_max(self, requests_max: usize) -> Self {
         Self { requests: Semaphore::new(requests_max), ..self }
@@ -104,7 +104,7 @@ impl Pusher {
         if status.is_success() { Ok(()) } else { Err(PushError::Status(status)) }
     }
 
-    /// As [`Self::post`], for a protocol with its own rule for which statuses mean success. With
+    /// Posts like [`Self::post`], for a protocol with its own rule for which statuses mean success. With
     /// `counts_processing`, a 102 is the result whatever follows it.
     ///
     /// # Errors

@@ -6,12 +6,12 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Growth {
-    /// By equal steps.
+    /// The delay grows by equal steps.
     #[default]
     Linear,
-    /// By steps that grow by equal amounts.
+    /// The delay grows by steps that themselves grow by equal amounts.
     Quadratic,
-    /// By equal factors.
+    /// The delay grows by equal factors.
     Exponential,
 }
 
@@ -23,13 +23,13 @@ pub struct RetrySchedule {
     pub delay_min: Duration,
     /// The longest delay.
     pub delay_max: Duration,
-    /// First, so many retries without a delay.
+    /// The number of initial retries, which have no delay.
     pub immediate_count: u32,
-    /// Then, so many with the shortest delay.
+    /// The number of retries that follow with the shortest delay.
     pub short_count: u32,
-    /// Then, so many with a delay that grows from the shortest to the longest.
+    /// The number of retries that follow with a delay that grows from the shortest to the longest.
     pub growing_count: u32,
-    /// At last, so many with the longest delay.
+    /// The number of final retries, which have the longest delay.
     pub long_count: u32,
     /// How the delay grows.
     pub growth: Growth,

@@ -1,4 +1,4 @@
-//! The one task that changes the table of a mirror, and makes its checks.
+//! The single task that updates a mirror's table and runs its freshness checks.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

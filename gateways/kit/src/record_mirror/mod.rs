@@ -63,7 +63,7 @@ pub struct SyncTimeout;
 /// A comparison with the catalog: the table has all changes that were made before it began.
 #[derive(Clone, Copy, Default)]
 struct Check {
-    /// It answers the requests up to this number.
+    /// The check satisfies all requests up to this number.
     request: u64,
     began_at: Option<Instant>,
 }

@@ -11,7 +11,7 @@ const QUEUES_MAX: usize = 16_384;
 /// Checks leave out a queue that no reader has asked about for this long.
 const UNUSED_MAX: Duration = Duration::from_secs(2);
 
-/// By uid.
+/// The checked queues, keyed by uid.
 #[derive(Default)]
 pub(super) struct CheckedQueues(Mutex<BTreeMap<u64, CheckedQueue>>);
 
@@ -23,7 +23,7 @@ struct CheckedQueue {
 }
 
 impl CheckedQueues {
-    /// Also has the next checks ask about it, if there is room.
+    /// Whether a check has found the queue. Also adds it to the next checks, if there is room.
     pub(super) fn is_found(&self, uid: u64) -> bool {
         let mut queues = self.0.lock();
         if let Some(queue) = queues.get_mut(&uid) {

@@ -20,7 +20,8 @@ const KIND: &str = "~gateway.secret.relay-failures";
 /// Below this feature level, a node that delivers may not delete the record.
 const LEVEL: u32 = 10;
 const ROUND_PAUSE: Duration = Duration::from_secs(5);
-/// One in so many rounds also deletes the expired records of other scopes, such as a deleted virtual host.
+/// Every this many rounds, the expired records of other scopes, such as a deleted virtual host, are deleted
+/// too.
 const ROUNDS_PER_CLEANUP: u32 = 120;
 const CHANGES_PER_ROUND_MAX: usize = 256;
 const TENTATIVE_AFTER: Duration = Duration::from_secs(15);

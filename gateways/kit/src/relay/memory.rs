@@ -1,7 +1,7 @@
-//! Which relay gets memory next. The leader sends a message only when its relay has reserved room for it.
+//! Schedules memory among relays. The leader sends a message only when its relay has reserved room for it.
 //!
-//! One large message may be due at a thousand endpoints that hang. So relays wait in separate lines by their
-//! [`Health`] and by the size that they need, and within a line the hosts take turns.
+//! One large message may be due at a thousand endpoints that hang. So relays wait in separate queues by their
+//! [`Health`] and by the size that they need, and within a queue the hosts are served round-robin.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::Ordering::Relaxed;
@@ -121,8 +121,8 @@ impl Account {
         self.shared.claimants.iter().any(|count| count.load(Relaxed) > 0)
     }
 
-    /// As [`Self::is_memory_claimed`], without claims of a larger size class than this relay holds. Those
-    /// have a guarantee of their own in the pool.
+    /// Like [`Self::is_memory_claimed`], but ignores claims of a larger size class than this relay holds.
+    /// Those have their own guarantee in the pool.
     pub(super) fn holds_claimed_memory(&self) -> bool {
         let largest_bytes = self.held.lock().iter().map(Reservation::bytes).max().unwrap_or(0);
         self.shared.claimants[..=size_class(largest_bytes)].iter().any(|count| count.load(Relaxed) > 0)

@@ -1,4 +1,5 @@
-//! One task for each record. No error ends it: only the removal of its record, or the shutdown.
+//! Runs one task for each record. A task survives all errors, and ends only when its record is removed or at
+//! shutdown.
 
 use std::collections::HashMap;
 use std::time::Duration;

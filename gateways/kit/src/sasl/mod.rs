@@ -13,11 +13,11 @@ pub struct Exchange(Expected);
 
 /// What follows a token that was accepted.
 pub enum Step {
-    /// The client is to answer this token.
+    /// The client must respond to this token.
     Challenge {
         /// The server's token.
         token: String,
-        /// Takes the answer.
+        /// The exchange that takes the client's response.
         exchange: Exchange,
     },
     /// The client has logged in.

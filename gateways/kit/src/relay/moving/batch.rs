@@ -1,4 +1,4 @@
-//! Which moves share a call.
+//! Groups moves into calls.
 
 use std::collections::HashSet;
 
@@ -9,13 +9,14 @@ use crate::{MemoryPool, Reservation};
 pub(super) const MESSAGES_MAX: usize = 512;
 /// All copies in one call, unless a single one is larger, bytes.
 pub(super) const CALL_BYTES_MAX: usize = 4 << 20;
-/// A call holds each of its messages so many times: as it is encoded, and as the node has read it.
+/// A call holds each of its messages this many times: as it is encoded, and as the node has read it.
 pub(super) const CALL_COPIES: usize = 2;
 /// Targets of one transaction: it may name 64 queues, and one is the source.
 const TARGETS_MAX: usize = 63;
 
 pub(super) struct Batch<'a, T> {
-    /// At least one. Several that are not atomic have one copy each, for the same target.
+    /// The moves; never empty. If there are several and they are not atomic, each has one copy, for the same
+    /// target.
     pub(super) moves: &'a [Move<T>],
     pub(super) is_atomic: bool,
     /// One copy of each message was counted when it was fetched. This counts the others.

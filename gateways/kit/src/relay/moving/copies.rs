@@ -11,7 +11,8 @@ use crate::relay::Source;
 
 /// Copies of one message that are sent at the same time.
 const PARALLEL_SENDS_MAX: usize = 32;
-/// Their size, unless a single one is larger, bytes. Only one of them counts in the pool.
+/// Total size of the copies that are sent in parallel, unless a single one is larger, bytes. Only one of them
+/// is charged to the pool.
 const PARALLEL_BYTES_MAX: usize = 128 * 1024;
 
 /// What the targets of one message have replied.
@@ -22,7 +23,7 @@ pub struct SendReport {
     pub served: Vec<Arc<str>>,
     /// Why the others may not.
     pub errors: Vec<Error>,
-    /// For each message, whether all its targets had seen its deduplication id. Empty if that is unknown.
+    /// Whether all targets of each message had already seen its deduplication id. Empty if that is unknown.
     pub(super) duplicates: Vec<bool>,
 }
 

@@ -1,7 +1,7 @@
 //! Moves messages to other queues, one call after the other, so that their order is kept.
 //!
-//! A mover keeps its leases when a call is rejected, and halves the call until it has found the message that
-//! is the cause. The protocol decides what becomes of that one, and the others go on.
+//! A mover keeps its leases when a call is rejected, and bisects the call until it has found the offending
+//! message. The protocol decides what happens to that message, and the others proceed.
 
 mod batch;
 mod copies;
@@ -45,9 +45,9 @@ pub struct Mover<'a> {
 
 /// A message, and what is to replace it.
 pub struct Move<T = ()> {
-    /// It is acknowledged when all copies are stored.
+    /// The source delivery, which is acknowledged when all copies are stored.
     pub delivery: Delivery,
-    /// Without any, the message is dropped.
+    /// The copies to store. If there are none, the message is dropped.
     pub copies: Vec<Outgoing>,
     /// How each copy is stored exactly once.
     pub method: Method,
@@ -71,12 +71,12 @@ pub struct Outgoing {
 /// How the copies of a message are stored exactly once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Method {
-    /// In one transaction with the acknowledgement. The copies are stored as they are.
+    /// The copies are stored unchanged, in one transaction with the acknowledgement.
     Transaction,
-    /// By sends before the acknowledgement. Each copy must have a deduplication id.
+    /// The copies are sent before the acknowledgement. Each must have a deduplication id.
     Send,
-    /// By a transaction, which leaves the deduplication ids out. By sends if the copies are too many for it,
-    /// or it is rejected, so that one full target does not keep the message from the others.
+    /// A transaction, which omits the deduplication ids. Falls back to sends if there are too many copies or
+    /// the transaction is rejected, so that one full target does not keep the message from the others.
     TransactionOrSend,
 }
 
@@ -196,7 +196,7 @@ impl<'a> Mover<'a> {
         Ok(batch)
     }
 
-    /// Also returns whether the messages were acknowledged in the same step.
+    /// Stores a batch, and also returns whether its messages were acknowledged in the same step.
     async fn store<T>(&self, batch: Batch<'_, T>) -> Result<(SendReport, bool), Error> {
         // After a long pause of this node, another may have sent them, and their ids may be forgotten.
         if let Some(lost) = batch.moves.iter().find(|one| one.delivery.is_lost()) {

@@ -36,7 +36,7 @@ pub(super) enum Outcome {
     Failed {
         attempt: u32,
     },
-    /// It says nothing about the endpoint.
+    /// The attempt says nothing about the health of the endpoint.
     Skipped,
 }
 
@@ -53,7 +53,7 @@ enum End {
 }
 
 impl<P: PushProtocol> Attempts<'_, '_, P> {
-    /// After `Ok`, the lease has ended for certain.
+    /// Makes one attempt. After `Ok`, the lease has certainly ended.
     pub(super) async fn run(&self, mut delivery: Delivery, is_keyed: bool) -> Result<Outcome, Interruption> {
         let failed = Outcome::Failed { attempt: delivery.attempt() };
         let (settlement, outcome) = match self.post(&mut delivery, is_keyed).await {

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 /// What is copied at once, bytes. A multiple of 3, so that Base64 pads only the last chunk.
 const CHUNK_BYTES: usize = 12 * 1024;
-/// Sending so much counts as progress, bytes.
+/// Sending this much counts as progress, bytes.
 const PROGRESS_BYTES: usize = 256 * 1024;
 
 /// The parts of a body, in order.

@@ -1,6 +1,6 @@
 //! Posts the messages of a queue to an HTTP endpoint, at least once.
 //!
-//! A retry waits in the queue, so it outlives its node and holds up only its own ordering key.
+//! A retry waits in the queue, so it survives its node and blocks only its own ordering key.
 
 mod attempt;
 mod body;
@@ -27,7 +27,7 @@ use slots::Slots;
 
 /// Open requests of a gateway. Further ones wait.
 const REQUESTS_MAX: u64 = 8_192;
-/// They take at most the process's limit of open files divided by this.
+/// Open requests are limited to the process's limit of open files divided by this.
 const DESCRIPTORS_DIVISOR: u64 = 4;
 
 /// What the pushing relays of one gateway share.
@@ -97,15 +97,16 @@ pub struct Request<B = RequestBody> {
 /// What becomes of a message after its request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It is acknowledged, and the window grows.
+    /// The message is acknowledged, and the window grows.
     Accepted,
-    /// It is acknowledged, and the window stays at its minimum, because the protocol limits the rate.
+    /// The message is acknowledged, and the window stays at its minimum, because the protocol limits the
+    /// rate.
     AcceptedThrottled,
-    /// It is delivered again after this delay. With zero, the queue's back-off applies.
+    /// The message is redelivered after this delay. With zero, the queue's back-off applies.
     Retry(Duration),
-    /// It ends for this reason, although the endpoint has not accepted it.
+    /// The message is discarded for this reason, although the endpoint has not accepted it.
     GiveUp(EndReason),
-    /// It is parked.
+    /// The message is parked.
     Park,
 }
 

@@ -1,7 +1,7 @@
-//! One consumer of a relay, and the choice of which of its messages is posted when.
+//! The consumer of a relay, and the scheduling of its posts.
 //!
-//! Invariant: a message of an ordering key begins only when the one before it is settled. If the outcome of
-//! a settle is unknown, the session ends, and the engine delivers what is left again, in order.
+//! Invariant: a message with an ordering key is posted only when its predecessor is settled. If the outcome
+//! of a settlement is unknown, the session ends, and the engine redelivers the remaining messages in order.
 
 use std::collections::{HashSet, VecDeque};
 use std::time::Duration;
@@ -35,8 +35,8 @@ pub(super) struct Session<'a> {
     window: Window,
     /// The messages and bytes that the consumer has last asked for.
     requested: (u32, u64),
-    /// In the order of arrival. As a rule it is empty, but below feature level 10 the engine delivers several
-    /// messages of a key at once.
+    /// Deliveries that wait for their turn, in order of arrival. Normally empty, but below feature level 10
+    /// the engine delivers several messages of a key at once.
     waiting: VecDeque<Delivery>,
     running: FuturesUnordered<BoxFuture<'a, EndedAttempt>>,
     busy_keys: HashSet<Key>,

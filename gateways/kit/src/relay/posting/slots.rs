@@ -1,4 +1,5 @@
-//! Open requests of all relays. Each relay may always have one, so endpoints that hang starve nobody.
+//! Limits the concurrent requests of all relays. Each relay may always have one, so endpoints that hang
+//! cannot starve the others.
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -9,11 +10,11 @@ const REQUEST_BYTES: usize = 32 * 1024;
 
 pub(super) struct Slots {
     pool: MemoryPool,
-    /// For the requests of a relay beyond its first.
+    /// Permits for the requests of a relay beyond its first.
     shared: Semaphore,
 }
 
-/// The right to have one request open.
+/// A permit to have one request open.
 pub(super) struct Slot<'a> {
     _memory: Reservation,
     _permit: Option<SemaphorePermit<'a>>,

@@ -1,8 +1,8 @@
-//! How many requests a relay has open: twice as many in each round trip while its endpoint accepts them, and
-//! fewer, with pauses, while it fails.
+//! The adaptive concurrency of a relay. The window doubles with each round trip while the endpoint accepts
+//! requests, and shrinks, with back-off, while it fails.
 //!
-//! The delay of each message alone would not spare an endpoint that is down, since a backlog always has
-//! further messages. Only first attempts slow a relay down: retries come first in the backlog, so a few
+//! Per-message retry delays alone would not relieve an endpoint that is down, since a backlog always has more
+//! messages. Only failed first attempts slow a relay down: retries come first in the backlog, so a few
 //! messages that always fail would otherwise starve the others.
 
 use std::time::Duration;
