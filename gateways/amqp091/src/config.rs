@@ -1,4 +1,4 @@
-//! `[gateway.amqp]`, and what the gateway learns from its node.
+//! The `[gateway.amqp]` configuration section, and the settings that come from the node.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -29,7 +29,7 @@ pub struct Settings {
     /// Makes the ids of messages differ between clusters.
     #[serde(skip)]
     pub id_salt: u64,
-    /// Where the gateway takes its pools.
+    /// The memory share from which the gateway takes its pools.
     #[serde(skip)]
     pub memory: MemoryShare,
     /// `node.id`.
@@ -44,7 +44,7 @@ pub struct Settings {
     /// What the management API lists as listeners, with protocols as RabbitMQ names them.
     #[serde(skip)]
     pub listeners: Vec<(&'static str, SocketAddr)>,
-    /// Virtual hosts that exist without being created, beside `/`.
+    /// Virtual hosts that exist without being created, in addition to `/`.
     #[serde(with = "comma_separated")]
     pub virtual_hosts: Vec<String>,
     /// The heartbeat interval that clients are offered, in whole seconds. Each client decides.
@@ -60,7 +60,7 @@ pub struct Settings {
     /// How long a client may hold a delivery unless its queue says otherwise, ms; 0: without a limit.
     pub consumer_timeout_ms: u64,
     /// Whether clients of AMQP 1.0 are offered direct reply-to. Requesters in Java and .NET then use it
-    /// unasked, although their responders may lack the right to it, or reply in transactions.
+    /// unasked, although their responders may lack the permission to it, or reply in transactions.
     pub amqp10_direct_reply_to: bool,
 }
 

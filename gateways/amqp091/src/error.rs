@@ -1,4 +1,4 @@
-//! Errors as clients see them: a code, and a text that some clients search for words.
+//! Errors as clients see them: a reply code, and a reply text that some clients search for keywords.
 
 use thiserror::Error;
 
@@ -85,7 +85,7 @@ impl ReplyError {
         Self { code, text: text.into() }
     }
 
-    /// For the error of a lookup: whether the cluster is unavailable or overloaded.
+    /// Whether the error of a lookup means that the cluster is unavailable or overloaded.
     pub(crate) fn is_transient(&self) -> bool {
         matches!(self.code, ReplyCode::InternalError | ReplyCode::ResourceError)
     }

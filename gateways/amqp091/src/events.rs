@@ -1,4 +1,4 @@
-//! The totals that only RabbitMQ's metrics have.
+//! Counters that exist only for RabbitMQ's metrics.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -1,4 +1,4 @@
-//! The gateway: what its connections share.
+//! The gateway, and the state that its connections share.
 
 use std::fmt;
 use std::sync::Arc;
@@ -34,16 +34,18 @@ pub(crate) struct GatewayState {
     pub(crate) metrics: AmqpMetrics,
     pub(crate) publisher: Publisher,
     pub(crate) replies: DirectReplies,
-    /// For messages whose frames are still arriving. Slow senders of large ones hold up no small ones.
+    /// Memory for messages whose frames are still arriving. Slow senders of large messages do not block small
+    /// ones.
     pub(crate) arriving_memory: MemoryPool,
     /// Held by the one connection whose interleaved messages may exceed `arriving_memory`.
     pub(crate) overdraft: Arc<Mutex<()>>,
-    /// For what the gateway finishes by itself, so clients can wait for it.
+    /// Memory for work that the gateway completes on its own, so clients can safely wait for it.
     pub(crate) publish_memory: MemoryPool,
-    /// For what stays until a client acts. Waiting for it could be a deadlock, so it is refused when full.
+    /// Memory for data that stays until a client acts. Waiting for it could deadlock, so a reservation fails
+    /// when the pool is full.
     pub(crate) retained_memory: MemoryPool,
-    /// For deliveries that wait for their clients. When it is half full, all consumers fetch less. When it is
-    /// full, they give back what their clients do not read.
+    /// Memory for deliveries that wait for their clients. When it is half full, all consumers fetch less.
+    /// When it is full, they release what their clients do not read.
     pub(crate) delivery_memory: MemoryPool,
     pub(crate) shutdown: CancellationToken,
 }

@@ -1,4 +1,5 @@
-//! Properties and deaths of a message, as a consumer of AMQP 0-9-1 would get them.
+//! Shows operators the properties and `x-death` history of a message, as an AMQP 0-9-1 consumer would get
+//! them.
 
 use phalanx_client::headers::amqp091::{EXCHANGE, PROPERTIES};
 use phalanx_gateway::inspect::{DeadLetter, InspectedMessage, MessageInspector, MessageProperties, Relation};

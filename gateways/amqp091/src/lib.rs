@@ -3,7 +3,7 @@
 //! | Folder | What belongs there |
 //! |---|---|
 //! | `codec/` | frames, methods, properties and tables as bytes; pure |
-//! | `message/` | messages of AMQP as messages of Phalanx, and back; pure |
+//! | `message/` | conversion between AMQP and Phalanx messages; pure |
 //! | `connection/` | the handshake, the socket, heartbeats and back-pressure |
 //! | `channel/` | the methods of a channel: confirms, consumers, acks and transactions |
 //! | `publish/` | batches on their way to queues, and direct replies |
@@ -14,7 +14,7 @@
 //! | `objects/` | what the console, the command line, `export` and `apply` see of all this |
 //!
 //! A publish is a send to the queues that the exchange leads to. What must outlive a connection is in the
-//! cluster: queues, and records beside them. So any node can serve any client.
+//! cluster: queues, and records about them. So any node can serve any client.
 #![deny(missing_docs)]
 
 mod amqp10;

@@ -25,8 +25,8 @@ pub(crate) const CONTENT_TIMEOUT: Duration = Duration::from_secs(120);
 /// While others wait for its memory, a message may fall this far behind [`CONTENT_BYTES_PER_SECOND_MIN`].
 pub(crate) const CONTENT_GRACE: Duration = Duration::from_secs(5);
 pub(crate) const CONTENT_BYTES_PER_SECOND_MIN: usize = 256 * KIB;
-/// Time for channels to send their last confirms before the gateway closes their connection, and then for
-/// the client to answer.
+/// Time for channels to send their last confirms before the gateway closes their connection, and then for the
+/// client to respond.
 pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time for the channels of a closed connection to settle and return their deliveries.
 pub(crate) const CLEANUP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -36,7 +36,8 @@ pub(crate) const BODY_BYTES_MAX: usize = 16 * MIB;
 /// Properties of a message with its headers below feature level 10, bytes. The rest is for the gateway's
 /// other headers. From that level on, only the frame limits them.
 pub(crate) const PROPERTIES_BYTES_MAX: usize = HEADERS_BYTES_MAX - KIB;
-/// From feature level 10 on, headers are also stored as text until all of them have this size, bytes.
+/// Headers are also stored as strings until their total size reaches this, bytes. Applies from feature level
+/// 10 on.
 pub(crate) const READABLE_BYTES_MAX: usize = 3 * FRAME_BYTES_MAX as usize;
 /// Headers that are also stored as text.
 pub(crate) const READABLE_HEADERS_MAX: usize = 100;
@@ -46,10 +47,10 @@ pub(crate) const EXPIRATION_MS_MAX: u64 = 315_360_000_000;
 
 /// A connection is not read while it has this much in methods and messages that are not finished, bytes.
 pub(crate) const CONNECTION_BYTES_MAX: usize = 8 * MIB;
-/// What a connection may have even when the gateway's memory is used up, bytes: so much in messages, and so
-/// much in acks and other methods.
+/// What a connection may have even when the gateway's memory is used up, bytes: this much in messages, and as
+/// much again in acks and other methods.
 pub(crate) const CONNECTION_BYTES_MIN: usize = 16 * KIB;
-/// What a method or a message counts beside its own bytes.
+/// What a method or a message counts in addition to its own bytes.
 pub(crate) const COMMAND_OVERHEAD_BYTES: usize = 768;
 /// What one transaction, the direct replies to one channel, or the interleaved messages of one connection may
 /// take, bytes.
@@ -57,10 +58,10 @@ pub(crate) const RETAINED_BYTES_MAX: usize = 64 * MIB;
 
 /// Deliveries pause while this much waits for the socket, bytes.
 pub(crate) const OUTPUT_BYTES_MAX: usize = 256 * KIB;
-/// The same while half of the node's memory for deliveries is used, bytes.
+/// Deliveries pause at this smaller output backlog while half of the node's delivery memory is in use, bytes.
 pub(crate) const OUTPUT_BYTES_MIN: usize = 16 * KIB;
-/// Methods pause while this much of their answers waits for the socket, bytes. Deliveries do not count, so a
-/// client may publish and ack without reading them.
+/// Methods pause while this much of their responses waits for the socket, bytes. Deliveries do not count, so
+/// a client may publish and ack without reading them.
 pub(crate) const ANSWER_BYTES_MAX: usize = MIB;
 /// A connection is closed when its methods have paused for this time.
 pub(crate) const ANSWER_STALL_MAX: Duration = Duration::from_secs(30);

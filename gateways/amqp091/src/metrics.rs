@@ -1,4 +1,4 @@
-//! What the gateway counts.
+//! The gateway's metrics.
 
 use phalanx_gateway::metrics::{IntCounter, IntCounterVec, IntGauge, Metrics};
 

@@ -48,7 +48,7 @@ pub(crate) struct ConnectionEntry {
 
 #[derive(Default)]
 pub(crate) struct ChannelEntry {
-    /// Without consumers.
+    /// The channel's information, without its consumers.
     pub(crate) info: ChannelInfo,
     pub(crate) consumers: BTreeMap<String, ConsumerInfo>,
 }
@@ -67,7 +67,7 @@ pub(crate) struct ChannelInfo {
 
 #[derive(Clone, Debug)]
 pub(crate) struct ConsumerInfo {
-    /// In the cluster. `None` for an exclusive consumer that continues a cancelled one.
+    /// The consumer's id in the cluster. `None` for an exclusive consumer that continues a cancelled one.
     pub(crate) id: Option<Id>,
     pub(crate) tag: String,
     pub(crate) queue: String,
@@ -75,7 +75,7 @@ pub(crate) struct ConsumerInfo {
     pub(crate) exclusive: bool,
     pub(crate) prefetch: u16,
     pub(crate) arguments: FieldTable,
-    /// That of its queue when it began.
+    /// The consumer timeout that its queue had when the consumer started.
     pub(crate) timeout: Option<Duration>,
 }
 
@@ -148,12 +148,12 @@ impl ConnectionEntry {
         self.container_id.is_some()
     }
 
-    /// As in RabbitMQ, the sessions of AMQP 1.0 are no channels.
+    /// The number of channels. As in RabbitMQ, AMQP 1.0 sessions do not count as channels.
     pub(crate) fn channel_count(&self) -> usize {
         if self.is_amqp10() { 0 } else { self.channel_entries.lock().len() }
     }
 
-    /// For AMQP 1.0 at most one, which has all receivers.
+    /// The connection's channels. An AMQP 1.0 connection has at most one, which lists all its receivers.
     pub(crate) fn channels(&self) -> Vec<ChannelInfo> {
         let describe = |entry: &ChannelEntry| ChannelInfo {
             consumers: entry.consumers.values().cloned().collect(),

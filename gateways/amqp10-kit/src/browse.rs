@@ -1,4 +1,5 @@
-//! A browser shows higher priorities first, but a peek goes by sequence. So it peeks once for each priority.
+//! Browses a queue with higher priorities first. A peek goes by sequence, so there is one peek for each
+//! priority.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,7 @@
-//! The connections of a gateway, as operators see and close them.
+//! The connections of a gateway, for operators to list and close.
 //!
-//! What a receiver holds is read from the cluster when somebody asks: locks also end by their deadline, or
-//! through other links.
+//! A receiver's unsettled messages are read from the cluster on demand, because locks also expire or are
+//! settled through other links.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -27,7 +27,7 @@ const CONCURRENT_READS_MAX: usize = 32;
 pub struct Clients {
     connections: Connections,
     callers: Callers,
-    /// By the ids of their consumers.
+    /// The receivers, keyed by consumer id.
     receivers: Mutex<BTreeMap<u128, Receiver>>,
 }
 

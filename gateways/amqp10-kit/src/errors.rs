@@ -1,11 +1,12 @@
-//! The one error of these gateways. Each gateway names the conditions as its clients expect.
+//! The error type of the AMQP 1.0 gateways. Each gateway maps it to the error conditions that its clients
+//! expect.
 
 use phalanx_amqp10_wire::condition;
 use phalanx_client::Error as ClientError;
 use phalanx_gateway::AccessDenied;
 use phalanx_gateway::objects::ObjectError;
 
-/// Longest description, bytes. It may repeat a part of the request, and must fit into a frame.
+/// Longest description, bytes. It may echo a part of the request, and must fit into a frame.
 const DESCRIPTION_BYTES_MAX: usize = 1024;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -1,4 +1,4 @@
-//! What a name stands for: a queue, a topic, or one of IBM MQ's aliases. And who may publish where.
+//! Resolves a name to a queue, a topic or an IBM MQ alias, and decides who may publish where.
 
 use std::time::Duration;
 
@@ -24,13 +24,13 @@ pub const TEMPORARY_TREE: &str = "~gateway.amqp10.temp-topics";
 /// Begins the names of subscriptions. Those that end with their link have a `~` before it.
 pub const SUBSCRIPTION_PREFIX: &str = "amqp.";
 
-/// For what a gateway creates by itself. It is the default of IBM MQ.
+/// Body size limit of what a gateway creates automatically. It is the default of IBM MQ.
 pub const BODY_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 const CACHED_NAMES_MAX: usize = 16_384;
 /// Nodes rely on it: they hold back the first subscriptions of a new topic until its absence has expired.
 const CACHE_AGE_MAX: Duration = Duration::from_secs(1);
-/// From this feature level on, every node does so.
+/// The feature level from which every node holds back the first subscriptions of a new topic.
 const HOLD_BACK_LEVEL: u32 = 10;
 /// How long a publisher waits for the catalog before it goes on with what it knew.
 pub const REFRESH_WAIT: Duration = Duration::from_millis(200);
@@ -72,11 +72,12 @@ type EntityLookup = Result<Option<Entity>, Error>;
 /// Looks names up in the gateway's own name.
 pub struct Names {
     own: Client,
-    /// By namespace and name.
+    /// What each name stands for, keyed by namespace and name.
     kinds: LookupCache<(String, String), KindLookup>,
-    /// The same for the entities of Service Bus alone.
+    /// Service Bus entities only, keyed by namespace and name.
     entities: LookupCache<(String, String), EntityLookup>,
-    /// By namespace, name and kind. The age counts from the request, which precedes the topic's creation.
+    /// Topics that were found absent, keyed by namespace, name and kind. An entry's age counts from the
+    /// request, which precedes the topic's creation.
     absent_topics: LookupCache<(String, String, TopicKind), Result<NativeTopicLookup, Error>>,
     level: FeatureLevel,
 }
@@ -145,11 +146,12 @@ impl Names {
     }
 
     /// The topics that get a message for a topic string, each with its routing key. Checks the caller's
-    /// rights.
+    /// permissions.
     ///
-    /// A topic of Phalanx with that name gets it beside [`TREE`], where the subscriptions with wildcards are,
-    /// and those that are older than the topic. So does a topic of Service Bus in another case. The caller
-    /// needs the right to the first of these, and its rights decide which of the others it reaches.
+    /// A topic of Phalanx with that name gets it in addition to [`TREE`], where the subscriptions with
+    /// wildcards are, and those that are older than the topic. So does a topic of Service Bus in another
+    /// case. The caller needs the permission to the first of these, and its permissions decide which of the
+    /// others it reaches.
     pub async fn publication(
         &self,
         callers: &Callers,
@@ -230,7 +232,7 @@ impl Names {
         self.entities.get_fresh(&key, || Box::pin(self.read_entity(namespace, name))).await
     }
 
-    /// As [`Self::entity`], for each message.
+    /// A cached [`Self::entity`], cheap enough to call for each message.
     pub async fn recent_entity(&self, namespace: &str, name: &str) -> Result<Option<Entity>, Error> {
         let key = (namespace.to_owned(), name.to_owned());
         self.entities.get_or_stale(&key, REFRESH_WAIT, || Box::pin(self.read_entity(namespace, name))).await
@@ -274,8 +276,9 @@ impl Names {
         }
     }
 
-    /// As [`Self::native_topic`], for each message. While the catalog is slow, an expired entry may say that
-    /// there is a topic, but not that there is none: subscribers of a new one would miss the message.
+    /// A cached [`Self::native_topic`], cheap enough to call for each message. While the catalog is slow, an
+    /// expired entry may say that there is a topic, but not that there is none: subscribers of a new one
+    /// would miss the message.
     async fn recent_native_topic(&self, namespace: &str, topic: &str) -> Result<Option<String>, Error> {
         if can_be_native(topic)
             && (self.recent_kind(namespace, topic).await? == Some(ResourceKind::Topic)
@@ -379,7 +382,7 @@ pub fn is_guarded(name: &str) -> bool {
         || subscription.is_some_and(|name| name.starts_with(SUBSCRIPTION_PREFIX))
 }
 
-/// The client for a call that does all this: the caller's, unless it lacks just the rights on
+/// The client for a call that does all this: the caller's, unless it lacks just the permissions on
 /// [guarded](is_guarded) objects. The gateway must have checked its use of those.
 pub fn client_for<'a>(
     callers: &Callers,

@@ -1,4 +1,4 @@
-//! What an entity of Service Bus asks of its messages, whichever gateway their sender has reached.
+//! The requirements that a Service Bus entity puts on its messages, whichever gateway the sender uses.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

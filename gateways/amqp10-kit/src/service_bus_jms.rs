@@ -1,7 +1,8 @@
-//! What the gateway for Service Bus lends to the general one, which serves the links of its JMS clients.
+//! The interface that the Service Bus gateway offers to the general AMQP 1.0 gateway, which serves the links
+//! of its JMS clients.
 //!
 //! Sessions, selectors, browsers, subscribers and temporary nodes are the same for all JMS clients. Service
-//! Bus decides what an address names, and how a message is stored and shown.
+//! Bus decides what an address names, and how a message is stored and delivered.
 
 use std::sync::Arc;
 
@@ -23,7 +24,8 @@ pub trait BusNamespace: Send + Sync {
     /// Whether missing queues, topics and durable subscriptions are created for this client.
     fn creates_entities(&self) -> bool;
 
-    /// After how long without a consumer the client wants its new durable subscriptions deleted, seconds.
+    /// The idle time after which the client wants its new durable subscriptions deleted, seconds without a
+    /// consumer.
     fn subscription_idle_s(&self) -> Option<u32>;
 
     /// Checks no permission.
@@ -45,7 +47,7 @@ pub trait BusNamespace: Send + Sync {
 
 /// A queue, topic, subscription or dead-letter queue. Each call goes by its current properties.
 pub trait BusEntity: Send + Sync {
-    /// Its name in Phalanx.
+    /// The entity's name in Phalanx.
     fn name(&self) -> &str;
 
     fn is_topic(&self) -> bool;

@@ -1,4 +1,4 @@
-//! The right of a link whose source is a topic. Such a link both subscribes and receives.
+//! The permission check for a link whose source is a topic. Such a link both subscribes and receives.
 
 use phalanx_client::AccessAction::{self, Manage, Receive, Subscribe};
 use phalanx_gateway::Scope;

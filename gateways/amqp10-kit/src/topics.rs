@@ -20,7 +20,7 @@ pub fn rule_name(topic: &str) -> String {
     format!("topic:{topic}")
 }
 
-/// For a publisher, wildcards are ordinary characters.
+/// Returns the routing key of a topic string. For a publisher, wildcards are ordinary characters.
 pub fn routing_key(topic: &str) -> Result<String, Error> {
     join_levels(topic, escape)
 }
@@ -62,7 +62,7 @@ fn join_levels(topic: &str, word_of: fn(&str) -> String) -> Result<String, Error
     })
 }
 
-/// As in Artemis: `news.*.sport`, `news.#`.
+/// Whether a topic has Artemis-style wildcards, such as `news.*.sport` or `news.#`.
 fn has_dotted_wildcards(topic: &str) -> bool {
     !topic.contains('/') && topic.contains('.') && topic.split('.').any(|word| matches!(word, "*" | "#"))
 }

@@ -1,4 +1,5 @@
-//! The checks of the fuzz targets. Each returns whether the input was accepted, and panics at a broken rule.
+//! The checks of the fuzz targets. Each returns whether the input was accepted, and panics if an invariant is
+//! violated.
 
 use bytes::{Bytes, BytesMut};
 

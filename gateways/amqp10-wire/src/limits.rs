@@ -6,10 +6,11 @@ pub const NESTING_DEPTH_MAX: usize = 32;
 /// Elements of all lists, maps and arrays of one message or value, and its sections.
 pub const ELEMENT_COUNT_MAX: usize = 256 * 1024;
 
-/// The same for one performative. It is lower, because a gateway keeps an attach as long as its link.
+/// Most elements in one performative. It is lower than for a message, because a gateway keeps an attach for
+/// as long as its link.
 pub const PERFORMATIVE_ELEMENT_COUNT_MAX: usize = 1024;
 
-/// The same for a disposition, whose outcome can change many properties of a message.
+/// Most elements in a disposition, whose outcome can change many properties of a message.
 pub const DISPOSITION_ELEMENT_COUNT_MAX: usize = 4096;
 
 /// How many more elements than bytes an input may have. Only in an array can an element take no byte.

@@ -33,7 +33,8 @@ pub(crate) fn has_capability(capabilities: &[Symbol], wanted: &str) -> bool {
 }
 
 impl NodeKind {
-    /// Of several, a topic wins, as in IBM MQ.
+    /// Returns the kind that a terminus's capabilities name. If they name several, a topic wins, as in IBM
+    /// MQ.
     pub(crate) fn of_capabilities(capabilities: &[Symbol]) -> Option<Self> {
         let kinds = [
             ("topic", Self::Topic),
@@ -45,7 +46,7 @@ impl NodeKind {
         kinds.into_iter().find(|(name, _)| has_capability(capabilities, name)).map(|(_, kind)| kind)
     }
 
-    /// By the annotation `x-opt-jms-dest`.
+    /// Returns the kind for a value of the annotation `x-opt-jms-dest`.
     pub(crate) fn of_jms_code(code: i64) -> Option<Self> {
         match code {
             0 | 2 => Some(Self::Queue),

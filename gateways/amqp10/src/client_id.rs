@@ -1,7 +1,7 @@
-//! One connection for a client id, in the whole cluster (OASIS, "Enforcing Connection Uniqueness").
+//! Allows one connection for each client id in the whole cluster (OASIS, "Enforcing Connection Uniqueness").
 //!
 //! A client id is an ordering group of one queue, and its connection holds that group. A message in the group
-//! asks the holder to leave. The hold of a node that has died runs out.
+//! asks the holder to disconnect. The hold of a crashed node expires.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::Scope;
 
 pub(crate) const SOLE_CONNECTION: &str = "sole-connection-for-container";
 pub(crate) const DETECTION_POLICY: &str = "sole-connection-detection-policy";
-/// Only connections that ask for it are compared.
+/// Weak detection: only connections that ask for uniqueness are compared.
 pub(crate) const WEAK_DETECTION: u32 = 1;
 const ENFORCEMENT_POLICY: &str = "sole-connection-enforcement-policy";
 const CLOSE_EXISTING: u32 = 1;
@@ -165,7 +165,8 @@ fn is_generated(client_id: &str) -> bool {
     })
 }
 
-/// With the user in it, nobody can end or lock out the connection of another.
+/// Returns the group key of a client id. It includes the user, so that nobody can close or lock out another
+/// user's connection.
 fn group_of(namespace: &str, user: &str, client_id: &str) -> Bytes {
     let mut hash = Context::new(&SHA256);
     for part in [namespace, user, client_id] {

@@ -1,4 +1,4 @@
-//! `[gateway.amqp10]`.
+//! The `[gateway.amqp10]` configuration section.
 
 use phalanx_gateway::config::{ConfigError, require_namespace, require_within};
 use phalanx_gateway_amqp10_kit::hosts;
@@ -19,7 +19,7 @@ pub struct Settings {
     pub namespace: String,
     /// Host names, or names of queue managers in their place, that stand for namespaces: `QM2=shop,...`.
     pub hosts: String,
-    /// With access rules: whether clients that do not log in act as `user:ANONYMOUS`.
+    /// Whether clients that do not log in act as `user:ANONYMOUS`. Applies only with access rules.
     pub allow_anonymous: bool,
     /// Whether a connection ends an earlier one with its client id, without having asked for that.
     pub takeover: bool,

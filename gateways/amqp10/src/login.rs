@@ -1,4 +1,4 @@
-//! Who calls on a connection, in which namespace, and for how long.
+//! The caller of a connection, its namespace, and the expiry of its login.
 
 use std::sync::Arc;
 

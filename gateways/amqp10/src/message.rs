@@ -1,4 +1,4 @@
-//! What the gateway checks in a message that it takes, and what it says about one that it delivers.
+//! Validates incoming messages, and adds the broker's information to delivered ones.
 
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ pub(crate) struct SentMessage {
 
 /// How one link shows the messages of its queue.
 pub(crate) struct DeliveryForm {
-    /// With the uid of the queue. Only messages of other protocols need them.
+    /// The queue's uid and the source of message ids. Only messages from other protocols need them.
     ids: Option<(u64, Arc<MessageIds>)>,
     is_for_jms: bool,
     queue: SourceQueue,

@@ -49,7 +49,7 @@ impl Overrides {
         })
     }
 
-    /// Also returns the properties that cannot be honoured.
+    /// Parses the properties of a URI, and also returns those that cannot be honoured.
     pub(crate) fn parse(properties: &str) -> (Self, Vec<&str>) {
         let mut ignored = Vec::new();
         let mut overrides = Self::default();

@@ -1,5 +1,5 @@
-//! The filters of a source. Clients do not check which of them the answer confirms, so an unknown one is
-//! refused.
+//! The filters of a source. Clients do not check which filters the `attach` response confirms, so an unknown
+//! filter is rejected.
 
 use phalanx_amqp10_wire::{Map, Source, Value};
 use phalanx_gateway_amqp10_kit::sql::{OPTIONS_LEVEL, USE_JAVA_NUMBERS, jms};
@@ -13,7 +13,7 @@ const SELECTOR_KEY: &str = "jms-selector";
 
 #[derive(Clone, Default)]
 pub(crate) struct Filters {
-    /// As the client wrote it. Empty: none.
+    /// The selector as the client wrote it, or empty if there is none.
     pub(crate) selector: String,
     pub(crate) no_local: bool,
 }

@@ -1,4 +1,4 @@
-//! What all connections of one gateway share, and in whose name a link acts.
+//! The state that all connections of one gateway share, and the identity under which a link acts.
 
 use std::collections::HashMap;
 use std::ops::Deref;
@@ -24,7 +24,7 @@ use crate::rabbitmq::HostConnection;
 use crate::subscriptions::DeletedTopics;
 use crate::{Amqp10Gateway, Settings};
 
-/// So many connections can use all of `transaction_bytes` at once, if the node has the memory.
+/// The number of connections that can use all of `transaction_bytes` at once, if the node has the memory.
 const FULL_CONNECTION_COUNT: usize = 4;
 
 pub(crate) struct State {
@@ -34,7 +34,7 @@ pub(crate) struct State {
     pub(crate) clients: Arc<Clients>,
     /// The gateway for AMQP 0-9-1, if it is on. The host starts it before this one.
     pub(crate) rabbitmq: Option<Arc<dyn Broker>>,
-    /// For the offers of gateways that start after this one.
+    /// The registry in which gateways that start after this one offer their interfaces.
     pub(crate) interfaces: Interfaces,
     pub(crate) level: FeatureLevel,
     pub(crate) message_ids: MessageIdCache,
@@ -42,18 +42,18 @@ pub(crate) struct State {
     pub(crate) deleted_topics: DeletedTopics,
     pub(crate) metrics: GatewayMetrics,
     pub(crate) shutdown: CancellationToken,
-    /// For messages on their way to receivers.
+    /// Memory for messages on their way to receivers.
     pub(crate) memory: MemoryPool,
     pub(crate) transaction_memory: MemoryPool,
     pub(crate) intake: Intake,
-    /// By namespace, while a link or a count needs them.
+    /// The books of unroutable messages by namespace, kept while a link or a count needs them.
     unrouted: Mutex<HashMap<String, Weak<UnroutedBooks>>>,
 }
 
 /// What the links of one connection share. It ends with the last of them.
 #[derive(Default)]
 pub(crate) struct ConnectionState {
-    /// As the client has sent it. Its container id is the client id.
+    /// The `open` frame as the client sent it. Its container id is the client id.
     pub(crate) open: Open,
     pub(crate) rabbitmq: HostConnection,
     /// Set for a JMS client of Service Bus, whose addresses name its entities.
@@ -64,7 +64,7 @@ pub(crate) struct ConnectionState {
     pub(crate) transactions: Transactions,
     /// Weak, because this state may outlive the socket.
     pub(crate) listed: OnceLock<Weak<ListedClient>>,
-    /// The same for RabbitMQ's management API.
+    /// The connection's entry in RabbitMQ's management API. Weak, because this state may outlive the socket.
     pub(crate) rabbitmq_listing: OnceLock<Weak<dyn Listing>>,
 }
 

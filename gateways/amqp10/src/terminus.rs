@@ -1,4 +1,4 @@
-//! What the path of messages needs to know about the node at the end of a link.
+//! What the message path needs to know about the node at a link's terminus.
 
 use std::sync::Arc;
 
@@ -19,17 +19,18 @@ pub(crate) type Screen = Arc<dyn Fn(&mut Message) -> bool + Send + Sync>;
 pub(crate) struct SourceQueue {
     /// A queue or subscription of Phalanx.
     pub(crate) name: String,
-    /// In the filter language of Phalanx. Empty: all messages.
+    /// The selector in Phalanx's filter language. Empty selects all messages.
     pub(crate) selector: String,
     /// The link gets copies, and the messages stay.
     pub(crate) browses: bool,
     /// The link must be the only consumer.
     pub(crate) is_exclusive: bool,
-    /// With this, deliveries and outcomes are those of RabbitMQ.
+    /// If set, deliveries and outcomes follow RabbitMQ's rules.
     pub(crate) rabbitmq: Option<Arc<rabbitmq::Node>>,
-    /// With this, they are those of Service Bus. For a subscription of this gateway, it is the topic.
+    /// If set, deliveries and outcomes follow the rules of Service Bus. For a subscription of this gateway,
+    /// the entity is its topic.
     pub(crate) entity: Option<Arc<dyn BusEntity>>,
-    /// It is a quorum queue, at one of RabbitMQ's addresses.
+    /// Whether the source is a quorum queue at one of RabbitMQ's addresses.
     pub(crate) is_quorum: bool,
     pub(crate) retry_delay: Option<RetryDelay>,
     pub(crate) screen: Option<Screen>,

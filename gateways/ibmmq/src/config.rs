@@ -1,4 +1,4 @@
-//! `[gateway.ibmmq]`.
+//! The `[gateway.ibmmq]` configuration section.
 
 use std::collections::BTreeSet;
 

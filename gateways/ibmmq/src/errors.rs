@@ -94,7 +94,7 @@ impl Error {
         self.message
     }
 
-    /// For a body that the listener did not take.
+    /// Returns the error for a request body that the listener rejected.
     pub(crate) fn of_body(status: StatusCode) -> Self {
         match status {
             StatusCode::PAYLOAD_TOO_LARGE => {

@@ -1,4 +1,4 @@
-//! The readers of what strangers send, for the fuzz targets.
+//! Fuzz entry points for the parsers of untrusted input.
 
 use phalanx_amqp10_wire::Map;
 

@@ -1,4 +1,4 @@
-//! The message descriptor, by the names of the REST API.
+//! Shows operators the message descriptor, with the field names of the REST API.
 
 use phalanx_client::headers::amqp10::MESSAGE_ID;
 use phalanx_gateway::inspect::{InspectedMessage, MessageInspector, MessageProperties, Relation};

@@ -35,7 +35,7 @@ const PRIORITY_ANNOTATION: &str = "ibmmq.default-priority";
 const DESCRIPTION_ANNOTATION: &str = "ibmmq.description";
 /// Has `QLOCAL` on each queue that a script has created or changed.
 const TYPE_ANNOTATION: &str = "ibmmq.type";
-/// Without a backout threshold, IBM MQ delivers a message again for ever.
+/// The delivery limit of a queue without a backout threshold, where IBM MQ redelivers a message indefinitely.
 const DELIVERIES_UNLIMITED: u32 = u32::MAX;
 
 fn now_ms() -> u64 {

@@ -16,9 +16,9 @@ pub(crate) const LOGIN_BYTES_MAX: usize = phalanx_gateway::LOGIN_BYTES_MAX;
 pub(crate) const LIST_COUNT_MAX: usize = 100_000;
 /// A correlation id that an application has chosen, as in IBM MQ.
 pub(crate) const CORRELATION_ID_BYTES_MAX: usize = 256;
-/// As in IBM MQ.
+/// Longest expiry of a message, as in IBM MQ.
 pub(crate) const EXPIRY_MS_MAX: u64 = 99_999_999_900;
-/// As in IBM MQ.
+/// Highest message priority, as in IBM MQ.
 pub(crate) const PRIORITY_MAX: u8 = 9;
 /// The name of a queue. IBM MQ allows 48.
 pub(crate) const NAME_BYTES_MAX: usize = 255;

@@ -1,4 +1,4 @@
-//! What an import did, and what it could not take.
+//! The report of an import: what it did, and what it could not import.
 
 use std::collections::BTreeMap;
 use std::fmt;

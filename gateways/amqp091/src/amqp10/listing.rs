@@ -1,4 +1,4 @@
-//! A connection of AMQP 1.0 in the registry.
+//! The registry entry of an AMQP 1.0 connection.
 
 use std::sync::Arc;
 use std::time::SystemTime;

@@ -1,4 +1,4 @@
-//! This gateway's users, exchanges and queues, for the gateway that serves AMQP 1.0.
+//! Exposes this gateway's users, exchanges and queues to the AMQP 1.0 gateway.
 
 mod listing;
 mod publish;

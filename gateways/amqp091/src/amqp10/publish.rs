@@ -1,4 +1,4 @@
-//! A transfer is routed and stored as a `basic.publish` is.
+//! Routes and stores an AMQP 1.0 transfer in the same way as a `basic.publish`.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! A connection of AMQP 1.0 in its virtual host.
+//! An AMQP 1.0 connection in its virtual host.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Lets a method see what its connection has published or settled on other channels. RabbitMQ does not
-//! promise that, but is so quick that programs with a pool of channels rely on it.
+//! Makes a method wait for what its connection has published or settled on other channels. RabbitMQ does not
+//! guarantee that order, but is so fast that programs with a channel pool rely on it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,8 @@ use tokio::sync::oneshot;
 
 use crate::codec::Method;
 
-/// After this time the method goes ahead: it may be what makes room for publishes that are blocked.
+/// Longest wait at the barrier. The method then proceeds, since it may be what makes room for blocked
+/// publishes.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Opens when all its guards are dropped.

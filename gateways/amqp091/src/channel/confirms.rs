@@ -1,7 +1,7 @@
-//! Publishes whose outcome the client has not heard yet.
+//! Publisher confirms: tracks the publishes that are not yet acked or nacked.
 //!
-//! Invariants: a message is acked only when all its queues have stored it. Outcomes are sent in the order of
-//! the publishes, so an ack with `multiple` never covers a message that is nacked later.
+//! Invariants: a message is acked only when all its queues have stored it. Confirms are sent in publish
+//! order, so an ack with `multiple` never covers a message that is nacked later.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -44,7 +44,7 @@ struct PendingRun {
     first_sequence: Option<u64>,
     /// Kept if they are mandatory.
     returnable: Option<Arc<[EncodedMessage]>>,
-    /// Of the methods on other channels that wait for this run.
+    /// Guards that hold back the methods on other channels that wait for this run.
     guards: Vec<BarrierGuard>,
 }
 

@@ -1,8 +1,9 @@
-//! The consumers of a channel: whose turn it is, and the prefetch count that they share.
+//! The consumers of a channel: their scheduling, and the prefetch count that they share.
 //!
-//! Each consumer has its own waker, so a delivery costs the same however many consumers are idle. Each may
-//! fetch as much as the shared count allows, since the others may get nothing. If a message then waits for a
-//! whole tick, the consumers pause and release what waits, so that a busy worker keeps no work from others.
+//! Each consumer has its own waker, so the cost of a delivery does not depend on the number of idle
+//! consumers. Each may fetch as much as the shared count allows, since the others may get nothing. If a
+//! message then waits for a whole tick, the consumers pause and release their buffered messages, so that a
+//! busy worker does not withhold work from others.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
@@ -28,14 +29,14 @@ const RUN_BYTES_MAX: usize = 128 * 1024;
 
 #[derive(Default)]
 pub(super) struct ConsumerSet {
-    /// By an id that is never used again, while a tag may be.
+    /// The consumers, keyed by an id that is never reused, unlike a consumer tag.
     consumers: BTreeMap<u64, (Box<QueueConsumer>, Waker)>,
     ids_by_tag: HashMap<String, u64>,
     last_id: u64,
     woken: Arc<WokenConsumers>,
     /// Consumers that have a delivery and credit, in the order of their turns.
     scheduled: VecDeque<u64>,
-    /// Those that had their turn while the shared count was used up.
+    /// The consumers whose turn came while the shared prefetch count was exhausted.
     throttled: VecDeque<u64>,
     /// Consumers that have settled since the last flush.
     unflushed: BTreeSet<u64>,
@@ -80,7 +81,7 @@ pub(super) enum ConsumerState {
     Paused {
         has_missed_turn: bool,
     },
-    /// Only there until the client has settled what it holds.
+    /// Cancelled, and kept only until the client has settled its outstanding deliveries.
     Cancelled,
 }
 
@@ -174,7 +175,8 @@ impl ConsumerSet {
         }
     }
 
-    /// For a channel that closes. None retires, because their deliveries must return before others take over.
+    /// Cancels all consumers of a closing channel. None of them retires, because their deliveries must be
+    /// requeued before other consumers take over.
     pub(super) fn cancel_all(&mut self) {
         std::mem::take(&mut self.ids_by_tag).into_values().for_each(|id| self.stop(id));
     }
@@ -189,8 +191,10 @@ impl ConsumerSet {
             consumer.is_exclusive && consumer.state == ConsumerState::Cancelled && *consumer.queue == *queue
         });
         let Some((id, (consumer, _))) = found else { return false };
-        (consumer.tag, consumer.prefetch) = (method.consumer_tag.clone(), prefetch);
-        (consumer.state, self.has_paused) = (ConsumerState::Paused { has_missed_turn: false }, true);
+        consumer.tag = method.consumer_tag.clone();
+        consumer.prefetch = prefetch;
+        consumer.state = ConsumerState::Paused { has_missed_turn: false };
+        self.has_paused = true;
         consumer.update_window(self.shared_prefetch);
         self.ids_by_tag.insert(consumer.tag.clone(), *id);
         self.resume();
@@ -202,7 +206,8 @@ impl ConsumerSet {
     }
 
     pub(super) fn set_shared_prefetch(&mut self, count: u16) {
-        (self.shared_prefetch, self.stayed_full) = (count, false);
+        self.shared_prefetch = count;
+        self.stayed_full = false;
         self.consumers.values_mut().for_each(|(consumer, _)| consumer.update_window(count));
         self.resume();
     }
@@ -301,7 +306,7 @@ impl ConsumerSet {
         }
     }
 
-    /// Waits until the cluster has answered all settles, and has closed the consumers that are finished.
+    /// Waits until the cluster has confirmed all settlements, and has closed the consumers that are finished.
     pub(super) async fn flush(&mut self) {
         for id in std::mem::take(&mut self.unflushed) {
             if let Some((consumer, _)) = self.consumers.get(&id) {

@@ -1,4 +1,4 @@
-//! The methods of the classes `exchange` and `queue`. `topology/` carries them out.
+//! The methods of the `exchange` and `queue` classes. `topology/` implements them.
 
 use super::Channel;
 use crate::codec::Method;

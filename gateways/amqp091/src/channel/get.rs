@@ -1,5 +1,5 @@
-//! `basic.get`. It has no stream whose end would return its deliveries if this gateway died, so their leases
-//! are short and are extended.
+//! `basic.get`. It has no stream whose end would requeue its deliveries if this gateway crashed, so their
+//! leases are short and are extended periodically.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -29,17 +29,17 @@ const EXTEND_INTERVAL: Duration = Duration::from_secs(15);
 /// Receivers that a channel keeps. A queue remembers each one for a while, so they are used again.
 const RECEIVERS_MAX: usize = 64;
 
-/// By delivery tag: the queue, the receiver and the token.
+/// The queue, receiver id and token of each lease, keyed by delivery tag.
 type Leases = Arc<Mutex<BTreeMap<u64, (Arc<str>, Id, u64)>>>;
 
 #[derive(Default)]
 pub(super) struct Receivers {
-    /// By queue.
+    /// The receivers, keyed by queue name.
     receivers: HashMap<Arc<str>, Receiver>,
     /// Settles since the last flush. Each `basic.get` flushes, so there are at most [`UNACKED_MAX`].
     settlements: Vec<Settlement>,
     leases: Leases,
-    /// By queue: how many of its messages the channel holds, and where operators see that.
+    /// The number of unacknowledged messages from each queue, and the guard that shows it to operators.
     held: HashMap<Arc<str>, (u64, ConsumerGuard)>,
     /// A task, because the channel may wait for longer than a lease, as for blocked publishes.
     extending: Option<AbortOnDropHandle<()>>,
@@ -112,7 +112,8 @@ impl Channel {
         let source = DeliverySource::of(&self.connection.gateway, session, &status).await;
         let receiver =
             self.receivers.receiver(session.client(), &queue, self.connection.gateway.settings.node_id);
-        let (receiver, received) = (receiver.id(), receive(receiver, &self.connection).await);
+        let receiver_id = receiver.id();
+        let received = receive(receiver, &self.connection).await;
         let Some((mut delivery, _memory)) = received.map_err(|error| self.refusal(&queue, error))? else {
             session.queues().check_none_reserved(&status).await?;
             self.connection.count(Event::GetEmpty, 1);
@@ -142,7 +143,7 @@ impl Channel {
         } else {
             self.receivers.count_held(&queue, &self.listing);
             let Receivers { leases, extending, .. } = &mut self.receivers;
-            leases.lock().insert(delivery_tag, (Arc::clone(&queue), receiver, delivery.token()));
+            leases.lock().insert(delivery_tag, (Arc::clone(&queue), receiver_id, delivery.token()));
             extending.get_or_insert_with(|| {
                 let client = self.connection.session.client().clone();
                 AbortOnDropHandle::new(tokio::spawn(extend_leases(client, Arc::clone(leases))))

@@ -1,7 +1,7 @@
-//! One channel: a task that carries out the client's methods in order, confirms publishes and delivers.
+//! One channel: a task that executes the client's methods in order, confirms publishes and delivers messages.
 //!
-//! Publishes and acks do not wait for the cluster. Methods that could see their effects first
-//! [`flush`](Channel::flush) them, so a `basic.get` finds the message that was published before it.
+//! Publishes and acks do not wait for the cluster. Methods that could observe their effects first
+//! [`flush`](Channel::flush) them, so a `basic.get` finds a message that was published before it.
 
 mod barrier;
 mod confirms;
@@ -54,7 +54,7 @@ use unacked::UnackedList;
 const TICK: Duration = Duration::from_millis(100);
 /// Commands that are carried out before confirms and deliveries have their turn.
 const COMMANDS_PER_TURN: usize = 256;
-/// They also have it after a run that is larger than this, bytes.
+/// Confirms and deliveries also get their turn after a run that is larger than this, bytes.
 const TURN_RUN_BYTES: usize = 16 * 1024;
 
 /// What the connection hands to a channel.
@@ -100,7 +100,7 @@ pub(crate) struct Channel {
     /// The tag of the consumer of direct replies, and its replies.
     reply_consumer: Option<(String, ReplyInbox)>,
     receivers: Receivers,
-    /// For consumers that are made later; 0: no limit.
+    /// The prefetch count for consumers that are created later. 0 means no limit.
     prefetch: u16,
     last_delivery_tag: u64,
     unacked: UnackedList,
@@ -157,7 +157,8 @@ impl Channel {
                 return self.connection.entry.fail(error, method);
             }
             self.connection.gateway.metrics.count_error(&error);
-            let (reply_code, reply_text) = (error.code as u16, error.to_string());
+            let reply_code = error.code as u16;
+            let reply_text = error.to_string();
             tracing::debug!(
                 connection = self.connection.entry.name,
                 reply_text,
@@ -292,7 +293,7 @@ impl Channel {
         }
     }
 
-    /// Carries out a method that has an answer.
+    /// Executes a synchronous method, which has a response.
     async fn call(&mut self, method: Method) -> Result<(), ReplyError> {
         // In RabbitMQ, an answer shows that earlier acks are ahead of what any connection publishes next. A
         // cancel waits for them once its consumer has stopped.
@@ -327,7 +328,7 @@ impl Channel {
         Ok(())
     }
 
-    /// Waits until the cluster has answered all publishes and settles of this channel.
+    /// Waits until the cluster has responded to all publishes and settlements of this channel.
     async fn flush(&mut self) -> Result<(), ReplyError> {
         self.confirms.flush().await.inspect_err(|_| self.current_method = BasicPublish::ID)?;
         self.flush_settles().await;

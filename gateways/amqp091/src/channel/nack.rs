@@ -1,7 +1,7 @@
-//! `basic.nack`, `basic.reject` and `basic.recover`, whose order shows in redeliveries and dead letters.
+//! `basic.nack`, `basic.reject` and `basic.recover`. Their order is visible in redeliveries and dead letters.
 //!
-//! As in RabbitMQ (`foreach_per_queue` in `rabbit_channel.erl`), a method takes one step for each consumer:
-//! first `basic.get`, and then the consumers by their tags.
+//! As in RabbitMQ (`foreach_per_queue` in `rabbit_channel.erl`), a method is applied in one step per
+//! consumer: first to the deliveries of `basic.get`, and then to the consumers in the order of their tags.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -16,14 +16,14 @@ use super::settle::{Disposition, Origin, Unacked, unknown_tag};
 use super::{Channel, not_implemented};
 use crate::error::ReplyError;
 
-/// With so many queues in its [`LastNacks`], a channel waits for their steps, and forgets them.
+/// When its [`LastNacks`] has this many queues, a channel waits for their steps and clears it.
 const QUEUES_MAX: usize = 256;
-/// From this feature level on, a queue delivers nothing between the nacks of a transaction.
+/// The feature level from which a queue delivers nothing between the nacks of a transaction.
 const JOINT_RETURNS_LEVEL: u32 = 10;
 /// Most deliveries that a transaction settles.
 const JOINT_RETURNS_MAX: usize = 65_536;
 
-/// By queue: the consumer of the last step, which may still be on its way. `None` is `basic.get`.
+/// The consumer of each queue's last nack step, which may still be in flight. `None` stands for `basic.get`.
 pub(super) type LastNacks = HashMap<Arc<str>, Option<u64>>;
 
 /// A queue and a consumer as in [`LastNacks`], with their deliveries.
@@ -56,7 +56,7 @@ impl Channel {
         Ok(())
     }
 
-    /// For a delayed retry, `basic.reject` is a failure, and `basic.nack` is none.
+    /// Handles `basic.reject`. For delayed retry it counts as a failure, unlike `basic.nack`.
     pub(super) async fn reject(&mut self, tag: u64, requeue: bool) -> Result<(), ReplyError> {
         self.nack(tag, false, requeue, true).await
     }

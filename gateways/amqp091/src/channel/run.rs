@@ -1,5 +1,5 @@
-//! The publishes and acks of one read. Publishes with the same exchange and key share a route, and those that
-//! follow each other share a publication.
+//! Handles a run: the publishes and acks from one socket read. Publishes with the same exchange and routing
+//! key share a route, and consecutive ones share a publication.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What a client holds, `basic.ack`, and the settles of a transaction.
+//! Settles a client's unacknowledged deliveries: `basic.ack`, and the settlements of a transaction.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -67,7 +67,8 @@ impl Disposition {
 }
 
 impl Channel {
-    /// With `multiple`, settles all deliveries up to the tag, and with the tag 0 all.
+    /// Settles a delivery. With `multiple`, settles all deliveries up to the tag, or all of them if the tag
+    /// is 0.
     pub(super) fn settle(
         &mut self,
         tag: u64,

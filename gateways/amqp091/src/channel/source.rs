@@ -1,4 +1,4 @@
-//! What the queue of a delivery adds to its message.
+//! The data that a delivery's source queue adds to the message.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::message::frame_limit::fit_into_frame;
 use crate::message::{AmqpMessage, foreign_id, stored};
 use crate::topology::{QueueStatus, Session};
 
-/// Without the catalog, deliveries go on after this time, and get no ids.
+/// Longest wait for the catalog. Deliveries then proceed without message ids.
 const IDS_WAIT: Duration = Duration::from_secs(2);
 /// A release can have a delay if its consumer began at this feature level or a later one.
 const DELAYED_RELEASE_LEVEL: u32 = 10;
@@ -47,7 +47,7 @@ impl DeliverySource {
         }
     }
 
-    /// See [`retries::count`]. A first delivery is not decoded for it.
+    /// Returns the [`retries::count`] of a delivery. A first delivery is not decoded for this.
     pub(super) fn retry_count(&self, delivery: &EncodedDelivery) -> u32 {
         let has_returned = delivery.redelivery().is_some();
         if self.is_quorum && has_returned { retries::count(&delivery.decode().message) } else { 0 }

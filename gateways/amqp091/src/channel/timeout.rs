@@ -1,4 +1,5 @@
-//! The consumer timeout: a channel is closed if it holds a delivery for too long, so that others get it.
+//! The consumer timeout: a channel that leaves a delivery unacknowledged for too long is closed, so that
+//! other consumers get the message.
 
 use std::collections::HashSet;
 use std::time::Duration;

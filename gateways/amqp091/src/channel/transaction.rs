@@ -1,8 +1,8 @@
 //! `tx.select`, `tx.commit` and `tx.rollback`.
 //!
 //! A commit is atomic if all its queues are on one shard. Otherwise it stores the publishes and then settles,
-//! so a failure in between repeats work and loses none. A transaction of Phalanx could send to other shards,
-//! but its messages would arrive after `commit-ok`, and those of the next commit could overtake them.
+//! so a failure in between may duplicate work but loses none. A native transaction could send to other
+//! shards, but its messages would arrive after `commit-ok`, and those of the next commit could overtake them.
 //! Only delayed messages go that way, because their order follows from their times.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,8 +61,9 @@ impl Transaction {
             .flat_map(|routed| routed.targets.iter().map(move |target| (target, &routed.message)))
     }
 
-    /// Only the gateway may send to the delay queue. The cluster does not check it, so the caller's rights
-    /// for the other steps are then checked here.
+    /// Begins the atomic commit. Only the gateway may send to the delay queue, and the cluster does not check
+    /// the gateway's permissions. So in that case the caller's permissions for the other steps are checked
+    /// here.
     fn begin_atomic(&self, session: &Session) -> Result<phalanx_client::Transaction, ReplyError> {
         if !self.copies().any(|(target, _)| target.is_delay_queue()) {
             return Ok(session.client().transaction());
@@ -88,9 +89,12 @@ impl Transaction {
             (&target.queue, size)
         });
         let settles = self.settles.iter().map(|(_, unacked, _)| (&unacked.queue, 0));
-        let (mut steps, mut bytes, mut queues) = (0, 0, BTreeSet::new());
+        let mut steps = 0;
+        let mut bytes = 0;
+        let mut queues = BTreeSet::new();
         for (queue, size) in sends.chain(settles) {
-            (steps, bytes) = (steps + 1, bytes + size);
+            steps += 1;
+            bytes += size;
             queues.insert(queue);
         }
         queues.retain(|queue| &queue[..] != DELAY_QUEUE);

@@ -1,4 +1,4 @@
-//! The deliveries that a client holds. Tags rise, and most clients settle them in that order.
+//! A channel's unacknowledged deliveries. Delivery tags increase, and most clients settle them in that order.
 
 use std::collections::VecDeque;
 
@@ -8,8 +8,8 @@ use super::settle::Unacked;
 const IDLE_CAPACITY: usize = 16;
 
 pub(super) struct UnackedList<T = Unacked> {
-    /// By tag. One that is settled out of order leaves a gap. The first entry is never a gap, and at most
-    /// half of them are.
+    /// The deliveries, sorted by tag. One that is settled out of order leaves a gap. The first entry is never
+    /// a gap, and at most half of the entries are.
     entries: VecDeque<(u64, Option<T>)>,
     count: usize,
 }

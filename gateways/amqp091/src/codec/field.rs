@@ -1,4 +1,4 @@
-//! The types that methods, properties and tables are made of.
+//! The field types of methods, properties and tables.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use thiserror::Error;

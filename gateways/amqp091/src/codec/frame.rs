@@ -1,4 +1,4 @@
-//! Frames: a type, a channel, a length, the payload and an end marker.
+//! AMQP frames: type, channel, size, payload and frame-end octet.
 
 use bytes::{Buf as _, Bytes, BytesMut};
 
@@ -39,7 +39,7 @@ pub enum Payload {
     Header {
         /// Length of the body that follows.
         body_bytes: u64,
-        /// For [`Properties::decode`].
+        /// The encoded properties, which [`Properties::decode`] reads.
         properties: Bytes,
     },
     /// A part of a body.
@@ -58,7 +58,9 @@ impl Frame {
     /// When the frame is malformed or too large. The latter is known from its first seven bytes.
     pub fn decode(buffer: &mut BytesMut, frame_max: usize) -> Result<Option<Self>, DecodeError> {
         let Some(mut head) = buffer.get(..HEAD_BYTES) else { return Ok(None) };
-        let (kind, channel, length) = (head.get_u8(), head.get_u16(), head.get_u32() as usize);
+        let kind = head.get_u8();
+        let channel = head.get_u16();
+        let length = head.get_u32() as usize;
         if length > frame_max {
             return Err(DecodeError::FrameTooLarge {
                 bytes: length as u64 + OVERHEAD_BYTES as u64,

@@ -1,5 +1,6 @@
 //! All methods of AMQP 0-9-1 and of RabbitMQ's extensions. Fields have the names and the order of the
-//! specification: a `String` is a short string, `Bytes` a long one, and a `bool` a bit.
+//! specification: a `String` is a short string, `Bytes` a long one, and a `bool` a bit. The field `type` is
+//! called `kind`, because `type` is a Rust keyword.
 #![allow(missing_docs, reason = "the specification explains the fields")]
 
 use bytes::Bytes;

@@ -1,4 +1,5 @@
-//! Frames, methods, properties and tables as bytes. Pure: it neither reads sockets nor knows the cluster.
+//! The AMQP 0-9-1 codec for frames, methods, properties and field tables. Pure: it neither reads sockets nor
+//! knows the cluster.
 //!
 //! The values of a frame share one allocation. No length in the input is trusted for an allocation.
 

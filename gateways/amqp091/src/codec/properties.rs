@@ -1,4 +1,4 @@
-//! The properties of a message.
+//! The `basic` properties in a message's content header.
 
 use bytes::{Bytes, BytesMut};
 
@@ -53,7 +53,7 @@ properties! {
     9 reply_to: Bytes = short_bytes / short_bytes,
     /// Time to live: milliseconds as decimal digits.
     8 expiration: Bytes = short_bytes / short_bytes,
-    /// For applications.
+    /// An application-defined id of the message.
     7 message_id: Bytes = short_bytes / short_bytes,
     /// Seconds since 1970, for applications.
     6 timestamp: u64 = read / write,
@@ -61,7 +61,7 @@ properties! {
     5 kind: Bytes = short_bytes / short_bytes,
     /// Must be the user who publishes.
     4 user_id: Bytes = short_bytes / short_bytes,
-    /// For applications.
+    /// The id of the application that published the message.
     3 app_id: Bytes = short_bytes / short_bytes,
     /// No longer used.
     2 cluster_id: Bytes = short_bytes / short_bytes,

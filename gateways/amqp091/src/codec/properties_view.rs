@@ -1,6 +1,7 @@
-//! Reads the properties of a publish where they lie.
+//! A zero-copy view of the properties of a publish.
 //!
-//! Invariant: what has a view, [`Properties`](super::Properties) decodes, and encodes to the same bytes.
+//! Invariant: if a view can be built, [`Properties`](super::Properties) decodes the same input, and encodes
+//! it back to the same bytes.
 
 use std::borrow::Cow;
 

@@ -1,7 +1,7 @@
-//! The routing key of a message may be any bytes, and its field is a `String`.
+//! Represents a routing key, which may be any bytes, in a `String` field.
 //!
-//! A key that is not UTF-8 is held in Base64, behind a mark that is longer than any short string. So no text
-//! can be taken for one.
+//! A key that is not UTF-8 is held in Base64, after a marker that is longer than any short string. So no
+//! UTF-8 key can be mistaken for an encoded one.
 
 use std::borrow::Cow;
 

@@ -1,7 +1,7 @@
-//! Reads publishes and acks where they lie. They come with each message, and many in one read.
+//! The zero-copy fast path for publishes and acks, which come with every message, often many in one read.
 //!
-//! Invariant: what is read here, [`Frame::decode`](super::Frame::decode) reads to the same values. Everything
-//! else is left to that, so it alone decides what is malformed.
+//! Invariant: whatever is parsed here, [`Frame::decode`](super::Frame::decode) decodes to the same values.
+//! All other input is left to that function, so it alone decides what is malformed.
 
 use bytes::Buf as _;
 
@@ -18,7 +18,7 @@ pub(crate) enum RunItem<'a> {
 #[derive(Clone, Copy)]
 pub(crate) struct PublishView<'a> {
     pub(crate) exchange: &'a str,
-    /// In the form of [`routing_key`](super::routing_key).
+    /// The routing key, in the representation of [`routing_key`](super::routing_key).
     pub(crate) routing_key: &'a str,
     pub(crate) mandatory: bool,
     pub(crate) immediate: bool,

@@ -1,4 +1,4 @@
-//! Tables of named values: arguments of queues and exchanges, and headers of messages.
+//! Field tables: the arguments of queues and exchanges, and the headers of messages.
 
 use bytes::{Bytes, BytesMut};
 

@@ -1,4 +1,5 @@
-//! Puts messages together from their frames. The frames of different channels may interleave.
+//! Reassembles messages from their method, header and body frames. The frames of different channels may
+//! interleave.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,9 +21,10 @@ use crate::limits::{
 
 pub(super) struct Assembler {
     partial: BTreeMap<u16, PartialMessage>,
-    /// For a message that has waited for its memory.
+    /// The account for a message that has waited for its memory.
     admitted: Arc<Account>,
-    /// For messages that begin inside another. They cannot wait in line behind the other one.
+    /// The account for messages that begin while another is incomplete. They cannot queue for memory behind
+    /// that message.
     interleaved: Arc<Account>,
 }
 
@@ -83,7 +85,8 @@ impl Assembler {
         let is_interleaved = self.partial.len() > 1;
         let partial = self.partial.get_mut(&channel).filter(|partial| partial.properties.is_none());
         let partial = partial.ok_or_else(|| unexpected("a content header without 'basic.publish'"))?;
-        (partial.body_bytes, partial.missing_bytes) = (body_bytes, body_bytes);
+        partial.body_bytes = body_bytes;
+        partial.missing_bytes = body_bytes;
         if body_bytes > BODY_BYTES_MAX as u64 {
             partial.properties = Some(Bytes::new());
             return Ok(());

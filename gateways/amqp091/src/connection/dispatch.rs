@@ -31,9 +31,9 @@ pub(super) struct Dispatcher {
     publishers: BTreeSet<u16>,
     /// Grows with the settles of all channels.
     settle_clock: u64,
-    /// By that clock, when each channel last settled.
+    /// The value of `settle_clock` when each channel last settled.
     settled_at: BTreeMap<u16, u64>,
-    /// By that clock, when each channel last waited for the settles of the others.
+    /// The value of `settle_clock` when each channel last waited for the settlements of the others.
     awaited_at: BTreeMap<u16, u64>,
     tasks: JoinSet<()>,
     assembler: Assembler,
@@ -123,7 +123,8 @@ impl Dispatcher {
         input.len() - unread.len()
     }
 
-    /// Only this time counts against the client, not that of back-pressure.
+    /// Waits for input from the client. Only this time counts against the client, not time spent under
+    /// back-pressure.
     async fn wait_for_input(&mut self, input: &mut Input) -> Result<(), ConnectionEnd> {
         let mut silence_left = self.connection.heartbeat().map_or(Duration::MAX, |interval| 2 * interval);
         while !silence_left.is_zero() {

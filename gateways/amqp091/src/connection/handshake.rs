@@ -1,4 +1,4 @@
-//! From `connection.start` to `connection.open`.
+//! The connection handshake, from `connection.start` to `connection.open`.
 
 use std::sync::Arc;
 use std::time::SystemTime;

@@ -1,4 +1,4 @@
-//! Frames from the client.
+//! Reads frames from the client.
 
 use std::time::Duration;
 
@@ -88,8 +88,8 @@ impl Input {
         }
     }
 
-    /// Skips everything up to the client's answer to `connection.close`. `true`: the client closes too, and
-    /// waits for an answer.
+    /// Skips everything up to the client's response to `connection.close`. `true`: the client closes too, and
+    /// waits for a response.
     pub(super) async fn skip_to_close(&mut self) -> bool {
         loop {
             match self.next_frame().map(|frame| frame.map(|(frame, _)| frame.payload)) {

@@ -1,4 +1,4 @@
-//! The mechanisms PLAIN, AMQPLAIN and EXTERNAL.
+//! The SASL mechanisms PLAIN, AMQPLAIN and EXTERNAL.
 
 use phalanx_gateway::{Caller, Credentials, LoginError, LoginOrigin, Peer, sasl};
 

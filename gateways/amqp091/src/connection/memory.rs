@@ -1,4 +1,5 @@
-//! Each connection's share of the gateway's memory. A connection that has sent too much is not read.
+//! Each connection's share of the gateway's memory. A connection that exceeds it is not read, which applies
+//! back-pressure.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -10,7 +11,7 @@ use tokio::sync::{Notify, OwnedMutexGuard};
 use super::Connection;
 use crate::limits::{BLOCKED_AFTER, CONNECTION_BYTES_MAX, CONNECTION_BYTES_MIN, RETAINED_BYTES_MAX};
 
-/// The right to exceed the pool of arriving messages. The messages of one connection share it.
+/// A permit to exceed the pool of arriving messages. The messages of one connection share it.
 pub(super) type Overdraft = Arc<OwnedMutexGuard<()>>;
 
 /// One holder's share of a pool.
@@ -37,7 +38,7 @@ impl Account {
         charge
     }
 
-    /// For holders that cannot wait. `None`: the holder or the pool has too much.
+    /// Reserves memory for a holder that cannot wait. `None` if the holder or the pool is over its limit.
     pub(crate) fn try_retain(self: &Arc<Self>, bytes: usize) -> Option<Charge> {
         self.has_room(bytes, RETAINED_BYTES_MAX).then(|| self.charge(bytes))
     }
@@ -58,8 +59,9 @@ impl Account {
         Charge { account: Arc::clone(self), reservation }
     }
 
-    /// For a holder that frees its memory only after it has got more. If all such holders waited for the
-    /// pool, none could finish, so one at a time gets the overdraft instead. `None`: the pool has room.
+    /// Waits for the overdraft, for a holder that frees its memory only after it has got more. If all such
+    /// holders waited for the pool, none could finish, so one at a time gets the overdraft instead. `None` if
+    /// the pool has room.
     pub(super) async fn wait_for_overdraft(&self, connection: &Arc<Connection>) -> Option<Overdraft> {
         let turn = async {
             tokio::select! {

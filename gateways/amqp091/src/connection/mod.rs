@@ -1,8 +1,8 @@
-//! One connection: the handshake, frames in both directions, and its end.
+//! One connection: the handshake, frames in both directions, and the close.
 //!
-//! The connection's task reads and writes the socket. Each channel has a task of its own, so a channel that
-//! waits for the cluster does not hold up the others. However a connection ends, its channels first carry out
-//! the publishes and acks that were read, and then return their deliveries.
+//! The connection's task reads and writes the socket. Each channel has its own task, so a channel that waits
+//! for the cluster does not block the others. However a connection ends, its channels first apply the
+//! publishes and acks that were read, and then requeue their deliveries.
 
 mod content;
 mod dispatch;
@@ -273,7 +273,8 @@ impl From<io::Error> for ConnectionEnd {
 }
 
 fn close_method(error: &ReplyError, cause: MethodId) -> Method {
-    let (reply_code, reply_text) = (error.code as u16, error.to_string());
+    let reply_code = error.code as u16;
+    let reply_text = error.to_string();
     ConnectionClose { reply_code, reply_text, class_id: cause.class, method_id: cause.method }.into()
 }
 

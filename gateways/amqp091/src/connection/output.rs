@@ -1,4 +1,5 @@
-//! Frames on their way to the client. Channels append to one buffer, and each write takes all of it.
+//! The output buffer of a connection. All channels append frames to it, and each socket write takes its whole
+//! content.
 
 use std::io;
 use std::time::Duration;
@@ -32,7 +33,8 @@ struct State {
     /// Size of the last write, as a guess for the next. An idle connection keeps no buffer.
     last_bytes: usize,
     has_stopped_deliveries: bool,
-    /// That of the caller. Channels have tasks of their own, and may run before the connection has ended.
+    /// The caller's revocation token. Channels have their own tasks, and may still run before the connection
+    /// has ended.
     revoked: CancellationToken,
     is_closed: bool,
 }
@@ -102,7 +104,7 @@ impl Output {
         self.wait_until(|| self.takes_deliveries()).await;
     }
 
-    /// Fails if the client does not read its answers. It cannot be waited for, because its methods hold
+    /// Fails if the client does not read its responses. It cannot be waited for, because its methods hold
     /// shared memory.
     pub(crate) async fn wait_for_answer_room(&self) -> Result<(), ReplyError> {
         let has_room = || self.state.lock().answer_bytes < ANSWER_BYTES_MAX;
@@ -131,7 +133,9 @@ impl Output {
         if let Some(last) = last.filter(|_| !state.is_closed) {
             codec::write_method(&mut state.buffer, 0, &last);
         }
-        (state.is_closed, state.has_stopped_deliveries, state.answer_bytes) = (true, true, 0);
+        state.is_closed = true;
+        state.has_stopped_deliveries = true;
+        state.answer_bytes = 0;
         drop(state);
         self.closed.cancel();
         self.filled.notify_one();
@@ -153,7 +157,8 @@ impl Output {
             }
             let (bytes, is_last) = {
                 let mut state = self.state.lock();
-                (state.answer_bytes, state.last_bytes) = (0, state.buffer.len());
+                state.answer_bytes = 0;
+                state.last_bytes = state.buffer.len();
                 (std::mem::take(&mut state.buffer), state.is_closed)
             };
             self.emptied.notify_waiters();

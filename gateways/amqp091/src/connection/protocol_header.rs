@@ -1,4 +1,4 @@
-//! The first eight bytes of a connection say which protocol the client speaks.
+//! The protocol header: the first eight bytes of a connection, which name the client's protocol.
 
 use std::io;
 

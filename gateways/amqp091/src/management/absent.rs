@@ -1,4 +1,5 @@
-//! What Phalanx does not have. Tools list it along with everything else, so the lists are there, and empty.
+//! RabbitMQ resources that Phalanx does not have. Tools list them along with everything else, so the
+//! endpoints exist and return empty lists.
 
 use super::call::Call;
 use super::reply::{ApiError, Reply, Result};

@@ -1,5 +1,5 @@
-//! HTTP over AMQP 1.0, with which RabbitMQ's clients declare: `subject` has the method or the status, and
-//! `to` the path. Its paths, defaults and statuses differ from those under `/api`.
+//! HTTP over AMQP 1.0, which RabbitMQ's clients use to declare topology: `subject` holds the method or the
+//! status, and `to` the path. The paths, defaults and statuses differ from those under `/api`.
 
 use http::StatusCode;
 use phalanx_amqp10_wire::{Body, Map, Message, Properties, Type, Value};

@@ -35,7 +35,8 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
             [path[5], &properties_key(&binding)].map(|part| utf8_percent_encode(part, ESCAPED).to_string());
         return Ok(Reply::Created(Some(location.join("/"))));
     }
-    let (key, mut found) = (path.get(6), Vec::new());
+    let key = path.get(6);
+    let mut found = Vec::new();
     for session in &sessions {
         let mut bindings = with_implicit(session).await?;
         bindings.retain(|binding| {
@@ -79,8 +80,8 @@ pub(super) async fn bind(
     fields: &Fields,
 ) -> Result<Binding> {
     let source = without_line_ends(source);
-    let (routing_key, table) =
-        (fields.text("routing_key")?.unwrap_or_default().to_owned(), fields.table("arguments")?);
+    let routing_key = fields.text("routing_key")?.unwrap_or_default().to_owned();
+    let table = fields.table("arguments")?;
     session.bindings().add(&source, destination.clone(), &routing_key, &table).await?;
     Ok(Binding {
         source,
@@ -109,7 +110,8 @@ fn describe((session, binding): &(&Session, Binding)) -> Value {
 
 /// All bindings, with that of each queue to the default exchange.
 async fn with_implicit(session: &Session) -> Result<Vec<Binding>> {
-    let (queues, declared) = (session.queues().list().await?, session.bindings().list().await?);
+    let queues = session.queues().list().await?;
+    let declared = session.bindings().list().await?;
     let implicit = queues.into_iter().map(|queue| {
         let (source, arguments, queue_created_ms) = Default::default();
         Binding {

@@ -1,4 +1,4 @@
-//! A request whose caller has logged in.
+//! An authenticated request to the management API.
 
 use std::collections::HashMap;
 
@@ -28,9 +28,9 @@ pub(super) struct Call<'a> {
     pub(super) gateway: &'a AmqpGateway,
     pub(super) rates: &'a Rates,
     pub(super) caller: Caller,
-    /// See [`LoggedIn::imported_tags`].
+    /// The tags of an imported user: see [`LoggedIn::imported_tags`].
     pub(super) imported_tags: Option<Vec<String>>,
-    /// `HEAD` is answered like `GET`.
+    /// The HTTP method. `HEAD` is handled like `GET`.
     pub(super) method: &'a str,
     pub(super) request: &'a Request<Bytes>,
     query: HashMap<String, String>,

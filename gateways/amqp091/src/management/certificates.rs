@@ -1,4 +1,5 @@
-//! `health/checks/certificate-expiration`. The node's certificate and the gateways' count for each listener.
+//! `health/checks/certificate-expiration`. The certificates of the node and of the gateways are checked for
+//! each listener.
 
 use std::time::SystemTime;
 
@@ -46,7 +47,8 @@ fn parse_span_s(count: &str, unit: &str) -> Option<i64> {
     Some(i64::from(count.parse::<u32>().ok()?) * unit_s)
 }
 
-/// In UTC. A certificate that cannot be read is listed, too: nobody can vouch for it.
+/// Returns the expiry times before the limit, in UTC. An unreadable certificate is listed too, since it
+/// cannot be shown to be valid.
 fn expiries_before(pem: &[u8], limit_s: i64) -> Vec<String> {
     let mut expiries = Vec::new();
     // The parser refuses comments that are not UTF-8.

@@ -12,7 +12,8 @@ const EXCHANGE_TYPES: [&str; 6] =
     ["direct", "fanout", "headers", "topic", "x-consistent-hash", "x-delayed-message"];
 /// NServiceBus does not start unless these are enabled, although it uses no streams.
 const FEATURE_FLAGS: [&str; 2] = ["quorum_queue", "stream_queue"];
-/// These are not counted, but version 2 of `rabbitmqadmin` cannot read an overview without them.
+/// Churn statistics that Phalanx does not count. Version 2 of `rabbitmqadmin` cannot parse an overview
+/// without them.
 const CHURN_COUNTS: [&str; 7] = [
     "connection_created",
     "connection_closed",
@@ -78,13 +79,15 @@ fn contexts(call: &Call<'_>) -> Value {
 }
 
 async fn overview(call: &Call<'_>) -> Result<Value> {
-    let (mut all_queues, mut exchange_count) = (Vec::new(), 0);
+    let mut all_queues = Vec::new();
+    let mut exchange_count = 0;
     for session in call.sessions(None).await? {
         all_queues.extend(queues::read_all(&session).await?);
         exchange_count += session.exchanges().list().await?.len();
     }
-    let (settings, figures, connections) =
-        (call.gateway.settings(), call.rates.figures(&all_queues), connections::visible(call));
+    let settings = call.gateway.settings();
+    let figures = call.rates.figures(&all_queues);
+    let connections = connections::visible(call);
     let listeners = settings.listeners.iter().map(|(protocol, address)| {
         json!({
             "node": settings.node_name, "protocol": protocol,
@@ -127,7 +130,7 @@ async fn nodes(call: &Call<'_>) -> Result<Vec<Value>> {
     Ok(nodes.collect())
 }
 
-/// Only the total: the parts that RabbitMQ names are those of Erlang.
+/// Reports only a node's total memory, because RabbitMQ's breakdown is specific to Erlang.
 async fn memory(call: &Call<'_>, name: &str) -> Result<Value> {
     let admin = call.admin();
     let node =

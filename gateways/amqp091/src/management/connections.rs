@@ -1,4 +1,4 @@
-//! `/api/connections`, `/api/channels` and `/api/consumers`: those of the node that answers.
+//! `/api/connections`, `/api/channels` and `/api/consumers`: they list only what is on the responding node.
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;

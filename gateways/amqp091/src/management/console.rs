@@ -1,4 +1,4 @@
-//! What a browser gets where RabbitMQ has its web pages.
+//! The response to a browser that asks for RabbitMQ's management UI.
 
 use std::net::{IpAddr, SocketAddr};
 

@@ -1,4 +1,5 @@
-//! JSON objects as tools write them: flags and numbers may be text, and an empty object may be `[]`.
+//! Lenient reading of the JSON objects that tools send: booleans and numbers may be strings, and an empty
+//! object may be `[]`.
 
 use serde_json::{Map, Value};
 
@@ -102,9 +103,11 @@ impl Fields {
     }
 }
 
-/// At least the number of values inside a JSON text.
+/// Returns an upper bound of the number of values in a JSON document.
 pub(crate) fn count_values(text: &[u8]) -> usize {
-    let (mut bytes, mut is_quoted, mut count) = (text.iter(), false, 0);
+    let mut bytes = text.iter();
+    let mut is_quoted = false;
+    let mut count = 0;
     while let Some(byte) = bytes.next() {
         match byte {
             b'\\' => _ = bytes.next(),

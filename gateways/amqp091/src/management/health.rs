@@ -1,4 +1,4 @@
-//! Health checks. Each is about the node that answers, unless its path names another.
+//! Health checks. Each applies to the responding node, unless its path names another.
 
 use http::StatusCode;
 use phalanx_client::ClusterStatus;
@@ -82,7 +82,7 @@ async fn status(call: &Call<'_>) -> Result<ClusterStatus> {
     Ok(call.gateway.callers().own().admin().status().await?)
 }
 
-/// As in RabbitMQ, the only node of a cluster passes.
+/// Whether the node is critical to a quorum. As in RabbitMQ, the only node of a cluster passes the check.
 fn is_quorum_critical(status: &ClusterStatus) -> bool {
     let stays =
         |id: &&u64| **id != status.node && status.nodes.iter().any(|one| one.node == **id && one.reachable);

@@ -12,11 +12,11 @@ use crate::topology::NamePattern;
 
 const PAGE_SIZE_DEFAULT: usize = 100;
 const PAGE_SIZE_MAX: usize = 500;
-/// They ask for samples and averages.
+/// Query parameters that ask for samples and averages.
 const HISTORY_PARAMETERS: [&str; 4] = ["lengths_age", "msg_rates_age", "data_rates_age", "node_stats_age"];
 const NO_HISTORY: &str = "the management API keeps no samples: scrape /metrics";
 
-/// Such a request is not refused, because earlier releases answered it.
+/// Warns about a request for samples. It is not rejected, because earlier releases served it.
 fn warn_if_history_is_asked(call: &Call<'_>) {
     static ASKED: LogLimit = LogLimit::new();
     let Some(parameter) = HISTORY_PARAMETERS.into_iter().find(|name| call.parameter(name).is_some()) else {
@@ -29,7 +29,7 @@ fn warn_if_history_is_asked(call: &Call<'_>) {
     }
 }
 
-/// Filters, sorts and cuts an answer as the request asks. A page is an object, a whole list an array.
+/// Filters, sorts and cuts a response as the request asks. A page is an object, a whole list an array.
 pub(super) fn shape(call: &Call<'_>, answer: Value) -> Result<Value> {
     warn_if_history_is_asked(call);
     let select = |item: Value| match call.parameter("columns") {
@@ -53,7 +53,8 @@ pub(super) fn shape(call: &Call<'_>, answer: Value) -> Result<Value> {
         let pattern = NamePattern::ignoring_case(&text).map_err(ApiError::bad_request)?;
         items.retain(|item| item["name"].as_str().is_some_and(|name| pattern.matches(name)));
     }
-    let (filtered_count, page_count) = (items.len(), items.len().div_ceil(page_size));
+    let filtered_count = items.len();
+    let page_count = items.len().div_ceil(page_size);
     if page > page_count.max(1) {
         let reason = format!("Page out of range, page: {page} page size: {page_size}, len: {filtered_count}");
         return Err(ApiError::bad_request(reason));

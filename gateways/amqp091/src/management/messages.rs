@@ -21,7 +21,7 @@ use crate::message::AmqpMessage;
 use crate::publish::Target;
 use crate::topology::{Session, arguments};
 
-/// Messages of one answer.
+/// Most messages in one response.
 const GET_MESSAGES_MAX: u32 = 1_024;
 /// A message is in memory as it came, as a JSON value, and in the response.
 const GET_COPIES: usize = 3;
@@ -104,8 +104,8 @@ async fn get(call: &Call<'_>, session: &Session, queue: &str) -> Result<Reply> {
         }
     };
     let count = fields.number("count")?.unwrap_or(1).min(GET_MESSAGES_MAX);
-    let (truncate, is_base64) =
-        (fields.number("truncate")?.unwrap_or(usize::MAX), fields.text("encoding")? == Some("base64"));
+    let truncate = fields.number("truncate")?.unwrap_or(usize::MAX);
+    let is_base64 = fields.text("encoding")? == Some("base64");
     session.check_read(queue, "amqp/basic.get")?;
     let status = session.queues().check(queue).await?;
     if count == 0 {

@@ -1,7 +1,7 @@
-//! RabbitMQ's management API, for the tools that use it. Browsers are led to the console.
+//! RabbitMQ's management API, for the tools that use it. Browsers are directed to the console.
 //!
-//! Every request logs in like a connection, and then acts through a [`Session`](crate::topology::Session), so
-//! it has the same rights.
+//! Every request authenticates like a connection, and then acts through a
+//! [`Session`](crate::topology::Session), so it has the same permissions.
 
 mod absent;
 pub(crate) mod amqp10;
@@ -54,7 +54,7 @@ const LIMITS: HttpLimits = HttpLimits { connections: 1_024, body_bytes: 24 << 20
 struct ManagementApi {
     gateway: AmqpGateway,
     rates: Rates,
-    /// For parsed requests, and for responses.
+    /// Memory for parsed requests and for responses.
     memory: MemoryPool,
 }
 

@@ -1,6 +1,6 @@
-//! `/metrics`, `/metrics/per-object` and `/metrics/detailed`, under the names of RabbitMQ's plugin.
+//! `/metrics`, `/metrics/per-object` and `/metrics/detailed`, with the metric names of RabbitMQ's plugin.
 //!
-//! Dashboards add the nodes up, so each node reports only the queues that it leads.
+//! Dashboards sum over the nodes, so each node reports only the queues that it leads.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

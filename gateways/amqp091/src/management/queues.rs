@@ -106,7 +106,8 @@ pub(super) fn definition(session: &Session, name: &str, declared: &DeclaredQueue
 }
 
 fn describe(call: &Call<'_>, session: &Session, info: &QueueInfo) -> Value {
-    let (name, declared) = (&info.queue.name, declaration_of(&info.queue));
+    let name = &info.queue.name;
+    let declared = declaration_of(&info.queue);
     let target = PolicyTarget::Queue { is_quorum: declared.is_quorum };
     let policy = |is_operator| {
         session.policies().name_for(name, target, is_operator).filter(|_| !declared.policy.is_empty())

@@ -46,7 +46,7 @@ impl Rates {
         sum
     }
 
-    /// Since when the requests for a queue's figures have found no change.
+    /// The time since which requests for a queue's statistics have found no change.
     pub(super) fn idle_since(&self, info: &QueueInfo) -> Option<SystemTime> {
         self.0.lock().get(&info.queue.uid).filter(|sample| sample.is_idle).map(|sample| sample.changed)
     }
@@ -107,7 +107,7 @@ impl Figures {
     }
 }
 
-/// The two members that an answer has for a figure.
+/// The two members that a response has for a figure.
 pub(super) fn with_rate((name, (value, rate)): (&str, (u64, f64))) -> [(String, Value); 2] {
     [(name.to_owned(), json!(value)), (format!("{name}_details"), json!({ "rate": rate }))]
 }

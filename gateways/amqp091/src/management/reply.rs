@@ -1,4 +1,4 @@
-//! Answers and errors of the management API.
+//! Responses and errors of the management API.
 
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, LOCATION, WWW_AUTHENTICATE};
@@ -11,7 +11,7 @@ pub(crate) type Result<T, E = ApiError> = std::result::Result<T, E>;
 
 pub(super) enum Reply {
     Json(Value),
-    /// In Prometheus's text format.
+    /// Metrics in the Prometheus text format.
     Metrics(String),
     /// Something is new. The address, if any, is relative to the request's and percent-encoded.
     Created(Option<String>),
@@ -26,7 +26,7 @@ pub(crate) struct ApiError {
 }
 
 impl Reply {
-    /// The answer to a `PUT`.
+    /// The response to a `PUT`.
     pub(super) fn stored(is_new: bool) -> Self {
         if is_new { Self::Created(None) } else { Self::NoContent }
     }

@@ -1,4 +1,4 @@
-//! The tags of a user. Two of them stand for rules.
+//! The tags of a user. Two of them map to access rules.
 
 use http::StatusCode;
 use phalanx_client::{Access, AccessAction, AccessRule};

@@ -1,7 +1,8 @@
-//! Encodes a usual publish straight from its frames.
+//! The fast path that encodes a typical publish directly from its frames.
 //!
-//! Invariant: it gives the bytes that [`AmqpMessage::into_message`](super::AmqpMessage::into_message) leads
-//! to. Whatever the broker must change or refuse is left to that.
+//! Invariant: it produces the same bytes as encoding the result of
+//! [`AmqpMessage::into_message`](super::AmqpMessage::into_message). Any message that the broker must change
+//! or reject is left to that function.
 
 use std::borrow::Cow;
 

@@ -1,5 +1,6 @@
-//! Other protocols allow more headers than one frame holds. A client that gets a larger frame closes its
-//! connection, and so would each client that gets the message after it.
+//! Keeps a content header within one frame, since other protocols allow more headers than a frame holds. A
+//! client that gets an oversized frame closes its connection, and so would every client that gets the message
+//! after it.
 
 use std::cmp::Reverse;
 

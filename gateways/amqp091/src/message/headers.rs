@@ -1,4 +1,4 @@
-//! Typed headers of AMQP as the plain headers of Phalanx, and back.
+//! Maps typed AMQP headers to and from Phalanx's untyped headers.
 
 use bytes::Bytes;
 use phalanx_client::Message;

@@ -1,8 +1,8 @@
-//! Messages of AMQP as messages of Phalanx, and back.
+//! Converts AMQP messages to and from Phalanx messages.
 //!
-//! The body stays as it is. Other protocols find the content type, the correlation id, the reply address,
-//! the routing key and the headers in the fields that Phalanx has for them. If these fields cannot say all,
-//! one more header has the properties as they were published, so consumers of AMQP get the same bytes.
+//! The body is unchanged. The content type, correlation id, reply address, routing key and headers go into
+//! Phalanx's fields for them, where other protocols find them. If those fields cannot represent everything,
+//! one more header holds the properties as they were published, so AMQP consumers get the same bytes.
 
 pub(crate) mod amqp10;
 pub(crate) mod encode;
@@ -28,7 +28,8 @@ use crate::limits::{EXPIRATION_MS_MAX, PROPERTIES_BYTES_MAX, READABLE_BYTES_MAX}
 const PERSISTENT: u8 = 2;
 /// The name is that of RabbitMQ's plugin for deduplication.
 pub(crate) const DEDUPLICATION_HEADER: &str = "x-deduplication-header";
-/// In the header of the exchange, this byte and the routing key follow if that is not UTF-8. No text has it.
+/// Separates the exchange from a non-UTF-8 routing key in the exchange header. This byte never occurs in
+/// UTF-8.
 const BINARY_KEY_SEPARATOR: u8 = 0xff;
 
 /// Older gateways would show the headers with the blind keys and the id to consumers.
@@ -38,7 +39,7 @@ pub(crate) const NEWER_HEADERS_LEVEL: u32 = 9;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct AmqpMessage {
     pub(crate) exchange: String,
-    /// In the form of [`routing_key`].
+    /// The routing key, in the representation of [`routing_key`].
     pub(crate) routing_key: String,
     /// The keys that were in the header `BCC`, as bindings see them.
     pub(crate) blind_keys: Vec<String>,
@@ -60,7 +61,7 @@ impl AmqpMessage {
         Ok(keys)
     }
 
-    /// The id by which a queue with `x-message-deduplication` recognises a repeat; empty: none.
+    /// The id by which a queue with `x-message-deduplication` recognises a duplicate. Empty if there is none.
     pub(crate) fn deduplication_id(&self) -> String {
         // A dead letter that is published again for a retry is no repeat.
         let headers = self.properties.headers.as_ref().filter(|table| table.get("x-death").is_none());
@@ -92,7 +93,7 @@ impl AmqpMessage {
         Ok(message)
     }
 
-    /// The same at the newest feature level.
+    /// Returns the message to store at the newest feature level.
     pub(crate) fn into_message(self) -> Result<Message, ReplyError> {
         self.into_message_within(READABLE_BYTES_MAX)
     }
@@ -182,7 +183,8 @@ impl AmqpMessage {
             return None;
         };
         if death.get("queue")?.as_str()? == queue && exchange.len().max(key.len()) <= SHORT_STRING_BYTES_MAX {
-            (self.exchange, self.routing_key) = (exchange.to_owned(), routing_key::from_bytes(key));
+            self.exchange = exchange.to_owned();
+            self.routing_key = routing_key::from_bytes(key);
         }
         Some(())
     }

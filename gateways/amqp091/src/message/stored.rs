@@ -1,7 +1,8 @@
-//! Delivers a usual message straight from its stored form.
+//! The fast path that delivers a typical message directly from its stored form.
 //!
-//! Invariant: it gives the bytes that [`AmqpMessage::from_message`](super::AmqpMessage::from_message) leads
-//! to. Whatever the broker must add or convert is left to that.
+//! Invariant: it produces the same bytes as encoding the result of
+//! [`AmqpMessage::from_message`](super::AmqpMessage::from_message). Any message that the broker must extend
+//! or convert is left to that function.
 
 use phalanx_client::MessageView;
 use phalanx_client::headers::stored_name;

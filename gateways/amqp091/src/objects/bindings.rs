@@ -1,4 +1,4 @@
-//! Bindings. They have no names in RabbitMQ, so each is named after what it does.
+//! Bindings as objects. They have no names in RabbitMQ, so each gets a name that describes it.
 
 use phalanx_client::AccessAction;
 use phalanx_gateway::objects::{Change, Definition, Detail, Edge, Object, ObjectError, ObjectId, Value};

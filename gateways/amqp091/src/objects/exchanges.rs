@@ -1,4 +1,4 @@
-//! Exchanges, and the picture of what leads to and from each.
+//! Exchanges as objects, with a diagram of the routes into and out of each.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 

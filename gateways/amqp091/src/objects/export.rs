@@ -1,4 +1,4 @@
-//! All that lasts in a virtual host. `apply --prune` deletes only what is listed here.
+//! Exports the durable objects of a virtual host. `apply --prune` deletes only what is listed here.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 

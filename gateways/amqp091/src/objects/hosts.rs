@@ -56,8 +56,8 @@ pub(super) async fn apply(
     Ok(change)
 }
 
-/// Only one that is empty is deleted: a file may name its queues and leave the virtual host out. Any other
-/// gets the default settings, with which `export` does not list it.
+/// Deletes a virtual host only if it is empty, since a file may name its queues and omit the virtual host.
+/// Otherwise resets it to the default settings, with which `export` does not list it.
 pub(super) async fn remove(
     gateway: &AmqpGateway,
     caller: &Caller,

@@ -1,7 +1,7 @@
-//! What clients of RabbitMQ made, for the console, the command line, `export` and `apply`.
+//! The objects that RabbitMQ clients created, for the console, the command line, `export` and `apply`.
 //!
-//! Each question acts through a [`Session`] of its caller, so it has the rights that a connection would have.
-//! Each kind has a file. Connections and channels are in the kit's registry.
+//! Each request acts through a [`Session`] of its caller, so it has the permissions that a connection would
+//! have. Each kind of object has its own file. Connections and channels are in the kit's registry.
 
 mod bindings;
 mod exchanges;

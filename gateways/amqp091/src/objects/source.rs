@@ -1,4 +1,4 @@
-//! Leads each question to the virtual host and the kind that it is about.
+//! Dispatches each object request to its virtual host and kind.
 
 use phalanx_gateway::objects::{
     Change, Definition, Detail, Export, Footprint, Inputs, Object, ObjectError, ObjectId, Outcome, Page,
@@ -183,7 +183,8 @@ impl AmqpObjects {
         Self { connections: gateway.state().connections.clone(), gateway }
     }
 
-    /// In the virtual host of a namespace if there is one, or in all that the caller may see.
+    /// Opens a session in the virtual host of `namespace` if one is given, or else in all that the caller may
+    /// see.
     async fn sessions(&self, caller: &Caller, namespace: Option<&str>) -> Result<Vec<Session>> {
         let is_wanted = |host: &str| namespace.is_none_or(|namespace| namespace == namespace_of(host));
         Ok(self.gateway.topology().open_each(caller, &is_wanted).await?)

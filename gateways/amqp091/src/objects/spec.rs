@@ -7,8 +7,8 @@ use serde_json::Value;
 use super::Result;
 use crate::management::fields::Fields;
 
-/// These may hold nulls, as a binding does that asks only for the presence of a header. TOML has none, so
-/// such a table is written as JSON text.
+/// Keys whose tables may hold nulls, as in a binding that only tests for the presence of a header. TOML has
+/// no null, so such a table is written as a JSON string.
 const TABLES: [&str; 2] = ["arguments", "definition"];
 
 /// Leaves out the members that are null or empty.

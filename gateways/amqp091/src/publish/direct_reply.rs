@@ -1,7 +1,7 @@
-//! Direct reply-to: replies reach a channel without a queue of its own, at most once.
+//! Direct reply-to: replies reach a channel without a reply queue of its own, at most once.
 //!
-//! A reply address names a gateway and, by a number that nobody can guess, one of its channels. A reply from
-//! the same gateway is handed over in memory. Other gateways send it to this gateway's one reply queue.
+//! A reply address names a gateway and, by an unguessable number, one of its channels. A reply from the same
+//! gateway is passed in memory. Other gateways send it to this gateway's single reply queue.
 
 use std::collections::HashMap;
 use std::fmt;

@@ -22,9 +22,9 @@ const WHILE_QUEUED_LEVEL: u32 = 10;
 pub(crate) struct Target {
     pub(crate) queue: Arc<str>,
     priority: u8,
-    /// Only below the feature level of the delay queue.
+    /// The message's delay. Used only below the feature level of the delay queue.
     delay: Option<Duration>,
-    /// Only for the delay queue.
+    /// The delay of a message that goes to the delay queue. `None` for other targets.
     wait: Option<Arc<Delay>>,
     deduplication_id: String,
     /// The id is free again once its message has left the queue.

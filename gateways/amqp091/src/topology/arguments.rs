@@ -83,7 +83,8 @@ pub(super) fn check_same(
     let Some(name) = names.iter().copied().find(|name| received.get(*name) != current.get(*name)) else {
         return Ok(());
     };
-    let (received, current) = (received.get(name), current.get(name));
+    let received = received.get(name);
+    let current = current.get(name);
     let is_same_type = received.map(type_name) == current.map(type_name);
     let describe = |value: Option<&Value>| {
         let Some(value) = value else { return "none".to_owned() };

@@ -1,7 +1,8 @@
-//! Arguments and policy keys that a release only stored. They would drop, delay or return messages, so they
-//! count only where a later version has written them, which leaves its feature level as a mark (ADR 0087).
+//! Dormant arguments and policy keys: those that an earlier release stored without applying them. They would
+//! drop, delay or requeue messages, so they take effect only if a later version has written them, which
+//! records its feature level as a mark (ADR 0087).
 //!
-//! Declaring an existing queue leaves no mark, because libraries do that whenever they reconnect.
+//! Redeclaring an existing queue leaves no mark, because libraries do that whenever they reconnect.
 
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ pub(super) const ZERO_LIMITS_LEVEL: u32 = 10;
 pub(super) const CONSUMER_TIMEOUT: &str = "consumer-timeout";
 const RETRY_TYPE: &str = "delayed-retry-type";
 const LENGTH_LIMITS: [&str; 2] = ["max-length", "max-length-bytes"];
-/// Only version 0.1 gave its queues this lease.
+/// The lease that only version 0.1 gave its queues.
 const LEASE_OF_0_1: Duration = Duration::from_secs(12 * 3_600);
 
 /// Whether arguments, or the definition of a policy, have such a key.

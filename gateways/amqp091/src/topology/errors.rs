@@ -1,4 +1,4 @@
-//! Errors in RabbitMQ's words, which clients search.
+//! Errors with RabbitMQ's wording, which clients match on.
 
 use std::fmt;
 

@@ -1,6 +1,7 @@
-//! A virtual host, as all its connections to this gateway share it: one part for each job.
+//! The state of a virtual host that all its connections to this gateway share, with one component for each
+//! task.
 //!
-//! The parts act in the gateway's own name, and check no rights of a connection.
+//! The components act in the gateway's own name, and do not check a connection's permissions.
 
 use std::sync::{Arc, Once};
 
@@ -33,7 +34,7 @@ pub(super) struct VirtualHost {
     pub(super) permissions: CompiledPermissions,
     pub(super) router: Router,
     pub(super) dead_letter_routes: Arc<DeadLetterRoutes>,
-    /// By `queue/NAME` for dead letters, and by `exchange/NAME` for delayed messages.
+    /// Relay failures, keyed by `queue/NAME` for dead letters and by `exchange/NAME` for delayed messages.
     pub(super) failures: RelayFailures,
     pub(super) delay_queue: DelayQueue,
     pub(super) unrouted: Arc<UnroutedBooks>,

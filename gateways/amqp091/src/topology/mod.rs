@@ -12,7 +12,7 @@
 //! | `dead_letters/` | dead-letter exchanges | `DeadLetterRoutes`, `Forwarder` | |
 //! | `delays/` | delayed exchanges | `DelayQueue` | |
 //! | `policies/` | arguments for many queues at once | `PolicyApplier` | `Policies` |
-//! | `keys/` | which arguments and policy keys are taken | | |
+//! | `keys/` | which arguments and policy keys are accepted | | |
 //! | `sweep/` | removing what was left behind | `Sweeper` | |
 
 pub(crate) mod arguments;
@@ -105,7 +105,7 @@ impl Topology {
         topology
     }
 
-    /// For a program that only changes definitions.
+    /// Creates a topology without background maintenance, for a program that only changes definitions.
     pub(crate) fn without_maintenance(callers: Callers, configured: Vec<String>) -> Self {
         let root = VirtualHost::open(ROOT, callers, TaskTracker::new(), CancellationToken::new());
         let configured = configured.iter().map(|name| host_name(name).to_owned()).collect();
@@ -127,7 +127,8 @@ impl Topology {
         self.open_as(caller, false, name).await
     }
 
-    /// The same for a caller who may have logged in with a password from RabbitMQ.
+    /// Opens a session in a virtual host, for a caller who may have logged in with a password imported from
+    /// RabbitMQ.
     pub(crate) async fn open_as(&self, caller: &Caller, is_imported: bool, name: &str) -> Result<Session> {
         let root = &self.0.root;
         let name = host_name(name);
@@ -182,7 +183,7 @@ impl Topology {
         Ok(is_new)
     }
 
-    /// For a dry run: a session in a virtual host that is not created yet. It ends with the guard.
+    /// Opens a dry-run session in a virtual host that is not created yet. The session ends with the guard.
     pub(crate) async fn open_planned(&self, caller: &Caller, name: &str) -> Result<(Session, DropGuard)> {
         self.plan_host(caller, name).await?;
         let root = &self.0.root;

@@ -1,4 +1,4 @@
-//! Global parameters, and which virtual hosts must not be deleted. Both are records in the namespace of `/`.
+//! Global parameters, and the deletion protection of virtual hosts. Both are records in the namespace of `/`.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,8 @@ const SECRET_KIND: &str = "~gateway.secret.amqp-parameter";
 const PARAMETERS_LEVEL: u32 = 10;
 
 impl Topology {
-    /// Only who may manage the cluster sees any, since their values may be secrets.
+    /// Returns the global parameters. Only a caller who may manage the cluster sees any, since their values
+    /// may be secrets.
     pub(crate) async fn global_parameters(&self, caller: &Caller) -> Result<BTreeMap<String, Value>> {
         let root = &self.0.root;
         if !root.callers.allows(caller, AccessAction::Manage, Resource::Cluster, None) {
@@ -61,12 +62,13 @@ impl Topology {
         Ok(())
     }
 
-    /// From this gateway's copy, so that a handshake does not wait for the cluster.
+    /// Returns the cluster name from this gateway's copy, so that a handshake does not wait for the cluster.
     pub(crate) fn cluster_name(&self) -> Option<String> {
         self.0.root.records.read().global_parameters.get(CLUSTER_NAME)?.as_str().map(str::to_owned)
     }
 
-    /// From this gateway's copy, which opening a session brings up to date.
+    /// Whether a virtual host is protected from deletion, according to this gateway's copy. Opening a session
+    /// refreshes that copy.
     pub(crate) fn is_protected(&self, host: &str) -> bool {
         self.0.root.records.read().entries.contains_key(&protection_key(host))
     }

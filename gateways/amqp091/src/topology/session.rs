@@ -1,6 +1,7 @@
 //! A caller in a virtual host.
 //!
-//! Invariant: before the gateway does something for a caller, the session has checked the caller's `rights`.
+//! Invariant: before the gateway acts for a caller, the session has checked the caller's permissions (see
+//! `rights`).
 
 use std::ops::Deref;
 use std::sync::Arc;

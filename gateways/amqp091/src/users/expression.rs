@@ -1,7 +1,7 @@
 //! A regular expression of a permission, with the meaning that it has in RabbitMQ. Pure.
 //!
 //! RabbitMQ searches the bytes of a name with PCRE. Invariant: no name matches here that would not match
-//! there. So syntax that the two engines read differently is refused. A name counts without its scope.
+//! there. So syntax that the two engines read differently is rejected. A name counts without its scope.
 
 use fancy_regex::{BytesMode, Regex, RegexBuilder};
 use phalanx_client::scope;
@@ -14,7 +14,7 @@ const COMPILED_BYTES_MAX: usize = 1024 * 1024;
 const BACKTRACKS_MAX: usize = 100_000;
 /// What may follow `(?`. In PCRE, a flag also reaches into later alternatives, so it is only taken in front.
 const GROUP_KINDS: [&str; 7] = [":", "=", "!", "<", ">", "P<", "i:"];
-/// With these, RabbitMQ takes the bytes of a name beyond ASCII for the letters of Latin-1.
+/// Syntax with which RabbitMQ treats the non-ASCII bytes of a name as Latin-1 letters.
 const LETTER_SYNTAX: [&str; 8] = [r"\w", r"\W", r"\s", r"\S", r"\b", r"\B", "[:", "(?i"];
 
 pub(super) struct Expression {
@@ -48,7 +48,7 @@ impl Expression {
     }
 }
 
-/// The same expression in the dialect of `fancy_regex`.
+/// Translates an expression to the dialect of `fancy_regex`.
 fn translate(text: &str) -> Result<String, String> {
     let mut translated = String::new();
     let mut rest = text;

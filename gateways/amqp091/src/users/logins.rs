@@ -1,4 +1,4 @@
-//! Logs clients in, also with the passwords that they had in RabbitMQ.
+//! Authenticates clients, including with passwords that were imported from RabbitMQ.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ pub(crate) struct LoggedIn {
     pub(crate) imported_tags: Option<Vec<String>>,
 }
 
-/// By the keys of their records.
+/// The imported users, by the keys of their records.
 #[derive(Default)]
 struct ImportedUsers(HashMap<String, Arc<ImportedUser>>);
 
@@ -50,7 +50,7 @@ impl Logins {
         Self { callers, imported }
     }
 
-    /// As [`Callers::log_in`].
+    /// Authenticates a client like [`Callers::log_in`], and also accepts a password imported from RabbitMQ.
     pub(crate) async fn log_in(
         &self,
         credentials: Credentials<'_>,

@@ -1,7 +1,7 @@
-//! What RabbitMQ knows of a user, and access rules cannot say (docs/adr/0056).
+//! User data that RabbitMQ has and access rules cannot express (docs/adr/0056).
 //!
-//! Invariant: no record gives a right, so one that has outlived its access entry does no harm. Permissions
-//! are in the entry itself.
+//! Invariant: no record grants a permission, so a record that outlives its access entry is harmless.
+//! Permissions are in the entry itself.
 
 mod expression;
 mod logins;

@@ -10,7 +10,7 @@ use super::expression::Expression;
 pub(crate) const PERMISSIONS: [(&str, AccessAction); 3] =
     [("configure", AccessAction::Manage), ("write", AccessAction::Send), ("read", AccessAction::Receive)];
 pub(crate) const NOTE_PREFIX: &str = "~gateway.amqp.permission ";
-/// What a name of 255 bytes has room for beside the prefix and the number, bytes.
+/// What a name of 255 bytes has room for in addition to the prefix and the number, bytes.
 const PART_BYTES_MAX: usize = 220;
 
 /// The expressions as they were written.

@@ -1,4 +1,4 @@
-//! The records beside access entries, as JSON. Fields are only ever added.
+//! The JSON records that accompany access entries. Fields are only ever added.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use super::password::Derivation;
 
 /// Older nodes would show these records to everybody, and refuse the passwords.
 pub(crate) const USER_RECORDS_LEVEL: u32 = 9;
-/// By its prefix, only gateways and administrators can read it.
+/// The record kind. Because of its prefix, only gateways and administrators can read it.
 pub(super) const KIND: &str = "~gateway.secret.amqp";
 pub(super) const USER_PREFIX: &str = "user/";
 

@@ -1,4 +1,4 @@
-//! Hands the events of the protocol's state machine to the links, as far as there is memory for them.
+//! Dispatches the events of the protocol state machine to the links, as far as memory allows.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ pub(super) enum Progress {
     Event(ConnectionEvent),
     NeedsInput,
     NeedsMemory,
-    /// Its unfinished messages may not grow.
+    /// The connection must wait for its turn before its unfinished messages may grow.
     NeedsTurn,
     NeedsWrite,
     /// A transfer waits, and the next tick looks again.

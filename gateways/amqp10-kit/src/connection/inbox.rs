@@ -21,9 +21,9 @@ pub(super) struct Inbox {
     /// Set if its transfers take turns.
     pub(super) order: Option<SessionOrder>,
     events: Vec<LinkEvent>,
-    /// For the events themselves. Payloads have their own.
+    /// Memory for the events themselves. Payloads have their own reservations.
     memory: Reservation,
-    /// For the link and its task.
+    /// Memory for the link and its task.
     _admission: Reservation,
     waker: Option<Waker>,
     ended: CancellationToken,

@@ -1,5 +1,5 @@
-//! A link as its handler sees it. Calls that send do not wait: they write into the connection's output, and
-//! all that has gathered there leaves in one write.
+//! A link as its handler sees it. Sending never blocks: frames are appended to the connection's output
+//! buffer, which is flushed in one write.
 
 use std::future::poll_fn;
 use std::ops::Deref;
@@ -17,7 +17,7 @@ use super::shared::Shared;
 use super::{InputMemory, Turn};
 use crate::Condition;
 
-/// A link that the peer has attached. Dropping it refuses or detaches it, or answers the peer's detach.
+/// A link that the peer has attached. Dropping it refuses or detaches it, or responds to the peer's detach.
 pub struct Link {
     pub(crate) handle: LinkHandle,
     pub(super) attach: Box<Attach>,
@@ -62,12 +62,12 @@ pub struct Disposition {
 }
 
 impl Link {
-    /// As the peer has sent it.
+    /// The `attach` frame as the peer sent it.
     pub fn attach(&self) -> &Attach {
         &self.attach
     }
 
-    /// The answer that agrees to all of it.
+    /// The `attach` response that agrees to everything the peer asked for.
     pub fn reply(&self) -> Attach {
         self.attach.answer()
     }
@@ -85,7 +85,8 @@ impl Link {
         self.handle.clone()
     }
 
-    /// As [`Self::accept`], and each transfer gets a turn among those of the session's other such links.
+    /// Accepts the link like [`Self::accept`], and orders its transfers with those of the session's other
+    /// ordered links.
     pub fn accept_ordered(&mut self, reply: Attach) {
         // Accepting releases the transfers that the peer has sent ahead.
         self.join_session_order();

@@ -1,8 +1,8 @@
-//! The server's end of an AMQP 1.0 connection on a socket. Its user decides who may log in, and what an
+//! The server side of an AMQP 1.0 connection on a socket. The gateway decides who may log in, and what an
 //! address means.
 //!
-//! One task reads and writes, and each link has a task of its own. They share the protocol's state machine
-//! under one lock, so a message takes one hop between tasks in each direction.
+//! One task reads and writes the socket, and each link has its own task. They share the protocol state
+//! machine under one lock, so a message takes one hop between tasks in each direction.
 
 mod dispatch;
 mod inbox;

@@ -1,7 +1,7 @@
-//! The order of a session's transfers. Each link has a task of its own, so they take turns.
+//! Keeps the transfers of a session in order across its links, which have separate tasks.
 //!
 //! Transfers on one [`Path`] keep the order in which they enter it. A transfer on another path could overtake
-//! them, so it waits until they are answered.
+//! them, so it waits until they have their outcomes.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 pub enum Path {
     /// The gateway's lanes for the sender with this key.
     Lanes(Arc<str>),
-    /// Those of the gateway for AMQP 0-9-1.
+    /// The publish path of the AMQP 0-9-1 gateway.
     RabbitMq,
     Transaction,
 }

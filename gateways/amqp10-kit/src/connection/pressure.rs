@@ -1,4 +1,5 @@
-//! What a link that delivers messages needs in order to share its connection, and to leave it.
+//! Back-pressure for links that deliver messages: what such a link needs to share its connection, and to
+//! leave it.
 
 use super::LinkHandle;
 
@@ -8,12 +9,12 @@ impl LinkHandle {
         self.shared.core.lock().inboxes.len().max(1)
     }
 
-    /// Settles old deliveries that the peer has never answered. `false`: there are none.
+    /// Settles old deliveries for which the peer has never sent a disposition. `false` if there are none.
     pub fn shed_unsettled(&self) -> bool {
         self.shared.change(|core| core.engine.shed_unsettled() > 0)
     }
 
-    /// Lets transfers go on until the peer's detach is answered.
+    /// Lets transfers continue until the response to the peer's detach is sent.
     pub fn linger(&self) {
         self.shared.core.lock().engine.linger(self.id);
     }

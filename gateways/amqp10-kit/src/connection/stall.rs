@@ -1,5 +1,5 @@
-//! Finds peers that hold memory and make no progress. They get much time unless others need that memory:
-//! clients with one thread do not read while their program works.
+//! Detects peers that hold memory and make no progress. The timeout is generous unless others need that
+//! memory, because single-threaded clients do not read while their application is busy.
 
 use std::time::Duration;
 
@@ -7,14 +7,14 @@ use phalanx_gateway::MemoryPool;
 use tokio::time::Instant;
 
 const STALL_MAX: Duration = Duration::from_secs(300);
-/// While the pool is contended.
+/// Longest stall while the pool is contended.
 const STALL_UNDER_PRESSURE_MAX: Duration = Duration::from_secs(5);
-/// Less does not count, so that a trickle cannot keep memory for ever.
+/// Less progress than this does not count, so that a trickle cannot hold memory forever.
 const PROGRESS_BYTES_MIN: usize = 16 * 1024;
-/// A message that grows takes more memory, so it needs so many times as much progress.
+/// A message that grows takes more memory, so it needs this many times as much progress.
 const GROWTH_DIVISOR: usize = 16;
 
-/// The time that a peer answers for. It stands still while the server holds the peer up.
+/// A clock for the time that a peer is responsible for. It stops while the server blocks the peer.
 #[derive(Default)]
 pub(super) struct PeerClock {
     paused_at: Option<Instant>,
@@ -58,7 +58,7 @@ impl StallWatch {
         }
     }
 
-    /// For messages that arrive, which must grow before they free anything.
+    /// Records the memory held by arriving messages, which must grow before they free anything.
     pub(super) fn observe_arriving(&mut self, held_bytes: usize) {
         self.progress_bytes += held_bytes.saturating_sub(self.held_bytes) / GROWTH_DIVISOR;
         self.observe(held_bytes);

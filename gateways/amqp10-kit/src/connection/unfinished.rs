@@ -1,7 +1,8 @@
-//! The messages of a connection whose last frame is missing.
+//! The multi-frame messages of a connection whose last frame has not arrived.
 //!
-//! Without memory for them, the connection pauses: closing it would lose its pre-settled transfers. Only
-//! reading frees that memory, so the paused connections take turns, and one at a time reads on regardless.
+//! When there is no memory for them, the connection pauses, since closing it would lose its pre-settled
+//! transfers. Only reading frees that memory, so the paused connections take turns: one at a time keeps
+//! reading despite the limit.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,8 +18,8 @@ use super::stall::{PeerClock, StallWatch};
 /// A message does not announce its size, so large ones pass through the memory for ordinary ones as they
 /// grow. Up to this size, a message may exceed a full pool by [`OVERDRAFT_BYTES_MAX`], bytes.
 const ORDINARY_BYTES_MAX: usize = 256 * 1024;
-/// The longest turn while others wait. A peer could finish message after message beside one that it never
-/// finishes.
+/// The longest turn while others wait. A peer could finish message after message while it never finishes
+/// another one.
 const TURN_MAX: Duration = Duration::from_secs(300);
 
 pub(super) struct PartialTransfers {

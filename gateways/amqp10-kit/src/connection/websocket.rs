@@ -1,4 +1,4 @@
-//! AMQP over WebSocket (RFC 6455). Binary messages carry a stream of bytes: their borders mean nothing.
+//! AMQP over WebSocket (RFC 6455). Binary messages carry a stream of bytes: their boundaries have no meaning.
 
 use std::io;
 use std::pin::Pin;
@@ -39,7 +39,7 @@ struct ByteStream {
     unread: Bytes,
 }
 
-/// Answers the first request of a connection if it asks for a WebSocket, at whatever path.
+/// Responds to the first request of a connection if it asks for a WebSocket, at whatever path.
 pub async fn upgrade(mut accepted: Accepted, guard: Guard) -> io::Result<Upgrade> {
     let read = read_head(&mut accepted.socket).await?;
     let Some((request, head_bytes)) = parse_upgrade(&read) else {

@@ -1,4 +1,4 @@
-//! The dispositions of a link. Each is answered with what happened.
+//! Applies the dispositions of a link, and responds to each with the actual outcome.
 
 use phalanx_amqp10_wire::{Delivery, DeliveryState};
 use phalanx_gateway::deliver::{Feed, Settler, Urgency};
@@ -17,7 +17,7 @@ pub trait Outcomes: Sync {
         disposition: &Disposition,
     ) -> impl Future<Output = Option<(Self::Lock, Settlement)>> + Send;
 
-    /// Carries them out. Returns the answer to each, if it gets one.
+    /// Applies the settlements. Returns the response to each, if it gets one.
     fn settle(
         &self,
         settlements: &[(Self::Lock, Settlement)],
@@ -31,7 +31,7 @@ pub(super) struct Dispositions<'a, O: Outcomes> {
     pub(super) settler: Settler<'a, Pending<O::Lock>, ()>,
 }
 
-/// A settlement, and its delivery unless the client takes no answer.
+/// A settlement, and its delivery unless the client expects no response.
 type Pending<L> = ((L, Settlement), Option<Delivery>);
 
 impl Disposition {

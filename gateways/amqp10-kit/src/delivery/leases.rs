@@ -1,7 +1,8 @@
-//! The unsettled deliveries of a link whose messages return when it ends, unless a transaction has them.
+//! The unsettled deliveries of a link whose messages are requeued when it detaches, unless a transaction
+//! holds them.
 //!
-//! Invariant: a lease is here for as long as the link or a transaction can still settle it. So a transaction
-//! may keep some beyond the end of their link.
+//! Invariant: a lease is tracked here for as long as the link or a transaction can still settle it. So a
+//! transaction may keep leases after their link has ended.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -137,7 +138,7 @@ impl Leases {
         self.give_back(&items).await;
     }
 
-    /// For the time after [`Self::end_link`].
+    /// Waits until transactions have released their leases. Call this after [`Self::end_link`].
     pub async fn wait_for_transactions(&self) {
         while !self.is_empty() {
             self.transaction_ended.notified().await;
@@ -161,7 +162,8 @@ impl Leases {
         self.table.lock().is_queue_deleted
     }
 
-    /// After a rollback, a delivery stays with a client that can still settle it (section 4.4.4.2).
+    /// Releases a transaction's hold on its deliveries. After a rollback, a delivery stays with a client that
+    /// can still settle it (section 4.4.4.2).
     pub(crate) async fn end_transaction(&self, tokens: BTreeSet<u64>, is_committed: bool) {
         let mut ended: Vec<u64> = tokens.into_iter().collect();
         if !is_committed {

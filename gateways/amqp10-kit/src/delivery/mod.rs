@@ -25,14 +25,15 @@ pub use settlement::{Action, Settlement, settle_run};
 pub use transfers::LinkFeed;
 use transfers::Transfers;
 
-/// So many characters fit the name of a consumer in any alphabet.
+/// The number of characters that fit into a consumer name in any script.
 const NAME_CHARS_MAX: usize = 63;
 
 /// What becomes of a message that a link must not get.
 pub enum Decline {
     Remove,
     ReturnAfter(Duration),
-    /// As a release, and the later messages of its group go on. The consumer must have a group mode.
+    /// Like a release, but later messages of the same group are still delivered. The consumer must have a
+    /// group mode.
     SkipFor(Duration),
 }
 
@@ -76,7 +77,7 @@ pub async fn deliver(link: &Link, source: LinkFeed<'_>, outcomes: &impl Outcomes
     result
 }
 
-/// As much of a client's text as the name of a consumer can have.
+/// Truncates a client's string to the length that a consumer name can have.
 pub fn consumer_name(text: &str) -> String {
     text.chars().filter(|character| !character.is_control()).take(NAME_CHARS_MAX).collect()
 }
@@ -93,7 +94,7 @@ pub fn check_refusal(refusal: SendError) -> Result<(), Error> {
     Err(Error::new(condition, reason))
 }
 
-/// Ends a link that has waited so long for its connection to have fewer unsettled deliveries.
+/// Ends a link that has waited this long for its connection to have fewer unsettled deliveries.
 pub fn check_blocked(blocked_for: Duration) -> Result<(), Error> {
     if blocked_for < STALL_MAX {
         return Ok(());

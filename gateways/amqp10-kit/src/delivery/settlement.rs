@@ -1,4 +1,4 @@
-//! What a client asks for a message that it has got.
+//! The settlement that a client requests for a delivered message.
 
 use std::time::Duration;
 
@@ -104,7 +104,7 @@ impl Settlement {
         }
     }
 
-    /// Also raises the [`retries::count`] of the message.
+    /// Makes the settlement also increment the [`retries::count`] of the message.
     pub fn with_retry(self, earlier_count: u32) -> Self {
         let (headers, bytes) = match self.changes {
             Some(changes) => (changes.headers, changes.bytes),

@@ -44,7 +44,7 @@ impl<'a> Transfers<'a> {
         Self { link, source, retry_at: None, blocked_for: Duration::ZERO }
     }
 
-    /// Gives the feed the link's credit, and answers a drain that is complete.
+    /// Gives the feed the link's credit, and responds to a drain that is complete.
     pub(super) fn pass_credit_on(&self, may_raise: bool) {
         let feed = self.source.feed;
         if self.link.is_draining() && (self.credit() == 0 || feed.is_drained()) {
@@ -143,8 +143,8 @@ impl<'a> Transfers<'a> {
         }
     }
 
-    /// Also takes out the messages behind a returned one in its group, since its return ends their leases.
-    /// Those without a group count as one, which they are in a strict queue.
+    /// Settles the declined messages. Also removes the messages behind a requeued one in its group, since the
+    /// requeue ends their leases. Messages without a group count as one group, as they are in a strict queue.
     fn settle_declined(&self, messages: &mut Vec<ReceivedMessage>) {
         let mut groups = BTreeSet::new();
         let mut items = Vec::new();
@@ -166,7 +166,8 @@ impl<'a> Transfers<'a> {
         }
     }
 
-    /// At most once: a message is deleted before it is written, but only when the client can take it.
+    /// Delivers at most once: a message is deleted before it is written, but only when the client can take
+    /// it.
     async fn delete_and_write(
         &self,
         unsent: &mut Vec<ReceivedMessage>,

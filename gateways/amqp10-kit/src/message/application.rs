@@ -1,4 +1,4 @@
-//! Application properties are the user's headers. Their types are in private ones.
+//! Maps `application-properties` to user headers. Their AMQP types are kept in private headers.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +14,7 @@ use super::{COPIES_FOR_FILTERS, text_header, typed_text};
 
 /// Leaves room among the 128 headers of a message for the private ones, also those of a dead letter.
 const HEADER_COUNT_MAX: usize = 100;
-/// The same among the 16,384 that nodes of feature level 10 take.
+/// Most user headers at feature level 10, where nodes accept 16,384. The rest is left for private headers.
 pub(super) const LARGE_HEADER_COUNT_MAX: usize = 16_000;
 /// The properties in which clients carry a trace context.
 const TRACE_PROPERTIES: [&str; 2] = ["Diagnostic-Id", "traceparent"];
@@ -93,7 +93,7 @@ pub fn changed_headers(name: &str, value: Value) -> [(String, Bytes); 2] {
     [(format!("{}{name}", types::PREFIX), type_name.into()), (name.into_owned(), text)]
 }
 
-/// By [`listed_name`].
+/// The types of a message's properties, keyed by [`listed_name`].
 fn types_of(message: &Message) -> BTreeMap<Cow<'_, [u8]>, &[u8]> {
     let mut types = BTreeMap::new();
     for line in

@@ -1,4 +1,4 @@
-//! Exact decimal texts for numbers that a `double` would round.
+//! Exact decimal strings for numbers that a `double` would round.
 
 /// A tick has 100 ns: the fourth decimal place of a millisecond.
 const TICK_PLACES: usize = 4;
@@ -8,7 +8,7 @@ const COEFFICIENT_BITS: u32 = 113;
 const EXPONENT_BIAS: usize = 6176;
 /// The AMQP library of .NET shifts the exponent wrongly when it writes, and reads the standard form.
 const DOTNET_EXPONENT_BIAS: usize = 1568;
-/// As many as a decimal128 has digits.
+/// Most decimal places: as many as a decimal128 has digits.
 const PLACES_MAX: usize = 34;
 
 pub(super) fn ticks_as_ms(ticks: i64) -> String {

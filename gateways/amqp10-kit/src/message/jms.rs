@@ -1,4 +1,5 @@
-//! Messages as JMS and the standard read them: priority, expiry, delay and group take effect.
+//! Converts messages with the semantics of JMS and the AMQP standard: priority, expiry, delay and group take
+//! effect.
 
 use std::time::{Duration, SystemTime};
 
@@ -92,7 +93,7 @@ pub fn ignore_priority(message: &mut Message) {
     add_number(message, PRIORITY, priority.into());
 }
 
-/// As [`restore`], and a text from another protocol is a `TextMessage`.
+/// Restores a message like [`restore`]. A text body from another protocol becomes a `TextMessage`.
 pub fn from_native(message: &Message) -> AmqpMessage {
     let mut shown = restore(message);
     if matches!(shown.body, Body::Data(_))

@@ -1,8 +1,8 @@
-//! Any AMQP 1.0 message as a message of Phalanx, and back.
+//! Converts any AMQP 1.0 message to and from a Phalanx message.
 //!
-//! What other protocols and filters understand goes where they look: into the body, the fields, and headers
-//! with text. That copy is the truth, since rules and receivers may change it. The rest stays encoded in one
-//! private header. Programs that use the API can write anything there, so what is malformed is ignored.
+//! Whatever other protocols and filters understand goes where they look for it: into the body, the fields,
+//! and string headers. That copy is authoritative, since rules and receivers may change it. The rest stays
+//! encoded in one private header. Native clients can write anything there, so malformed content is ignored.
 
 mod application;
 mod decimal;
@@ -24,7 +24,7 @@ use crate::{Condition, Error};
 pub use application::{changed_headers, has_many_headers};
 pub use properties::id_text;
 
-/// Headers that only repeat a part of the sections, so they do not count in a sender's limit.
+/// Headers that only duplicate a part of the sections, so they do not count towards a sender's limit.
 const COPIES_FOR_FILTERS: [&str; 4] =
     [types::LONG_NAMES, types::LONG_CORRELATION_ID, types::LONG_REPLY_TO, types::LONG_CONTENT_TYPE];
 
@@ -71,7 +71,8 @@ fn from_native_with(message: &Message, trace_property: &str) -> AmqpMessage {
     shown
 }
 
-/// For what a client sends. A message that a gateway has added to is not checked again.
+/// Checks the header size of a message as a client sent it. It is not checked again after a gateway has added
+/// headers.
 pub fn check_header_bytes(message: &Message, bytes_max: usize) -> Result<(), Error> {
     let counted = message.headers.iter().filter(|(name, _)| !COPIES_FOR_FILTERS.contains(&name.as_str()));
     let bytes: usize = counted.map(|(name, value)| name.len() + value.len()).sum();
@@ -82,14 +83,14 @@ pub fn check_header_bytes(message: &Message, bytes_max: usize) -> Result<(), Err
     Ok(())
 }
 
-/// Those in `added` replace the ones with the same key.
+/// Merges `added` into the annotations, replacing entries with the same key.
 pub fn merge_annotations(annotations: &mut Map, added: Map) {
     let keys: BTreeSet<Bytes> = added.iter().map(|(key, _)| key.to_bytes()).collect();
     annotations.0.retain(|(key, _)| !keys.contains(&key.to_bytes()));
     annotations.0.extend(added);
 }
 
-/// For fuzzing. `None`: it is no message.
+/// Round-trips a payload through the stored form, for fuzzing. `None` if it is not a message.
 pub fn store_and_restore(payload: &Bytes) -> Option<Bytes> {
     let (sent, body_sections) = AmqpMessage::decode_keeping_body(payload).ok()?;
     Some(from_native(&to_native(sent, body_sections, true)).to_bytes())

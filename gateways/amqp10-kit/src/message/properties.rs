@@ -1,5 +1,5 @@
-//! The section `properties`. A value that its text cannot bring back, such as a numeric id, stays in the
-//! section too, and counts for as long as the text is unchanged.
+//! The `properties` section. A value that cannot be restored from its string form, such as a numeric id, is
+//! also kept in the encoded section, and is used as long as the string is unchanged.
 
 use std::fmt::Write as _;
 

@@ -1,4 +1,4 @@
-//! A value as the name of its type and a text. Both are stored formats, which filters read too.
+//! Represents a value as a type name and a string. Both are stored formats, which filters also read.
 
 use bytes::Bytes;
 use phalanx_amqp10_wire::{Described, Value};

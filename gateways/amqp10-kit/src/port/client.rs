@@ -35,7 +35,7 @@ pub struct OpenClient {
     shutdown: CancellationToken,
     /// The gateways that may still claim it by its first link.
     claimants: Vec<Arc<Endpoint>>,
-    /// That link, on its way to the gateway that has claimed it.
+    /// The connection's first link, while it is handed over to the gateway that has claimed it.
     handover: Option<(Arc<Endpoint>, Link)>,
 }
 
@@ -113,7 +113,7 @@ impl OpenClient {
         }
     }
 
-    /// Lets the general gateway serve a JMS client of Service Bus, whose open frame is not answered yet.
+    /// Lets the general gateway serve a JMS client of Service Bus, whose `open` frame has no response yet.
     /// Errors keep the conditions of Service Bus.
     pub async fn serve_jms(&mut self, general: &Endpoint, namespace: Arc<dyn BusNamespace>) -> Option<Error> {
         self.service_bus = Some(namespace);

@@ -1,4 +1,4 @@
-//! Which protocol a connection speaks: AMQP, AMQP in a WebSocket, or other HTTP.
+//! Detects the protocol of a connection: AMQP, AMQP over WebSocket, or other HTTP.
 
 use std::time::Duration;
 

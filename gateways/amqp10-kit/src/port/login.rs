@@ -1,4 +1,4 @@
-//! From the first header to the client's open frame.
+//! The handshake, from the first protocol header to the client's `open` frame.
 
 use phalanx_amqp10_wire::{Error, Open, SaslCode, SaslInit, Symbol};
 use phalanx_gateway::{Caller, Credentials, LoginError, LoginOrigin, Peer};

@@ -31,9 +31,10 @@ pub const CONNECTIONS_MAX: usize = 16_384;
 
 /// A gateway as its ports see it.
 pub struct Endpoint {
-    /// Its name in logs.
+    /// The protocol's name in logs.
     pub protocol: &'static str,
-    /// Its mechanisms of SASL are those that prove nothing. PLAIN and EXTERNAL are added.
+    /// The connection settings. They list only the SASL mechanisms that do not authenticate; PLAIN and
+    /// EXTERNAL are added.
     pub settings: Settings,
     /// Whether clients get in without a proof, in spite of access rules.
     pub allows_anonymous: bool,
@@ -43,7 +44,7 @@ pub struct Endpoint {
     pub service: Arc<dyn Service>,
     /// `None`: it serves all clients that no other gateway claims.
     pub claim: Option<Arc<dyn Claim>>,
-    /// For connections that speak HTTP and ask for no WebSocket.
+    /// The handler for HTTP connections that do not upgrade to WebSocket.
     pub http: Option<HttpHandler>,
 }
 
@@ -64,8 +65,8 @@ pub trait Claim: Send + Sync {
     /// `mechanism` is empty without SASL.
     fn claims_open(&self, mechanism: &str, open: &Open) -> bool;
 
-    /// Only asked if the client has not logged in and desires no capability: it relies on nothing that the
-    /// other gateway has told it.
+    /// Whether the gateway claims a connection by its first link. Only called if the client has not logged in
+    /// and desires no capability, so that it relies on nothing that the other gateway has told it.
     fn claims_first_link(&self, attach: &Attach) -> bool;
 }
 
@@ -126,7 +127,7 @@ fn own_properties() -> Map {
     Map::new().with(Value::symbol("product"), "Phalanx")
 }
 
-/// After this error, clients connect again.
+/// Returns the error that makes clients reconnect.
 pub fn forced(reason: impl Into<String>) -> Error {
     Error::new(condition::CONNECTION_FORCED, reason.into())
 }

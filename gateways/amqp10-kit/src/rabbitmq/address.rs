@@ -35,7 +35,7 @@ impl Address {
         }))
     }
 
-    /// These forms escape only the slash.
+    /// Parses a v1 address. These formats escape only the slash.
     pub fn parse_v1(text: &str) -> Option<Self> {
         let plain = |segment: &str| segment.replace("%2F", "/");
         Some(match text.splitn(5, '/').collect::<Vec<_>>()[..] {

@@ -1,7 +1,7 @@
 //! What the gateway for AMQP 0-9-1 offers to clients of AMQP 1.0: its users, exchanges and queues.
 //!
-//! It implements these traits, so both protocols share one router, one check of permissions and one way into
-//! the queues. Messages are passed as [`jms::to_native`](crate::message::jms::to_native) makes them.
+//! It implements these traits, so both protocols share one router, one check of permissions and one publish
+//! path. Messages are passed as [`jms::to_native`](crate::message::jms::to_native) makes them.
 
 mod address;
 mod listing;
@@ -55,7 +55,7 @@ pub trait Broker: Send + Sync {
     /// What RabbitMQ's clients look for in the open frame.
     fn properties(&self) -> Map;
 
-    /// Without it, a receiver that asks for direct reply-to gets a temporary queue.
+    /// Whether direct reply-to is available. If not, a receiver that asks for it gets a temporary queue.
     fn offers_direct_reply_to(&self) -> bool;
 
     fn log_in<'a>(
@@ -73,15 +73,17 @@ pub trait Broker: Send + Sync {
     fn open<'a>(&'a self, login: Login, namespace: &'a str) -> Response<'a, Arc<dyn Session>>;
 }
 
-/// One connection in a virtual host. Each call checks the caller's rights.
+/// One connection in a virtual host. Each call checks the caller's permissions.
 pub trait Session: Send + Sync {
-    /// Only for what a gateway has checked: for a caller with a permission, the cluster relies on that.
+    /// The session's client. Use it only for operations that the gateway has authorized: for a caller with a
+    /// RabbitMQ permission, the cluster relies on that check.
     fn client(&self) -> &Client;
 
     /// `is_durable` is for a queue that the address declares.
     fn attach_sender<'a>(&'a self, address: &'a Address, is_durable: bool) -> Response<'a, ()>;
 
-    /// Routes a message, and returns when it has its place in the order. Answers the transfer in any case.
+    /// Routes a message, and returns when it has its place in the order. The transfer gets its outcome in any
+    /// case.
     fn publish<'a>(
         &'a self,
         address: &'a Address,
@@ -107,7 +109,7 @@ pub trait Session: Send + Sync {
     /// Changes a delivery into what RabbitMQ would deliver.
     fn convert(&self, queue: &str, stored: &Message, delivery: &mut AmqpMessage);
 
-    /// Answers a request to `/management`.
+    /// Responds to a request to `/management`.
     fn manage(&self, request: AmqpMessage) -> BoxFuture<'_, AmqpMessage>;
 
     /// Resolves when the caller may no longer use the virtual host, or read `queue`.

@@ -1,7 +1,7 @@
-//! The returns that RabbitMQ 4.3 does not count towards the delivery limit (see its `rabbit_fifo.erl`).
+//! The requeues that RabbitMQ 4.3 does not count towards the delivery limit (see its `rabbit_fifo.erl`).
 //!
-//! They are releases, which leave no trace in the queue. So a header counts them, and tells the next
-//! consumer that the message was delivered before.
+//! They are implemented as releases, which leave no trace in the queue. So a header counts them, and tells
+//! the next consumer that the message was delivered before.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Links on which clients send. Each transfer is answered when it is on disk on a majority.
+//! Links on which clients send. Each transfer is accepted once it is on disk on a majority.
 
 mod pending;
 mod pipeline;
@@ -18,21 +18,23 @@ pub use pipeline::Transfers;
 #[derive(Clone)]
 pub struct Intake {
     pub publisher: Publisher,
-    /// For encoded messages that wait in their lanes.
+    /// Memory for encoded messages that wait in their lanes.
     pub memory: MemoryPool,
     /// Counts the messages that are stored.
     pub sent: IntCounter,
     pub recovery: Recovery,
 }
 
-/// What the clients of a gateway do by themselves after a failure.
+/// What the clients of a gateway do on their own after a failure.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Recovery {
-    /// They retry a send after a timeout, know the condition for an unknown outcome, and attach a lost link
-    /// again. So a transfer that waits for long is rejected: it would be stored beside its retries.
+    /// Clients retry a send after a timeout, know the error condition for an unknown outcome, and reattach a
+    /// lost link. So a transfer that waits too long is rejected: it would be stored in addition to its
+    /// retries.
     Retry,
-    /// They only replace a lost connection, and take `rejected` to mean that nothing was stored. So transfers
-    /// wait, and a passing condition that no outcome can tell closes the connection, not just the link.
+    /// Clients only replace a lost connection, and take `rejected` to mean that nothing was stored. So
+    /// transfers wait, and a transient failure that no outcome can express closes the connection, not just
+    /// the link.
     Reconnect,
 }
 
@@ -45,7 +47,7 @@ pub fn refuse(link: &LinkHandle, transfer: &Incoming, error: Error) {
     }
 }
 
-/// The answer to a transfer or disposition that a transaction has taken.
+/// The response to a transfer or disposition that a transaction has taken.
 pub fn provisional(txn_id: &[u8], outcome: DeliveryState) -> DeliveryState {
     // The discharge waits until the frame's own id is dropped.
     DeliveryState::Transactional { txn_id: Bytes::copy_from_slice(txn_id), outcome: Some(Box::new(outcome)) }

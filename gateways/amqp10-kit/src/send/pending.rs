@@ -1,4 +1,4 @@
-//! One transfer, from its arrival to its answer.
+//! One transfer, from its arrival to its disposition.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,13 +14,13 @@ use super::{Recovery, provisional};
 use crate::connection::{Incoming, OnPath, Path, Turn};
 use crate::{Condition, Error};
 
-/// With [`Recovery::Retry`], how long a transfer may wait for its queue. The SDKs wait for 60 s.
+/// How long a transfer may wait for its queue with [`Recovery::Retry`]. The SDKs time out after 60 s.
 const WAIT_MAX: Duration = Duration::from_secs(30);
-/// What a transfer, and each of its messages, takes beside the encoded bytes.
+/// What a transfer, and each of its messages, takes in addition to the encoded bytes.
 const TRANSFER_OVERHEAD_BYTES: usize = 512;
 const MESSAGE_OVERHEAD_BYTES: usize = 128;
 
-/// A transfer that is not answered yet. Its link does not finish before this is dropped.
+/// A transfer that has no outcome yet. Its link does not finish before this is dropped.
 pub struct PendingTransfer {
     pub transfer: Incoming,
     pub if_unroutable: IfUnroutable,
@@ -30,15 +30,15 @@ pub struct PendingTransfer {
     number: u64,
     message_count: u64,
     on_path: Option<OnPath>,
-    /// In the pools of the link and of the gateway.
+    /// The transfer's reservations in the pools of the link and of the gateway.
     memory: Option<[Reservation; 2]>,
     pipeline: Arc<Pipeline>,
 }
 
-/// The answer to a transfer that has no queue.
+/// The response to a transfer that has no queue.
 pub enum IfUnroutable {
     Release,
-    /// The link is attached to one queue, and ends with it. The error of the detach is the only answer,
+    /// The link is attached to one queue, and ends with it. The error of the detach is the only response,
     /// because RabbitMQ's client for Go reports no error for a transfer that has an outcome.
     EndLink,
     /// The queue of this name is not found.
@@ -78,7 +78,7 @@ impl PendingTransfer {
         self.wait_for_path(turn, &path).await;
     }
 
-    /// The same for a transfer that takes another path.
+    /// Waits for the turn of a transfer that takes another path.
     pub async fn wait_for_path(&mut self, turn: &Turn, path: &Path) {
         self.on_path = Some(turn.enter(path).await);
     }
@@ -108,14 +108,14 @@ impl PendingTransfer {
         }
     }
 
-    /// The publication that answers the transfer.
+    /// Returns the publication that gives the transfer its outcome.
     pub fn into_publication(mut self) -> Arc<Publication> {
         self.transfer.payload = Bytes::new();
         Publication::atomic(self)
     }
 
-    /// The same for a transfer that may have no route. The sender of a settled one does not learn that it is
-    /// released, so that one counts in `unrouted`.
+    /// Returns the publication that settles a transfer which may have no route. The sender of a pre-settled
+    /// transfer does not learn that it was released, so such a transfer is counted in `unrouted`.
     pub fn into_routed_publication(mut self, unrouted: &Arc<UnroutedBooks>) -> Arc<Publication> {
         if !self.transfer.settled || !matches!(self.if_unroutable, IfUnroutable::Release) {
             return self.into_publication();
@@ -124,7 +124,7 @@ impl PendingTransfer {
         Publication::atomic(unrouted.before(self))
     }
 
-    /// Answers a transfer that is in no lane. In a transaction, the outcome holds if that commits.
+    /// Gives a transfer that is in no lane its outcome. In a transaction, the outcome holds if that commits.
     pub fn answer(self, outcome: Result<DeliveryState, Error>) {
         let state = match (outcome, self.txn_id()) {
             (Err(error), _) => return self.refuse(error),

@@ -1,4 +1,4 @@
-//! The transfers of one link, from its first credit to its last answer.
+//! The transfers of one link, from the first credit to the last disposition.
 
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -25,7 +25,7 @@ pub struct Transfers<'a> {
     all_answered: oneshot::Receiver<Infallible>,
 }
 
-/// What all transfers of a link share. It is dropped when the link has ended, and all are answered.
+/// What all transfers of a link share. It is dropped when the link has ended, and all have their outcomes.
 pub(super) struct Pipeline {
     pub(super) link: LinkHandle,
     pub(super) intake: Intake,
@@ -39,7 +39,7 @@ pub(super) struct Pipeline {
 }
 
 impl<'a> Transfers<'a> {
-    /// For a link that has no credit yet, after [`Link::accept_ordered`].
+    /// Starts the pipeline of a link that has no credit yet. Call this after [`Link::accept_ordered`].
     pub fn new(link: &'a Link, intake: &Intake, sender: Sender) -> Self {
         let (in_use, all_answered) = oneshot::channel();
         let pipeline = Pipeline {
@@ -76,8 +76,8 @@ impl<'a> Transfers<'a> {
         }))
     }
 
-    /// Waits until all transfers are answered. A client may detach right behind its last one, and take the
-    /// response to mean that all are stored.
+    /// Waits until all transfers have their outcomes. A client may detach right after its last one, and take
+    /// the response to mean that all are stored.
     pub async fn finish(self) {
         drop(self.pipeline);
         let _ = self.all_answered.await;

@@ -32,7 +32,8 @@ pub fn translate(selector: &str, promotes_floats: bool) -> Translated<String> {
     super::translate(selector, &Jms { promotes_floats, has_priority_header: false }, whole_condition)
 }
 
-/// As [`translate`], for an entity of Service Bus, where a message may have its priority in a header.
+/// Translates a selector like [`translate`], for a Service Bus entity, where a message may have its priority
+/// in a header.
 pub fn translate_for_entity(selector: &str, promotes_floats: bool) -> Translated<String> {
     let by_field = translate(selector, promotes_floats)?;
     let dialect = Jms { promotes_floats, has_priority_header: true };
@@ -158,7 +159,7 @@ pub(super) fn number(text: &str, promotes_floats: bool) -> Translated<Operand> {
     constant.map(Operand::Number).ok_or_else(|| format!("{text} is not a long or a double"))
 }
 
-/// The texts that a message may have for an id: as it is written, and what that spelling stands for.
+/// The strings that a message may have for an id: as it is written, and what that spelling stands for.
 pub(super) fn stored_ids(written: Operand) -> impl Iterator<Item = Operand> {
     let decoded = if let Operand::Text(text) = &written { decode_id(text) } else { None };
     decoded.map(Operand::Text).into_iter().chain([written])

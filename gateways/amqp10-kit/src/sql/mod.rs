@@ -45,7 +45,8 @@ pub trait Dialect {
     }
 }
 
-/// Only what follows a `)` tells which of the two it should have enclosed.
+/// A parsed condition or operand. Only what follows a `)` shows which of the two the parentheses should have
+/// enclosed.
 enum Part {
     Condition(Condition),
     Operand(Operand),
@@ -117,7 +118,8 @@ impl<'a> Translator<'a> {
         if self.takes(wanted)? { Ok(()) } else { Err(format!("expected {wanted}")) }
     }
 
-    /// Without a `(` behind it, the name of a function is that of a property.
+    /// Consumes the start of a function call. Without a following `(`, the function's name is a property
+    /// name.
     pub fn takes_call(&mut self, function: &str) -> Translated<bool> {
         Ok(self.rest.trim_start().starts_with('(') && self.takes(function)? && self.takes("(")?)
     }

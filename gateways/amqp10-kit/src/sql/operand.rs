@@ -1,11 +1,11 @@
-//! Constants, names and arithmetic. Operators bind alike in both languages.
+//! Constants, names and arithmetic. Operators have the same precedence in both languages.
 
 use phalanx_gateway::quote::filter_string;
 
 use super::tokens::Token;
 use super::{Part, Translated, Translator, jms};
 
-/// Filters calculate with so many decimal digits.
+/// Filters calculate with this many decimal digits.
 pub const DIGITS_MAX: usize = 28;
 const KEYWORDS: [&str; 10] = ["AND", "OR", "NOT", "IN", "IS", "LIKE", "ESCAPE", "NULL", "TRUE", "FALSE"];
 
@@ -50,7 +50,8 @@ pub fn fraction(text: &str) -> Option<String> {
     double(text).filter(|number| number.bytes().filter(u8::is_ascii_digit).count() <= DIGITS_MAX)
 }
 
-/// As [`fraction`], of any length. Without `use doubles`, filters can only compare with a long one.
+/// Converts a number like [`fraction`], but of any length. Without `use doubles`, a filter can use such a
+/// long number only in comparisons.
 pub(super) fn double(text: &str) -> Option<String> {
     // The digits are those that a message's double has in its header.
     let number = text.parse::<f64>().ok().filter(|number| number.is_finite())?.to_string();

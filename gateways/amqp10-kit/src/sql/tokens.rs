@@ -1,4 +1,4 @@
-//! Cuts SQL into tokens.
+//! The SQL tokenizer.
 
 /// Longer ones first.
 const SIGNS: [&str; 17] =
@@ -12,7 +12,7 @@ pub enum Token<'a> {
     Name(String),
     Text(String),
     Number(&'a str),
-    /// Without its `@`.
+    /// The name of a parameter, without its `@`.
     Parameter(&'a str),
     Sign(&'static str),
     End,

@@ -1,4 +1,4 @@
-//! Commits the steps of a transaction, without those that have ended with their queues.
+//! Commits the steps of a transaction, omitting those whose queues have been deleted.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

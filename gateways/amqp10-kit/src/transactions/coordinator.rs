@@ -31,7 +31,7 @@ struct Coordinator<'a> {
     /// Declared on this link, and not discharged.
     declared: BTreeSet<Bytes>,
     discharges: FuturesUnordered<BoxFuture<'a, ()>>,
-    /// At most one round at a time.
+    /// The renewals in progress. At most one round runs at a time.
     renewals: FuturesUnordered<BoxFuture<'a, ()>>,
 }
 

@@ -1,4 +1,4 @@
-//! A known `_AMQ_DUPL_ID` rolls back its whole transaction, as in Artemis (`checkDuplicateID` in
+//! A duplicate `_AMQ_DUPL_ID` rolls back its whole transaction, as in Artemis (`checkDuplicateID` in
 //! `PostOfficeImpl.java`). So does a duplicate in a queue of RabbitMQ. Service Bus only drops its duplicates.
 
 use std::collections::BTreeSet;

@@ -1,9 +1,9 @@
 //! Local transactions of AMQP. The gateway collects their steps, and commits them with one `Transact`. Until
-//! then the cluster knows nothing of them, so a rollback, or the death of the gateway, has nothing to undo.
+//! then the cluster knows nothing of them, so a rollback, or a crash of the gateway, has nothing to undo.
 //!
 //! Each link has its own task, so a discharge could overtake steps that the client sent before it. Therefore
 //! the connection [tracks](Transactions::track) each frame that names a transaction, in the order of arrival.
-//! A commit waits until all of them are dealt with, and fails unless each was enlisted.
+//! A commit waits until all of them are processed, and fails unless each was enlisted.
 
 mod commit;
 mod coordinator;
@@ -35,12 +35,12 @@ pub type ClientFor<'a> = &'a (dyn Fn(Vec<(AccessAction, &str)>) -> Client + Sync
 
 /// What a gateway allows each of its transactions, and what counts them.
 pub struct TransactionSettings<'a> {
-    /// From the declare to the discharge.
+    /// Longest time from the declare to the discharge.
     pub duration_max: Option<Duration>,
     pub step_count_max: usize,
-    /// With 1 KiB added for each step.
+    /// Size limit for transactions, bytes. Each step counts 1 KiB extra.
     pub bytes_max: usize,
-    /// Of all connections.
+    /// The memory pool that the transactions of all connections share.
     pub memory: &'a MemoryPool,
     pub sent: &'a IntCounter,
     pub is_logged_in: LoginCheck<'a>,
@@ -48,8 +48,8 @@ pub struct TransactionSettings<'a> {
     pub client_for: Option<ClientFor<'a>>,
     /// A larger commit takes several calls.
     pub request_bytes_max: usize,
-    /// With it, a commit finds the queues that were deleted meanwhile, and leaves out the steps that have
-    /// ended with them. `None`: such a queue fails the commit.
+    /// A client with which a commit finds the queues that were deleted meanwhile, so that it can omit their
+    /// steps. `None`: such a queue fails the commit.
     pub observer: Option<Client>,
     /// Counts the sends that were left out in this way.
     pub unrouted: Option<Arc<UnroutedBooks>>,

@@ -25,7 +25,8 @@ const OPEN_COUNT_MAX: usize = 1_024;
 #[derive(Default)]
 pub struct Transactions {
     open: Mutex<BTreeMap<Bytes, OpenTransaction>>,
-    /// Its size follows from the settings, which the first declare brings.
+    /// The connection's pool for transactions. Its size comes from the settings that the first declare
+    /// supplies.
     memory: OnceLock<MemoryPool>,
 }
 
@@ -35,7 +36,7 @@ struct OpenTransaction {
     held: HeldLeases,
     /// The error is why it can only roll back.
     work: Result<Work, Error>,
-    /// Why the first step was refused. Many clients do not wait for the answers to their steps.
+    /// Why the first step was refused. Many clients do not wait for the responses to their steps.
     refusal: Option<Error>,
     /// Frames that named it, and were not enlisted so far.
     outstanding_count: usize,

@@ -13,7 +13,7 @@ use crate::connection::LinkHandle;
 use crate::delivery::Settlement;
 use crate::{Condition, Error};
 
-/// What a step counts beside its content, bytes.
+/// What a step counts in addition to its content, bytes.
 const STEP_OVERHEAD_BYTES: usize = 1_024;
 
 pub enum Step {
@@ -47,13 +47,13 @@ pub struct SettleStep {
 }
 
 pub(super) struct Work {
-    /// Of the first step. The commit is made in its caller's name.
+    /// The client and caller of the first step, in whose name the commit is made.
     committer: Option<(Client, Caller)>,
     pub(super) steps: Vec<Step>,
     queues: BTreeSet<String>,
     /// The position of each settlement among the steps, by consumer and token.
     settled: BTreeMap<(Id, u64), usize>,
-    /// In the pools of the connection and of the gateway.
+    /// The transaction's reservations in the pools of the connection and of the gateway.
     memory: [Reservation; 2],
     step_count_max: usize,
     bytes_max: usize,
@@ -121,7 +121,7 @@ impl Work {
         self.committer.as_ref().map(|(_, caller)| caller)
     }
 
-    /// Only the commit may follow.
+    /// Drops the settlements of a consumer. Only the commit may follow this call.
     pub(super) fn drop_settlements_of(&mut self, consumer: Id) {
         self.steps.retain(|step| !matches!(step, Step::Settle(settle) if settle.consumer == consumer));
     }

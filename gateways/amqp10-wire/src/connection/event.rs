@@ -1,4 +1,4 @@
-//! What a connection tells its user, and how links and deliveries are named.
+//! The events that a connection reports to its user, and the identifiers of links and deliveries.
 
 use bytes::Bytes;
 
@@ -20,9 +20,10 @@ pub enum Event {
         delivery: Delivery,
         message_format: u32,
         settled: bool,
-        /// Only ever `Transactional`, without an outcome.
+        /// The transfer's state. If present, it is `Transactional` without an outcome.
         state: Option<DeliveryState>,
-        /// It can keep the whole buffer alive that it was read into. Copy what is kept for long.
+        /// The encoded message. It can keep the whole read buffer alive, so copy anything that is kept for
+        /// long.
         payload: Bytes,
     },
     /// The peer's outcome for one outgoing delivery. Call `settle` with what became of it.

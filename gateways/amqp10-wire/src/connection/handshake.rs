@@ -1,4 +1,4 @@
-//! From the first byte to the open: protocol headers (section 2.2) and SASL (section 5.3).
+//! The handshake up to `open`: protocol headers (section 2.2) and SASL (section 5.3).
 
 use bytes::Buf;
 
@@ -10,7 +10,7 @@ use crate::{
     SaslOutcome, condition,
 };
 
-/// Until `Opened`, what the connection waits for.
+/// What the connection is waiting for during the handshake, until `Opened`.
 #[derive(PartialEq)]
 pub(super) enum Phase {
     Header {
@@ -21,10 +21,10 @@ pub(super) enum Phase {
     SaslResponse {
         hostname: Option<String>,
     },
-    /// The call of `answer_sasl`.
+    /// Waiting for the call of `answer_sasl`.
     Authenticating,
     Open,
-    /// The call of `answer_open`.
+    /// Waiting for the call of `answer_open`.
     Opening,
     Opened,
     Closed,

@@ -1,6 +1,6 @@
 //! Idle time-outs in both directions (section 2.4.5).
 //!
-//! Frames only set flags, and `tick` turns them into times. So no frame needs a look at a clock.
+//! Frames only set flags, and `tick` turns them into times. So no frame needs to read a clock.
 
 use std::mem;
 

@@ -1,4 +1,4 @@
-//! Links: attach, flow and detach (section 2.6). The user decides when an attach or a detach is answered.
+//! Links: attach, flow and detach (section 2.6). The user decides when to respond to an attach or a detach.
 //!
 //! Links are not resumed: the response has no unsettled map, which tells the peer that nothing is known.
 

@@ -1,7 +1,8 @@
-//! The server's end of a connection, with its sessions and links (sections 2.4 to 2.6).
+//! The server side of a connection, with its sessions and links (sections 2.4 to 2.6).
 //!
-//! The peer begins everything. What needs no decision is answered here; the rest is an [`Event`].
-//! A peer that breaks the protocol loses the connection. One that breaks a limit loses a delivery or a link.
+//! The peer initiates everything. Frames that need no decision get their response here; the rest become an
+//! [`Event`]. A peer that violates the protocol loses the connection. A peer that exceeds a limit loses a
+//! delivery or a link.
 
 mod event;
 mod settings;
@@ -49,10 +50,10 @@ pub struct Connection {
     /// The disposition whose events are being given out.
     disposition: Option<DispositionCursor>,
     heartbeat: Heartbeat,
-    /// From the peer's channel to this end's.
+    /// Maps the peer's channel numbers to local ones.
     channels: BTreeMap<u16, u16>,
     free_channels: NumberPool,
-    /// By this end's channel.
+    /// The sessions, keyed by local channel number.
     sessions: BTreeMap<u16, Session>,
     links: BTreeMap<LinkId, Box<Link>>,
     next_link_serial: u64,

@@ -1,4 +1,4 @@
-//! The bytes for the peer. No frame in them is larger than the peer allows.
+//! The output buffer. No frame in it exceeds the peer's `max-frame-size`.
 
 use bytes::{Bytes, BytesMut};
 
@@ -7,7 +7,7 @@ use crate::{Close, DeliveryState, Detach, Disposition, Error, Frame, Performativ
 
 /// Enough for a frame header and a transfer with every field that this end sets.
 const TRANSFER_OVERHEAD_BYTES: usize = 80;
-/// With texts of this length, an error fits the smallest frame.
+/// Length of an error's strings at which it fits into the smallest frame.
 const BRIEF_TEXT_BYTES: usize = 200;
 /// A larger buffer goes with its bytes, so that a connection that is idle after a burst holds little.
 const KEPT_CAPACITY_BYTES_MAX: usize = 16 * 1024;
@@ -136,7 +136,7 @@ impl Output {
     }
 }
 
-/// The error with its texts cut, and without its info.
+/// The error with its strings cut, and without its info.
 pub(super) fn brief(error: &Error) -> Error {
     let cut = |text: &str| text[..text.floor_char_boundary(BRIEF_TEXT_BYTES)].to_owned();
     Error::new(cut(&error.condition), cut(&error.description))

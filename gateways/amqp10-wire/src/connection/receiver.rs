@@ -28,7 +28,7 @@ struct IncomingMessage {
     txn_id: Option<Bytes>,
     /// Bytes that have come.
     size: usize,
-    /// Those bytes. Once the message is over a limit, it is empty, and the rest is skipped.
+    /// The bytes received so far. Once the message exceeds a limit, this is emptied and the rest is skipped.
     kept: Vec<u8>,
 }
 

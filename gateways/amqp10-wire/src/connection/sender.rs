@@ -1,7 +1,7 @@
 //! Links on which this end sends: credit, drain, and waiting for the session's window (section 2.6.7).
 //!
 //! A message gets its delivery id and uses its credit when its first frame is written. So ids have no gaps
-//! when a link ends while messages wait, and credit that the peer takes back is respected.
+//! when a link ends while messages wait, and credit that the peer revokes is respected.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -40,7 +40,7 @@ struct OutgoingMessage {
     settled: bool,
     /// What is not written yet.
     payload: Bytes,
-    /// Its part of [`Usage::waiting_bytes`].
+    /// The message's share of [`Usage::waiting_bytes`].
     counted_bytes: usize,
 }
 
@@ -169,7 +169,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Lets a link send until the peer's detach is answered: for messages that cannot be taken back.
+    /// Lets a link send until the response to the peer's detach, for messages that cannot be taken back.
     pub fn linger(&mut self, link: LinkId) {
         if let Some(link) = self.links.get_mut(&link) {
             link.lingers = true;

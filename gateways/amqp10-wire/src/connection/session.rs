@@ -17,7 +17,7 @@ const OUTGOING_WINDOW_FRAMES: u32 = i32::MAX as u32;
 pub(super) struct Session {
     /// This end's channel.
     pub(super) channel: u16,
-    /// By the peer's handle.
+    /// The link handles in use, keyed by the peer's handle.
     pub(super) handles: BTreeMap<u32, HandleUse>,
     pub(super) free_handles: NumberPool,
     pub(super) next_outgoing_id: u32,

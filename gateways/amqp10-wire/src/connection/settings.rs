@@ -5,7 +5,7 @@ use crate::{Map, Symbol};
 #[derive(Clone, Debug, PartialEq)]
 pub struct Settings {
     pub container_id: String,
-    /// Those that need one message from the client, most preferred first.
+    /// The SASL mechanisms to offer, most preferred first. Each must need only one message from the client.
     pub sasl_mechanisms: Vec<Symbol>,
     /// Whether a client that skips SASL is turned away.
     pub sasl_required: bool,

@@ -16,7 +16,7 @@ pub enum DeliveryState {
     },
     Accepted,
     Rejected(Option<Error>),
-    /// Not processed, and not to be counted as an attempt.
+    /// The message was not processed, and the delivery does not count as an attempt.
     Released,
     Modified {
         delivery_failed: bool,

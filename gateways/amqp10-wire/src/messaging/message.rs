@@ -78,12 +78,13 @@ impl Message {
         Self::decode_at_most(payload, ELEMENT_COUNT_MAX)
     }
 
-    /// With a lower limit, for a caller that keeps many messages: one byte can become a whole [`Value`].
+    /// Decodes with a lower element limit, for a caller that keeps many messages: one byte can become a whole
+    /// [`Value`].
     pub fn decode_at_most(payload: &Bytes, element_count_max: usize) -> Result<Self, DecodeError> {
         Self::decode_sections(payload, element_count_max).map(|(message, _)| message)
     }
 
-    /// Also returns the sections of the body as they came.
+    /// Decodes a message, and also returns its body sections as they were encoded.
     pub fn decode_keeping_body(payload: &Bytes) -> Result<(Self, Bytes), DecodeError> {
         Self::decode_sections(payload, ELEMENT_COUNT_MAX)
             .map(|(message, body)| (message, payload.slice(body)))

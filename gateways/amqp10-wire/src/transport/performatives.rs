@@ -1,4 +1,4 @@
-//! The performatives (section 2.7), but for attach.
+//! The performatives (section 2.7), except `attach`.
 
 use bytes::Bytes;
 
@@ -88,7 +88,7 @@ composite! {
     /// Ends a link.
     Detach = DETACH {
         handle: u32,
-        /// Without it, a durable terminus lives on.
+        /// Whether the link is closed rather than only detached. If not, a durable terminus lives on.
         closed: bool,
         error: Option<Error>,
     }

@@ -1,7 +1,8 @@
-//! From bytes to values.
+//! The decoder of AMQP values.
 //!
-//! No size or count is trusted. A size must lie within the value around it. A count is paid from a budget
-//! that the input's length sets, before anything is allocated. So time and memory are linear in the input.
+//! No size or count is trusted. A size must fit within the enclosing value. Before anything is allocated, a
+//! count is charged to a budget that is proportional to the input's length. So time and memory are linear in
+//! the input.
 
 use std::ops::Range;
 

@@ -1,4 +1,5 @@
-//! From values to bytes, in the shortest encoding. Elements of an array share the widest one.
+//! The encoder of AMQP values, which picks the shortest encoding. The elements of an array share the widest
+//! one.
 
 use bytes::{BufMut, Bytes, BytesMut};
 

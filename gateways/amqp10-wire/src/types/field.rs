@@ -1,4 +1,5 @@
-//! The Rust types of fields. Reading takes any type that has the same meaning; writing is exact.
+//! The Rust types of composite fields. Decoding accepts any AMQP type with the same meaning; encoding uses
+//! the exact type.
 
 use bytes::{BufMut, Bytes, BytesMut};
 

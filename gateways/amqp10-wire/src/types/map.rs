@@ -2,7 +2,7 @@
 
 use crate::Value;
 
-/// Entries in the order of the wire. Look-ups are linear, and decoding does not look for repeated keys.
+/// Entries in wire order. Look-ups are linear, and decoding does not check for duplicate keys.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Map(pub Vec<(Value, Value)>);
 

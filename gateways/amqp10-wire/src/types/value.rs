@@ -26,7 +26,7 @@ pub enum Value {
     Char(char),
     /// Milliseconds since the Unix epoch.
     Timestamp(i64),
-    /// In the byte order of RFC 4122.
+    /// A UUID in the byte order of RFC 4122.
     Uuid([u8; 16]),
     /// A decoded one shares the memory of its input.
     Binary(Bytes),
@@ -41,7 +41,8 @@ pub enum Value {
 /// Elements of one type. An array that has an element of another type is encoded as a list.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Array {
-    /// Those of every element, outermost first. A copy in each element would multiply the input's size.
+    /// The descriptors that all elements share, outermost first. A copy in each element would multiply the
+    /// input's size.
     pub descriptors: Vec<Value>,
     pub element_type: Type,
     pub elements: Vec<Value>,

@@ -1,4 +1,4 @@
-//! What the source or the target of a link stands for, and whether the caller may use it.
+//! Resolves the source or target of a link to a node, and checks that the caller may use it.
 
 mod ibm;
 mod service_bus;
@@ -29,7 +29,7 @@ const UNCREATED_PREFIXES: [&str; 5] = ["~", "/", "$", "amq.", "amqp."];
 pub(crate) struct ConnectionNodes {
     /// Unique in the cluster.
     pub(crate) id: String,
-    /// See [`crate::subscriptions::publisher_mark`].
+    /// The connection's mark for `noLocal`: see [`crate::subscriptions::publisher_mark`].
     pub(crate) publisher_mark: OnceLock<Bytes>,
     owner: tokio::sync::Mutex<Option<temporary::Owner>>,
 }
@@ -44,7 +44,7 @@ pub(crate) fn random_id() -> String {
     format!("{:016x}", rand::random::<u64>())
 }
 
-/// See [`names::client_for`]. Only for names that a source or a target has given.
+/// Chooses a client as [`names::client_for`] does. Use it only for names that come from a source or a target.
 pub(crate) fn client_for<'a>(
     scope: &Scope,
     uses: impl IntoIterator<Item = (AccessAction, &'a str)>,
@@ -55,7 +55,7 @@ pub(crate) fn client_for<'a>(
     names::client_for(&scope.state.callers, &scope.caller, &scope.namespace, uses)
 }
 
-/// Here and in the checks below, `Subscribe` stands for the right of a link whose source is a topic.
+/// Here and in the checks below, `Subscribe` stands for the permission of a link whose source is a topic.
 pub(crate) fn allows(scope: &phalanx_gateway::Scope, action: AccessAction, name: &str) -> bool {
     // One right may replace the other between the two questions, and a wrong refusal would drop a message.
     (0..2).any(|_| scope.allows(action_of_link(scope, action, name), name))
@@ -65,13 +65,14 @@ fn action_of_link(scope: &phalanx_gateway::Scope, action: AccessAction, name: &s
     if action == AccessAction::Subscribe { deciding_action(scope, name) } else { action }
 }
 
-/// Only a refusal goes into the audit log.
+/// Checks a permission. Only a denial is recorded in the audit log.
 pub(crate) fn require(scope: &Scope, action: AccessAction, name: &str) -> Result<(), Error> {
     let action = action_of_link(scope, action, name);
     if scope.allows(action, name) { Ok(()) } else { Ok(scope.require(action, name, OPERATION)?) }
 }
 
-/// As [`require`], and ends the link when the right is lost. The cluster does that only for its own checks.
+/// Checks a permission like [`require`], and ends the link when the permission is lost. The cluster does that
+/// only for its own checks.
 pub(crate) fn require_while_attached(
     scope: &Scope,
     link: &Link,
@@ -83,7 +84,7 @@ pub(crate) fn require_while_attached(
     Ok(())
 }
 
-/// Ends the link when the caller loses a right. Unless it `is_granted`, the caller has to gain it first.
+/// Ends the link when the caller loses a permission. Unless it `is_granted`, the caller has to gain it first.
 pub(crate) fn end_on_withdrawal(
     scope: &Scope,
     link: &Link,
@@ -92,7 +93,9 @@ pub(crate) fn end_on_withdrawal(
     is_granted: bool,
 ) {
     if scope.caller.name.is_some() {
-        let (scope, link, name) = (scope.clone(), link.handle(), name.to_owned());
+        let scope = scope.clone();
+        let link = link.handle();
+        let name = name.to_owned();
         tokio::spawn(async move {
             let withdrawn = async {
                 if !is_granted {

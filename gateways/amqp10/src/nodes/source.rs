@@ -1,4 +1,4 @@
-//! What a receiver reads.
+//! Resolves the source of a client's receiver link.
 
 use phalanx_amqp10_wire::{Attach, Map, Source as Terminus};
 use phalanx_client::AccessAction;
@@ -23,7 +23,7 @@ pub(crate) struct Source {
     temporary: Option<TemporaryNode>,
 }
 
-/// Checks the caller's rights, subscribes if it is a topic, and completes the source of `reply`.
+/// Checks the caller's permissions, subscribes if it is a topic, and completes the source of `reply`.
 pub(crate) async fn source(scope: &Scope, link: &Link, reply: &mut Attach) -> Result<Source, Error> {
     let Some(terminus) = &mut reply.source else {
         rabbitmq::require_own_password(scope)?;
@@ -130,7 +130,8 @@ pub(super) async fn selector_for(
     Ok(format!("{options}{condition}"))
 }
 
-/// These links cannot lock a session of Service Bus, and Azure refuses them too.
+/// Rejects a Service Bus entity that requires sessions. These links cannot lock a session, and Azure rejects
+/// them too.
 async fn refuse_sessions(scope: &Scope, name: &str) -> Result<(), Error> {
     if scope.state.names.entity(&scope.namespace, name).await?.is_some_and(|entity| entity.requires_session) {
         let reason = format!("'{name}' requires sessions: a non-sessionful receiver cannot be created.");

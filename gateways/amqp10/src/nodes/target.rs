@@ -1,4 +1,4 @@
-//! Where the messages of a sender go.
+//! Resolves the target of a client's sender link.
 
 use std::sync::Arc;
 
@@ -41,7 +41,7 @@ enum Destination {
     RabbitMq(rabbitmq::Node),
 }
 
-/// Checks the caller's rights, and completes the target of `reply`.
+/// Checks the caller's permissions, and completes the target of `reply`.
 pub(crate) async fn target(scope: &Scope, link: &Link, reply: &mut Attach) -> Result<Target, Error> {
     let Some(AttachTarget::Target(terminus)) = &mut reply.target else {
         return Err(Error::argument("A sender needs a target."));

@@ -1,7 +1,7 @@
 //! Temporary queues and topics. Each ends with the link that created it.
 //!
 //! Those of a connection belong to an *owner*: an empty queue, on which the gateway keeps a consumer. If the
-//! gateway dies, the owner expires and takes them along.
+//! gateway crashes, the owner expires and they are deleted with it.
 
 use phalanx_client::{AccessAction, Annotations, QueueSettings};
 use phalanx_gateway::RESERVED_PREFIX;
@@ -67,7 +67,7 @@ impl TemporaryNode {
     }
 }
 
-/// Only the connection that created a temporary node receives from it.
+/// Checks that the connection created the temporary node, since no other may receive from it.
 pub(super) async fn require_creator(scope: &Scope, link: &Link, address: &str) -> Result<(), Error> {
     if address.starts_with(TEMPORARY_TOPIC_PREFIX) {
         let marker = scope.state.names.kind(&scope.namespace, &marker_of(address)).await?;

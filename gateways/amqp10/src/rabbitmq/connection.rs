@@ -1,4 +1,4 @@
-//! A connection enters its virtual host with the first link that needs it.
+//! The RabbitMQ side of a connection, which opens its virtual host with the first link that needs it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ const CLOSE_WAIT: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 pub(crate) struct HostConnection {
-    /// See [`Login::is_imported`].
+    /// Whether the login used a password imported from RabbitMQ: see [`Login::is_imported`].
     is_imported: bool,
     pub(super) session: OnceCell<Arc<dyn Session>>,
     opened: Notify,

@@ -15,7 +15,7 @@ const CREDIT: u32 = 64;
 const REQUEST_BYTES_MAX: u64 = 128 * 1024;
 const REQUEST_VALUE_COUNT_MAX: usize = 4096;
 
-/// With their names.
+/// The response links, with their names.
 pub(super) type ResponseLinks = Mutex<Vec<(String, LinkHandle)>>;
 
 pub(crate) fn is_addressed(attach: &Attach) -> bool {

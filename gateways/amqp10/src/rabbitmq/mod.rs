@@ -1,4 +1,4 @@
-//! RabbitMQ's addresses. The gateway for AMQP 0-9-1 of this process says what they mean.
+//! RabbitMQ's addresses. The AMQP 0-9-1 gateway in this process resolves them.
 
 mod connection;
 pub(crate) mod direct_reply;

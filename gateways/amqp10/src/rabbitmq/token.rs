@@ -12,7 +12,7 @@ pub(super) fn is_renewal(request: &Message) -> bool {
     })
 }
 
-/// After a refusal, the connection keeps the token that it has.
+/// Handles a token renewal. If the new token is rejected, the connection keeps its current one.
 pub(super) async fn respond(scope: &Scope, request: Message) -> Message {
     let (status, body) = match renew(scope, &request.body).await {
         Ok(()) => (StatusCode::NO_CONTENT, Value::Null),

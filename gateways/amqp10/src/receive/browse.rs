@@ -1,5 +1,5 @@
-//! A link that gets copies of the waiting messages, highest priority first. Those that arrive meanwhile
-//! follow in a round of their own.
+//! A queue browser: a link that gets copies of the waiting messages, highest priority first. Messages that
+//! arrive meanwhile follow in a later pass.
 
 use std::collections::VecDeque;
 use std::ops::Range;

@@ -1,4 +1,5 @@
-//! A link on which a client receives. Its messages are its own until it settles them, or until it ends.
+//! A link on which a client receives. Its messages stay leased until the client settles them or the link
+//! ends.
 
 mod browse;
 mod groups;
@@ -266,7 +267,7 @@ fn on_failure(link: &Link) -> Action {
     }
 }
 
-/// For a queue that existed when the link was attached.
+/// Converts an error of a queue that existed when the link was attached.
 fn source_error(error: ClientError) -> Error {
     if error.is_queue_missing() {
         return Error::new(Condition::ResourceDeleted, "The source of the link was deleted.");

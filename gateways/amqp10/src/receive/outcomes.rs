@@ -30,7 +30,7 @@ use crate::{Condition, Error, Scope, requeues, transactions};
 const UNDELIVERABLE_COUNT_MAX: usize = 16_384;
 /// All annotations that outcomes add to one message, encoded. A queue keeps 256 KiB of changes for each.
 const ANNOTATIONS_BYTES_MAX: usize = 255 * 1024;
-/// The same below [`LARGE_HEADERS_LEVEL`].
+/// Most bytes of annotations that outcomes may add to one message below [`LARGE_HEADERS_LEVEL`].
 const OLDER_ANNOTATIONS_BYTES_MAX: usize = 47 * 1024;
 /// The annotation that says why others are missing.
 const ANNOTATIONS_REFUSED: &str = "x-opt-annotations-refused";
@@ -42,7 +42,7 @@ pub(super) struct LinkOutcomes<'a> {
     leases: &'a Arc<Leases>,
     /// A return ends no other lease, which needs feature level 10.
     pub(super) keeps_leases: bool,
-    /// By sequence.
+    /// The sequences of the messages that are undeliverable on this link.
     undeliverable: Mutex<BTreeSet<u64>>,
     rejects: Rejects,
 }

@@ -1,6 +1,7 @@
-//! Artemis keeps a rejected message in its `DLQ`. A queue without a dead-letter queue would drop it, so it
-//! is parked. But parked messages take the room of senders, which rejected ones never do in Artemis. Beyond a
-//! share of that room they are moved on to the queue's own dead-letter queue, which has its access rules.
+//! Handles rejected messages, which Artemis keeps in its `DLQ`. A queue without a dead-letter queue would
+//! drop them, so they are parked. But parked messages use capacity that senders need, which rejected ones
+//! never do in Artemis. Beyond a share of that capacity they are moved to the queue's own dead-letter queue,
+//! which has the queue's access rules.
 
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ use crate::terminus::SourceQueue;
 
 /// How long a link remembers whether its queue has a dead-letter queue.
 const ANSWER_AGE_MAX: Duration = Duration::from_secs(1);
-/// Parked messages may fill one part in so many of their queue.
+/// Parked messages may fill their queue's capacity divided by this.
 const PARKED_SHARE_DIVISOR: u64 = 10;
 /// The limits of a queue that names none.
 const LENGTH_DEFAULT: u64 = 10_000_000;

@@ -1,4 +1,5 @@
-//! The tag of a delivery has all that its outcome needs. The connection keeps it, so no client can change it.
+//! The delivery tag, which holds everything needed to apply an outcome. The connection keeps it, so no client
+//! can forge it.
 
 use bytes::{Buf as _, Bytes};
 use phalanx_client::ReceivedMessage;

@@ -54,7 +54,8 @@ pub(super) fn admit(
     }
     let has_wildcards = topics::has_wildcards(topic);
     if has_wildcards || is_mq_light {
-        let (scope, topic) = (scope.clone(), topic.to_owned());
+        let scope = scope.clone();
+        let topic = topic.to_owned();
         queue.screen = Some(Arc::new(move |message: &mut Message| {
             let published =
                 if has_wildcards { topics::topic_string(&message.routing_key) } else { topic.clone() };

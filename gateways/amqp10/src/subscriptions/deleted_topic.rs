@@ -1,5 +1,5 @@
-//! Tells a subscriber that its topic was deleted. The subscription outlives it, but gets nothing new, also
-//! not from a later topic of that name. An attach that finds it empty replaces it.
+//! Tells a subscriber that its topic was deleted. The subscription outlives the topic, but gets no new
+//! messages, not even from a later topic of that name. An attach that finds it empty replaces it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,7 +55,8 @@ pub(super) fn watch(
     guard
 }
 
-/// A failed read counts as `false`, because the next check repeats it.
+/// Whether the subscription's topic is gone. A failed read counts as `false`, because the next check retries
+/// it.
 async fn has_lost_topic(client: &Client, name: &str, topic_uid: u64) -> bool {
     let found = client.admin().standalone_subscription(name).await;
     found.is_ok_and(|found| found.topic_uid == topic_uid && found.topic.is_none())

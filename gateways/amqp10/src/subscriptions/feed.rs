@@ -1,6 +1,6 @@
 //! Brings the messages of a Service Bus topic to a durable subscription on the topic tree.
 //!
-//! Earlier releases put a subscriber of `Events` there, also beside the entity `events`. A subscription
+//! Earlier releases put a subscriber of `Events` there, even if the entity `events` existed. A subscription
 //! cannot change its topic, so it gets a feed: a subscription of the entity that forwards to it. The catalog
 //! deletes the feed with it.
 
@@ -24,16 +24,17 @@ use super::{Request, catalog};
 use crate::nodes::{allows, end_on_withdrawal, require_while_attached};
 use crate::{Error, Scope, State};
 
-/// From here on, a subscription can be forwarded to, and all publishers write [`TREE_KEY`].
+/// The feature level from which a subscription can be forwarded to, and all publishers write [`TREE_KEY`].
 const FEED_LEVEL: u32 = 10;
 /// Stored. The catalog knows a feed by it.
 const FEED_SUFFIX: &str = ".feed";
-/// After an error, the search for missing feeds starts over.
+/// Delay before the search for missing feeds restarts after an error.
 const SEARCH_PAUSE: Duration = Duration::from_secs(10);
 /// Stored. The record has a line with the [`claim_of`] each subscription that the first search left waiting.
 const CLAIMS_KIND: &str = "~gateway.amqp10.feeds";
 const CLAIMS_KEY: &str = "waiting";
-/// So many fit into the record. Further ones get their feeds when their subscribers attach.
+/// The number of claims that fit into the record. Further subscriptions get their feeds when their
+/// subscribers attach.
 const CLAIMS_MAX: usize = 2_500;
 
 /// Creates or updates the feed, if the subscription needs one, and returns it.
@@ -64,8 +65,8 @@ pub(super) async fn ensure(
     Ok(catalog::find(&client, &feed_name(found)).await?)
 }
 
-/// Gives each subscription its feed as soon as the feature level and its creator's rights allow, because its
-/// subscriber may stay attached, or away, for weeks. Ends when none is missing.
+/// Gives each subscription its feed as soon as the feature level and its creator's permissions allow, because
+/// its subscriber may stay attached, or away, for weeks. Ends when none is missing.
 pub(crate) async fn create_missing(state: Arc<State>) {
     static FAILURES: LogLimit = LogLimit::new();
     // Not that of the links: only a first question waits for a node that does not know its cluster yet.
@@ -95,7 +96,7 @@ pub(crate) async fn create_missing(state: Arc<State>) {
     }
 }
 
-/// `false`: a creator lacks the right. A subscription that fails does not hold up the others.
+/// `false`: a creator lacks the permission. A subscription that fails does not hold up the others.
 ///
 /// Whoever manages a subscription can write any creator into its annotation. So under access rules, only the
 /// annotations count that the cluster's first search has found.
@@ -148,7 +149,7 @@ fn claim_of(namespace: &str, found: &StandaloneSubscription) -> Option<String> {
     Some(digest(&[namespace, row.name.as_str(), stored.creator.as_str(), stored.definition.topic.as_str()]))
 }
 
-/// `false`: the subscription needs a feed, but its creator lacks the right to the entity.
+/// `false`: the subscription needs a feed, but its creator lacks the permission to the entity.
 async fn create_for_creator(
     state: &State,
     namespace: &str,
@@ -226,7 +227,8 @@ async fn create_or_update(
         }
         return Ok(());
     }
-    let (source, start) = (TopicName::new("", entity), SubscriptionStart::Latest);
+    let source = TopicName::new("", entity);
+    let start = SubscriptionStart::Latest;
     let feed =
         admin.create_standalone_subscription(&name, &source, settings, start, Annotations::new()).await?;
     // A subscription that was deleted meanwhile could not take its feed along.

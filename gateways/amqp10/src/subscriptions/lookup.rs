@@ -1,5 +1,6 @@
 //! Finds a subscription by client id and name, as JMS identifies it, although its stored name also depends on
-//! its creator. A subscriber whose user has changed must not begin a second one beside its backlog.
+//! its creator. A subscriber whose user has changed must not start a second subscription and leave its
+//! backlog behind.
 
 use phalanx_client::{Error, StandaloneSubscription};
 

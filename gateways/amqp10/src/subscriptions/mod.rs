@@ -46,7 +46,7 @@ pub(crate) struct Subscriber {
     uid: u64,
     lifetime: Lifetime,
     may_delete: bool,
-    /// For the topic of the subscription, and for that of its feed.
+    /// Watches on the topic of the subscription, and on the topic of its feed.
     topic_watches: Vec<DropGuard>,
 }
 
@@ -112,8 +112,8 @@ pub(crate) async fn new_durable_name<'a>(
     Ok((!exists).then(|| shared_name(link_name)))
 }
 
-/// For an attach without a source: the durable subscription that the link's name stands for. JMS
-/// unsubscribes by closing such a link, so it must be the only one.
+/// Handles an attach without a source by resuming the durable subscription that the link's name stands for.
+/// JMS unsubscribes by closing such a link, so it must be the only one.
 pub(crate) async fn resume(
     scope: &Scope,
     link: &Link,
@@ -166,7 +166,8 @@ async fn establish(scope: &Scope, request: &Request) -> Result<StandaloneSubscri
         Box::pin(client.admin().peek(&format!("/{former}"), probe)).await?;
         catalog::delete_unused(&client, &former, uid).await.map_err(explain)?;
     }
-    let (topic, start) = (TopicName::new("", carrier.as_str()), SubscriptionStart::Latest);
+    let topic = TopicName::new("", carrier.as_str());
+    let start = SubscriptionStart::Latest;
     let mut annotations = annotation.write();
     request.given_name.write(&mut annotations);
     Ok(client

@@ -1,4 +1,5 @@
-//! Subscriptions for operators. Only an attach makes one, so a file has it as the native subscription.
+//! Subscriptions as objects for operators. Only an attach creates one, so an exported file has it as a native
+//! subscription.
 
 use std::sync::Arc;
 
@@ -68,7 +69,8 @@ impl Catalog for SubscriptionCatalog {
     }
 }
 
-/// It keeps its digest, because different users may have the same client id and name.
+/// Returns the object name of a subscription. It keeps the digest, because different users may have the same
+/// client id and name.
 fn name_of(queue: &str) -> &str {
     let name = queue.trim_start_matches('/');
     name.strip_prefix(SUBSCRIPTION_PREFIX).unwrap_or(name)

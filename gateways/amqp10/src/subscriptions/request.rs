@@ -21,10 +21,10 @@ const TIMEOUT_MAX: Duration = Duration::from_hours(365 * 24);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Lifetime {
-    /// It has no name that another link could ask for.
+    /// Ends with its link: the subscription has no name that another link could ask for.
     Link,
     LastConsumer,
-    /// Until it is closed, or has had no consumer for so long.
+    /// Lasts until it is closed, or has had no consumer for this long.
     Timeout(Duration),
     UntilClosed,
 }
@@ -121,7 +121,7 @@ impl Request {
         Ok(Self { key, name, given_name, lifetime, annotation, is_mq_light: mq_light.is_some() })
     }
 
-    /// For a new subscription of `carrier`, a topic of Phalanx.
+    /// Returns the settings for a new subscription of `carrier`, a Phalanx topic.
     pub(super) async fn settings(&self, scope: &Scope, carrier: &str) -> Result<SubscriptionSettings, Error> {
         let definition = &self.annotation.definition;
         let mut settings = match carrier {

@@ -12,9 +12,9 @@ use crate::selector::Filters;
 
 const ANNOTATION: &str = "amqp10.subscription";
 const NAME_ANNOTATION: &str = "amqp10.subscription-name";
-/// So much of a client id and of a name is in that annotation.
+/// Most characters of a client id or a name that the annotation keeps.
 const GIVEN_CHARS_MAX: usize = 256;
-/// So much of a client id and of a name is readable in the name of a subscription.
+/// Most characters of a client id or a name that are readable in the name of a subscription.
 const LABEL_CHARS_MAX: usize = 64;
 
 /// What a subscriber has asked for. If it asks for something else, the subscription starts anew.
@@ -28,7 +28,7 @@ pub(super) struct Definition {
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Annotation {
-    /// As access rules name it. Empty without them.
+    /// The creator's name in the access rules. Empty without access rules.
     pub(super) creator: String,
     pub(super) definition: Definition,
 }
@@ -39,7 +39,7 @@ pub(super) struct GivenName {
     /// Empty: the name is global.
     pub(super) client_id: String,
     pub(super) name: String,
-    /// It can never outlast its consumers.
+    /// Whether the subscription can never outlast its consumers.
     pub(super) is_volatile: bool,
 }
 

@@ -95,7 +95,7 @@ impl Definitions {
         })
     }
 
-    /// Of the objects of the queue manager itself, only those are imported that others refer to.
+    /// Keeps only those of the queue manager's system queues that other objects refer to.
     fn keep_used_system_queues(&mut self) {
         let mut used = BTreeSet::from([(Kind::Local, self.dead_letter_queue.clone())]);
         for (_, object) in self.objects.iter().filter(|((_, name), _)| !is_system(name)) {

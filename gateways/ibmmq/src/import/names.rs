@@ -1,4 +1,4 @@
-//! `QALIAS` and `TOPIC`, which are records, and what the names in attributes stand for.
+//! Imports `QALIAS` and `TOPIC` objects as records, and resolves the names in attributes.
 
 use phalanx_client::ResourceKind;
 use phalanx_gateway_amqp10_kit::names::{ALIAS_KIND, Alias, TOPIC_OBJECT_KIND};

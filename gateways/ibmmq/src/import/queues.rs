@@ -1,4 +1,4 @@
-//! `QLOCAL`. Settings that MQSC has no attribute for stay as they are.
+//! Imports `QLOCAL` objects. Settings that have no MQSC attribute are left unchanged.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -153,7 +153,8 @@ impl Step<'_> {
         Ok(queue)
     }
 
-    /// As IBM's JMS client does: the backout queue, or else the queue manager's dead-letter queue.
+    /// Chooses the dead-letter target as IBM's JMS client does: the backout queue, or else the queue
+    /// manager's dead-letter queue.
     async fn set_backout_queue(&mut self, settings: &mut QueueSettings) -> Result<(), StepError> {
         let has_threshold = self.object.number("BOTHRESH") > Some(0);
         let needs_target = has_threshold && settings.dead_letter.is_none();

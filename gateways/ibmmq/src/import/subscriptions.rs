@@ -1,4 +1,4 @@
-//! `SUB`: a binding from the topic of all topic strings to a queue.
+//! Imports `SUB` objects, each as a binding to a queue from the topic that carries all topic strings.
 
 use phalanx_client::Conditions;
 use phalanx_gateway::FeatureLevel;

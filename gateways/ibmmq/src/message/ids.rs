@@ -2,7 +2,7 @@
 //!
 //! An id of IBM MQ has 24 bytes. It is stored as JMS shows it: `ID:` and 48 hex digits. Ids of AMQP clients
 //! may be longer, and have types. Those keep the spelling of the AMQP JMS mapping, so that a reply which
-//! repeats one reaches its requester.
+//! echoes one reaches its requester.
 
 use bytes::Buf as _;
 use phalanx_amqp10_wire::Value;
@@ -113,7 +113,7 @@ pub(crate) fn show(id: &Value, kind: IdKind, version: Version) -> String {
     }
 }
 
-/// The texts under which a message with this id may be stored. To IBM MQ they are the same 24 bytes.
+/// The strings under which a message with this id may be stored. To IBM MQ they are the same 24 bytes.
 pub(crate) fn stored_forms(id: &Value) -> Vec<String> {
     let mut forms = vec![id_text(id)];
     if let Some(bytes) = mq_bytes(id).or_else(|| padded(id.as_str()?)) {

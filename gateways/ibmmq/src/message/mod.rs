@@ -1,4 +1,5 @@
-//! Messages in HTTP. They are stored as the text messages of JMS are, so each side reads the other's.
+//! Messages in HTTP requests and responses. They are stored like JMS text messages, so REST and JMS clients
+//! can read each other's messages.
 
 pub(crate) mod ids;
 pub(crate) mod properties;

@@ -1,4 +1,4 @@
-//! A message of a queue as a response, or as an entry of a list.
+//! Renders a stored message as a response, or as an entry of a list.
 
 use bytes::Bytes;
 use http::Response;
@@ -25,7 +25,7 @@ pub(crate) struct StoredMessage {
     /// `None`: the body is no text.
     text: Option<Bytes>,
     media_type: String,
-    /// Since 1970.
+    /// The expiry time, in milliseconds since 1970.
     expires_ms: Option<u64>,
     is_persistent: bool,
     priority: u32,

@@ -1,4 +1,4 @@
-//! All attributes of queues, topics and subscriptions: taken, reported, or without meaning here.
+//! All attributes of queues, topics and subscriptions, each classified as imported, reported or irrelevant.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -84,7 +84,7 @@ enum Form {
     /// Up to a maximum, or one of some words.
     Number(u64, &'static str),
     Word(&'static str),
-    /// Of an object, or blank.
+    /// The name of an object, or blank.
     Name,
     Text,
     Comment,

@@ -1,5 +1,4 @@
-//! Runs the commands of an MQSC script against a queue manager in memory. What is there in the end is
-//! imported.
+//! Runs the commands of an MQSC script against an in-memory queue manager, whose final state is imported.
 
 mod attributes;
 mod object;

@@ -8,7 +8,7 @@ use super::is_object_name;
 use super::syntax::Parameter;
 use crate::limits::NAME_BYTES_MAX;
 
-/// In the order of the import: later ones refer to earlier ones.
+/// The kinds of objects in import order: later ones refer to earlier ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
     Local,
@@ -32,7 +32,7 @@ pub(crate) enum IfExists {
 
 #[derive(Clone, Default)]
 pub(crate) struct Object {
-    /// Of the last command for it.
+    /// Line number of the last command for this object.
     pub(crate) line: usize,
     pub(crate) if_exists: IfExists,
     /// Values are shared, so that `LIKE` cannot multiply a long one.

@@ -1,4 +1,4 @@
-//! The lines of a script as commands, and a command as keywords with values.
+//! Parses the lines of a script into commands, and a command into keywords with values.
 
 use crate::limits::COMMAND_BYTES_MAX;
 
@@ -56,7 +56,7 @@ pub(super) fn commands(script: &str) -> impl Iterator<Item = CommandText> {
     })
 }
 
-/// Without byte order mark, record number, and the end-of-file mark of DOS.
+/// Strips the byte order mark, the record number and the DOS end-of-file mark from a line.
 fn trim_line(line: &str) -> &str {
     let line = line.trim_start_matches('\u{feff}').trim_end_matches('\u{1a}').trim_end();
     match line.split_at_checked(NUMBER_COLUMN).filter(|_| line.len() == RECORD_COLUMNS) {

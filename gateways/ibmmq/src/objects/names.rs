@@ -1,4 +1,4 @@
-//! Aliases, topic objects and reserved names. Whoever may observe what such a name stands for sees the name.
+//! Aliases, topic objects and reserved names. A name is visible to anyone who may observe its target.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ const OBJECT: &str = "OBJECT";
 /// Longer than IBM's 48, since a target may be any queue of Phalanx.
 const NAME_BYTES_MAX: usize = 255;
 
-/// Those of a namespace that the viewer may see, by name.
+/// The named objects of a namespace that the viewer may see, by name.
 #[derive(Default)]
 pub(super) struct NamedObjects {
     topics: BTreeMap<String, String>,

@@ -1,4 +1,4 @@
-//! Local queues, with the attributes that their settings stand for.
+//! Local queues, with the attributes that correspond to their settings.
 
 use phalanx_client::{Annotations, Queue};
 use phalanx_gateway::catalog_objects::{Entry, FileForm, Selection, Viewer};

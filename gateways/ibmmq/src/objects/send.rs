@@ -16,7 +16,8 @@ pub(super) async fn run(
     object: &Object,
     message: TestMessage,
 ) -> Result<(), ObjectError> {
-    let (names, namespace) = (Names::new(callers.own()), viewer.namespace());
+    let names = Names::new(callers.own());
+    let namespace = viewer.namespace();
     let message = SentMessage::of_test(message).into_native(ids::random(), 0, false);
     let message = message.map_err(|error| ObjectError::Invalid(error.into_message()))?;
     let node = match object.id.kind.as_str() {

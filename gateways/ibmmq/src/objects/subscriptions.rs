@@ -1,4 +1,4 @@
-//! Administrative subscriptions. Each stands under the nearest topic object above its topic string.
+//! Administrative subscriptions. Each is listed under the nearest topic object above its topic string.
 
 use phalanx_client::{AccessAction, Binding};
 use phalanx_gateway::catalog_objects::{Entry, FileForm, Viewer, unless_missing};

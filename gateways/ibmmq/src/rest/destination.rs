@@ -1,4 +1,4 @@
-//! What the name in a path stands for. Rights are those on the target of an alias, as with AMQP.
+//! Resolves the destination name in a path. For an alias, the permissions on its target apply, as with AMQP.
 
 use std::time::Duration;
 
@@ -14,14 +14,14 @@ const CACHED_NAMES_MAX: usize = 16_384;
 const CACHE_AGE_MAX: Duration = Duration::from_secs(1);
 /// How long a request waits for the catalog before it goes on with what was known.
 const REFRESH_WAIT: Duration = Duration::from_millis(200);
-/// Of a queue without a limit of its own.
+/// Body size limit of a queue that has none of its own.
 const BODY_BYTES_DEFAULT: u64 = 1 << 20;
 
 type Lookup = Result<Option<Destination>, Error>;
 
 pub(super) struct Destinations {
     pub(super) names: Names,
-    /// By namespace and name.
+    /// Cached lookups, keyed by namespace and name.
     cache: LookupCache<(String, String), Lookup>,
 }
 

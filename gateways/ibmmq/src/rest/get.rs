@@ -1,8 +1,9 @@
-//! `DELETE .../message`: takes a message for good.
+//! `DELETE .../message`: a destructive get.
 //!
-//! The message is leased first, and acknowledged only if it can be returned and its client still waits. The
-//! response follows the acknowledgement, so what a client has got is gone from the queue. If that cannot be
-//! learned, the client gets the message with a warning: this node may have the only copy.
+//! The message is leased first, and acknowledged only if it can be put into a response and the client is
+//! still waiting. The response follows the acknowledgement, so a message that a client has received is gone
+//! from the queue. If the outcome of the acknowledgement stays unknown, the client gets the message with a
+//! warning, because this node may have the only copy.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -108,7 +109,7 @@ impl Get {
         }
     }
 
-    /// A cancelled receive may have leased a message. Its repetition says which.
+    /// A cancelled receive may have leased a message. Retrying the receive reveals which.
     async fn abandon(&self, mut options: ReceiveOptions) {
         options.wait = Duration::ZERO;
         let repeated = self.call.client.receive_as(&self.queue, self.consumer, options).await;
@@ -185,7 +186,7 @@ impl Get {
         Ok(Box::pin(removal::resolve(&own, &self.queue, self.consumer, received)).await)
     }
 
-    /// Counts no attempt. It is in the gateway's name, because the caller may have lost its rights.
+    /// Counts no attempt. It is in the gateway's name, because the caller may have lost its permissions.
     async fn release(&self, token: u64) {
         let items = [SettleItem::release(token)];
         if let Err(error) = self.call.own_client().settle_as(&self.queue, self.consumer, &items).await {
@@ -193,7 +194,7 @@ impl Get {
         }
     }
 
-    /// For a message that has left the queue, or may have, without reaching the client.
+    /// Puts back a message that has left the queue, or may have, without reaching the client.
     async fn put_back(&self, message: Message, expiry_ms: Option<u64>) {
         let ttl = expiry_ms.map(Duration::from_millis);
         let message = Message { ttl, delay: None, deduplication_id: String::new(), ..message };

@@ -1,4 +1,4 @@
-//! The resource `login`, and who the caller of any request is.
+//! The `login` resource, and the authentication of every request.
 
 use bytes::Bytes;
 use http::header::SET_COOKIE;

@@ -1,4 +1,4 @@
-//! The messaging REST API: who calls, which operation they mean, and its response.
+//! The messaging REST API: authenticates a request, runs its operation, and builds the response.
 
 mod browse;
 mod cookie;

@@ -1,4 +1,4 @@
-//! What the method and the path of a request mean.
+//! Maps the method and path of a request to an operation.
 
 use http::Method;
 use percent_encoding::percent_decode_str;
@@ -28,7 +28,7 @@ pub(super) enum Operation {
 }
 
 impl Operation {
-    /// Its label in metrics.
+    /// The operation's label in metrics.
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Login => "login",

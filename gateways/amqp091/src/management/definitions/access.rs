@@ -22,7 +22,7 @@ impl AccessImport {
         Self { users, known: None, with_topic_permissions: HashSet::new() }
     }
 
-    /// To be called with every item before the first is imported.
+    /// Records an item. Must be called with every item before the first is imported.
     pub(super) fn note(&mut self, section: &str, item: &Fields) {
         if section == "topic_permissions" {
             self.with_topic_permissions.extend(item.required("user").ok().map(str::to_owned));

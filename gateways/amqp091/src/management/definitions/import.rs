@@ -1,5 +1,5 @@
-//! Creates what a file of definitions describes, and reports what it cannot. It deletes nothing, so an import
-//! can be repeated.
+//! Imports a definitions file, and reports what it cannot create. It deletes nothing, so an import can safely
+//! be run again.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -76,7 +76,7 @@ impl fmt::Display for ImportProblem {
 /// `virtual_host`, which is created if need be, all items go there.
 ///
 /// # Errors
-/// Why the document is no such file, or why the cluster did not answer.
+/// Why the document is no such file, or why the cluster did not respond.
 pub fn import_definitions<'a>(
     client: Client,
     document: &'a [u8],
@@ -91,7 +91,8 @@ async fn import_document(
     document: &[u8],
     virtual_host: Option<&str>,
 ) -> Result<ImportReport, String> {
-    let (admin, caller) = (client.admin(), Caller::default());
+    let admin = client.admin();
+    let caller = Caller::default();
     // The cluster checks the rights of the client.
     let topology = Topology::without_maintenance(Callers::new(client, OpenDirectory), Vec::new());
     let import = async {

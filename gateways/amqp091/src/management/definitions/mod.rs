@@ -60,7 +60,8 @@ async fn export(call: &Call<'_>, host: Option<&&str>) -> Result<Value> {
         objects.add(session).await?;
     }
     let parameters: Value = policies::list(&sessions, true).await?.into_iter().map(as_parameter).collect();
-    let (version, policies) = (&call.gateway.settings().version, policies::list(&sessions, false).await?);
+    let version = &call.gateway.settings().version;
+    let policies = policies::list(&sessions, false).await?;
     let mut document = json!({
         "rabbit_version": version, "rabbitmq_version": version,
         "policies": policies, "parameters": parameters,

@@ -1,7 +1,8 @@
-//! `/api/permissions`. A permission is in its user's access entry, so one write changes all of it.
+//! `/api/permissions`. A permission is stored in its user's access entry, so one write changes it atomically.
 //!
-//! Notes have the expressions, by which this gateway decides. An expression that is a list of names and
-//! prefixes also becomes rules, which hold in all protocols. Below feature level 9 there are only these.
+//! The entry's notes hold the regular expressions, which this gateway enforces. An expression that is a list
+//! of names and prefixes is also translated to access rules, which apply in all protocols. Below feature
+//! level 9, only those rules are stored.
 
 mod translation;
 

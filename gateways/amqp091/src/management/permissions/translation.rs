@@ -1,6 +1,6 @@
-//! A regular expression as the names and prefixes of access rules, and back. Pure.
+//! Translates a regular expression to the names and prefixes of access rules, and back. Pure.
 //!
-//! An expression that says anything else is never approximated.
+//! An expression that cannot be translated exactly is never approximated.
 
 use phalanx_client::AccessNames;
 

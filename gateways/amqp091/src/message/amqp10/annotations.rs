@@ -1,4 +1,5 @@
-//! Message annotations are the headers that begin with `x-`. Some have another name or form there.
+//! Maps message annotations to and from the headers that begin with `x-`. Some have a different name or form
+//! as a header.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +15,7 @@ pub(super) const TYPE: &str = "x-basic-type";
 pub(super) const DEATHS: &str = "x-opt-deaths";
 const COPY_KEYS: &str = "x-cc";
 
-/// They replace the headers of their names.
+/// Adds annotations to the headers, replacing headers of the same name.
 pub(super) fn add_to_headers(annotations: &Map, headers: &mut FieldTable) {
     let added: Vec<_> =
         annotations.iter().filter_map(|(key, value)| to_header(name_of(key)?, value)).collect();

@@ -1,7 +1,7 @@
-//! Messages between AMQP 1.0 and 0-9-1, by the rules of RabbitMQ 4.
+//! Converts messages between AMQP 1.0 and 0-9-1, by the rules of RabbitMQ 4.
 //!
-//! A message is stored in its sender's form, and converted for each receiver of the other protocol. So
-//! receivers of the same protocol lose nothing, also behind a dead-letter exchange.
+//! A message is stored in its sender's format, and converted for each receiver of the other protocol. So
+//! receivers of the same protocol lose nothing, even behind a dead-letter exchange.
 
 mod annotations;
 mod properties;

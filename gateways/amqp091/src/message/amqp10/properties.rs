@@ -1,4 +1,4 @@
-//! The properties of AMQP 0-9-1, and the sections before a body of AMQP 1.0.
+//! Maps AMQP 0-9-1 properties to and from the AMQP 1.0 sections that precede the body.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! The types of AMQP 1.0 and those of tables. The decoders of both limit the depth.
+//! Maps AMQP 1.0 values to and from field table values. Both decoders limit the nesting depth.
 
 use bytes::Bytes;
 use phalanx_amqp10_wire::{Map, Value};
@@ -8,7 +8,7 @@ use crate::codec::{FieldTable, FieldValue, SHORT_STRING_BYTES_MAX};
 
 pub(super) const UUID_PREFIX: &str = "urn:uuid:";
 
-/// Leaves out the entries whose keys are no short texts.
+/// Leaves out the entries whose keys are not short strings.
 pub(crate) fn to_table(map: &Map) -> FieldTable {
     FieldTable(
         map.iter().filter_map(|(key, value)| Some((name_of(key)?.to_owned(), to_field(value)))).collect(),
@@ -19,7 +19,7 @@ pub(super) fn name_of(key: &Value) -> Option<&str> {
     key.as_str().filter(|name| name.len() <= SHORT_STRING_BYTES_MAX)
 }
 
-/// What no field can hold becomes a text.
+/// What no field can hold becomes a string.
 pub(super) fn to_field(value: &Value) -> FieldValue {
     match value {
         Value::Null => FieldValue::Void,

@@ -1,4 +1,5 @@
-//! A message that is a duplicate when its delay ends becomes a dead letter, like one that is published then.
+//! Dead-letters a delayed message that is a duplicate when its delay ends, as if it had been published at
+//! that moment.
 
 use std::sync::Arc;
 

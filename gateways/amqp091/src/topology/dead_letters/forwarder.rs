@@ -1,8 +1,8 @@
-//! Takes dead letters from a transit queue to the queues that their exchange leads to. Due messages of the
-//! delay queue go the same way.
+//! Forwards dead letters from a transit queue to the queues that their exchange routes to. Due messages in
+//! the delay queue take the same path.
 //!
-//! Invariant: a dead letter is acknowledged only when each of its targets has it. As a rule, one transaction
-//! does both for many letters. Otherwise the copies are sent first, with an id against repeats.
+//! Invariant: a dead letter is acknowledged only when each of its targets has stored it. Normally one
+//! transaction does both for many messages. Otherwise the copies are sent first, with a deduplication id.
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
@@ -37,22 +37,22 @@ const ROUTED_COPIES_MAX: usize = 2_048;
 /// Longest pause before a dead letter without a target is routed again, seconds.
 const REROUTE_PAUSE_SECS_MAX: u64 = 180;
 
-/// From this feature level on, all gateways put the time into the deduplication id of a dead letter.
+/// The feature level from which all gateways put the time into the deduplication id of a dead letter.
 const TIMED_IDS_LEVEL: u32 = 10;
-/// From this feature level on, all nodes know the headers that keep a copy from arriving twice.
+/// The feature level from which all nodes know the headers that keep a copy from arriving twice.
 const DEDUP_HEADERS_LEVEL: u32 = 10;
 
 /// A dead letter for each of its targets.
 type Copies = Vec<Outgoing>;
 
 enum Routing {
-    /// Without copies, the letter is dropped.
+    /// Forward these copies. If there are none, the dead letter is dropped.
     To(Copies),
     /// The letter is dropped, because it could only go back to a queue that it has died in.
     Cycle,
     /// The copies for the allowed targets, and why another target is refused.
     Refused(Copies, ReplyError),
-    /// It waits until it has a target.
+    /// The dead letter waits until it has a target.
     Later,
 }
 
@@ -268,8 +268,8 @@ impl Forwarder<'_> {
         Ok(queue.is_some_and(|queue| queue.is_at_least_once()))
     }
 
-    /// By default, RabbitMQ's quorum queues dead-letter at most once. So a target must recognise its copy
-    /// however late the next gateway sends it again.
+    /// Whether a copy needs a long-lived deduplication id. By default, RabbitMQ's quorum queues dead-letter
+    /// at most once, so a target must recognise its copy however late the next gateway resends it.
     async fn needs_lasting_id(&self, source: &str, missing: &mut HashSet<Arc<str>>) -> bool {
         self.host.level.is_at_least(DEDUP_HEADERS_LEVEL).await
             && !self.is_at_least_once(source, missing).await.unwrap_or(false)

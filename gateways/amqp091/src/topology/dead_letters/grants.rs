@@ -1,4 +1,5 @@
-//! Stores where the declarer of a queue may send, so that its dead letters outlast the declarer (ADR 0089).
+//! Stores where the declarer of a queue may publish, so that dead-lettering continues after the declarer is
+//! gone (ADR 0089).
 
 use phalanx_client::AccessAction;
 use phalanx_gateway::Resource;
@@ -11,9 +12,9 @@ use crate::topology::records::{DeadLetterRoute, Entry, dead_letter_key};
 use crate::topology::rights::publisher_to;
 use crate::topology::routing::reachable_queues;
 
-/// From this feature level on, all gateways know [`DeadLetterRoute::allowed`].
+/// The feature level from which all gateways know [`DeadLetterRoute::allowed`].
 const GRANTS_LEVEL: u32 = 10;
-/// Targets that a route remembers. Its record has room for so many in each of its earlier routes too.
+/// Targets that a route remembers. Its record has room for this many in each of its earlier routes too.
 const ALLOWED_MAX: usize = 256;
 
 /// Updates the routes of `queues`. `bound` is a queue that a caller has just bound to their exchange.
@@ -65,7 +66,7 @@ fn with_new_grants(host: &VirtualHost, queue: &str, bound: Option<&str>) -> Opti
 }
 
 impl DeadLetterRoute {
-    /// Whether the right to send to `target` has been checked.
+    /// Whether the permission to send to `target` has been checked.
     pub(super) fn allows(&self, target: &str) -> bool {
         self.declared_by.is_none() || self.allowed.contains(&name_hash(target))
     }

@@ -1,4 +1,4 @@
-//! The headers that tell where and why a message died. Pure.
+//! The headers, such as `x-death`, that record where and why a message was dead-lettered. Pure.
 
 use phalanx_client::Message;
 use phalanx_client::headers::amqp091::TRAIL;
@@ -59,7 +59,7 @@ impl Death {
             .unwrap_or(newest)
     }
 
-    /// Whether the message would go round for ever if it went to this queue.
+    /// Whether the message would cycle forever if it went to this queue.
     pub(super) fn is_cycle(&self, target: &str) -> bool {
         self.trail.lines().any(|queue| queue == target)
     }

@@ -1,4 +1,4 @@
-//! Dead letters that are still in the queue that they come from.
+//! Dead letters that have not yet left their source queue.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ pub(crate) const LEAVING_WAIT: Duration = Duration::from_secs(20);
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// Returns when the dead letters that a queue has now have left it, or when it cannot be read for good.
+/// Returns when the queue's current dead letters have left it, or when reading it fails permanently.
 pub(crate) async fn wait_for_dead_letters(client: &Client, queue: &str) {
     let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
     let mut first_total = None;

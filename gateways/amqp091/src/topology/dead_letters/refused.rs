@@ -1,5 +1,5 @@
-//! Dead letters that were never in their queue, because it had no room or they were duplicates. The cluster
-//! does not know of them, so the gateway sends them to the transit queue, with the cluster's usual headers.
+//! Dead letters that never entered their queue, because it was full or they were duplicates. The cluster does
+//! not know of them, so the gateway sends them to the transit queue, with the cluster's usual headers.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -84,7 +84,7 @@ impl OverflowPolicy for RefusedMessages {
 }
 
 impl OverflowRoute {
-    /// It neither expires on its way, nor passes others.
+    /// Builds the dead letter for a rejected message. It neither expires in transit nor overtakes others.
     pub(crate) fn letter(&self, published: &Message) -> Message {
         Message { ttl: None, priority: 0, ..published.clone() }
             .header(dead_letter::QUEUE, self.queue.clone())

@@ -1,5 +1,6 @@
-//! A forwarder renews the attempts of a dead letter in two steps: it defers the letter, and redrives it. This
-//! takes the second step for a gateway that died in between.
+//! Completes interrupted renewals. A forwarder resets the attempts of a dead letter in two steps: it defers
+//! the message, and then redrives it. This module takes the second step for a gateway that crashed in
+//! between.
 
 use phalanx_client::{ParkedReason, Peek};
 

@@ -1,6 +1,7 @@
-//! The targets that have a dead letter which still waits for another. Queues remember its id for only five
-//! minutes, so they would get it again and again. They are noted in a header of the letter, for the next
-//! gateway, and in memory, because a lease can end before that.
+//! Tracks which targets already have a dead letter that still waits for another target. Queues remember a
+//! deduplication id for only five minutes, so they would otherwise get it repeatedly. The targets are
+//! recorded in a header of the message, for the next gateway, and in memory, because a lease can end before
+//! the header is written.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

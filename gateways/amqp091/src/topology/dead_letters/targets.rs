@@ -1,5 +1,5 @@
-//! The queues in which dead letters end. RabbitMQ does not mark them, and people also use dead-letter
-//! exchanges to delay and retry work. A queue of work must not be taken for one that nobody needs to consume.
+//! Identifies the queues in which dead letters end up. RabbitMQ does not mark them, and dead-letter exchanges
+//! are also used to delay and retry work. A work queue must not be mistaken for one that needs no consumer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +25,7 @@ pub(crate) struct DeadLetterSources {
     pub(crate) count: usize,
 }
 
-/// Among the queues that the caller may see, by name.
+/// Lists the dead-letter queues among those that the caller may see, sorted by name.
 pub(crate) async fn dead_letter_queues(session: &Session) -> Result<Vec<(String, DeadLetterSources)>> {
     let records = &session.host.records;
     records.sync().await?;

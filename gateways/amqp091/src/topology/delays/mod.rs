@@ -1,7 +1,7 @@
 //! Delayed exchanges, which route a message when its delay ends (ADR 0080).
 //!
-//! The message waits in one queue of the virtual host, with a header that says how it goes on. When it is
-//! due, it is forwarded as dead letters are, by the bindings of that moment.
+//! The message waits in one queue of the virtual host, with a header that holds its route. When it is due, it
+//! is forwarded as dead letters are, by the bindings of that moment.
 
 mod due;
 mod queue;
@@ -32,12 +32,12 @@ const ALLOWED_QUEUES_MAX: usize = 1_024;
 struct DelayedRoute {
     /// The delayed exchanges that it has reached.
     exchanges: Vec<String>,
-    /// The caller whose rights decide where it may go. `None`: anywhere.
+    /// The caller whose permissions decide where it may go. `None`: anywhere.
     publisher: Option<String>,
     /// The [`name_hash`] of queues that were checked at the publish. They get the message even if its
     /// publisher has been deleted since, as short-lived users are.
     allowed: Vec<u64>,
-    /// Its time to live, which begins in the queues that it reaches.
+    /// The message's time to live, which starts in the queues that it reaches.
     ttl_ms: Option<u64>,
 }
 

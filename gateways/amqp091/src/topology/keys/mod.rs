@@ -1,4 +1,5 @@
-//! Decides which arguments and policy keys are taken. The guide's table is made from the same rows. Pure.
+//! Decides which arguments and policy keys are accepted. The table in the manual is generated from the same
+//! rows. Pure.
 
 mod table;
 
@@ -15,7 +16,7 @@ use table::TABLE;
 pub(crate) enum Place {
     /// An argument of a queue has `x-` before the name in the table.
     Queue,
-    /// It also takes all that is for [`Self::Queue`].
+    /// A quorum queue, which also accepts every key of [`Self::Queue`].
     QuorumQueue,
     Policy,
     Exchange,
@@ -75,7 +76,7 @@ fn warn_if_expiry_is_rounded(value: &Value) {
     }
 }
 
-/// For an argument of which earlier releases took any value.
+/// Warns about an invalid value of an argument for which earlier releases accepted any value.
 fn warn_if_invalid(key: &str, value: &Value) {
     static IGNORED: LogLimit = LogLimit::new();
     if let Err(reason) = check_argument(key, value)

@@ -1,4 +1,4 @@
-//! Every argument and policy key that RabbitMQ gives a meaning, and what it does here.
+//! Every argument and policy key that has a meaning in RabbitMQ, and its effect in Phalanx.
 
 use phalanx_gateway::SettingEffect::{AsInOriginal, Different, Irrelevant, Own, Refused};
 

@@ -1,6 +1,6 @@
 //! RabbitMQ's policies: arguments for all queues or exchanges whose names match a regular expression.
 //!
-//! They are not policies of Phalanx, which have other patterns and are combined by other rules.
+//! They are distinct from native policies, which have different patterns and precedence rules.
 
 mod applier;
 mod set;

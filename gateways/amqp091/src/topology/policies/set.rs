@@ -104,7 +104,8 @@ impl PolicySet {
         self.definition_since(queue, is_quorum, 0)
     }
 
-    /// The same, as far as the two have the mark of this feature level or a later one.
+    /// The combined definition of policy and operator policy, counting only those that are marked with this
+    /// feature level or a later one.
     pub(in crate::topology) fn definition_since(
         &self,
         queue: &str,

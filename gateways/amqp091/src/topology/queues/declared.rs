@@ -1,4 +1,4 @@
-//! How a queue was declared, and the settings of Phalanx that follow from that. Pure.
+//! A queue's declaration, and the native settings that are derived from it. Pure.
 
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ const KNOWN_ARGUMENTS: [&str; 12] = [
 const DELIVERY_LIMIT_DEFAULT: u64 = 20;
 /// The quorum queues of RabbitMQ 4.2 have two priorities: normal below this one, and high.
 const HIGH_PRIORITY_MIN: u8 = 5;
-/// They deliver this many messages by priority, and then the oldest.
+/// Quorum queues of RabbitMQ 4.2 deliver this many messages by priority, and then the oldest.
 const PRIORITY_BURST: u64 = 2;
 
 // The bounds of Phalanx's settings. RabbitMQ's queues have no limits by default.
@@ -63,7 +63,8 @@ pub(crate) struct DeclaredQueue {
     /// The feature level at which it was written, if it has a key that earlier releases only stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) set_at_level: Option<u32>,
-    /// It is from version 0.1, and has not got the settings of feature level 9 from the release f1fe735b.
+    /// Whether the queue is from version 0.1, and has not been given the settings of feature level 9 by
+    /// release 0.2.0.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) dormant_timeout: bool,
 }
@@ -263,7 +264,7 @@ impl DeclaredQueue {
             .filter(|_| self.is_quorum)
     }
 
-    /// Of a limit in an argument and one in a policy, the lower counts.
+    /// Returns a limit. If both an argument and a policy set it, the lower value applies.
     pub(in crate::topology) fn limit(&self, key: &str) -> Option<u64> {
         self.values(key).filter_map(Value::as_u64).min()
     }

@@ -1,6 +1,6 @@
-//! The delayed retry of RabbitMQ 4.3: how long a message waits that returns to a quorum queue.
+//! The delayed retry of RabbitMQ 4.3: how long a message waits after it is requeued in a quorum queue.
 //!
-//! A queue's own back-off cannot tell a failure from another return, so each nack carries its delay.
+//! A queue's own back-off cannot distinguish a failure from other requeues, so each nack carries its delay.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -48,7 +48,7 @@ impl DelayedRetry {
         Self { kind, min_ms: time_ms("min"), max_ms: time_ms("max") }
     }
 
-    /// As in RabbitMQ, the type of the policy wins, and of two times the lower.
+    /// Returns the delay of a requeue. As in RabbitMQ, the policy's type wins, and the lower of two times.
     fn delay(self, policy: Self, is_failure: bool, earlier_failures: u32) -> Option<Duration> {
         let is_delayed = match policy.kind.or(self.kind)? {
             RetryType::Disabled => return None,
@@ -91,7 +91,7 @@ mod tests {
         DelayedRetry::read(&values, "")
     }
 
-    /// After the first, second and tenth failure, and after a return that is no failure.
+    /// The delays after the first, second and tenth failure, and after a requeue that is not a failure.
     fn delays_ms(declared: DelayedRetry, policy: DelayedRetry) -> [u128; 4] {
         [(true, 0), (true, 1), (true, 9), (false, 0)]
             .map(|(is_failure, earlier)| declared.delay(policy, is_failure, earlier).unwrap_or_default())

@@ -1,4 +1,4 @@
-//! Exclusive queues end with their connection, even if its gateway dies.
+//! Exclusive queues are deleted with their connection, even if its gateway crashes.
 //!
 //! The gateway consumes from one auto-delete queue in each virtual host, its keep-alive queue, which owns all
 //! exclusive queues of its connections. When that consumer is gone, the cluster deletes them.
@@ -55,7 +55,8 @@ impl ExclusiveOwner {
         Self { owners, id, queues: Mutex::default(), lost }
     }
 
-    /// To be called before the queue is created. Returns the keep-alive queue that must own it.
+    /// Registers an exclusive queue, and returns the keep-alive queue that must own it. Must be called before
+    /// the queue is created.
     pub(super) async fn add(&self, queue: &str) -> Result<String> {
         let mut keep_alive = self.owners.keep_alive.lock().await;
         let name = match &*keep_alive {

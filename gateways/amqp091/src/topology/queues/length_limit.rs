@@ -1,5 +1,5 @@
-//! `x-max-length` and `x-max-length-bytes` are the settings `ready_max` and `ready_bytes_max`. A cluster that
-//! does not know these yet has `length_max` and `bytes_max` instead.
+//! Maps `x-max-length` and `x-max-length-bytes` to the settings `ready_max` and `ready_bytes_max`. A cluster
+//! that does not support these yet gets `length_max` and `bytes_max` instead.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! A queue of AMQP is a queue of Phalanx with an annotation. [`Queues`] has what a caller may do with them.
+//! An AMQP queue is a Phalanx queue with an annotation. [`Queues`] has the operations that a caller may use.
 
 mod consumer_timeout;
 mod declare;
@@ -46,12 +46,12 @@ pub(crate) struct QueueStatus {
     pub(crate) consumers: u32,
     pub(crate) is_quorum: bool,
     pub(crate) auto_delete: bool,
-    /// Only [`Self::for_consumers`] sets it.
+    /// The queue's consumer timeout. Only [`Self::for_consumers`] sets it.
     pub(crate) timeout: Option<DeclaredTimeout>,
     pub(crate) retry: Option<DelayedRetry>,
-    /// It was not created through another protocol.
+    /// Whether the queue was declared through AMQP, rather than created through another protocol.
     pub(crate) is_declared: bool,
-    /// It was declared with `x-single-active-consumer`.
+    /// Whether the queue was declared with `x-single-active-consumer`.
     pub(crate) is_single_active: bool,
 }
 
@@ -75,7 +75,8 @@ impl QueueStatus {
         Self { timeout: DeclaredTimeout::of(info), ..Self::of(info) }
     }
 
-    /// Only in a quorum queue does a higher priority take over from the single active consumer.
+    /// Whether a consumer with a higher priority takes over from the single active consumer. That is so only
+    /// in a quorum queue.
     pub(crate) fn ranks_consumers(&self) -> bool {
         self.is_quorum || !self.is_single_active
     }
@@ -119,7 +120,7 @@ impl<'a> Queues<'a> {
         Ok(QueueStatus::for_consumers(&*self.usable(name).await?))
     }
 
-    /// For a caller whose right to use the queue has been checked.
+    /// Whether the queue exists. The caller's permission to use it must have been checked.
     pub(crate) async fn exists(self, name: &str) -> Result<bool> {
         Ok(matches!(self.session.host.queues.look_up(name).await?, Lookup::Found(_)))
     }
@@ -186,7 +187,7 @@ impl<'a> Queues<'a> {
         self.session.host.queue(name).not_found()
     }
 
-    /// Like [`Self::check`], but the answer may be a second old.
+    /// Like [`Self::check`], but the result may be a second old.
     pub(crate) async fn check_cached(self, name: &str) -> Result<QueueStatus> {
         let object = self.session.host.queue(name);
         self.session.authorize(AccessAction::Observe, object, LOOK_UP)?;
@@ -195,7 +196,7 @@ impl<'a> Queues<'a> {
         Ok(queue.status.clone())
     }
 
-    /// Whether a queue was declared to drop repeated messages.
+    /// Whether a queue was declared to drop duplicate messages.
     pub(crate) async fn deduplicates(self, queue: &str) -> Result<bool> {
         let queue = self.session.host.queues.cached(queue).await?;
         Ok(queue.is_some_and(|queue| queue.deduplicates()))

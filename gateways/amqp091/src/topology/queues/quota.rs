@@ -1,7 +1,7 @@
-//! The share that a queue has of its namespace's byte quota, which counts `bytes_max`.
+//! A queue's share of its namespace's byte quota, which counts `bytes_max`.
 //!
-//! It begins as `x-max-length-bytes`. But it must also hold properties and unacknowledged messages, which
-//! RabbitMQ does not count. So it evicts nothing, and grows when it is needed.
+//! The share starts at `x-max-length-bytes`. But it must also hold properties and unacknowledged messages,
+//! which RabbitMQ does not count. So it never evicts messages, and grows on demand.
 
 use phalanx_client::{Client, Error, Extended, QueueSettings};
 use phalanx_gateway::LogLimit;
@@ -38,7 +38,7 @@ pub(in crate::topology) async fn within_quota<T, F: Future<Output = Result<T, Er
     Ok(stored)
 }
 
-/// Makes room for so many more bytes, if the quota has it. `None`: for any message within the limit of a
+/// Makes room for this many more bytes, if the quota has it. `None`: for any message within the limit of a
 /// queue that is in use. Returns whether the settings have changed.
 pub(in crate::topology) async fn grow_share(
     client: &Client,

@@ -1,6 +1,6 @@
-//! Messages that wait for a single active or exclusive consumer. The cluster leases them to nobody else
-//! in a quorum queue with a single active consumer, and below feature level 9. At the limit of messages
-//! in flight, it leases them to nobody at all.
+//! Messages that are reserved for a single active or exclusive consumer. The cluster leases them to no other
+//! consumer in a quorum queue with a single active consumer, or below feature level 9. At the in-flight
+//! limit, it leases them to no consumer at all.
 
 use phalanx_client::limits::QUEUE_IN_FLIGHT_MAX;
 use phalanx_client::{AccessAction, MessageState, Peek, Peeked};
@@ -15,7 +15,8 @@ const PEEK_MESSAGES_MAX: u32 = 1_000;
 const LARGE_QUEUE_MESSAGES_MIN: u64 = QUEUE_IN_FLIGHT_MAX / 10;
 
 impl Queues<'_> {
-    /// To be called when a get has found nothing. Fails if it would be untrue to call the queue empty.
+    /// Fails if it would be wrong to report the queue as empty. Call this after a `basic.get` has found
+    /// nothing.
     pub(crate) async fn check_none_reserved(self, queue: &QueueStatus) -> Result<()> {
         if u64::from(queue.messages) + queue.in_flight_count >= LARGE_QUEUE_MESSAGES_MIN {
             let now = self.check(&queue.name).await?;

@@ -34,7 +34,7 @@ pub(in crate::topology) struct QueueStore {
 pub(in crate::topology) struct CachedQueue {
     pub(super) status: QueueStatus,
     pub(super) declared: Option<DeclaredQueue>,
-    /// It has `x-expires` and no consumer, so it may be gone before this entry is.
+    /// Whether the queue has `x-expires` and no consumer, so that it may expire before this cache entry does.
     may_expire: bool,
     uid: u64,
     /// When its read began.
@@ -55,7 +55,7 @@ impl CachedQueue {
         self.declared.as_ref().is_some_and(DeclaredQueue::is_at_least_once)
     }
 
-    /// Whether it was declared to drop repeated messages.
+    /// Whether the queue was declared to drop duplicate messages.
     pub(in crate::topology) fn deduplicates(&self) -> bool {
         let argument = self.declared.as_ref().and_then(|one| one.arguments.get("x-message-deduplication"));
         argument.is_some_and(|value| *value == true || *value == "true")
@@ -112,7 +112,8 @@ impl QueueStore {
         Ok(())
     }
 
-    /// The same for a queue that others may delete and declare again meanwhile.
+    /// Deletes exactly this queue with its bindings, even though others may delete and redeclare its name
+    /// meanwhile.
     pub(super) async fn delete_exactly(&self, queue: &Queue) -> Result<()> {
         match self.client.admin().only_uid(queue.uid).delete_queue(&queue.name).await {
             Err(error) if !error.is_queue_missing() => return Err(error.into()),

@@ -65,7 +65,7 @@ pub(crate) struct Binding {
     pub(crate) destination: Destination,
     pub(crate) routing_key: String,
     pub(crate) arguments: Arguments,
-    /// See [`created_ms`]; 0 for an exchange.
+    /// Creation time of the bound queue (see [`created_ms`]), or 0 if the destination is an exchange.
     pub(crate) queue_created_ms: u64,
 }
 
@@ -87,7 +87,7 @@ pub(crate) struct Policy {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct DeadLetterRoute {
     pub(super) queue: String,
-    /// See [`created_ms`].
+    /// Creation time of the queue (see [`created_ms`]).
     pub(super) queue_created_ms: u64,
     pub(super) exchange: String,
     pub(super) routing_key: Option<String>,
@@ -127,7 +127,7 @@ impl Destination {
 }
 
 impl Binding {
-    /// The same for bindings that clients cannot tell apart.
+    /// Returns an id that is equal for bindings that clients cannot tell apart.
     pub(crate) fn id(&self) -> String {
         let identity = json!([self.source, self.destination, self.routing_key, self.arguments]).to_string();
         URL_SAFE_NO_PAD.encode(digest(&SHA256, identity.as_bytes()))

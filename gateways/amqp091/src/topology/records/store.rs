@@ -1,8 +1,8 @@
 //! The records of a virtual host, and this gateway's copy of them.
 //!
-//! Invariant: a message is routed with every change that was answered before the message arrived, through
-//! whichever gateway. A copy routes only messages that arrived at most [`STALENESS_MAX`] after it was last
-//! known to be complete, and a change is answered only when it is that old.
+//! Invariant: routing reflects every change that was confirmed, through any gateway, before the message
+//! arrived. A copy routes only messages that arrived at most [`STALENESS_MAX`] after it was last known to be
+//! complete, and a change is confirmed only when it is that old.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,8 +19,9 @@ use crate::error::{ReplyCode, ReplyError};
 use crate::topology::errors::Result;
 use crate::topology::for_each;
 
-/// See the invariant. Gateways of all versions must agree on it, and so must the server, which answers the
-/// deletion of a queue only when that is this old.
+/// How long after a copy was last known to be complete it may still route messages. Gateways of all versions
+/// must agree on this, and so must the server, which confirms the deletion of a queue only when the deletion
+/// is this old.
 const STALENESS_MAX: Duration = Duration::from_millis(20);
 
 /// Reads and changes records in the gateway's own name.

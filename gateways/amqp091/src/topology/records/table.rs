@@ -37,7 +37,7 @@ pub(in crate::topology) struct Table {
     pub(in crate::topology) hosts: BTreeMap<String, HostSettings>,
     pub(in crate::topology) global_parameters: BTreeMap<String, Value>,
     pub(in crate::topology) exchanges: HashMap<String, Exchange>,
-    /// By exchange. It is here so that it ends with its exchange.
+    /// Traffic counters by exchange. They are kept here so that they are dropped with their exchange.
     pub(in crate::topology) traffic: HashMap<String, Traffic>,
     pub(in crate::topology) by_source: HashMap<String, BindingIndex>,
     /// Keys of the bindings that lead to each destination.

@@ -1,4 +1,4 @@
-//! The permission that the caller of a session has now.
+//! The current permission of a session's caller.
 
 use std::collections::HashMap;
 use std::sync::Arc;

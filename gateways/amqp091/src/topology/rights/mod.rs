@@ -1,8 +1,9 @@
-//! What the caller of a session may do (docs/adr/0056).
+//! Authorization of a session's caller (docs/adr/0056).
 //!
-//! A permission allows what it allows in RabbitMQ, unless a rule denies it. Beside it, the rules allow
-//! things, and name exchanges as they name queues. With a password from RabbitMQ, they only allow to look and
-//! to administer. Each `operation` is for the audit log.
+//! A RabbitMQ permission allows what it allows in RabbitMQ, unless an access rule denies it. Access rules can
+//! allow more, and they name exchanges in the same way as queues. For a caller with a password imported from
+//! RabbitMQ, the rules only allow observing and administering. Each `operation` is the name for the audit
+//! log.
 
 mod current;
 
@@ -75,7 +76,7 @@ impl Session {
         Ok(self.host.callers.client_of(&self.caller).in_namespace(self.host.client.namespace()))
     }
 
-    /// Checks the right to publish. Rules do not know the default exchange, and decide by the targets.
+    /// Checks the permission to publish. Rules do not know the default exchange, and decide by the targets.
     pub(super) fn authorize_exchange(&self, name: &str, operation: &'static str) -> Result<Grant> {
         let object = self.host.exchange(name_in_permissions(name));
         match self.grant_for(AccessAction::Send, object.name) {
@@ -99,7 +100,7 @@ impl Session {
         Err(self.refusal(AccessAction::Subscribe, self.host.exchange(exchange)))
     }
 
-    /// In RabbitMQ it needs `read`.
+    /// Checks that the caller may purge a queue. In RabbitMQ that needs the `read` permission.
     pub(super) fn authorize_purge(&self, queue: &str, operation: &'static str) -> Result<()> {
         let mut grant = Grant::Rules;
         if self.is_imported || self.is_permitted(AccessAction::Receive, queue) {
@@ -108,7 +109,7 @@ impl Session {
         self.authorize_by(grant, AccessAction::Manage, self.host.queue(queue), operation)
     }
 
-    /// Checks a right on one object.
+    /// Checks a permission on one object.
     pub(super) fn authorize(
         &self,
         action: AccessAction,
@@ -142,8 +143,8 @@ impl Session {
         Err(self.refusal(action, object))
     }
 
-    /// Checks a right on everything in the virtual host, which a policy needs. With a password from RabbitMQ
-    /// that takes any permission, and a tag that the management API has checked.
+    /// Checks a permission on everything in the virtual host, which a policy needs. With a password from
+    /// RabbitMQ that takes any permission, and a tag that the management API has checked.
     pub(super) fn authorize_all(&self, action: AccessAction, operation: &'static str) -> Result<()> {
         let is_permitted = self.is_imported && self.current_permission().is_some();
         let caller = if is_permitted { &self.vouched } else { &self.caller };
@@ -220,7 +221,7 @@ impl Session {
     }
 }
 
-/// The caller `name` as a publisher to an exchange, by the rights that it has now.
+/// The caller `name` as a publisher to an exchange, by the permissions that it has now.
 pub(super) fn publisher_to(host: &VirtualHost, name: &str, exchange: &str) -> Caller {
     let caller = Caller::proven(name, None);
     let may_write =

@@ -1,8 +1,8 @@
 //! `x-consistent-hash`: each message goes to one destination, and equal keys to the same. Pure.
 //!
-//! This is weighted rendezvous hashing: each binding draws a number from the key and its destination's name,
-//! and the lowest wins. So the choice needs no shared ring, and a change of one binding moves only keys from
-//! or to it. Gateways of all versions must draw the same numbers.
+//! This is weighted rendezvous hashing: each binding computes a score from the key and its destination's
+//! name, and the lowest wins. So the choice needs no shared ring, and a change of one binding moves only keys
+//! from or to it. Gateways of all versions must compute the same scores.
 
 use ring::digest::{SHA256, digest};
 

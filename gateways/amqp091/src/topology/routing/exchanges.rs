@@ -18,7 +18,7 @@ use crate::topology::{Delay, Session, arguments};
 
 /// Gateways of older versions would drop all that is published to an exchange that hashes.
 const CONSISTENT_HASH_LEVEL: u32 = 9;
-/// They would deliver a routing key that is not UTF-8 changed.
+/// The feature level needed for a routing key that is not UTF-8. Older gateways would deliver it altered.
 const BINARY_KEY_LEVEL: u32 = 9;
 const DECLARE: &str = "amqp/exchange.declare";
 const PUBLISH: &str = "amqp/basic.publish";
@@ -75,8 +75,8 @@ impl<'a> Exchanges<'a> {
         Delay::take_from(&self.session.host, route, caller.name.as_deref(), true).await
     }
 
-    /// As [`Self::route`], for any number of messages without `CC`, `BCC` and `x-delay` whose key is UTF-8.
-    /// It counts no traffic. `None`: their routes may differ.
+    /// Like [`Self::route`], but finds one route for any number of messages without `CC`, `BCC` and `x-delay`
+    /// whose key is UTF-8. It counts no traffic. `None`: their routes may differ.
     pub(crate) async fn route_by_key(
         self,
         exchange: &str,

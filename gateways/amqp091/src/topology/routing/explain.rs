@@ -1,4 +1,5 @@
-//! Where a message would go, and why: the router's own walk, observed. Nothing is sent, counted or tidied.
+//! Explains where a message would be routed and why, by observing the router's own traversal. Nothing is
+//! sent, counted or cleaned up.
 
 use std::collections::HashSet;
 use std::ptr;
@@ -19,7 +20,7 @@ pub(crate) struct Explanation {
     pub(crate) queues: Vec<(String, Option<Duration>)>,
     /// Other queues get it, too.
     pub(crate) has_hidden_queues: bool,
-    /// Those of which the caller may see both ends, in the order in which the exchanges are reached.
+    /// The steps whose two ends the caller may see, in the order in which the exchanges are reached.
     pub(crate) steps: Vec<RoutingStep>,
 }
 

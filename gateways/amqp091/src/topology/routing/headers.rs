@@ -1,4 +1,4 @@
-//! What exchanges read in the headers of a message.
+//! The message headers that exchanges route by.
 
 use std::time::Duration;
 

@@ -16,7 +16,7 @@ pub(super) struct Target {
     pub(super) name: Arc<str>,
     pub(super) is_queue: bool,
     pub(super) arguments: Arguments,
-    /// These two count in an exchange that hashes.
+    /// This hash and the next field are used only by a consistent-hash exchange.
     pub(super) name_hash: u64,
     pub(super) weight: u64,
 }

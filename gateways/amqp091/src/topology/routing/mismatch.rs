@@ -1,4 +1,4 @@
-//! Words for why a binding does not take a message. The router has decided that before. Pure.
+//! Describes why a binding does not match a message, after the router has decided that. Pure.
 
 use super::index::words;
 use super::{Matching, headers};

@@ -6,8 +6,8 @@ use super::Matching;
 use super::router::alternate_of;
 use crate::topology::records::Table;
 
-/// For messages with any headers, and without a `key` with any routing key. The default exchange counts only
-/// with a key, since it leads to every queue.
+/// Returns the queues that a message with any headers can reach, with `key` or else with any routing key. The
+/// default exchange counts only with a key, since it leads to every queue.
 pub(in crate::topology) fn reachable_queues<'a>(
     table: &'a Table,
     exchange: &'a str,

@@ -36,7 +36,8 @@ pub(crate) struct Route {
     pub(in crate::topology) undelayed_count: usize,
     /// An exchange on the way may choose other queues for a message with other properties.
     pub(super) depends_on_properties: bool,
-    /// For each exchange that would pass the message elsewhere if all its queues were gone: those queues.
+    /// One list of queues for each exchange that would pass the message elsewhere if all those queues were
+    /// gone.
     preferred: Vec<Vec<Arc<str>>>,
 }
 
@@ -45,7 +46,7 @@ pub(super) enum RoutingEvent<'a> {
     /// The message is compared with the bindings of this exchange.
     Reached(&'a Exchange),
     Matched(&'a index::Target),
-    /// It goes from this exchange to the alternate one.
+    /// No binding of this exchange matches, so the message goes to its alternate exchange.
     Unmatched(&'a Exchange),
 }
 

@@ -1,5 +1,6 @@
-//! Finishes what a gateway did not see or could not complete. Queues expire, other protocols delete them, and
-//! gateways die between two steps. Every gateway sweeps; each step names the version that it changes.
+//! Cleans up after changes that a gateway missed or could not complete: queues expire, other protocols delete
+//! them, and gateways crash between two steps. Every gateway sweeps, so each write is conditional on a
+//! version.
 
 mod inventory;
 
