@@ -23,7 +23,8 @@ pub(crate) fn gunzip(compressed: &[u8], bytes_max: usize) -> Result<Bytes, Statu
     Ok(bytes.into())
 }
 
-/// Not `RESOURCE_EXHAUSTED`, as in other servers of gRPC: publishers would repeat the request.
+/// The status for an oversized request. Other gRPC servers use `RESOURCE_EXHAUSTED`, but publishers would
+/// retry that.
 pub(crate) fn too_large() -> Status {
     Status::invalid_argument(format!("The request is larger than the limit of {REQUEST_BYTES_MAX} bytes."))
 }

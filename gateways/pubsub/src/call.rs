@@ -1,4 +1,4 @@
-//! What a handler knows of its call, beside the request.
+//! The context that a handler gets in addition to its request.
 
 use std::sync::Arc;
 

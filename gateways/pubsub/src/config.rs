@@ -1,4 +1,4 @@
-//! `[gateway.pubsub]`, and which namespace a project stands for.
+//! The `[gateway.pubsub]` configuration section, and the mapping from projects to namespaces.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -12,7 +12,7 @@ use tonic::Status;
 
 pub(crate) const PUSH_HOSTS_KEY: &str = "gateway.pubsub.push_hosts";
 const TOPIC_BYTES_KEY: &str = "gateway.pubsub.topic_bytes_max";
-/// From room for the largest message to the most that the engine allows.
+/// Valid sizes of a topic: from room for the largest message up to the engine's limit.
 const TOPIC_BYTES: RangeInclusive<u64> = 16 << 20..=64 << 40;
 const PROJECTS_KEY: &str = "gateway.pubsub.projects";
 

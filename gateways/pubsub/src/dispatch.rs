@@ -1,4 +1,4 @@
-//! What every call passes on the way to its handler, in both encodings: limits, login and feature level.
+//! The checks that precede every handler, for both gRPC and REST: limits, authentication and feature level.
 
 use std::sync::Arc;
 
@@ -44,7 +44,7 @@ pub(crate) struct Dispatcher {
 /// The response of a handler.
 pub(crate) struct Reply {
     pub(crate) bytes: Bytes,
-    /// To be disarmed once the bytes are sent.
+    /// The guard that undoes the call's effects. Disarm it once the bytes are sent.
     pub(crate) undo: Undo,
 }
 

@@ -1,5 +1,5 @@
-//! Errors of Phalanx as statuses of gRPC. Clients repeat a call after `UNAVAILABLE`, `ABORTED` and
-//! `RESOURCE_EXHAUSTED`, and report the others to the application.
+//! Maps Phalanx errors to gRPC statuses. Clients retry a call after `UNAVAILABLE`, `ABORTED` and
+//! `RESOURCE_EXHAUSTED`, and report other statuses to the application.
 
 use phalanx_client::Error;
 use tonic::{Code, Status};
@@ -44,7 +44,7 @@ pub(crate) fn status_of(error: Error) -> Status {
     Status::new(code, error.to_string())
 }
 
-/// Cuts a text that repeats a long part of the request. The reason may stand at either end.
+/// Truncates a message that echoes a long part of the request. The reason may be at either end.
 pub(crate) fn shortened(status: Status) -> Status {
     let text = status.message();
     if text.len() <= MESSAGE_BYTES_MAX {

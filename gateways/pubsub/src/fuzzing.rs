@@ -1,4 +1,5 @@
-//! Entry points for fuzzers. Each returns whether the input was accepted, and panics when a rule is broken.
+//! Entry points for fuzzers. Each returns whether the input was accepted, and panics when an invariant is
+//! violated.
 
 use std::time::UNIX_EPOCH;
 

@@ -1,4 +1,5 @@
-//! IAM policies. They are kept with their resource and read back. Only the cluster's access rules decide.
+//! IAM policies. They are stored with their resource and can be read back, but only the cluster's access
+//! rules are enforced.
 
 use bytes::Bytes;
 use phalanx_client::{AccessAction, Annotations, Client, StandaloneSubscription};
@@ -15,7 +16,7 @@ use crate::resource::{retry_on_conflict, standalone};
 use crate::schemas::AnnotatedSchema;
 use crate::{Call, snapshots, subscriptions, topics};
 
-/// Of a resource that never had a policy. JSON shows it as `ACAB`.
+/// The etag of a resource that never had a policy. JSON shows it as `ACAB`.
 const FIRST_ETAG: &[u8] = &[0x00, 0x20, 0x01];
 /// The version of a policy with conditions. All others have version 1.
 const CONDITIONS_VERSION: i32 = 3;
@@ -61,7 +62,7 @@ pub(crate) async fn set_iam_policy(call: &Call, request: SetIamPolicyRequest) ->
     .await
 }
 
-/// Answers by the access rules, since programs ask in order to know whether a call will work.
+/// Responds according to the access rules, since programs ask in order to know whether a call will work.
 pub(crate) async fn test_iam_permissions(
     call: &Call,
     request: TestIamPermissionsRequest,

@@ -5,7 +5,7 @@
 //! | `listener.rs`, `http2/` | connections, and the flow control of their streams |
 //! | `grpc/`, `rest/` | the two encodings of a call. Both lead to the bytes of a protobuf message |
 //! | `methods.rs`, `dispatch.rs`, `shape.rs` | the table of all calls, and what precedes each handler |
-//! | `login/` | who calls; key files of service accounts |
+//! | `login/` | authentication; key files of service accounts |
 //! | `topics`, `subscriptions`, `snapshots`, `schemas`, `iam` | the resources, with a handler for each call |
 //! | `objects/` | what operators see, export and apply |
 //! | `publish`, `pull`, `streaming_pull`, `acks`, `push` | the path of messages |

@@ -1,4 +1,5 @@
-//! The one port. The first bytes of a connection tell HTTP/2 from HTTP/1.1, with TLS or without.
+//! The gateway's single port. The first bytes of a connection distinguish HTTP/2 from HTTP/1.1, with or
+//! without TLS.
 
 use std::sync::Arc;
 

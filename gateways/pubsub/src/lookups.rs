@@ -1,4 +1,4 @@
-//! Topics and subscriptions as they were a moment ago, for the path of messages.
+//! A short-lived cache of topics and subscriptions, for the message path.
 
 use std::hash::Hash;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::topics::Topic;
 pub(crate) const REFRESH_WAIT: Duration = Duration::from_millis(500);
 /// How long a change through another gateway may go unnoticed.
 const AGE_MAX: Duration = Duration::from_secs(1);
-/// Of each kind.
+/// Most cached entries of each kind.
 const ENTRIES_MAX: usize = 20_000;
 
 type Cache<Name, T> = LookupCache<Name, Result<Arc<T>, Status>>;

@@ -1,4 +1,5 @@
-//! The table of all calls. A handler here takes and gives bytes, so the code around it is compiled once.
+//! The table of all RPC methods. Its handlers take and return bytes, so the code around them is compiled only
+//! once.
 
 use std::sync::LazyLock;
 
@@ -17,7 +18,7 @@ type Handler = for<'a> fn(&'a Call, Bytes) -> BoxFuture<'a, Result<Bytes, Status
 pub(crate) struct Method {
     pub(crate) name: &'static str,
     pub(crate) descriptor: MethodDescriptor,
-    /// Of the request.
+    /// The shape of the request message.
     pub(crate) shape: Shape,
     /// `None` for `StreamingPull`, as is the route.
     pub(crate) handler: Option<Handler>,

@@ -1,4 +1,4 @@
-//! What the node shows of the gateway's calls on `/metrics`.
+//! Metrics of the gateway's calls, which the node exposes on `/metrics`.
 
 use phalanx_gateway::metrics::{HistogramVec, IntCounterVec, IntGauge, Metrics};
 use tokio::time::Instant;

@@ -14,9 +14,10 @@ use crate::subscriber::Subscriber;
 use crate::{Call, api, subscriptions};
 
 const MESSAGES_MAX: i32 = 1000;
-/// With an emulator's address, clients keep gRPC's limit of 4 MiB. A larger message goes alone.
+/// Size limit of a response. With an emulator's address, clients keep gRPC's limit of 4 MiB. A larger message
+/// is sent alone.
 const RESPONSE_BYTES_MAX: usize = 3584 * 1024;
-/// The wait ends so long before the client's deadline, so that nothing is leased for a response that nobody
+/// The wait ends this long before the client's deadline, so that nothing is leased for a response that nobody
 /// reads.
 const DEADLINE_MARGIN: Duration = Duration::from_secs(1);
 

@@ -14,7 +14,7 @@ use crate::body::{REQUEST_BYTES_MAX, refusal, too_large};
 
 /// Elements of all lists and maps of a request: enough for 1,000 messages with 100 attributes each.
 pub(crate) const ELEMENTS_MAX: usize = 128 * 1024;
-/// What a decoded element takes beside its data, about, bytes.
+/// What a decoded element takes in addition to its data, about, bytes.
 const ELEMENT_BYTES: usize = 256;
 
 /// The fields of a message. No message of the API contains itself, so this is a tree.

@@ -1,4 +1,4 @@
-//! What all calls of one gateway share.
+//! The state that all calls of one gateway share.
 
 use phalanx_client::Id;
 use phalanx_gateway::config::NodeSettings;
@@ -33,7 +33,7 @@ pub(crate) struct State {
     pub(crate) shutdown: CancellationToken,
     /// A shutdown waits for these.
     pub(crate) tasks: TaskTracker,
-    /// For messages on their way to subscribers.
+    /// Memory for messages on their way to subscribers.
     pub(crate) memory: MemoryPool,
     pub(crate) push: Push,
     pub(crate) schemas: Schemas,

@@ -1,4 +1,4 @@
-//! What `Pull`, `StreamingPull` and the acks share: a caller at a subscription.
+//! A caller's access to a subscription, shared by `Pull`, `StreamingPull` and the ack calls.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ const SCOPED_ACK_IDS_LEVEL: u32 = 10;
 
 /// A caller who may receive from a subscription.
 pub(crate) struct Subscriber {
-    /// As it was a moment ago.
+    /// The subscription, from a recent lookup.
     pub(crate) subscription: Arc<Subscription>,
     pub(crate) client: Client,
     pub(crate) ack_ids: AckIds,
@@ -27,7 +27,7 @@ pub(crate) struct Subscriber {
 }
 
 impl Subscriber {
-    /// For settling, which goes on when a subscription begins to push.
+    /// Looks up a subscription for settling, which stays possible after it has switched to push.
     pub(crate) async fn settling(call: &Call, name: &SubscriptionName) -> Result<Self, Status> {
         Self::find(call, name, Subscription::check_attached).await
     }

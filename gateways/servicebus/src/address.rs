@@ -11,7 +11,7 @@ const ADDRESS_BYTES_MAX: usize = 2048;
 /// A queue, topic or subscription, with the names as a client wrote them.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct EntityPath {
-    /// Of the queue or topic. It may have slashes.
+    /// The name of the queue or topic. It may contain slashes.
     pub(crate) name: String,
     pub(crate) subscription: Option<String>,
 }
@@ -26,7 +26,7 @@ pub(crate) enum SubQueue {
 pub(crate) struct Address {
     pub(crate) entity: EntityPath,
     pub(crate) sub_queue: Option<SubQueue>,
-    /// It ends with `/$management`.
+    /// Whether the address ends with `/$management`.
     pub(crate) is_management: bool,
 }
 

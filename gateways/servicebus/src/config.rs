@@ -1,4 +1,4 @@
-//! `[gateway.servicebus]`, and which namespace a host name stands for.
+//! The `[gateway.servicebus]` configuration section, and the mapping from host names to namespaces.
 
 use phalanx_gateway::config::{ConfigError, require_namespace};
 use phalanx_gateway_amqp10_kit::hosts;

@@ -8,7 +8,7 @@ pub(crate) fn symbol(condition: Condition) -> &'static str {
     symbol_and_status(condition).0
 }
 
-/// For the administration API, and for responses of `$management` and `$cbs`.
+/// The HTTP status of a condition, for the administration API and the responses of `$management` and `$cbs`.
 pub(crate) fn status(condition: Condition) -> StatusCode {
     symbol_and_status(condition).1
 }

@@ -1,4 +1,4 @@
-//! The readers of what strangers send, for the fuzz targets. They must not panic.
+//! Fuzz entry points for the parsers of untrusted input. They must not panic.
 
 /// Reads the fields of a SAS token. Returns whether they are well-formed.
 #[must_use]

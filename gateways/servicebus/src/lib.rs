@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `listener.rs` | what the ports serve, and how its clients are known on a shared one |
 //! | `router/` | which handler serves a link; the link pairs for requests and responses |
-//! | `auth/` | SAS tokens, and who calls on a link or in an HTTP request |
+//! | `auth/` | SAS tokens, and authentication of links and HTTP requests |
 //! | `send`, `receive`, `locks`, `message` | the path of messages |
 //! | `jms.rs`, `rest/` | entities for the clients of JMS; messages over HTTP |
 //! | `sessions`, `transactions`, `management` | sessions, the coordinator, and `$management` |

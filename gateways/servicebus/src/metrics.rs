@@ -1,4 +1,4 @@
-//! What the node shows of the gateway on `/metrics`.
+//! The gateway's metrics, which the node exposes on `/metrics`.
 
 use phalanx_gateway::metrics::{IntCounter, IntCounterVec, IntGauge, Metrics};
 

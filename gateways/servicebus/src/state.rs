@@ -1,4 +1,5 @@
-//! What all connections of one gateway share, and in whose name a link or a request acts.
+//! The state that all connections of one gateway share, and the identity under which a link or a request
+//! acts.
 
 use std::ops::Deref;
 use std::sync::atomic::AtomicBool;
@@ -29,7 +30,7 @@ pub(crate) struct State {
     pub(crate) message_ids: MessageIdCache,
     pub(crate) metrics: GatewayMetrics,
     pub(crate) shutdown: CancellationToken,
-    /// For messages on their way to receivers.
+    /// Memory for messages on their way to receivers.
     pub(crate) memory: MemoryPool,
     pub(crate) transaction_memory: MemoryPool,
 }

@@ -14,11 +14,11 @@ const NODES_MAX: usize = 10_000;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Element {
-    /// Without its prefix if it was read. It is written as it is.
+    /// The element's name. Parsing drops its prefix; writing uses it unchanged.
     pub(crate) name: String,
     pub(crate) attributes: Vec<(String, String)>,
     pub(crate) children: Vec<Element>,
-    /// Not trimmed.
+    /// The element's text, not trimmed.
     pub(crate) text: String,
 }
 
@@ -55,7 +55,7 @@ impl Element {
         self.child(name).map(|child| child.text.as_str())
     }
 
-    /// By its name without a prefix.
+    /// Returns an attribute by its name without a prefix.
     pub(crate) fn attribute(&self, name: &str) -> Option<&str> {
         let found = self.attributes.iter().find(|(key, _)| local_name(key) == name);
         found.map(|(_, value)| value.as_str())

@@ -1,4 +1,4 @@
-//! One call: who makes it, and what it is about.
+//! The context of one call: its caller, and the resource that it addresses.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -83,7 +83,7 @@ pub(crate) struct Call {
 #[derive(Default)]
 pub(crate) struct Answer {
     pub(crate) value: Value,
-    /// Called if the connection ends before the answer is written to it.
+    /// Called if the connection ends before the response is written to it.
     pub(crate) if_unsent: Option<Box<dyn FnOnce() + Send>>,
 }
 
@@ -109,7 +109,7 @@ impl Call {
         Ok(self.in_region(named).await?)
     }
 
-    /// As [`Self::queue_address`], with the name that the client has used.
+    /// Reads the address like [`Self::queue_address`], but keeps the name that the client has used.
     pub(crate) fn named_queue(&self, input: &mut Input) -> Result<QueueAddress, ApiError> {
         let url = input.text("QueueUrl")?.or_else(|| self.path.clone());
         let url = url.filter(|url| !url.is_empty()).ok_or_else(|| missing("QueueUrl"))?;
@@ -162,7 +162,7 @@ impl Call {
         self.is_allowed(action, Resource::Name { namespace: client.namespace(), name }, None)
     }
 
-    /// Checks a right before the gateway acts in its own name. The audit log records `operation`.
+    /// Checks a permission before the gateway acts in its own name. The audit log records `operation`.
     pub(crate) fn require(
         &self,
         action: AccessAction,
@@ -185,7 +185,7 @@ impl Call {
             .with(format!("{caller} needs the right {right} for {name:?} in namespace {namespace:?}")))
     }
 
-    /// The same for sending, where only a denial is recorded.
+    /// Checks the permission to send. Only a denial is recorded in the audit log.
     pub(crate) fn require_send(&self, client: &Client, name: &str) -> Result<(), ApiError> {
         if self.may(AccessAction::Send, client, name) {
             return Ok(());
@@ -258,7 +258,7 @@ impl Call {
         self.state.callers.own().in_namespace(address.client.namespace())
     }
 
-    /// A send of the caller, which is recognised if its SDK repeats it.
+    /// A send of the caller, which is recognised if its SDK retries it.
     pub(crate) fn send_request<'a>(&'a self, action: &str, address: &'a QueueAddress) -> SendRequest<'a> {
         SendRequest {
             client: &address.client,
@@ -269,7 +269,7 @@ impl Call {
         }
     }
 
-    /// The id under which Phalanx recognises a repetition. All attempts of an SDK's call have the same one.
+    /// The id under which Phalanx recognises a retry. All attempts of an SDK's call have the same one.
     pub(crate) fn request_id(&self, action: &str, address: &QueueAddress) -> Id {
         match &self.invocation_id {
             Some(invocation) => {
@@ -281,7 +281,7 @@ impl Call {
     }
 }
 
-/// An id that follows from these texts.
+/// An id that follows from these strings.
 pub(crate) fn hashed_id(texts: &[&str]) -> Id {
     let mut hash = Context::new(&SHA256);
     for text in texts {

@@ -1,5 +1,5 @@
-//! Errors of Phalanx as errors of SQS. SDKs repeat a call after a status of 500 or 503, so an unknown outcome
-//! must have one: the repetition is recognised.
+//! Maps Phalanx errors to SQS errors. SDKs retry after a status of 500 or 503, so an unknown outcome must
+//! have one of these: the retry is then deduplicated.
 
 use phalanx_client::Error;
 use phalanx_gateway::secret::SecretError;

@@ -1,4 +1,4 @@
-//! `[gateway.sqs]`, and what the gateway learns from its node.
+//! The `[gateway.sqs]` configuration section, and the settings that come from the node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,10 +33,10 @@ pub struct Settings {
     pub caller_accounts: String,
     /// The hosts that subscriptions of SNS may call, between commas.
     pub http_hosts: String,
-    /// The same, as it was read.
+    /// The parsed form of `http_hosts`.
     #[serde(skip)]
     pub allowed_hosts: AllowedHosts,
-    /// In `phalanx dev`, programs keep the region and the account that they have in AWS.
+    /// Whether this is `phalanx dev`, where programs keep the region and the account that they have in AWS.
     #[serde(skip)]
     pub is_dev: bool,
     /// Whether clients connect with TLS.
@@ -45,7 +45,7 @@ pub struct Settings {
     /// Makes the message ids of this cluster differ from those of others. Each cluster has its own, forever.
     #[serde(skip)]
     pub id_salt: u64,
-    /// Where the gateway takes its pools.
+    /// The memory share from which the gateway takes its pools.
     #[serde(skip)]
     pub memory: MemoryShare,
 }
@@ -135,7 +135,8 @@ pub(crate) fn is_region(text: &str) -> bool {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(from = "String", into = "String")]
 pub struct Accounts {
-    /// As it was written, so that a mistake fails the rule of this key and not the shape of the file.
+    /// The setting as it was written, so that a mistake fails the validation of this key rather than the
+    /// parsing of the file.
     text: String,
     namespaces: BTreeMap<String, String>,
 }

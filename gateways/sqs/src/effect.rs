@@ -1,4 +1,5 @@
-//! What each attribute does here. The guide's table is made from the tables that calls are checked with.
+//! The effect of each attribute in Phalanx. The table in the manual is generated from the tables that
+//! validate calls.
 
 use phalanx_gateway::SettingEffect::{self, Irrelevant, Refused};
 

@@ -1,5 +1,5 @@
 //! Entry points for fuzzers: everything that reads what clients send. Each returns whether the input was
-//! accepted, and panics when a rule is broken.
+//! accepted, and panics when an invariant is violated.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};

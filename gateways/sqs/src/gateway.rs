@@ -1,4 +1,4 @@
-//! The gateway: reads a request, finds out who calls, runs the action, and writes the answer.
+//! The gateway: reads a request, authenticates the caller, runs the action, and writes the response.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -31,7 +31,7 @@ use crate::wire::xml::Dialect;
 use crate::wire::{Input, json, without_empty, xml};
 use crate::{actions, limits, move_runner, sns};
 
-/// The same in all attempts of an SDK's call.
+/// The header whose value is the same in all attempts of an SDK's call.
 const INVOCATION_ID: &str = "amz-sdk-invocation-id";
 /// Such as `attempt=1; max=3`.
 const ATTEMPT: &str = "amz-sdk-request";
@@ -121,7 +121,7 @@ impl SqsGateway {
         );
     }
 
-    /// Answers one request that the listener's guard has let pass.
+    /// Responds to one request that the listener's guard has let pass.
     pub async fn answer(&self, request: Request<Bytes>) -> Response<ResponseBody> {
         let started_at = Instant::now();
         let request_id = uuid(self.0.callers.anonymous().random_id().to_u128());

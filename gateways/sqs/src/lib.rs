@@ -11,7 +11,7 @@
 //! | `objects/` | what operators see, export and apply |
 //! | `move_runner.rs` | runs move tasks |
 //!
-//! [`SqsGateway`] reads a request, runs its action and writes the answer. It keeps nothing between requests
+//! [`SqsGateway`] reads a request, runs its action and writes the reply. It keeps nothing between requests
 //! but caches: a request names its queue, its caller and, by the receipt handle, its delivery. So any node
 //! can serve any client.
 #![deny(missing_docs)]

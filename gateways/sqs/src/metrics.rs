@@ -1,4 +1,4 @@
-//! What the node shows of this gateway on `/metrics`.
+//! The gateway's metrics, which the node exposes on `/metrics`.
 
 use std::time::Duration;
 

@@ -2,11 +2,11 @@
 //!
 //! Each active task has a record with its [`MoveOrder`]. The node that runs the task rewrites the record
 //! every second; another one claims a record that has stopped changing. Both use compare and set, so a node
-//! that was replaced stops at its next note. Until then two nodes may move: each message still moves once.
+//! that was replaced stops at its next write. Until then two nodes may move: each message still moves once.
 //!
-//! This is no [`Election`](phalanx_gateway::Election). Nodes of version 0.1 claim every record that has not
-//! changed for [`ADOPT_INTERVAL`], so only rewriting it keeps them away. The records are polled, because a
-//! record counts as unchanged only between two reads that the catalog has answered.
+//! This does not use an [`Election`](phalanx_gateway::Election). Nodes of version 0.1 claim every record that
+//! has not changed for [`ADOPT_INTERVAL`], so only rewriting it keeps them away. The records are polled,
+//! because a record counts as unchanged only between two reads that the catalog has responded to.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +26,8 @@ use crate::queue::store;
 use crate::wire::ApiError;
 use crate::wire::errors::{ACCESS_DENIED, QUEUE_DOES_NOT_EXIST};
 
-/// Only gateways and administrators of the cluster can write this kind, so the caller in it is true.
+/// The record kind of move tasks. Only gateways and cluster administrators can write it, so the caller in a
+/// record can be trusted.
 pub(crate) const RECORD_KIND: &str = "~gateway.sqs.move-task";
 /// Time between two notes of the progress. A task notices after this time that it was cancelled.
 const NOTE_INTERVAL: Duration = Duration::from_secs(1);
@@ -44,9 +45,10 @@ pub(crate) struct MoveOrder {
     pub(crate) target: Option<String>,
     /// Messages from here on came after the start. They may be moved ones that have failed again.
     pub(crate) end_sequence: u64,
-    /// New with each write: writing the same value would pass for a repetition, and claim nothing.
+    /// New with each write: writing the same value would pass for a retry, and claim nothing.
     pub(crate) claim_id: String,
-    /// Where the caller could move messages at the start. They still go there when it has lost its rights.
+    /// Where the caller could move messages at the start. They still go there when it has lost its
+    /// permissions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) allowed_targets: Vec<String>,
 }
@@ -108,7 +110,7 @@ pub(crate) async fn adopt_abandoned(state: Arc<State>) {
 }
 
 impl Runner {
-    /// After an error the record stays, so that the task is claimed again.
+    /// Runs the task. After an error the record stays, so that the task is claimed again.
     async fn run(&mut self) -> Result<(), ApiError> {
         let ended = match self.move_all().await {
             Err(error) if !error.error.is_retried() => self.note(|task| fail(task, error.error.code)).await,
@@ -212,7 +214,8 @@ impl Runner {
         self.claimed_at = Instant::now();
         self.order.claim_id = self.own_client.random_id().to_string();
         let value = serde_json::to_vec(&self.order).expect("texts and numbers become JSON");
-        let (records, version) = (self.own_client.records(), Some(self.record_version));
+        let records = self.own_client.records();
+        let version = Some(self.record_version);
         self.record_version = records.put(RECORD_KIND, &self.order.task_id, value, version).await?;
         Ok(())
     }
@@ -231,7 +234,8 @@ impl Runner {
 }
 
 fn fail(task: &mut MoveTask, reason: &str) {
-    (task.status, task.failure) = (Status::Failed, Some(reason.to_owned()));
+    task.status = Status::Failed;
+    task.failure = Some(reason.to_owned());
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! Attributes that protect messages in AWS, and are only kept here. Version 0.1 accepts them and tools set
-//! them by default, so they are not refused.
+//! Attributes that protect messages in AWS, but are only stored here. Version 0.1 accepts them and tools set
+//! them by default, so they are not rejected.
 
 use std::sync::Once;
 

@@ -1,8 +1,8 @@
-//! Tells a client with exactly-once delivery what became of each ack id.
+//! Reports the result for each ack id to a client with exactly-once delivery.
 //!
-//! Clients differ in what they make of an id that an error does not name. Those for Python, Go and Node take
-//! it for failed under a final code, and send it again under `ABORTED`. That for Java takes it for
-//! acknowledged, from version 1.139 on only if others are named. So does that for .NET.
+//! Clients differ in how they treat an id that an error does not name. The Python, Go and Node clients treat
+//! it as failed if the status code is final, and retry it after `ABORTED`. The Java client treats it as
+//! acknowledged, from version 1.139 on only if other ids are named. So does the .NET client.
 
 use std::collections::HashMap;
 
@@ -23,13 +23,13 @@ const TRANSIENT: &str = "TRANSIENT_FAILURE_UNAVAILABLE";
 const UNORDERED: &str = "TRANSIENT_FAILURE_UNORDERED_ACK_ID";
 /// gRPC's default limit for the headers of a response, bytes.
 const HEADERS_BYTES_DEFAULT: usize = 8 * 1024;
-/// For a client that announces no limit, bytes. Node's library for HTTP/2 takes 64 KiB.
+/// Header size limit for a client that announces none, bytes. Node's HTTP/2 library accepts 64 KiB.
 const HEADERS_BYTES_UNANNOUNCED: usize = 56 * 1024;
 /// All of an error's headers but the ids, bytes.
 const OTHER_HEADERS_BYTES: usize = 1024;
 /// Tags and lengths of one entry, bytes.
 const ENTRY_OVERHEAD_BYTES: usize = 6;
-/// An error can always name so many ids.
+/// An error can always name this many ids.
 pub(crate) const NAMED_IDS_MIN: usize = 75;
 /// Parts of the user agents of the clients that send unnamed ids again.
 const REPEATING_CLIENTS: [&str; 3] = ["grpc-python", "grpc-go", "grpc-node"];
@@ -48,10 +48,10 @@ pub(crate) struct ErrorRoom {
 }
 
 impl ErrorRoom {
-    /// With REST, an error is a body.
+    /// The room with REST, where an error is a response body.
     pub(crate) const UNLIMITED: Self = Self { bytes: usize::MAX, repeats_unnamed: false, is_java: false };
 
-    /// With gRPC, the ids travel as Base64 in a header.
+    /// The room with gRPC, where the ids travel as Base64 in a header.
     pub(crate) fn of_grpc(head: &Parts) -> Self {
         let limit = match head.extensions.get::<HeaderLimit>() {
             // gRPC's core announces its hard limit, and may drop a response of more than half of that.
@@ -71,7 +71,7 @@ impl ErrorRoom {
         self.repeats_unnamed || self.is_java || self.fits(failed)
     }
 
-    /// With the longest of the reasons.
+    /// Whether the failed ids fit into an error, assuming the longest reason for each.
     fn fits<'a>(self, failed: impl Iterator<Item = &'a Settlement>) -> bool {
         failed.map(|one| entry_bytes(one, UNORDERED)).sum::<usize>() <= self.bytes
     }

@@ -1,4 +1,5 @@
-//! Ack ids. One holds all that is needed to settle its delivery at any node, also after its stream has ended.
+//! Ack ids. An ack id holds everything needed to settle its delivery at any node, even after its stream has
+//! ended.
 //!
 //! It is Base64url of: consumer (8 bytes), token (8), without exactly-once sequence (8), time (4) and lease
 //! (2), and a CRC-32 that also covers the cluster's id, and from feature level 10 on the subscription's name.
@@ -11,18 +12,18 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::{Buf as _, BufMut as _};
 use phalanx_client::{Client, Id, ReceivedMessage, unix_ms};
 
-/// With exactly-once, ids are short so that an error can name many.
+/// Size of an ack id with exactly-once delivery. It is short so that an error can name many ids.
 const SHORT_BYTES: usize = 20;
 const LONG_BYTES: usize = 34;
 /// Consumers that pulls share. Each holds up to 65,536 messages, and remembers as many results.
 const SHARED_CONSUMERS: u64 = 16;
 /// A receipt comes within this time of its delivery, seconds.
 const RECEIPT_AGE_SECONDS_MAX: u32 = 2;
-/// Clients ask for at least this much by themselves, seconds. Less is the wish of an application.
+/// Clients ask for at least this much on their own, seconds. Less is the wish of an application.
 const RECEIPT_SECONDS_MIN: u16 = 10;
 /// A longer lease is always shortened, or the messages of a client that dies would wait for it, seconds.
 const RECEIPT_LEASE_SECONDS_MAX: u16 = 60;
-/// For the time since the lease began, and for the clocks of two gateways, seconds.
+/// Margin for the time since the lease began, and for clock skew between two gateways, seconds.
 const RECEIPT_MARGIN_SECONDS: u16 = 10;
 
 /// The id of a consumer, with half of the usual bits.
@@ -50,7 +51,8 @@ pub(crate) struct AckId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum BadAckId {
     Malformed,
-    /// Of another subscription, or of another cluster, where the same token was another message.
+    /// The id is from another subscription, or from another cluster, where the same token was another
+    /// message.
     Foreign,
 }
 

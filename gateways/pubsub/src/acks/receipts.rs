@@ -1,8 +1,8 @@
 //! Paces a stream with exactly-once delivery by the receipts of its client.
 //!
-//! Such a client extends the messages of a response, and reads the next one only when that is confirmed.
-//! Many small responses would queue up in it until each has expired before it is read. So, as in Nagle's
-//! algorithm, messages gather while a receipt is outstanding.
+//! Such a client extends the messages of a response, and reads the next one only when that is confirmed. Many
+//! small responses would queue up in it until each has expired before it is read. So, as in Nagle's
+//! algorithm, messages are batched while a receipt is outstanding.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,8 @@ use super::ConsumerId;
 
 /// Longest wait for a receipt.
 const WAIT_MAX: Duration = Duration::from_secs(1);
-/// The same until the first one has come: a client may send none, or send them to another node.
+/// Longest wait for the first receipt. It is shorter, because a client may send none, or send them to another
+/// node.
 const FIRST_WAIT_MAX: Duration = Duration::from_millis(100);
 
 /// What the clients of the streams of this gateway have said, by any call.
@@ -69,7 +70,7 @@ impl Pacer {
         self.awaited.is_some()
     }
 
-    /// Until the receipt has come or is overdue. Cancel safe.
+    /// Waits until the receipt has arrived or is overdue. Cancel safe.
     pub(crate) async fn wait(&mut self) {
         if let Some((token, deadline)) = self.awaited {
             let _ = timeout_at(deadline, self.token.wait_for(|highest| *highest >= token)).await;

@@ -1,4 +1,4 @@
-//! Carries out acks and changes of deadlines, from a call or from a stream.
+//! Applies acks and ack deadline changes, from a unary call or from a stream.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -57,11 +57,11 @@ struct Entry {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum AckRule {
     AlsoLate,
-    /// With exactly-once.
+    /// The rule for exactly-once delivery: an ack must come in time.
     InTime,
-    /// With ordering, all that followed a returned message must come again behind it.
+    /// The rule for ordering: all messages that followed a requeued one must be redelivered after it.
     AfterEarlier,
-    /// With both, an ack that succeeds is final, so it cannot wait.
+    /// The rule for exactly-once delivery with ordering: a successful ack is final, so it cannot wait.
     OnlyFirst,
 }
 

@@ -1,4 +1,4 @@
-//! The messages in a body. Each has a prefix: one byte that says whether it is compressed, and its length.
+//! gRPC message framing. Each message has a prefix with a one-byte compressed flag and the message length.
 
 use bytes::{BufMut as _, Bytes};
 use http::HeaderMap;

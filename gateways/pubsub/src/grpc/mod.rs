@@ -1,4 +1,4 @@
-//! Calls in gRPC's protocol for HTTP/2.
+//! gRPC calls over HTTP/2.
 
 mod framing;
 mod streaming;
@@ -102,7 +102,8 @@ fn trailers(status: Status) -> HeaderMap {
     headers
 }
 
-/// With exactly-once delivery, Python's client takes a failed ack without these details for a success.
+/// Adds error details to a status. With exactly-once delivery, the Python client treats a failed ack without
+/// them as a success.
 fn with_details(status: &Status) -> Status {
     let details = tonic_types::Status {
         code: status.code() as i32,

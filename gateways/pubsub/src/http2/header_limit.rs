@@ -1,4 +1,5 @@
-//! The limit for headers that a client announces. `h2` hides it, so it is read from the first frame.
+//! The header size limit that a client announces. `h2` does not expose it, so it is read from the first
+//! frame.
 
 use phalanx_gateway::Accepted;
 use tokio::io::AsyncReadExt as _;

@@ -1,4 +1,4 @@
-//! Counts responses until the connection has written their last byte.
+//! Charges responses to the memory pool until the connection has written their last byte.
 
 use bytes::Bytes;
 use phalanx_gateway::{MemoryPool, MemoryShare, Reservation};
@@ -7,7 +7,7 @@ use tonic::Status;
 /// Small responses of unary calls have a pool of their own, so that clients that do not read their messages
 /// keep nobody from publishing.
 const SMALL_BYTES_MAX: usize = 32 * 1024;
-/// What a queued frame takes beside its data, bytes.
+/// What a queued frame takes in addition to its data, bytes.
 const FRAME_OVERHEAD_BYTES: usize = 512;
 
 #[derive(Clone)]
@@ -21,7 +21,7 @@ impl ResponseMemory {
         Self { small: memory.pool("replies", None), large: large.clone() }
     }
 
-    /// For a response that exists already, and so cannot wait.
+    /// Charges a response that already exists, and so cannot wait for memory.
     pub(crate) fn hold(&self, response: Bytes) -> Result<Bytes, Status> {
         let mut memory = self.pool(response.len()).empty_reservation();
         if !memory.try_grow(response.len() + FRAME_OVERHEAD_BYTES) {

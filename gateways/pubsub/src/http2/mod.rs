@@ -1,5 +1,5 @@
-//! A connection with HTTP/2. It uses `h2` directly, because a call must learn whether its client takes the
-//! response, and must be able to give up on one that does not.
+//! An HTTP/2 connection. It uses `h2` directly, because a call must learn whether its client reads the
+//! response, and must be able to give up on a client that does not.
 
 mod header_limit;
 mod memory;

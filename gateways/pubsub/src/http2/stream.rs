@@ -13,7 +13,7 @@ use tonic::Status;
 
 use super::ResponseMemory;
 
-/// What a call takes while its request arrives, beside the counted part of its body, bytes.
+/// What a call takes while its request arrives, in addition to the counted part of its body, bytes.
 const ARRIVING_CALL_BYTES: usize = 20 * 1024;
 
 pub(crate) struct BodyReader {

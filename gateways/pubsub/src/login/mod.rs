@@ -1,5 +1,5 @@
-//! Who calls. Each call brings its own proof: a header `Authorization`, or else the certificate of its
-//! connection.
+//! Authentication. Each call carries its own credentials: an `Authorization` header, or else the client
+//! certificate of its connection.
 
 pub(crate) mod service_account;
 pub(crate) mod token_endpoint;

@@ -17,7 +17,8 @@ use serde_json::{Value, json};
 
 use super::token_endpoint;
 
-/// The same for a key that does not exist, so that strangers cannot find out which do.
+/// The error for a wrong key. A key that does not exist gets the same one, so that strangers cannot find out
+/// which keys exist.
 pub(super) const WRONG_KEY: &str = "the key is wrong or revoked";
 /// How long Google's clients let their tokens hold.
 pub(super) const LIFETIME_MAX: Duration = Duration::from_secs(3600);
@@ -33,7 +34,7 @@ pub(crate) struct Assertion<'a> {
     pub(super) key_id: String,
     public_key: Vec<u8>,
     tag: Vec<u8>,
-    /// Since 1970.
+    /// The expiry time, as a duration since 1970.
     expiry: Duration,
     signed: &'a str,
     signature: Vec<u8>,

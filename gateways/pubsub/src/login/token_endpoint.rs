@@ -1,5 +1,5 @@
-//! The `token_uri` of key files, for clients that exchange what they have signed for an access token
-//! (RFC 7523). The gateway accepts the assertion itself, so that is the token.
+//! The `token_uri` of key files, for clients that exchange a signed assertion for an access token (RFC 7523).
+//! The gateway accepts the assertion itself, so that is the token.
 
 use bytes::Bytes;
 use http::request::Parts;

@@ -1,4 +1,4 @@
-//! A message on its way out, whichever protocol has sent it.
+//! Converts a stored message for delivery, whichever protocol sent it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Messages of Pub/Sub as messages of Phalanx, and back.
+//! Converts Pub/Sub messages to and from Phalanx messages.
 //!
 //! The data is the body, attributes are headers, and the ordering key is the group. Invariant: what a
 //! publisher wrote comes back as it was written.

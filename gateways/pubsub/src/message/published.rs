@@ -1,4 +1,4 @@
-//! A message on its way in.
+//! Converts a published message for storage.
 
 use phalanx_client::headers::pubsub::LONG_KEYS;
 use phalanx_client::headers::stored_name;

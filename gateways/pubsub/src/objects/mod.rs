@@ -1,4 +1,4 @@
-//! What operators see of Pub/Sub. Each kind has an `object.rs` beside its calls.
+//! Pub/Sub resources as objects for operators. Each kind has an `object.rs` next to its handlers.
 
 pub(crate) mod snapshot_counts;
 pub(crate) mod spec;

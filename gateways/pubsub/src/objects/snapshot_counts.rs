@@ -1,4 +1,5 @@
-//! The engine holds a snapshot as a subscription, and counts it as one. Operators see the two apart.
+//! Corrects subscription counts: the engine stores and counts a snapshot as a subscription, but operators see
+//! the two separately.
 
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use crate::names::SNAPSHOT_PREFIX;
 const COUNTS_WAIT: Duration = Duration::from_secs(2);
 const CONCURRENT_READS_MAX: usize = 16;
 
-/// Answers as `objects` does, but takes the snapshots out of each topic's count of subscriptions.
+/// Responds as `objects` does, but takes the snapshots out of each topic's count of subscriptions.
 pub(crate) struct WithSnapshotCounts {
     pub(crate) objects: CatalogObjects,
     pub(crate) callers: Callers,

@@ -40,7 +40,7 @@ pub(crate) fn write_policy(policy: &Policy) -> Result<Spec, Refusal> {
     Ok(spec)
 }
 
-/// As in REST, a field may have its name in JSON or in protobuf.
+/// Parses a spec. As in REST, a field may have its JSON name or its protobuf name.
 pub(crate) fn read<T: Annotated>(spec: &Spec) -> Result<T, Refusal> {
     let mut fields = spec.clone();
     fields.remove(IAM_POLICY);

@@ -1,7 +1,7 @@
-//! Who may have tokens sent in the name of which service account.
+//! Decides who may have push tokens issued in the name of which service account.
 //!
-//! An endpoint believes the `email` of a token, and the caller chooses where the token goes. So only the
-//! operator hands these names out.
+//! An endpoint trusts the `email` of a token, and the caller chooses where the token goes. So only the
+//! operator assigns these names.
 
 use phalanx_client::subject;
 use phalanx_gateway::config::{ConfigError, require, split_pairs};

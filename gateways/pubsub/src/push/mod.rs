@@ -1,7 +1,7 @@
 //! Push subscriptions.
 //!
-//! Every gateway runs a relay for each of them: a consumer that posts its messages. The engine shares the
-//! messages out, keeps each ordering key at one relay, counts the attempts and makes the dead letters.
+//! Every gateway runs a relay for each of them: a consumer that posts its messages. The engine distributes
+//! the messages, keeps each ordering key at one relay, counts the attempts and dead-letters messages.
 //! Invariant: a message is acknowledged only after its endpoint has accepted it.
 
 mod accounts;
@@ -36,7 +36,7 @@ const LEVEL: u32 = 9;
 pub(crate) struct Push {
     poster: Poster,
     registrations: RecordMirror<Registrations>,
-    /// By the ids of registrations.
+    /// Delivery failures, keyed by registration id.
     failures: RelayFailures,
     keys: token::Keys,
     attempts: IntCounterVec,

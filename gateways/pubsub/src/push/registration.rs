@@ -1,8 +1,9 @@
-//! A registration is a push config that has been checked, with the name of who gave it.
+//! A registration is a validated push config, with the name of the caller who set it.
 //!
-//! Relays go by it and not by the subscription's annotation, which other programs can write. Its config
-//! never changes, and counts while its subscription names its id. It is written first and deleted last, so a
-//! crash leaves at most an unused one. All are in one namespace, so that one watch finds them.
+//! Relays use the registration rather than the subscription's annotation, which other programs can write. Its
+//! config never changes, and is in effect while its subscription names its id. It is written first and
+//! deleted last, so a crash leaves at most an unused registration. All registrations are in one namespace, so
+//! that one watch finds them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -31,7 +32,7 @@ const PROJECT_MAX: usize = 1_000;
 /// Room beyond both limits for registrations that replace others.
 const REPLACEMENTS_MAX: usize = 100;
 const EMAIL_BYTES_MAX: usize = 254;
-/// From this feature level on, all relays know registrations that outlive their callers.
+/// The feature level from which all relays know registrations that outlive their callers.
 pub(super) const OUTLIVES_CALLER_LEVEL: u32 = 10;
 /// Pause before [`adopt_earlier`] looks again.
 const ADOPTION_PAUSE: Duration = Duration::from_secs(5);
@@ -46,8 +47,8 @@ pub(super) struct Registration {
     pub(super) endpoint: String,
     pub(super) payload: Payload,
     pub(super) identity: Option<Identity>,
-    /// As at Google, the caller needs its permissions only to set the config. A registration from below
-    /// feature level 10 gets this from [`adopt_earlier`].
+    /// Whether, as at Google, the caller needs its permissions only to set the config. A registration from
+    /// below feature level 10 gets this from [`adopt_earlier`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     outlives_caller: bool,
 }

@@ -40,7 +40,7 @@ pub(super) struct PushRelay {
     registration: Registration,
     token: TokenCache,
     subscription: LookupCache<(), Result<Arc<Subscription>, Status>>,
-    /// Since when no subscription names the registration.
+    /// The time since which no subscription has named the registration.
     unused_since: Option<Instant>,
 }
 

@@ -8,7 +8,8 @@ use serde_json::json;
 use super::registration::Payload;
 use crate::api;
 
-/// With these as attributes, a publisher could change where a request goes, where it ends, or who sent it.
+/// Headers that attributes may not set. With them, a publisher could change where a request goes, where it
+/// ends, or who sent it.
 const RESERVED_HEADERS: [&str; 14] = [
     "authorization",
     "connection",

@@ -87,7 +87,7 @@ impl Keys {
         self.cache.get(&(), read).await.map_err(status)
     }
 
-    /// Not from the cache: another gateway may sign with a new key already.
+    /// Reads the key, bypassing the cache: another gateway may already sign with a new one.
     async fn find(&self) -> Result<Option<Arc<Key>>, Status> {
         RECORD.find(&self.own).await.and_then(|stored| stored.map(Key::new).transpose()).map_err(status)
     }

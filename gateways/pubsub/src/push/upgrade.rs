@@ -7,7 +7,7 @@ use super::LEVEL;
 use super::registration::{KIND, OUTLIVES_CALLER_LEVEL, Registration};
 use crate::resource::annotations::{self, PUSH_ID};
 
-/// That of a gateway's own client, which writes all registrations.
+/// The namespace of a gateway's own client, which writes all registrations.
 const REGISTRATIONS_NAMESPACE: &str = "default";
 
 pub(crate) async fn preview_upgrade(client: Client, step: LevelStep) -> Result<Vec<UpgradeNote>, Error> {

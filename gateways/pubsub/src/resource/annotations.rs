@@ -1,5 +1,5 @@
-//! What the engine has no setting for is kept in annotations. They are text, so that people can read them in
-//! the console and in exports. Keys and values are a stored format: see `tests/stored/`.
+//! Fields that have no engine setting are kept in annotations. The values are text, so that people can read
+//! them in the console and in exports. Keys and values are a stored format: see `tests/stored/`.
 
 use phalanx_client::{Annotations, Client};
 use prost_reflect::{DeserializeOptions, DynamicMessage, MessageDescriptor};
@@ -7,15 +7,16 @@ use tonic::Status;
 
 use crate::api;
 
-/// Random. The engine answers an equal creation with success; with this, only a retry is equal.
+/// A random id. The engine treats an identical creation as a success; with this id, only a retry is
+/// identical.
 pub(crate) const WRITE_ID: &str = "pubsub.write-id";
 /// The id of a subscription or snapshot whose name was shortened.
 pub(crate) const LONG_ID: &str = "pubsub.id";
-/// Of a topic: the `retain` that the gateway has set, ms. Any other value is an operator's.
+/// Topic annotation: the `retain` that the gateway has set, ms. Any other value is an operator's.
 pub(crate) const RETAIN_MS: &str = "pubsub.retain-ms";
-/// Of a topic: tells its schema from a later one of the same name.
+/// Topic annotation: the uid that distinguishes its schema from a later one of the same name.
 pub(crate) const SCHEMA_UID: &str = "pubsub.schema-uid";
-/// Of a subscription: its entry among the push subscriptions.
+/// Subscription annotation: the id of its push registration.
 pub(crate) const PUSH_ID: &str = "pubsub.push-id";
 
 /// A message of the API that is kept as JSON, in the form that REST has.

@@ -13,10 +13,11 @@ use tonic::{Code, Status};
 use crate::Call;
 use crate::errors::status_of;
 
-/// Of concurrent writers one succeeds in each round, so this many can change one resource at once.
+/// Most attempts of a conditional write. One concurrent writer succeeds in each round, so this many can
+/// change a resource at once.
 const WRITE_ATTEMPTS_MAX: usize = 64;
 
-/// Repeats a read, change and write while it returns `None`: somebody else has written in between.
+/// Retries a read-modify-write while it returns `None`, which means that another writer came in between.
 pub(crate) async fn retry_on_conflict<T, F>(attempt: impl Fn() -> F) -> Result<T, Status>
 where
     F: Future<Output = Result<Option<T>, Status>>,

@@ -1,4 +1,4 @@
-//! Pages of lists.
+//! Pagination of list calls.
 
 use phalanx_client::Error;
 use tonic::Status;

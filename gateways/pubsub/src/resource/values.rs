@@ -1,4 +1,4 @@
-//! Checks of values that several resources have.
+//! Validation of values that several resources share.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use tonic::Status;
 
 pub(crate) const DAY: Duration = Duration::from_hours(24);
-/// For how long a topic or a subscription may retain messages.
+/// Valid retention periods of a topic or a subscription.
 pub(crate) const RETENTION: RangeInclusive<Duration> = Duration::from_mins(10)..=DAY.saturating_mul(31);
 
 const LABELS_MAX: usize = 64;

@@ -1,4 +1,4 @@
-//! Which method an HTTP request is for.
+//! Maps an HTTP request to its RPC method.
 
 use crate::methods::{self, Method};
 
@@ -15,7 +15,7 @@ pub(crate) struct Route {
 pub(crate) struct Matched {
     pub(crate) method: &'static Method,
     pub(super) route: &'static Route,
-    /// As it stands in the path, with escapes.
+    /// The resource name as it appears in the path, still percent-encoded.
     pub(super) name: String,
 }
 

@@ -9,7 +9,8 @@ use tonic::Status;
 use super::store::{Store, StoredSchema};
 use crate::Call;
 
-/// In Base64 they leave the record room for all revisions, bytes.
+/// Size limit of a schema's annotations, bytes. Encoded in Base64, they still leave room in the record for
+/// all revisions.
 const ANNOTATIONS_BYTES_MAX: usize = 40 * 1024;
 
 pub(crate) struct AnnotatedSchema {

@@ -1,4 +1,4 @@
-//! Schemas and parsed revisions, for the path of messages.
+//! A cache of schemas and parsed revisions, for the message path.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! The calls that change schemas. Each takes effect by one conditional write, and is confirmed when no
-//! gateway goes by the earlier state any more.
+//! The calls that change schemas. Each takes effect by one conditional write, and is confirmed once no
+//! gateway can still be using the earlier state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

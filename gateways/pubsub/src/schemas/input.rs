@@ -1,4 +1,4 @@
-//! Reads a message piece by piece. A tree of a message can take hundreds of times its size.
+//! A streaming reader of messages. A parsed tree can take hundreds of times the size of its message.
 
 use std::borrow::Cow;
 

@@ -30,8 +30,8 @@ pub(crate) use validation::{bind, check_messages, describe, narrow, validate_mes
 #[derive(Default)]
 pub(crate) struct Schemas {
     cache: cache::Cache,
-    /// For published messages, and the revisions that they need.
+    /// Workers for published messages, and for the revisions that they need.
     publish_workers: workers::Workers,
-    /// For all other calls, so that they hold up no publisher.
+    /// Workers for all other calls, so that those cannot block publishers.
     admin_workers: workers::Workers,
 }

@@ -1,5 +1,5 @@
-//! Schemas for operators and for files. Revisions keep their ids, since topics and programs name them. A file
-//! only adds revisions: messages that wait may need the others.
+//! Schemas as objects for operators, `export` and `apply`. Revisions keep their ids, since topics and
+//! programs refer to them. Applying a file only adds revisions, because waiting messages may need the others.
 
 use std::sync::Arc;
 

@@ -1,7 +1,8 @@
-//! A schema is one record that lists its revisions. Their texts can be larger than a record, and are stored
-//! in parts beside it.
+//! Schema storage. A schema is one record that lists its revisions. Their definitions can be larger than a
+//! record, and are stored separately in parts.
 //!
-//! Invariant: a text never changes, is written before a revision names it, and is deleted after none does.
+//! Invariant: a definition never changes, is written before a revision refers to it, and is deleted only
+//! after none does.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -37,7 +38,7 @@ pub(super) struct StoredSchema {
     pub(super) revisions: Vec<Revision>,
     /// The values are in Base64.
     pub(super) annotations: BTreeMap<String, String>,
-    /// Of the record; 0 before it is written.
+    /// The version of the record, or 0 before it is written.
     #[serde(skip)]
     pub(super) version: u64,
 }

@@ -1,5 +1,5 @@
-//! Refusals, hostile input and compatibility. In `tests/clients/test_schemas.py`, other implementations
-//! judge ordinary messages.
+//! Tests of rejections, hostile input and compatibility. `tests/clients/test_schemas.py` checks ordinary
+//! messages against other implementations.
 
 use serde_json::{Value, json};
 

@@ -1,5 +1,5 @@
 //! Snapshots. Each is a standalone subscription that begins with the backlog of another one, and that nobody
-//! consumes. So it holds its messages, outlives its source, and expires by itself.
+//! consumes. So it holds its messages, outlives its source, and expires automatically.
 
 pub(crate) mod object;
 mod seek;

@@ -1,8 +1,9 @@
 //! `StreamingPull`: each stream is a new consumer whose leases outlast it.
 //!
 //! The client's limits are the consumer's window, so an ack through any node makes room. When the stream
-//! ends, what was not written to the client is released, and the rest stays leased until its deadline.
-//! With ordering, what a client has sent no receipt for returns earlier, since it holds up its key.
+//! ends, what was not written to the client is released, and the rest stays leased until its deadline. With
+//! ordering, a message without a receipt from the client is requeued earlier, since it blocks its ordering
+//! key.
 
 mod request;
 mod session;

@@ -13,7 +13,7 @@ use crate::names::SubscriptionName;
 
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 const DEADLINE_SECONDS_MIN: i32 = 10;
-/// Of a client's id in the name of its consumer.
+/// Most bytes of a client id that go into the name of its consumer.
 const CLIENT_ID_BYTES_MAX: usize = 128;
 
 /// What only the first request says.
@@ -21,10 +21,10 @@ pub(super) struct Opening {
     pub(super) name: SubscriptionName,
     pub(super) consumer_name: String,
     /// Libraries that extend each message as it arrives also give a client id. A program that calls the API
-    /// by itself seldom does, and may extend only some.
+    /// itself seldom does, and may extend only some.
     pub(super) sends_receipts: bool,
     /// Whether the client expects responses without messages, as from protocol version 1 on. With
-    /// exactly-once, an older client for .NET waits for ever for its own receipt of such a response.
+    /// exactly-once, an older client for .NET waits forever for its own receipt of such a response.
     pub(super) takes_empty_responses: bool,
     pub(super) lease: Duration,
     /// The client's limit of outstanding messages, which may exceed the window.
@@ -37,7 +37,7 @@ pub(super) struct Opening {
 pub(super) struct Update {
     pub(super) lease: Option<Duration>,
     pub(super) settlements: Vec<Settlement>,
-    /// Of the ack ids.
+    /// Total size of the ack ids.
     pub(super) bytes: usize,
     /// A client that takes empty responses ends the stream unless one follows.
     pub(super) is_ping: bool,

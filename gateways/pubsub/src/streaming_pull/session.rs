@@ -21,7 +21,7 @@ const RESPONSE_MESSAGES_MAX: usize = 1000;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// How long it waits for that, before it goes on with what it knows.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
-/// Of one response, unless a single message is larger. Clients may have gRPC's limit of 4 MiB.
+/// Size limit of one response, unless a single message is larger. Clients may have gRPC's limit of 4 MiB.
 const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
 /// A lease that lacks less than this counts as whole.
 const LEASE_MARGIN: Duration = Duration::from_secs(1);
@@ -45,7 +45,7 @@ pub(super) struct Session<'a> {
     unwritten: Vec<u64>,
 }
 
-/// With exactly-once, the confirmations for the client.
+/// The result of a settlement. With exactly-once delivery, it holds the confirmations for the client.
 type Settled = Result<Option<api::StreamingPullResponse>, Status>;
 
 /// Writes one response, and gives the stream back.

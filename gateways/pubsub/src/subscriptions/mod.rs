@@ -27,13 +27,13 @@ use crate::{Call, State, api};
 pub(crate) struct Subscription {
     pub(crate) name: SubscriptionName,
     pub(crate) namespace: String,
-    /// Its name for consumers.
+    /// The queue name under which consumers attach.
     pub(crate) queue: String,
     pub(crate) uid: u64,
-    /// Also of a deleted topic.
+    /// The uid of the topic, even if that has been deleted.
     pub(crate) topic_uid: u64,
     pub(crate) push_id: String,
-    /// With its defaults filled in.
+    /// The API resource, with its defaults filled in.
     pub(crate) resource: api::Subscription,
 }
 
@@ -67,7 +67,7 @@ impl Subscription {
     }
 }
 
-/// The subscription as it was a moment ago. A caller without rights does not learn whether it exists.
+/// The subscription as it was a moment ago. A caller without permissions does not learn whether it exists.
 pub(crate) async fn lookup(call: &Call, name: &SubscriptionName) -> Result<Arc<Subscription>, Status> {
     check_access(call, AccessAction::Observe, name)?;
     find(&call.state, name).await
@@ -78,7 +78,7 @@ pub(crate) async fn lookup_fresh(call: &Call, name: &SubscriptionName) -> Result
     find_fresh(&call.state, name).await
 }
 
-/// As [`lookup`], for the gateway's own work.
+/// Finds a subscription like [`lookup`], for the gateway's own work.
 pub(crate) async fn find(state: &State, name: &SubscriptionName) -> Result<Arc<Subscription>, Status> {
     state.lookups.subscriptions.get_or_stale(name, REFRESH_WAIT, || load(state, name)).await
 }

@@ -1,4 +1,4 @@
-//! Subscriptions for operators and for files.
+//! Subscriptions as objects for operators, `export` and `apply`.
 
 use phalanx_client::{AccessAction, ResourceKind, StandaloneSubscription};
 use phalanx_gateway::catalog_objects::{Entry, FileForm, Plan, Selection, SettingValues, changed_keys};

@@ -1,7 +1,7 @@
-//! The fields of a subscription as settings of the engine, and back.
+//! Maps the fields of a subscription to and from engine settings.
 //!
-//! The settings are the truth, since an operator may change them. A field reads back as it was written for
-//! as long as it still leads to its setting.
+//! The settings are authoritative, since an operator may change them. A field reads back as it was written
+//! for as long as it still maps to the current setting.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,10 +29,10 @@ const FALLBACK_BACKOFF: Backoff = Backoff {
     max: Some(Duration::from_mins(1)),
     jitter_percent: 0,
 };
-/// Clients repeat an exactly-once acknowledgement for this long, so its result must be remembered.
+/// Clients retry an exactly-once acknowledgement for this long, so its result must be remembered.
 const EXACTLY_ONCE_RESUME: Duration = Duration::from_mins(10);
 
-/// Those of a new subscription. `filter` is the translation of its own.
+/// Returns the settings of a new subscription. `filter` is the translation of its Pub/Sub filter.
 pub(super) fn new(
     resource: &api::Subscription,
     filter: String,
@@ -137,7 +137,7 @@ pub(crate) fn load(
     Ok(resource)
 }
 
-/// For how long the topic must keep its log for this subscription.
+/// How long the topic must keep its log for this subscription.
 pub(crate) fn acked_retention(resource: &api::Subscription) -> Option<Duration> {
     let duration = to_setting(resource.message_retention_duration).unwrap_or(RETENTION_DEFAULT);
     (resource.retain_acked_messages && !resource.detached).then_some(duration)

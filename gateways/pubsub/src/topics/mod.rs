@@ -23,7 +23,7 @@ pub(crate) type Row = Extended<phalanx_client::Topic>;
 
 /// What a publisher needs to know of a topic.
 pub(crate) struct Topic {
-    /// Its name in Phalanx.
+    /// The topic's name in Phalanx.
     pub(crate) queue: String,
     pub(crate) uid: u64,
     pub(crate) schema_uid: String,
@@ -47,7 +47,7 @@ impl Topic {
     }
 }
 
-/// The topic as it was a moment ago. A caller without rights does not learn whether it exists.
+/// The topic as it was a moment ago. A caller without permissions does not learn whether it exists.
 pub(crate) async fn lookup(call: &Call, name: &TopicName) -> Result<Arc<Topic>, Status> {
     check_access(call, AccessAction::Observe, &name.project, &name.id)?;
     call.state.lookups.topics.get_or_stale(name, REFRESH_WAIT, || load(call, name)).await

@@ -1,4 +1,4 @@
-//! Topics for operators and for files.
+//! Topics as objects for operators, `export` and `apply`.
 
 use phalanx_client::{AccessAction, Annotations, Extended};
 use phalanx_gateway::catalog_objects::{Entry, FileForm, Plan, Selection, SettingValues, changed_keys};

@@ -30,7 +30,7 @@ const ESCAPED_IN_PATH: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'+');
 
 impl Call {
-    /// With its port, if the request names one.
+    /// The host of the request, with its port if the request names one.
     pub(super) fn host(&self) -> &str {
         self.request.headers().get(HOST).and_then(|host| host.to_str().ok()).unwrap_or("localhost")
     }
@@ -66,7 +66,7 @@ impl Call {
         ])
     }
 
-    /// As in Azure, a full page has a next one, which may be empty.
+    /// Builds an Atom feed. As in Azure, a full page links to a next page, which may be empty.
     pub(super) fn feed(&self, title: &str, paging: Paging, entries: Vec<Element>) -> Response<ResponseBody> {
         let Paging { skip, top } = paging;
         let url = |skip: usize| format!("{}?%24skip={skip}&%24top={top}", self.url("https", &self.path));

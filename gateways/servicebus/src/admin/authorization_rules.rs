@@ -6,9 +6,9 @@ use crate::Error;
 use crate::entity::{AuthorizationRule, Right};
 use crate::xml::Element;
 
-/// As in Azure, like the next one.
+/// Most authorization rules of an entity, as in Azure.
 const RULES_MAX: usize = 12;
-/// Of a key, and of its name.
+/// Longest key or key name, as in Azure.
 const TEXT_BYTES_MAX: usize = 256;
 const RIGHTS: [Right; 3] = [Right::Send, Right::Listen, Right::Manage];
 

@@ -1,4 +1,5 @@
-//! `gateway.servicebus.reads_need_manage`: as in Azure, entities and rules are only for those who may manage.
+//! `gateway.servicebus.reads_need_manage`: as in Azure, reading entities and rules requires the permission to
+//! manage them.
 
 use http::Method;
 use phalanx_client::AccessAction;

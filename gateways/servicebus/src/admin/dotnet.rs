@@ -1,7 +1,7 @@
-//! Values that the SDK for .NET cannot parse, because Azure never has them.
+//! Values that the .NET SDK cannot parse, because they never occur in Azure.
 //!
-//! One such value fails a whole list, as a queue of RabbitMQ with `x-expires` of a minute would. No form
-//! suits all SDKs, so only this one is shown a placeholder, which its updates do not store.
+//! One such value fails a whole list, as a RabbitMQ queue with an `x-expires` of a minute would. No format
+//! suits all SDKs, so only the .NET SDK is shown a placeholder, which its updates do not store.
 
 use std::time::Duration;
 

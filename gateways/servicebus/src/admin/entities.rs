@@ -79,8 +79,8 @@ pub(super) fn get_namespace(call: &Call) -> Response<ResponseBody> {
     atom::entry_response(StatusCode::OK, &call.entry(&call.path, name, SystemTime::now(), info))
 }
 
-/// A caller without the right does not learn whether the entity exists. A subscription is observed through
-/// its topic or itself. Only a refusal is audited here.
+/// A caller without the permission does not learn whether the entity exists. A subscription is observed
+/// through its topic or itself. Only a refusal is audited here.
 pub(super) async fn read_allowed(
     call: &Call,
     path: &EntityPath,

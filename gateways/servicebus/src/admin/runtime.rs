@@ -25,7 +25,7 @@ pub(super) struct RuntimeState {
     /// The last use that has left a trace. The engine stores no time of use.
     accessed: Option<SystemTime>,
     has_had_messages: bool,
-    /// It is a setting of the dead-letter queue.
+    /// The target to which dead letters are forwarded. It is a setting of the dead-letter queue.
     pub(super) forward_dead_letters_to: Option<String>,
 }
 

@@ -1,4 +1,4 @@
-//! What one token allows, and what a link or a request needs of it.
+//! The permissions that one token grants, and those that a link or a request needs.
 
 use phalanx_gateway::Caller;
 use tokio::time::Instant;
@@ -10,10 +10,11 @@ use crate::entity::Right;
 
 pub(super) struct Grant {
     pub(super) caller: Caller,
-    /// It holds for this path and all below it. In lower case; empty for the whole namespace.
+    /// The grant covers this path and all below it. In lower case; empty for the whole namespace.
     pub(super) path: String,
     pub(super) entity_key: Option<EntityKey>,
-    /// For a signed token: the caller in whose name links act. It follows the connection's newest token.
+    /// The caller in whose name links act, if the token is a signed one. It follows the connection's newest
+    /// token.
     pub(super) renewable: Option<Caller>,
 }
 
@@ -25,7 +26,7 @@ pub(super) struct EntityKey {
 }
 
 pub(crate) struct Need {
-    /// In lower case.
+    /// The path that the token must cover, in lower case.
     pub(super) path: String,
     /// The queue or topic that the path belongs to.
     pub(super) owner: Option<String>,
@@ -37,7 +38,7 @@ impl Need {
         Self { path: address.to_string().to_lowercase(), owner: Some(address.entity.name.clone()), right }
     }
 
-    /// The same right on the same entity, for a token that names this path below it.
+    /// Returns the same need on the same entity, for a token that names this path below it.
     pub(crate) fn at_path(self, path: &str) -> Self {
         Self { path: path.to_lowercase(), ..self }
     }

@@ -25,7 +25,7 @@ pub(crate) struct Grants {
     /// The connection's scope, without a caller.
     pub(crate) anonymous: Scope,
     origin: LoginOrigin,
-    /// By the path of their audience. A login by SASL has the empty one.
+    /// The grants, keyed by the path of their audience. A SASL login has the empty path.
     by_audience: Mutex<BTreeMap<String, Arc<Grant>>>,
     /// Marked when a token has replaced those with other roles.
     role_changes: watch::Sender<()>,

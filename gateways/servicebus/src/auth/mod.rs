@@ -1,5 +1,5 @@
-//! Who calls. A token proves a caller for some paths and some time. What the caller may do there is up to the
-//! access rules. Without access rules, no token is looked at.
+//! Authentication. A token identifies a caller for certain paths and a limited time. The access rules decide
+//! what the caller may do there. Without access rules, tokens are not checked.
 
 mod grant;
 mod grants;

@@ -13,7 +13,7 @@ pub(crate) struct SasToken {
     /// A URL. The token is valid for it and for all below it.
     pub(super) resource: String,
     pub(super) key_name: String,
-    /// Since 1970.
+    /// The expiry time, as a duration since 1970.
     expiry: Duration,
     /// Has the resource as it stands in the token: SDKs differ in how they encode it.
     signed_text: String,

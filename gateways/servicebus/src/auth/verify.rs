@@ -1,4 +1,4 @@
-//! Checks a token: a signature by an access key or by the key of an entity, or a signed token of the cluster.
+//! Verifies a token: a SAS signed with an access key or an entity's key, or a signed token of the cluster.
 
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ const TOKEN_BYTES_MAX: usize = 16 * 1024;
 /// A token that lasts longer does not expire while a process runs, and its end might overflow a timer.
 const LIFETIME_MAX: Duration = Duration::from_secs(20 * 365 * 24 * 3600);
 
-/// Only the namespace of `scope` matters. The SDKs announce a signature as a JWT or as `Bearer` if a
-/// program has made it, so the token itself says what it is.
+/// Verifies a token. Only the namespace of `scope` matters. The SDKs announce a signature as a JWT or as
+/// `Bearer` if a program has made it, so the token itself says what it is.
 pub(super) async fn verify(
     scope: &Scope,
     token: &str,

@@ -1,4 +1,4 @@
-//! Reads a `Config.json`. As in .NET, keys have any case, and numbers and flags may be in quotes.
+//! Parses a `Config.json`. As in .NET, keys are case-insensitive, and numbers and booleans may be quoted.
 
 use std::collections::{BTreeMap, HashSet};
 

@@ -1,4 +1,4 @@
-//! A rule of a `Config.json`, by way of the description that the administration API has for it.
+//! Converts a rule in a `Config.json` by way of its `RuleDescription` in the administration API.
 
 use serde_json::Value;
 
@@ -80,7 +80,7 @@ fn describe_correlation(value: &Value) -> Result<Element, Error> {
     Ok(filter)
 }
 
-/// Their names are the user's, and their values keep their types.
+/// Converts user properties, which keep their names and the types of their values.
 fn describe_properties(value: &Value) -> Result<Element, Error> {
     let refusal =
         || Error::argument("The Properties of a filter must be an object of texts, numbers and flags.");

@@ -11,7 +11,7 @@ use crate::{Condition, Error, Scope};
 /// Below this feature level, nodes decide by the topic alone who manages a subscription.
 const OWN_RULES_LEVEL: u32 = 10;
 
-/// A caller without the right does not learn whether the entity exists.
+/// A caller without the permission does not learn whether the entity exists.
 pub(crate) async fn authorized(
     scope: &Scope,
     address: &Address,
@@ -32,7 +32,7 @@ pub(crate) async fn authorized(
 /// The name on which the caller needs `manage` for the entity `name`. `parent` is the topic of a
 /// subscription, and otherwise `name` again.
 ///
-/// A subscription is managed through its topic. Who may only subscribe to that needs the right on the
+/// A subscription is managed through its topic. Who may only subscribe to that needs the permission on the
 /// subscription itself. A denial on either name wins.
 pub(crate) async fn name_to_manage<'a>(
     scope: &Scope,
@@ -48,7 +48,7 @@ pub(crate) async fn name_to_manage<'a>(
     Ok(if is_own { name } else { parent })
 }
 
-/// As [`name_to_manage`], for an entity that need not exist.
+/// Like [`name_to_manage`], for an entity that need not exist.
 pub(crate) async fn name_to_manage_at(scope: &Scope, path: &EntityPath) -> Result<String, Error> {
     if let Some(found) = find(scope, path).await? {
         return Ok(found.name_to_manage(scope).await?.to_owned());
@@ -70,7 +70,7 @@ pub(crate) fn admit_action(scope: &Scope, topic: &str) -> Result<(), Error> {
 }
 
 impl Entity {
-    /// See [`name_to_manage`].
+    /// Applies [`name_to_manage`] to this entity.
     pub(crate) async fn name_to_manage(&self, scope: &Scope) -> Result<&str, Error> {
         name_to_manage(scope, self.managed_name(), &self.name).await
     }

@@ -1,7 +1,7 @@
 //! Creates, updates and deletes entities.
 //!
-//! The caller needs the right to manage the entity, and to send to what it forwards to. The gateway
-//! then acts in its own name, because the engine would also ask for rights on the dead-letter queue.
+//! The caller needs permission to manage the entity, and to send to what it forwards to. The gateway then
+//! acts in its own name, because the engine would also require permissions on the dead-letter queue.
 
 use futures::future::BoxFuture;
 use phalanx_client::{AccessAction, Annotations, Error as ClientError};
@@ -13,12 +13,13 @@ use super::{
 use crate::address::EntityPath;
 use crate::{Condition, Error, Scope, rules};
 
-/// From this feature level on, all nodes know the settings of entities.
+/// The feature level from which all nodes know the settings of entities.
 const ENTITY_LEVEL: u32 = 9;
-/// From this level on, the backlog of any subscription expires while nobody receives. Below it that needs
-/// `ttl_retroactive`, with which a new time to live also applies to earlier messages.
+/// The feature level from which the backlog of any subscription expires while nobody receives. Below it that
+/// needs `ttl_retroactive`, with which a new time to live also applies to earlier messages.
 const FIXED_EXPIRY_LEVEL: u32 = 10;
-/// Random. The engine answers an equal creation with success; with this, only a retry is equal.
+/// A random id. The engine treats an identical creation as a success; with this id, only a retry is
+/// identical.
 pub(super) const WRITE_ID_ANNOTATION: &str = "servicebus.write-id";
 /// Attempts of an update while others change the same entity.
 const UPDATE_ATTEMPTS_MAX: u32 = 16;
@@ -98,8 +99,10 @@ pub(super) async fn until_unchanged<'a>(
 /// Stores the settings and annotations of an entity that still has its version.
 pub(crate) async fn save(scope: &Scope, entity: Entity) -> Saved {
     let admin = scope.own_client().admin().only_uid(entity.uid);
-    let (admin, name) = (admin.extended(), &entity.name);
-    let (annotations, version) = (Some(entity.annotations), Some(entity.version));
+    let admin = admin.extended();
+    let name = &entity.name;
+    let annotations = Some(entity.annotations);
+    let version = Some(entity.version);
     let saved = match entity.settings {
         EngineSettings::Queue(settings) => {
             admin.update_queue(name, settings, annotations, version).await.map(Entity::of_queue)

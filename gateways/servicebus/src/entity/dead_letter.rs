@@ -24,8 +24,9 @@ pub(crate) const SOURCE_ANNOTATION: &str = "servicebus.source";
 const DELETION_LOOKS_MAX: u32 = 200;
 const DELETION_PAUSE: Duration = Duration::from_millis(50);
 
-/// The same entity or dead-letter queue, once that exists. Objects of other protocols may have none, and
-/// would drop what a receiver dead-letters. The caller must have a right on the entity.
+/// Makes sure that the dead-letter queue exists, and returns the entity or that queue again. Objects of other
+/// protocols may have none, and would drop what a receiver dead-letters. The caller must have a permission on
+/// the entity.
 pub(crate) async fn with_dead_letter_queue(scope: &Scope, entity: Arc<Entity>) -> Result<Arc<Entity>, Error> {
     let is_missing = match entity.kind {
         EntityKind::Queue | EntityKind::Subscription => entity.settings.dead_letter().is_none(),

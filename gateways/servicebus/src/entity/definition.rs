@@ -8,7 +8,7 @@ use super::{AuthorizationRule, EntityKind, PROPERTIES, Properties, Tier};
 use crate::Error;
 use crate::address::{EntityPath, strip_segment};
 
-/// Of a name in Phalanx.
+/// Longest name in Phalanx, bytes.
 pub(super) const NAME_BYTES_MAX: usize = 255;
 const STANDARD_MESSAGE_KIB: u64 = 256;
 const STANDARD_PARTITION_COUNT: u64 = 16;
@@ -22,7 +22,7 @@ pub(crate) struct Definition {
     /// `None` keeps those that it has, and so does `filter`.
     pub(crate) authorization_rules: Option<Vec<AuthorizationRule>>,
     pub(crate) filter: Option<String>,
-    /// They are added to those that it has.
+    /// Annotations to add to the entity's existing ones.
     pub(crate) annotations: Annotations,
     /// Whether it may forward to an entity that is created after it.
     pub(crate) allows_missing_targets: bool,
@@ -133,7 +133,8 @@ impl Definition {
         Err(Error::argument(format!("The name '{name:.300}' is not valid: {why}.")))
     }
 
-    /// In Azure's words: only they tell a program that it must create the entity anew.
+    /// The error for a property that cannot change. It uses Azure's wording, which alone tells a program that
+    /// it must recreate the entity.
     fn unchangeable(&self, name: &str) -> Error {
         let kind = self.kind;
         let why = match name {

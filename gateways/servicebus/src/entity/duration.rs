@@ -11,7 +11,7 @@ const DAY_S: u64 = 86_400;
 const DATE_UNITS_S: &[(char, u64)] = &[('Y', 365 * DAY_S), ('M', 30 * DAY_S), ('W', 7 * DAY_S), ('D', DAY_S)];
 const TIME_UNITS_S: &[(char, u64)] = &[('H', 3_600), ('M', 60), ('S', 1)];
 
-/// Also reads `[D.]HH:MM:SS`, which .NET writes into JSON.
+/// Parses a duration. Also accepts `[D.]HH:MM:SS`, which .NET writes into JSON.
 pub(crate) fn parse(text: &str) -> Option<Duration> {
     if let [hours, minutes, seconds] = text.splitn(4, ':').collect::<Vec<_>>()[..] {
         let (days, hours) = hours.split_once('.').unwrap_or(("0", hours));

@@ -28,7 +28,7 @@ type Resolved = Result<Arc<Entity>, Error>;
 
 /// All callers share these caches, so they are filled in the gateway's own name.
 pub(crate) struct Entities {
-    /// By namespace and address.
+    /// Resolved entities, keyed by namespace and address.
     resolved: LookupCache<(Arc<str>, Address), Resolved>,
     pub(super) sealing_key: KeyCache<LessSafeKey>,
 }
@@ -45,7 +45,7 @@ impl Default for Entities {
     }
 }
 
-/// The entity as it was a moment ago. It checks no rights, and changes nothing.
+/// The entity as it was a moment ago. It checks no permissions, and changes nothing.
 pub(crate) async fn resolve(scope: &Scope, address: &Address) -> Resolved {
     let key = (Arc::clone(&scope.namespace), Address { is_management: false, ..address.clone() });
     let read = || async {
@@ -58,7 +58,7 @@ pub(crate) async fn resolve(scope: &Scope, address: &Address) -> Resolved {
     scope.state.entities.resolved.get_or_stale(&key, REFRESH_WAIT, read).await
 }
 
-/// After a change: drops a queue or topic from the cache, with its subscriptions and sub-queues.
+/// Drops a changed queue or topic from the cache, with its subscriptions and sub-queues.
 pub(crate) fn forget(scope: &Scope, path: &EntityPath) {
     let folded = || path.name.chars().flat_map(char::to_lowercase);
     scope.state.entities.resolved.forget_where(|(namespace, address)| {
@@ -83,7 +83,7 @@ pub(crate) async fn find(scope: &Scope, path: &EntityPath) -> Result<Option<Enti
     Ok(None)
 }
 
-/// At most `count` of those that the caller may see, after the first `skip`.
+/// Lists at most `count` of the queues that the caller may see, after skipping `skip`.
 pub(crate) async fn list_queues(scope: &Scope, skip: usize, count: usize) -> Result<Vec<Entity>, Error> {
     let admin = scope.client.admin();
     let mut window = Window { skip, count, entities: Vec::new() };

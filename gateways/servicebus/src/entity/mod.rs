@@ -42,7 +42,7 @@ pub(crate) enum EntityKind {
     Topic,
     Subscription,
     DeadLetterQueue,
-    /// It is always empty, and no object of Phalanx stands behind it.
+    /// The transfer dead-letter queue. It is always empty, and has no Phalanx object behind it.
     TransferDeadLetterQueue,
 }
 
@@ -50,9 +50,9 @@ pub(crate) enum EntityKind {
 #[derive(Clone, Debug)]
 pub(crate) struct Entity {
     pub(crate) kind: EntityKind,
-    /// With the names as they were written at creation.
+    /// The entity's address, with the names as they were written at creation.
     pub(crate) address: Address,
-    /// Its name for calls and access rules: `queue`, `topic/subscription`, `queue/$deadletterqueue`.
+    /// The entity's name for calls and access rules: `queue`, `topic/subscription`, `queue/$deadletterqueue`.
     pub(crate) name: String,
     /// 0 for a sub-queue that does not exist in Phalanx.
     pub(crate) uid: u64,

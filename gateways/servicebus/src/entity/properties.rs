@@ -1,4 +1,4 @@
-//! The properties of an entity, their text forms, and the annotation for those that the engine lacks.
+//! The properties of an entity, their string forms, and the annotation for those that the engine lacks.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 use super::{PROPERTIES, duration};
 use crate::address::path_of;
 
-/// A JSON object of texts, by the names that the administration API has. Stored: see `tests/stored/`.
+/// A JSON object of strings, by the names that the administration API has. Stored: see `tests/stored/`.
 pub(super) const ANNOTATION: &str = "servicebus.entity";
-/// In the annotation: the entity's own name as it was written.
+/// The annotation's key for the entity's own name as it was written.
 const NAME_KEY: &str = "Name";
 const TEXT_CHARS_MAX: usize = 1024;
 
@@ -39,7 +39,7 @@ pub(crate) enum Status {
     ReceiveDisabled,
 }
 
-/// Those of all kinds of entities. A duration that is `None` is unlimited.
+/// The properties of all kinds of entities. A duration of `None` is unlimited.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Properties {
     pub(crate) lock_duration: Duration,
@@ -111,8 +111,8 @@ pub(crate) fn written_name(annotations: &Annotations) -> Option<String> {
 }
 
 impl Properties {
-    /// Also returns the entity's own name as it was written. A spoiled annotation is an error, because the
-    /// defaults would switch off duplicate detection without a word.
+    /// Reads the properties, and the entity's own name as it was written. A corrupt annotation is an error,
+    /// because the defaults would silently disable duplicate detection.
     pub(super) fn load(annotations: &Annotations) -> Result<(Self, Option<String>), String> {
         let mut properties = Self::default();
         let Some(json) = annotations.get(ANNOTATION) else { return Ok((properties, None)) };

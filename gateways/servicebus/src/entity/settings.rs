@@ -1,4 +1,5 @@
-//! Properties as settings of the engine, and back. Where the engine has a setting, that is the truth.
+//! Maps entity properties to and from engine settings. Where the engine has a setting, that setting is
+//! authoritative.
 
 use std::time::Duration;
 
@@ -38,7 +39,7 @@ struct SenderSettings<'a> {
 }
 
 impl EngineSettings {
-    /// Those of a new entity, without its targets.
+    /// Returns the settings of a new entity, without its targets.
     pub(super) fn new(kind: EntityKind, properties: &Properties) -> Self {
         let mut settings = match kind {
             EntityKind::Topic => {

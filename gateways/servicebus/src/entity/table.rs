@@ -10,7 +10,7 @@ pub(crate) struct Property {
     pub(crate) name: &'static str,
     pub(crate) kinds: &'static [EntityKind],
     pub(super) effect: SettingEffect,
-    /// It cannot change after creation.
+    /// Whether the property cannot change after creation.
     pub(super) is_fixed: bool,
     /// The engine has no setting for it, or one that does not say everything.
     pub(super) is_annotated: bool,

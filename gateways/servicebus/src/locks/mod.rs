@@ -1,4 +1,4 @@
-//! The lock of a message is a lease of Phalanx. The gateway keeps nothing about it.
+//! Message locks. A lock is a Phalanx lease, so the gateway keeps no state for it.
 
 pub(crate) mod settlement;
 mod token;
@@ -71,7 +71,7 @@ pub(crate) async fn renew(scope: &Scope, entity: &Entity, locks: &[LockToken]) -
     Ok(ends_ms)
 }
 
-/// In a session, a message has no lock of its own.
+/// The error for a lost lock. In a session, a message has no lock of its own.
 pub(crate) fn lock_lost(entity: &Entity) -> Error {
     if entity.properties.requires_session {
         return Error::new(

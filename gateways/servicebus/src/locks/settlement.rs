@@ -1,4 +1,4 @@
-//! What a client of Service Bus asks for a locked message.
+//! The settlement that a Service Bus client requests for a locked message.
 
 use phalanx_amqp10_wire::{DeliveryState, Map, Value};
 use phalanx_client::{HeaderChanges, RejectDetails};

@@ -1,4 +1,5 @@
-//! A lock token holds all that a settle needs beside the entity, so it works on any link and any node.
+//! Lock tokens. A token holds everything that a settlement needs except the entity, so it works on any link
+//! and any node.
 
 use bytes::Bytes;
 use phalanx_client::{Client, Id};

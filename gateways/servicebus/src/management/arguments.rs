@@ -69,7 +69,7 @@ impl<'a> Arguments<'a> {
         Ok(list)
     }
 
-    /// In their order, each once.
+    /// Returns the sequence numbers in the order of the request, without duplicates.
     pub(super) fn sequence_numbers(self) -> Result<Vec<u64>, Error> {
         let numbers = self.required("sequence-numbers", Self::list)?.iter().map(Value::as_u64);
         let numbers: Option<Vec<u64>> = numbers.collect();

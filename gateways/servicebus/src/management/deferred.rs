@@ -1,4 +1,4 @@
-//! Receives deferred messages by their sequence numbers: all of them, or none.
+//! Receives deferred messages by their sequence numbers: either all of them or none.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ const RESPONSE_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// The `receiver-settle-mode` of receive-and-delete.
 const MODE_DELETE: i64 = 0;
 
-/// By sequence number.
+/// The locked messages, keyed by sequence number.
 type Locked = BTreeMap<u64, ReceivedMessage>;
 
 pub(super) async fn receive(call: &Call<'_>) -> Response {
@@ -58,7 +58,7 @@ pub(super) async fn receive(call: &Call<'_>) -> Response {
     respond("messages", messages.map(entry).collect::<Vec<_>>())
 }
 
-/// One call brings only so many bytes, so a message is missing only once a call brings nothing.
+/// One call returns a limited number of bytes, so a message is missing only once a call returns nothing.
 async fn lock_all(
     call: &Call<'_>,
     owner: LockOwner,

@@ -1,4 +1,4 @@
-//! The operations of `ENTITY/$management`: what each needs, and where it is carried out.
+//! The operations of `ENTITY/$management`: the permission that each needs, and its handler.
 
 mod arguments;
 mod batch_delete;
@@ -36,7 +36,7 @@ enum InTransaction {
     Refused,
 }
 
-/// `rules` checks the rights that its operations need beyond these.
+/// `rules` checks the permissions that its operations need beyond these.
 const OPERATIONS: [(&str, AccessAction, InTransaction, Handler); 14] = [
     ("peek-message", Browse, Immediate, |call| peek::peek(call).boxed()),
     ("renew-lock", Receive, Immediate, |call| locks::renew(call).boxed()),
@@ -58,7 +58,7 @@ const OPERATIONS: [(&str, AccessAction, InTransaction, Handler); 14] = [
     }),
 ];
 
-/// A request that the caller has the right to make.
+/// A request that the caller has the permission to make.
 struct Call<'a> {
     scope: &'a Scope,
     entity: Arc<Entity>,
@@ -111,7 +111,7 @@ impl Call<'_> {
         self.scope.connection.sessions.owner(&self.entity, &id, self.link_name)
     }
 
-    /// For whom the request locks messages.
+    /// The owner of the locks that the request takes.
     fn receiver(&self) -> Result<LockOwner, Error> {
         crate::receive::check_source(&self.entity)?;
         match self.entity.properties.requires_session {

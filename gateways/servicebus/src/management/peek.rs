@@ -1,4 +1,4 @@
-//! Shows messages without locking them: also locked, deferred and scheduled ones.
+//! Peeks at messages without locking them, including locked, deferred and scheduled ones.
 
 use phalanx_amqp10_wire::{Map, Value};
 use phalanx_client::{MessageState, Peek, PeekState, Peeked};

@@ -1,4 +1,4 @@
-//! What nodes say about a dead letter, in the words of Service Bus.
+//! Translates the cluster's dead-letter reasons into the wording of Service Bus.
 
 use phalanx_amqp10_wire::{Message as AmqpMessage, Value};
 use phalanx_client::Message;

@@ -1,4 +1,4 @@
-//! A message on its way out, whichever protocol has sent it.
+//! Converts a stored message for delivery, whichever protocol sent it.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -62,7 +62,7 @@ impl DeliveryForm {
         encode(self.show_received(received, lock, is_deferred), &received.message)
     }
 
-    /// For a lock that only its link can settle, so that it has no token.
+    /// Encodes a message whose lock only its link can settle, so that it has no lock token.
     pub(crate) fn locked_by_link(&self, received: &ReceivedMessage) -> Bytes {
         let mut shown = self.show_received(received, None, false);
         shown.message_annotations.push(Value::symbol(LOCKED_UNTIL), time_after(received.lease_left));

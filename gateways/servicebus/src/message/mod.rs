@@ -1,5 +1,5 @@
-//! Messages of Service Bus as messages of Phalanx. The kit maps any AMQP 1.0 message; the files here add what
-//! Service Bus reads from a message, and what it says about one.
+//! Converts Service Bus messages to and from Phalanx messages. The kit maps any AMQP 1.0 message; the files
+//! here add the fields that Service Bus interprets, and those that it sets on delivery.
 
 mod dead_letter;
 mod delivered;

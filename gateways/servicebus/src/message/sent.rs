@@ -1,4 +1,4 @@
-//! A message on its way in.
+//! Converts an incoming message for storage.
 
 use std::time::{Duration, SystemTime};
 

@@ -1,4 +1,5 @@
-//! Entities in files. A spec has the properties of the administration API that lack their default.
+//! Entities in the files of `export` and `apply`. A spec holds those properties of the administration API
+//! that differ from their defaults.
 
 use phalanx_client::AccessAction;
 use phalanx_gateway::catalog_objects::{Entry, Plan, Viewer, changed_keys};
@@ -60,7 +61,8 @@ pub(super) async fn plan<'a>(
     current: Option<&Spec>,
 ) -> Result<Plan<'a>, ObjectError> {
     let mut definition = named(declared)?;
-    let (kind, path) = (definition.kind, definition.path.clone());
+    let kind = definition.kind;
+    let path = definition.path.clone();
     let managed = native_name(&scope, &path.name).await?;
     viewer.require(AccessAction::Manage, &Box::pin(entity::name_to_manage_at(&scope, &path)).await?)?;
     entity::require_level(&scope).await?;
@@ -68,7 +70,8 @@ pub(super) async fn plan<'a>(
     if let Some(other) = existing.as_ref().filter(|existing| existing.kind != kind) {
         return Err(ObjectError::Conflict(format!("a {} has this name", other.kind.noun())));
     }
-    let (mut declared_rules, mut declared_keys) = (None, None);
+    let mut declared_rules = None;
+    let mut declared_keys = None;
     for (key, value) in &declared.spec {
         match (kind == EntityKind::Subscription, text_of(value)) {
             (true, _) if key.eq_ignore_ascii_case(RULES) => declared_rules = Some(value),
@@ -136,7 +139,8 @@ fn named(declared: &objects::Definition) -> Result<Definition, Error> {
     Ok(definition)
 }
 
-/// Also puts them into an empty `definition`. A value that no client could set is left to the overlay.
+/// Builds the spec of the properties, and also puts them into an empty `definition`. A value that no client
+/// could set is left to the overlay.
 fn spec_of(definition: &mut Definition, properties: &Properties, tier: Tier) -> Spec {
     let mut spec = Spec::new();
     for property in PROPERTIES {

@@ -1,4 +1,4 @@
-//! Authorization rules in files. Keys are never written, but a file may give them.
+//! Authorization rules in files. Keys are never exported, but a file may supply them.
 
 use phalanx_client::{AccessAction, subject};
 use phalanx_gateway::Resource;

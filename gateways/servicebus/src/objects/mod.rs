@@ -1,4 +1,5 @@
-//! What operators see of Service Bus. An entity is named by its path, and has its dead-letter queue.
+//! Service Bus entities as objects for operators. An entity is named by its path, and includes its
+//! dead-letter queue.
 
 mod definition;
 mod keys;
@@ -171,7 +172,8 @@ fn id_of(viewer: &Viewer, entity: &Entity) -> ObjectId {
     viewer.id(entity.kind.noun(), &entity.address.entity.to_string())
 }
 
-/// By its path, URL or native name, or by those of its dead-letter queue, if the caller may see it.
+/// Finds an entity by its path, URL or native name, or by those of its dead-letter queue, if the caller may
+/// see it.
 fn find<'a>(scope: &'a Scope, name: &'a str) -> Answer<'a, Option<Entity>> {
     Box::pin(async move {
         let Some(Address { entity: path, .. }) = Address::parse(name).filter(|_| !name.starts_with('/'))
@@ -195,7 +197,8 @@ fn find<'a>(scope: &'a Scope, name: &'a str) -> Answer<'a, Option<Entity>> {
     })
 }
 
-/// Also those of other protocols. An entity with a damaged annotation counts as a native object.
+/// Lists entities, including those of other protocols. An entity with a damaged annotation counts as a native
+/// object.
 fn list<'a>(
     scope: &'a Scope,
     viewer: &'a Viewer,

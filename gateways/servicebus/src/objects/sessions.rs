@@ -1,5 +1,5 @@
-//! Sessions with their holder and state, named `ENTITY#ID`. Ids and states are data of users, so they take
-//! the right to browse.
+//! Sessions with their holder and state, named `ENTITY#ID`. Ids and states are user data, so reading them
+//! requires the permission to browse.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -89,7 +89,7 @@ impl Sessions {
         Viewer::new(ServiceBusGateway::NAME, &self.0.callers, caller, &id.namespace)
     }
 
-    /// In the order of the names of their sessions.
+    /// Lists the entities, in the order of the names of their sessions.
     async fn entities(&self, viewer: &Viewer, query: &Query) -> Result<Vec<Entity>, ObjectError> {
         let scope = scope_of(&self.0, viewer);
         let parent = query.parent.as_ref().map(|parent| parent.name.as_str());
@@ -146,7 +146,7 @@ async fn read_state(viewer: &Viewer, session: &Object) -> Result<GroupState, Obj
         .await?)
 }
 
-/// For sessions of one entity.
+/// Adds fields to session objects, which must belong to one entity.
 async fn add_fields(viewer: &Viewer, objects: &mut [Object]) {
     let admin = viewer.client.admin();
     let queue = objects[0].stored[0].name();

@@ -1,4 +1,4 @@
-//! How a link shows the messages of its entity.
+//! Encodes the messages of an entity for delivery on a link.
 
 use std::sync::Arc;
 

@@ -146,12 +146,13 @@ async fn open_feed(
     Ok(feed.reporting_stalls(scope.own_client(), &entity.name, None))
 }
 
-/// In an outage the releases outlast the link, or messages that nobody has seen would stay locked.
+/// Closes a feed. In an outage its releases must outlast the link, or messages that nobody has seen would
+/// stay locked.
 fn close_feed(feed: Feed) {
     tokio::spawn(async move { feed.flush().await });
 }
 
-/// For a receiver that names no session.
+/// Rejects an entity that requires sessions, for a receiver that names none.
 pub(crate) fn refuse_sessions(entity: &Entity) -> Result<(), Error> {
     let address = &entity.address;
     if entity.properties.requires_session {

@@ -1,4 +1,4 @@
-//! What the dispositions of a link do. Each is answered with what happened.
+//! Applies the dispositions of a link, and responds to each with the actual outcome.
 
 use std::sync::Arc;
 

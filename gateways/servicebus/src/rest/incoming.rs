@@ -78,7 +78,8 @@ fn with_body(body: Bytes) -> Message {
     Message { body: Body::Data(vec![body]), ..Message::default() }
 }
 
-/// As in Azure, other names are ignored: programs send on what they have received.
+/// Applies the broker properties of a request. As in Azure, other names are ignored, because programs resend
+/// what they have received.
 fn set_broker_properties(message: &mut Message, object: Object) -> Result<(), Error> {
     for (name, json) in object {
         // Microsoft's client for Python writes numbers as strings.

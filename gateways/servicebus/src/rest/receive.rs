@@ -1,5 +1,5 @@
-//! `.../messages/head`. A message that is to be deleted is locked first too, so a client that leaves while it
-//! waits takes none with it.
+//! `.../messages/head`. Receive-and-delete also locks the message first, so a client that disconnects while
+//! it waits loses no message.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -71,7 +71,7 @@ impl Route {
     }
 }
 
-/// Whether it is about an entity even if there is none: a creation, or a deletion that an SDK repeats.
+/// Whether it is about an entity even if there is none: a creation, or a deletion that an SDK retries.
 fn is_administration(request: &Request<Bytes>) -> bool {
     let has_xml = request.body().contains(&b'<');
     let has_version = request.uri().query().is_some_and(|query| query.contains("api-version="));

@@ -83,8 +83,9 @@ pub(super) fn address_of(attach: &Attach) -> Option<&str> {
     }
 }
 
-/// To schedule via another entity, a sender attaches both links to the `$management` of that one. Its
-/// requests are for the destination's `$management`, and must not be stored as messages.
+/// Returns the destination of a link that carries management requests. To schedule via another entity, a
+/// sender attaches both links to the `$management` of that one. Its requests are for the destination's
+/// `$management`, and must not be stored as messages.
 fn management_destination(attach: &Attach) -> Option<&str> {
     let destination = attach.properties.get(TRANSFER_DESTINATION)?.as_str()?;
     let node = match attach.role {

@@ -35,7 +35,7 @@ struct Router {
     is_go_sdk: bool,
     response_links: ResponseLinks,
     request_slots: Semaphore,
-    /// For the links that need no token.
+    /// Permits for the links that need no token.
     cbs_slots: Semaphore,
 }
 

@@ -42,7 +42,7 @@ pub(crate) struct Request {
     /// The application properties.
     pub(crate) properties: Map,
     pub(crate) body: Value,
-    /// Of its transfer. It may name a transaction.
+    /// The delivery state of the request's transfer. It may name a transaction.
     pub(crate) state: Option<DeliveryState>,
 }
 
@@ -126,7 +126,8 @@ async fn put_token(router: &Router, request: &Request) -> Result<Response, Error
     Ok(Response::success(StatusCode::ACCEPTED, Value::Null))
 }
 
-/// In doubt, and for a caller who may not know, the link gives the answer.
+/// Whether the audience's entity is known to be missing. When in doubt, or if the caller may not know, the
+/// link reports it instead.
 async fn is_missing(router: &Router, audience: &str) -> bool {
     // The SDK does not escape a name in this URL, so these characters have two readings.
     let is_plain_url = audience.contains("://") && !audience.contains(['%', '?']);
@@ -186,7 +187,7 @@ fn accepted(transfer_state: Option<&DeliveryState>) -> DeliveryState {
     }
 }
 
-/// Some clients send texts as binary.
+/// Some clients send strings as binary.
 fn text_of(value: &Value) -> Option<&str> {
     value.as_str().or_else(|| str::from_utf8(value.as_binary()?).ok())
 }

@@ -1,6 +1,6 @@
-//! Adds, replaces and removes rules, while other nodes may do the same.
+//! Adds, replaces and removes rules, safely against concurrent changes on other nodes.
 //!
-//! Callers check the rights first: the update is made in the gateway's name.
+//! Callers check the permissions first: the update is made in the gateway's name.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;

@@ -68,9 +68,10 @@ pub(crate) async fn enumerate_rules(
     Ok(Some(Map::new().with("rules", page).into()))
 }
 
-/// In Service Bus, who may listen to a subscription may change its rules this way. Elsewhere in Phalanx a
-/// filter may be what keeps messages from a receiver, so subscriptions of other protocols need `manage`.
-/// So does an action: its copies count in the limits of a publish, which all subscriptions share.
+/// Stores a change of rules. In Service Bus, anyone who may listen to a subscription may change its rules
+/// this way. Elsewhere in Phalanx a filter may be what keeps messages from a receiver, so subscriptions of
+/// other protocols need `manage`. So does an action: its copies count in the limits of a publish, which all
+/// subscriptions share.
 async fn commit(
     scope: &Scope,
     entity: &Entity,

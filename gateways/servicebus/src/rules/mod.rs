@@ -114,7 +114,7 @@ impl Rule {
         matches!(self.filter, RuleFilter::Correlation { .. })
     }
 
-    /// Its filter in the language of Phalanx.
+    /// The rule's filter in Phalanx's filter language.
     fn condition(&self) -> Result<String, Error> {
         let translated = match &self.filter {
             RuleFilter::True => Ok("true".to_owned()),
@@ -126,7 +126,7 @@ impl Rule {
         translated.map_err(|why| self.invalid("filter", &why))
     }
 
-    /// Its action in the language of Phalanx.
+    /// The rule's action in Phalanx's filter language.
     fn actions(&self) -> Result<Option<String>, Error> {
         let Some(action) = &self.action else { return Ok(None) };
         let actions = sql::translate_action(action).map_err(|why| self.invalid("action", &why))?;

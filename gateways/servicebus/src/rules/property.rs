@@ -4,7 +4,7 @@ use phalanx_client::headers::{self, amqp10, dead_letter, servicebus};
 use phalanx_gateway::quote::filter_name;
 
 pub(super) enum Property {
-    /// With the name of its header.
+    /// A user property, with the name of its header.
     User(String),
     Header(&'static str),
     TextField(&'static str),
@@ -12,7 +12,7 @@ pub(super) enum Property {
     SessionId,
     TimeToLive,
     ScheduledEnqueueTime,
-    /// With the operand that has its value at the time of a publish.
+    /// A read-only property, with the operand that has its value at publish time.
     ReadOnly(String),
 }
 

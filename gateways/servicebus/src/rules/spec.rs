@@ -1,4 +1,4 @@
-//! Rules in the files of `phalanx apply`. Unlike the emulator's file, these can say all that a rule has.
+//! Rules in the files of `phalanx apply`. Unlike the emulator's file, these can express every part of a rule.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +34,7 @@ pub(crate) fn from_spec(declared: &Value) -> Result<Vec<Rule>, Error> {
     Ok(rules)
 }
 
-/// For people.
+/// Renders the rules as a human-readable table.
 pub(crate) fn to_table(rules: &[Rule]) -> Value {
     let rows = rules.iter().map(|rule| {
         let action = rule.action.as_ref().map(sql_text);

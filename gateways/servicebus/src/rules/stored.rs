@@ -19,9 +19,10 @@ const ANNOTATION: &str = "servicebus.rules";
 const USE_DEAD_LETTERS: &str = "use dead_letters; ";
 
 const RULES_MAX: usize = 2_000;
-/// So the copies of a message of 1 MiB fit the limit of one publish.
+/// Most rules with actions, chosen so that the copies of a 1 MiB message fit the limit of one publish.
 const ACTION_RULES_MAX: usize = 100;
-/// Of the 64 KiB for annotations, the rest is for the subscription's properties.
+/// Size limit of the rules' annotation. The rest of the 64 KiB for annotations is for the subscription's
+/// properties.
 const ANNOTATION_BYTES_MAX: usize = 56 * 1024;
 const JSON_BYTES_MAX: usize = 1024 * 1024;
 /// The limit of Phalanx.

@@ -1,4 +1,4 @@
-//! Rules, judged by what the filter of Phalanx makes of their translation.
+//! Tests that evaluate translated rules with Phalanx's filter engine.
 
 use std::collections::BTreeMap;
 

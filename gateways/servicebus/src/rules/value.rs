@@ -18,7 +18,7 @@ const TICKS_PER_SECOND: i64 = 1_000 * TICKS_PER_MS;
 const TICKS_BEFORE_1970: i64 = 621_355_968_000_000_000;
 const TIMESPAN: &str = "com.microsoft:timespan";
 
-/// As XML has it, so that it reads back as it was written. Stored.
+/// A value in its XML form, so that it reads back as it was written. This is a stored format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct TypedValue {
     /// A type of XML Schema or of .NET's serializer, or `null`.

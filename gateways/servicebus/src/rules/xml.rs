@@ -49,7 +49,7 @@ impl Rule {
     }
 }
 
-/// Its `xsi:type` without the prefix.
+/// The element's `xsi:type`, without the prefix.
 fn type_of(element: &Element) -> Option<&str> {
     element.attribute("type")?.rsplit(':').next()
 }

@@ -1,4 +1,4 @@
-//! A queue or topic that takes messages, and what it makes of a transfer.
+//! A queue or topic as the destination of a link, and how it converts a transfer.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! A link on which a client sends. Each transfer is answered when it is on disk on a majority.
+//! A link on which a client sends. Each transfer is accepted once it is on disk on a majority.
 
 mod destination;
 

@@ -1,5 +1,6 @@
 //! Sessions are ordering groups, and the lock of a session is a hold on its group. The cluster decides who
-//! has it. A link that asks for a session is answered once it has the hold, and releases it when it ends.
+//! gets it. A link that asks for a session gets its `attach` response once it has the hold, and releases it
+//! when it ends.
 
 mod held;
 

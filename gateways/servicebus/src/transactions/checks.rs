@@ -1,5 +1,6 @@
-//! Checks a step when it comes, so that it fails as it would outside a transaction. .NET calls every failure
-//! of a commit "in doubt". The commit checks everything again, so a check that gets no answer passes.
+//! Validates each step on arrival, so that it fails as it would outside a transaction: .NET reports every
+//! failed commit as "in doubt". The commit validates everything again, so a check that gets no response
+//! passes.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +20,8 @@ struct FreeCapacity {
     bytes: Option<u64>,
 }
 
-/// Also renews the locks of messages, so that they last until the transaction's own renewals begin.
+/// Checks the locks of messages, and renews them so that they last until the transaction's own renewals
+/// begin.
 pub(crate) async fn locks(
     scope: &Scope,
     txn_id: &[u8],

@@ -14,7 +14,7 @@ use crate::entity::Entity;
 use crate::locks::{LockToken, Settlement};
 use crate::{Condition, Error, Scope};
 
-/// From the declare to the discharge, as in Azure.
+/// Longest time from the declare to the discharge, as in Azure.
 const DURATION_MAX: Duration = Duration::from_secs(120);
 /// Steps of one transaction. Azure allows 100 messages.
 const STEP_COUNT_MAX: usize = 1_024;
@@ -84,7 +84,7 @@ pub(crate) fn settle_step(
     })
 }
 
-/// The SDKs have a reason for each of these causes. After a transient one they would repeat the discharge.
+/// The SDKs have a reason for each of these causes. After a transient one they would retry the discharge.
 fn rollback_condition(cause: Condition) -> Condition {
     match cause {
         Condition::MessageLockLost

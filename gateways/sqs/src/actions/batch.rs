@@ -28,7 +28,7 @@ pub(crate) fn read_entries(input: &mut Input, member: &str) -> Result<Vec<(Strin
     })
 }
 
-/// The same for `PublishBatch`, which names the id that it refuses.
+/// Reads the entries of `PublishBatch`, whose error names the id that it rejects.
 pub(crate) fn read_published_entries(input: &mut Input) -> Result<Vec<(String, Input)>, ApiError> {
     read_entries_with(input, "PublishBatchRequestEntries", |id| {
         let fault = match id.len() {
@@ -70,7 +70,7 @@ fn read_entries_with(
     with_ids.collect()
 }
 
-/// An entry that failed, as the answer lists it.
+/// An entry that failed, as the response lists it.
 pub(crate) fn failed(id: &str, error: &ApiError) -> Value {
     json!({
         "Id": id,

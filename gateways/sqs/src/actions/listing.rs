@@ -1,4 +1,4 @@
-//! Lists of queues, page by page.
+//! Paginated lists of queues.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -18,7 +18,7 @@ const READ_PAGE: u32 = 1_000;
 /// The page that a caller asks for.
 pub(super) struct Page {
     count: usize,
-    /// Without a number in the request there is one page, and no token for others.
+    /// Whether another page follows. If the request gives no page size, there is one page and no token.
     has_next: bool,
     position: Position,
 }

@@ -22,7 +22,7 @@ use crate::wire::errors::{ApiError, INVALID_PARAMETER_VALUE, OVER_LIMIT, RESOURC
 
 /// Most messages per second that a caller may ask for.
 const RATE_MAX: i64 = 500;
-/// Queues that the record of a task names. It has room for so many of the longest names.
+/// Queues that the record of a task names. It has room for this many of the longest names.
 const ALLOWED_TARGETS_MAX: usize = 400;
 
 pub(super) async fn start(call: &Call, mut input: Input) -> Result<Answer, ApiError> {

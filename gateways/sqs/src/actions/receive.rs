@@ -2,8 +2,8 @@
 //!
 //! A consumer id holds the leases. In a standard queue a fixed number of ids serves all receives. In a FIFO
 //! queue each receive has an id of its own, because Phalanx gives further messages of a group to whoever
-//! holds it, and SQS gives them to nobody. The ids follow from the request, so that a repetition has the same
-//! one, also at another node.
+//! holds it, and SQS gives them to nobody. The ids are derived from the request, so that a retry has the same
+//! id, even at another node.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -128,7 +128,7 @@ pub(super) async fn receive(call: &Call, mut input: Input) -> Result<Answer, Api
     Ok(Answer { value: json!({ "Messages": shown }), if_unsent: Some(receive.into_undo()) })
 }
 
-/// At the limit of messages in flight, SQS rejects the short polls of a standard queue, and only those. Most
+/// Checks the in-flight limit, at which SQS rejects the short polls of a standard queue, and only those. Most
 /// empty polls are of small queues, which the cached `message_count` spares the read.
 async fn check_in_flight(
     message_count: u64,
@@ -152,7 +152,7 @@ fn group_together(received: &mut [ReceivedMessage]) {
     });
 }
 
-/// A receive that waits is one of a limited number. SDKs repeat a call that is refused here.
+/// A receive that waits is one of a limited number. SDKs retry a call that is refused here.
 fn long_poll_permit(call: &Call, wait: Duration) -> Result<Option<LongPollPermit>, ApiError> {
     if wait.is_zero() {
         return Ok(None);
@@ -170,7 +170,7 @@ fn consumer(queue: &StoredQueue, request_id: Id) -> Id {
     hashed_id(&["consumer", &uid, &number.to_string()])
 }
 
-/// A receive whose caller may go away before it has the answer. Its messages then return to the queue at
+/// A receive whose caller may go away before it has the response. Its messages then return to the queue at
 /// once. In SQS they are hidden until their visibility timeout ends.
 struct PendingReceive {
     address: QueueAddress,
@@ -186,7 +186,7 @@ impl PendingReceive {
         self.address.client.receive_as(&self.address.name, self.consumer, self.options.clone()).await
     }
 
-    /// What is to be done if the answer cannot be sent.
+    /// What is to be done if the response cannot be sent.
     fn into_undo(mut self) -> Box<dyn FnOnce() + Send> {
         let returns_messages = std::mem::take(&mut self.returns_messages);
         Box::new(move || {
@@ -201,7 +201,9 @@ impl Drop for PendingReceive {
         if !std::mem::take(&mut self.returns_messages) {
             return;
         }
-        let (address, consumer, mut options) = (self.address.clone(), self.consumer, self.options.clone());
+        let address = self.address.clone();
+        let consumer = self.consumer;
+        let mut options = self.options.clone();
         let permit = self.permit.take();
         // A repetition learns what was leased.
         options.is_first_attempt = false;

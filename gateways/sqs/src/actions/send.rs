@@ -59,7 +59,8 @@ pub(super) async fn send_batch(call: &Call, mut input: Input) -> Result<Answer, 
         // Without these the whole batch fails, as in SQS.
         check_fifo_parameters(&queue, entry).map_err(|error| INVALID_PARAMETER_VALUE.with(error.message))?;
     }
-    let (mut accepted, mut failures) = (Vec::new(), Vec::new());
+    let mut accepted = Vec::new();
+    let mut failures = Vec::new();
     let mut bytes = 0;
     for (id, entry) in entries {
         match NewMessage::read(call, &queue, entry) {
@@ -215,7 +216,8 @@ pub(crate) fn deduplication(
     Ok(())
 }
 
-/// See [`dedup::add_alias`]. Either all messages of a call have deduplication ids, or none has.
+/// Applies [`dedup::add_alias`] to the messages. Either all messages of a call have deduplication ids, or
+/// none has.
 pub(crate) async fn add_aliases(call: &Call, messages: &mut [Message]) {
     let has_ids = messages.first().is_some_and(|message| !message.deduplication_id.is_empty());
     if has_ids && call.state.level.is_at_least(dedup::OPTIONS_LEVEL).await {

@@ -12,7 +12,8 @@ use crate::call::Call;
 use crate::config::is_account;
 use crate::gateway::State;
 
-/// In the Query protocol, this SDK drops the path of its endpoint (aws/aws-sdk-java-v2#3387).
+/// The user agent of the Java SDK 2.x. In the Query protocol, this SDK drops the path of its endpoint
+/// (aws/aws-sdk-java-v2#3387).
 const JAVA_SDK: &str = "aws-sdk-java/2.";
 
 /// The account that begins the path, the one that is listed for the caller, the id of an access key that

@@ -1,4 +1,4 @@
-//! Who calls: the signature of a request, checked against the access keys of the cluster.
+//! Authentication: verifies the signature of a request against the cluster's access keys.
 
 pub(crate) mod account;
 pub(crate) mod sender;

@@ -1,8 +1,8 @@
-//! Signature Version 4, by which AWS clients prove who they are.
+//! Signature Version 4, with which AWS clients authenticate.
 //!
-//! A client signs the method, the path, the query, some headers and a hash of the body with a key that
-//! follows from its secret. The signature is in the header `authorization`, or in the query of a presigned
-//! URL. Source: "Signature Version 4 for API requests" in the IAM user guide.
+//! A client signs the method, the path, the query, some headers and a hash of the body with a key derived
+//! from its secret. The signature is in the header `authorization`, or in the query of a presigned URL.
+//! Source: "Signature Version 4 for API requests" in the IAM user guide.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -33,7 +33,7 @@ pub struct Signature {
     signature: Vec<u8>,
     /// When the request was signed, such as `20260131T120000Z`.
     signed_at: String,
-    /// For a presigned URL: how long it is valid.
+    /// How long a presigned URL is valid.
     expires: Option<Duration>,
 }
 
@@ -78,7 +78,11 @@ impl Signature {
         let mut parts = credential.rsplitn(5, '/').map(str::to_owned);
         let mut next =
             || parts.next().filter(|part| !part.is_empty()).ok_or_else(|| incomplete("Credential"));
-        let (end, service, region, date, key_id) = (next()?, next()?, next()?, next()?, next()?);
+        let end = next()?;
+        let service = next()?;
+        let region = next()?;
+        let date = next()?;
+        let key_id = next()?;
         let signed_headers: Vec<_> = signed_headers.split(';').map(str::to_ascii_lowercase).collect();
         // Each repetition would copy the value of the header into the text that is hashed.
         if signed_headers.iter().collect::<BTreeSet<_>>().len() < signed_headers.len() {

@@ -141,7 +141,7 @@ pub fn read(input: BTreeMap<String, Input>) -> Result<Attributes, ApiError> {
     read_within(input, ATTRIBUTES_MAX, |_| false)
 }
 
-/// The same for a service with another limit, which defines names of its own.
+/// Reads and checks attributes for a service that has a different limit, and defines names of its own.
 pub(crate) fn read_within(
     input: BTreeMap<String, Input>,
     count_max: usize,
@@ -206,8 +206,8 @@ pub fn write_headers(attributes: &Attributes, to: &mut BTreeMap<String, Bytes>) 
     );
 }
 
-/// The attributes that the headers of a message stand for. A header of another client is a text if it can be
-/// one.
+/// The attributes that the headers of a message stand for. A header of another client is a string if it can
+/// be one.
 #[must_use]
 pub fn from_headers(message: &Message) -> Attributes {
     let types = message.headers.get(headers::TYPES).and_then(|types| serde_json::from_slice(types).ok());
@@ -245,7 +245,7 @@ pub fn select(attributes: Attributes, asked: &[String]) -> Attributes {
     attributes.into_iter().filter(|(name, _)| is_asked(name)).collect()
 }
 
-/// The same attributes in a form that SQS accepts, so that a receiver can send them on. Other protocols allow
+/// Converts attributes to a form that SQS accepts, so that a receiver can resend them. Other protocols allow
 /// more headers, other names and empty values: these move into the attribute `phalanx-more-attributes`.
 #[must_use]
 pub fn make_valid(attributes: Attributes) -> Attributes {

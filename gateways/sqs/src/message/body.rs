@@ -1,4 +1,4 @@
-//! Bodies: SQS has texts, Phalanx has bytes.
+//! Converts message bodies, which are strings in SQS and bytes in Phalanx.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -6,7 +6,7 @@ use base64::engine::general_purpose::STANDARD;
 use super::{AttributeValue, Attributes};
 use crate::wire::errors::{ApiError, INVALID_MESSAGE_CONTENTS};
 
-/// Checks that a text has only characters that SQS accepts.
+/// Checks that a string has only characters that SQS accepts.
 ///
 /// # Errors
 /// If it has others.
@@ -27,7 +27,8 @@ pub fn to_text(body: &[u8]) -> String {
     as_text(body).map_or_else(|| STANDARD.encode(body), str::to_owned)
 }
 
-/// The same, and an attribute tells Base64 from a text that looks like it.
+/// Returns the string that a client gets for a body, and adds an attribute that distinguishes Base64 from a
+/// string that only looks like it.
 pub(crate) fn show(body: &[u8], attributes: &mut Attributes) -> String {
     let text = to_text(body);
     if text.len() != body.len() {
@@ -41,7 +42,7 @@ pub(crate) fn escape_noncharacters(json: &str) -> String {
     json.replace('\u{FFFE}', r"\uFFFE").replace('\u{FFFF}', r"\uFFFF")
 }
 
-/// The bytes as a text, if they are one that SQS accepts.
+/// The bytes as a string, if they are one that SQS accepts.
 #[must_use]
 pub fn as_text(bytes: &[u8]) -> Option<&str> {
     std::str::from_utf8(bytes).ok().filter(|text| text.chars().all(is_allowed))

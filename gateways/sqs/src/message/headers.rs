@@ -1,4 +1,4 @@
-//! Headers in which a message carries what only SQS and SNS know, and headers that nodes write.
+//! The headers that carry SQS- and SNS-specific data, and the headers that nodes write.
 
 use phalanx_client::Message;
 pub use phalanx_client::headers::dead_letter::{
@@ -9,7 +9,7 @@ pub use phalanx_client::headers::sqs::*;
 
 use super::body;
 
-/// A header that is a text which SQS allows.
+/// A header that is a string which SQS allows.
 #[must_use]
 pub fn text<'a>(message: &'a Message, name: &str) -> Option<&'a str> {
     body::as_text(message.headers.get(name)?)

@@ -3,7 +3,7 @@
 /// Message groups and deduplication ids, characters.
 const GROUP_ID_CHARS_MAX: usize = 128;
 
-/// The sequence of a message in a FIFO queue, as clients compare it: a text with 20 digits.
+/// The sequence of a message in a FIFO queue, as clients compare it: a string with 20 digits.
 #[must_use]
 pub fn sequence_number(sequence: u64) -> String {
     format!("{sequence:020}")

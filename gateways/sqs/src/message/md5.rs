@@ -1,11 +1,11 @@
-//! The digests that clients compare. Java, PHP and .NET refuse a message with a wrong one.
+//! The MD5 digests that clients verify. The Java, PHP and .NET SDKs reject a message with a wrong digest.
 
 use md5::{Digest as _, Md5};
 
 use super::Attributes;
 use crate::auth::sigv4::to_hex;
 
-/// Marks a value that is a text.
+/// Marks a value that is a string.
 const TEXT: u8 = 1;
 /// Marks a value that is binary.
 const BINARY: u8 = 2;

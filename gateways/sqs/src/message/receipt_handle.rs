@@ -1,6 +1,7 @@
-//! Receipt handles: which delivery a client settles.
+//! Receipt handles, which identify the delivery that a client settles.
 //!
-//! A handle has all that is needed to settle the delivery. So any node can do it, and nothing is kept.
+//! A handle holds everything needed to settle its delivery. So any node can do that, and the gateway keeps no
+//! state.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

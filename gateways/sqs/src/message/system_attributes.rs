@@ -1,4 +1,4 @@
-//! What the service says about a message: when it was sent, by whom, how often it was received.
+//! System attributes: when a message was sent, by whom, and how often it was received.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -11,7 +11,7 @@ use crate::auth::sigv4::sha256_hex;
 use crate::queue::Arn;
 use crate::region::naming::shown;
 
-/// What is known beside the message.
+/// What is known in addition to the message.
 pub struct MessageContext {
     /// Whether the queue is a FIFO queue.
     pub is_fifo: bool,

@@ -1,4 +1,5 @@
-//! What operators see of SQS and SNS. A queue is a native one in every respect, also in files.
+//! SQS and SNS resources as objects for operators. An SQS queue is a native queue in every respect, including
+//! in exported files.
 
 mod queues;
 
@@ -189,7 +190,7 @@ pub(crate) fn run<'a>(call: &'a Call, action: &'a str, input: Value) -> Answer<'
     })
 }
 
-/// The attributes or tags of a spec. A policy may be written as a table, instead of JSON in a text.
+/// The attributes or tags of a spec. A policy may be written as a table, instead of JSON in a string.
 pub(crate) fn texts(spec: &Spec, key: &str) -> Result<BTreeMap<String, String>, ObjectError> {
     let Some(value) = spec.get(key) else { return Ok(BTreeMap::new()) };
     let table = value.as_object().ok_or_else(|| ObjectError::Invalid(format!("{key} must be a table")))?;

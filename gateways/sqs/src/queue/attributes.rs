@@ -29,8 +29,8 @@ const DEAD_LETTER_REASONS: [DeadLetterReason; 3] =
     [DeadLetterReason::Rejected, DeadLetterReason::MaxDeliveries, DeadLetterReason::Overflow];
 /// How long a consumer of a FIFO queue is remembered: each receive is one, and there is room for 16,384.
 const FIFO_RESUME: Duration = Duration::from_secs(2);
-/// The same for a standard queue. Its receives share consumers, and each of those that have messages in
-/// flight wakes the queue once in this time.
+/// How long a consumer of a standard queue is remembered. Its receives share consumers, and each consumer
+/// with messages in flight wakes the queue once in this time.
 const STANDARD_RESUME: Duration = Duration::from_secs(60);
 /// A visibility timeout of 0: the shortest lease.
 const LEASE_MIN: Duration = Duration::from_millis(1);
@@ -51,13 +51,13 @@ pub(crate) enum Form {
     Number(u64, u64),
     /// `true` or `false`.
     Flag,
-    /// One of these texts.
+    /// One of these strings.
     Choice(&'static [&'static str]),
     /// JSON; empty: none.
     Json,
     /// Any text; empty: none.
     Text,
-    /// It cannot be set.
+    /// A computed attribute, which cannot be set.
     Computed,
 }
 

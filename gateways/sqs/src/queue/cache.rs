@@ -1,7 +1,7 @@
-//! What sends and receives need to know of a queue, kept for some seconds.
+//! A cache of the queue data that sends and receives need, kept for a few seconds.
 //!
-//! A change of an attribute reaches messages on other nodes after at most [`AGE_MAX`]. SQS allows a minute.
-//! Calls that need a queue at the same time share one read: thousands of workers may connect at once.
+//! An attribute change takes effect on other nodes after at most [`AGE_MAX`]. SQS allows a minute. Concurrent
+//! calls for a queue share one read, since thousands of workers may connect at once.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +24,7 @@ pub struct QueueCache(LookupCache<Key, Found>);
 struct Key {
     namespace: String,
     name: String,
-    /// Not every caller may see a queue.
+    /// The caller is part of the key, because not every caller may see a queue.
     caller: Option<String>,
 }
 

@@ -16,15 +16,15 @@ const SILENCE_MAX_MS: u64 = 60_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum Status {
-    /// It moves messages.
+    /// The task is moving messages.
     Running,
-    /// It was told to stop.
+    /// The task was told to stop.
     Cancelling,
-    /// It has stopped.
+    /// The task has stopped after a cancellation.
     Cancelled,
     /// All messages were moved.
     Completed,
-    /// It ended early.
+    /// The task ended early because of an error.
     Failed,
 }
 

@@ -15,7 +15,7 @@ pub(crate) fn depend_on_parts(values: &AttributeValues) -> bool {
     values.contains_key(PARTS) || values.contains_key("DeduplicationScope")
 }
 
-/// Checks attributes for a queue that has so many parts.
+/// Checks attributes for a queue that has this many parts.
 pub(crate) fn check(values: &AttributeValues, parts: Option<u32>) -> Result<(), ApiError> {
     if let Some(value) = values.get(PARTS).filter(|_| wanted(values) != parts) {
         return Err(invalid_value(PARTS, value, "The number of parts is fixed when a queue is created."));

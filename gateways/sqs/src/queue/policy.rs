@@ -21,7 +21,7 @@ const ACTIONS: [&str; 8] = [
 /// A permission for accounts.
 #[derive(Clone, Debug)]
 pub struct Permission {
-    /// Its label, unique in the policy.
+    /// The statement's label, unique in the policy.
     pub label: String,
     /// The accounts.
     pub accounts: Vec<String>,
@@ -109,7 +109,7 @@ pub(crate) fn statements(policy: &mut Value) -> &mut Vec<Value> {
     statements.as_array_mut().expect("it was made a list above")
 }
 
-/// The service writes a list of one as a text.
+/// The service writes a list of one as a string.
 fn one_or_all(mut texts: Vec<String>) -> Value {
     if texts.len() == 1 { Value::String(texts.remove(0)) } else { json!(texts) }
 }

@@ -42,7 +42,7 @@ impl AllowedSources {
 }
 
 impl RedrivePolicy {
-    /// Reads a policy. The count may be a number or a text.
+    /// Reads a policy. The count may be a number or a string.
     ///
     /// # Errors
     /// The reason, for people.

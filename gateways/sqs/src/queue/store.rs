@@ -17,7 +17,7 @@ pub struct StoredQueue {
 }
 
 impl StoredQueue {
-    /// An annotation that is a text.
+    /// An annotation that is a string.
     #[must_use]
     pub fn text(&self, key: &str) -> Option<&str> {
         std::str::from_utf8(self.info.queue.annotations.get(key)?).ok()
@@ -67,7 +67,7 @@ pub async fn update(
     update_with(client, name, |extra, _| extra, change).await
 }
 
-/// The same, and the queue gets the settings of feature level 9 that a new one has.
+/// Updates a queue, and also gives it the settings of feature level 9 that a new queue has.
 pub(crate) async fn update_and_adopt(
     client: &Client,
     name: &str,

@@ -24,11 +24,12 @@ use crate::sns::topic::naming::stored_name;
 
 /// The region that has created a queue or topic.
 pub(crate) const ANNOTATION: &str = "sqs.region";
-/// From this feature level on, all gateways tell regions apart.
+/// The feature level from which all gateways tell regions apart.
 const REGIONS_LEVEL: u32 = 10;
 /// Names whose location is cached.
 const NAMES_MAX: usize = 20_000;
-/// After this wait an expired location is used, so that messages flow while the catalog has no leader.
+/// Longest wait for a refresh. An expired location is then used, so that messages flow while the catalog has
+/// no leader.
 const REFRESH_WAIT: Duration = Duration::from_secs(1);
 /// How long the use of a region's own queue waits for the catalog to confirm its claim.
 const ADOPTION_WAIT: Duration = Duration::from_millis(500);
@@ -117,7 +118,7 @@ impl<'a> RegionalName<'a> {
         self.call.state.locations.0.get_or_stale(&self.key(region), REFRESH_WAIT, read).await
     }
 
-    /// As [`Self::resolve`], but not from the cache.
+    /// Resolves the name like [`Self::resolve`], bypassing the cache.
     pub(crate) async fn resolve_current(&self) -> Result<ResolvedName, Error> {
         if let Some(region) = self.region {
             self.call.state.locations.0.forget(&self.key(region));
@@ -125,7 +126,8 @@ impl<'a> RegionalName<'a> {
         Box::pin(self.resolve()).await
     }
 
-    /// As [`Self::resolve_current`], for a name that will be stored. Claims the plain name if it is free.
+    /// Resolves a name that will be stored, like [`Self::resolve_current`]. Claims the plain name if it is
+    /// free.
     pub(crate) async fn reserve(&self) -> Result<ResolvedName, Error> {
         let resolved = self.resolve_current().await?;
         let plain = &self.address.name;
@@ -214,7 +216,8 @@ impl<'a> RegionalName<'a> {
     }
 }
 
-/// After a deletion, a shared name belongs to the one region that has used it, or stays shared among several.
+/// Records that a region uses a shared name. After a deletion, a shared name belongs to the one region that
+/// has used it, or stays shared among several.
 async fn note_shared_use(client: &Client, stored: &str, region: &str) -> Result<(), Error> {
     if records::claim(client, stored, region).await? {
         Ok(())

@@ -1,8 +1,8 @@
-//! What decides the meaning of a name while nothing has it. Nothing here is ever taken back.
+//! Records that decide what a name means while no queue or topic has it. They are never revoked.
 //!
-//! A *claim* gives a plain name to a region. Claims lie in a fixed number of buckets, because temporary
-//! queues would fill the catalog with a record each. A *pin* is for the rare name that a claim does not
-//! explain: a plain one stays shared, and a qualified one stays in use.
+//! A *claim* assigns a plain name to a region. Claims are stored in a fixed number of buckets, because
+//! temporary queues would fill the catalog with a record each. A *pin* covers the rare name that a claim does
+//! not explain: a plain name stays shared, and a qualified one stays in use.
 
 use std::collections::BTreeMap;
 

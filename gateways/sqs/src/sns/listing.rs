@@ -1,4 +1,4 @@
-//! Lists of topics and subscriptions, page by page. A token names the last item of the page before.
+//! Paginated lists of topics and subscriptions. A token names the last item of the previous page.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

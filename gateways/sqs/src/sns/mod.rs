@@ -37,7 +37,7 @@ use subscription::store::Store;
 
 /// Begins the annotation of an attribute of a topic or binding.
 const ANNOTATION: &str = "sns.attribute.";
-/// From this feature level on, all gateways have relays.
+/// The feature level from which all gateways have relays.
 const RELAY_LEVEL: u32 = 9;
 
 define_actions! {
@@ -72,11 +72,11 @@ pub(crate) struct SnsState {
     binding_forms: bindings::FormCache,
     pub(crate) signer: signing::Signer,
     poster: Poster,
-    /// By the ids of subscriptions, and `topic/UID` for topics.
+    /// Relay failures, keyed by subscription id, or by `topic/UID` for topics.
     failures: RelayFailures,
-    /// For messages on their way to queues. Endpoints that hang cannot take it.
+    /// Memory for messages on their way to queues. Endpoints that hang cannot use it up.
     move_memory: RelayMemory,
-    /// One for each subscription.
+    /// The relay tasks, one for each subscription.
     relays: TaskTracker,
     /// Requests for a confirmation that are on their way.
     confirmations: TaskTracker,

@@ -28,12 +28,12 @@ pub(super) struct Form {
     pub(super) is_raw: bool,
     pub(super) subscription_id: String,
     pub(super) published_ms: u64,
-    /// In the topic, if that is a FIFO topic. SNS does not sign these.
+    /// The message's sequence in a FIFO topic. SNS does not sign the notifications of such topics.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) sequence: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) signature: Option<Signature>,
-    /// Only in a dead-letter queue. Older gateways ignore it.
+    /// Why the delivery failed. Set only in a dead-letter queue. Older gateways ignore it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) failure: Option<Failure>,
 }

@@ -65,7 +65,7 @@ struct Publisher<'a> {
     request_id: Id,
     is_fifo: bool,
     messages: Vec<Message>,
-    /// Their size, as SNS counts it.
+    /// Total size of the messages, as SNS counts it.
     bytes: usize,
 }
 
@@ -247,7 +247,8 @@ fn header_bytes(message: &Message) -> usize {
     message.headers.iter().map(|(name, value)| name.len() + value.len()).sum()
 }
 
-/// Of a JSON object with a text for each protocol: the text for queues, and those that differ from it.
+/// Splits a JSON object with a string for each protocol into the string for queues, and those that differ
+/// from it.
 fn split_by_protocol(text: &str) -> Result<(String, BTreeMap<Protocol, String>), ApiError> {
     let texts =
         json::object(text).map_err(|_| invalid("Message Structure - JSON message body failed to parse"))?;

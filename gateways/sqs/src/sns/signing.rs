@@ -41,7 +41,7 @@ pub(super) enum SignatureVersion {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(super) struct Signature {
     version: SignatureVersion,
-    /// In Base64.
+    /// The signature, in Base64.
     value: String,
     /// Part of the certificate's URL, since receivers cache certificates by it.
     key_id: String,

@@ -7,7 +7,7 @@ pub struct ErrorType {
     pub shape: &'static str,
     /// The code in XML, and in the header `x-amzn-query-error`.
     pub code: &'static str,
-    /// HTTP status. From 500 on the service is to blame, and SDKs repeat the call.
+    /// HTTP status. From 500 on the service is to blame, and SDKs retry the call.
     pub status: u16,
 }
 
@@ -32,7 +32,7 @@ impl ErrorType {
         self.status < 500
     }
 
-    /// Whether SDKs repeat a call that failed with this error.
+    /// Whether SDKs retry a call that failed with this error.
     #[must_use]
     pub fn is_retried(self) -> bool {
         !self.is_sender_fault() || self == REQUEST_THROTTLED

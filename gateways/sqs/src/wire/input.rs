@@ -1,7 +1,7 @@
 //! The members of a request, whichever protocol brought them.
 //!
-//! The Query protocol has only texts, and some clients send numbers as texts in JSON, too. So a number may
-//! always be a text, and an empty text stands for an empty list or map.
+//! The Query protocol has only strings, and some clients send numbers as strings in JSON, too. So a number
+//! may always be a string, and an empty string stands for an empty list or map.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -38,7 +38,7 @@ impl Input {
         self.0.get(name).is_some_and(|value| !value.is_null())
     }
 
-    /// A text.
+    /// A string.
     ///
     /// # Errors
     /// If it is something else.
@@ -46,7 +46,7 @@ impl Input {
         self.take(name).map(|value| into_text(name, value)).transpose()
     }
 
-    /// A text that must be there.
+    /// A string that must be there.
     ///
     /// # Errors
     /// If it is missing, or something else.
@@ -79,7 +79,7 @@ impl Input {
         }
     }
 
-    /// A list of texts; empty if it is missing.
+    /// A list of strings; empty if it is missing.
     ///
     /// # Errors
     /// If it is something else.
@@ -95,7 +95,7 @@ impl Input {
         self.list(name)?.into_iter().map(Self::new).collect()
     }
 
-    /// A map to texts; empty if it is missing.
+    /// A map to strings; empty if it is missing.
     ///
     /// # Errors
     /// If it is something else.

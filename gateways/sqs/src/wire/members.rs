@@ -6,11 +6,11 @@
 /// A member that is a list or a map.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Its name in JSON.
+    /// The member's name in JSON.
     pub json: &'static str,
     /// The name of each item in the Query protocol and in XML.
     pub item: &'static str,
-    /// For a map: the names of key and value.
+    /// The names of the key and the value, if the member is a map.
     pub map: Option<(&'static str, &'static str)>,
 }
 

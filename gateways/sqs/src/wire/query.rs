@@ -92,7 +92,7 @@ fn has_named_entries(entries: &Node) -> bool {
     matches!(entries, Node::Children(entries) if entries.values().any(has_name))
 }
 
-/// A numbered list, or the map that it stands for. A text alone is a list of one.
+/// A numbered list, or the map that it stands for. A string alone is a list of one.
 fn items(node: Node, map: Option<(&str, &str)>) -> Value {
     let numbered = match node {
         Node::Text(text) => return Value::Array(vec![Value::String(text)]),

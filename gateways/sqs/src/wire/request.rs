@@ -13,7 +13,7 @@ const TARGET: &str = "x-amz-target";
 /// Begins the value of `Version` in requests to SNS.
 const SNS_VERSION: &str = "2010-";
 
-/// The form of a request, and so of its answer.
+/// The form of a request, and so of its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Protocol {
     Json,

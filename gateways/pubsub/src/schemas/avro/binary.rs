@@ -4,7 +4,7 @@ use super::{Kind, Schema, TypeId};
 use crate::schemas::definition::{Budget, Violation, descend, ensure};
 use crate::schemas::input::{BinaryInput, utf8};
 
-/// Nulls and records take no bytes, so a few bytes can stand for any number of them. A message may have so
+/// Nulls and records take no bytes, so a few bytes can stand for any number of them. A message may have this
 /// many values, and [`VALUES_PER_BYTE_MAX`] more for each byte.
 const VALUES_BASE_MAX: usize = 4_096;
 const VALUES_PER_BYTE_MAX: usize = 8;

@@ -1,4 +1,4 @@
-//! The JSON encoding. A value names the branch of its union, so no branch is ever tried in vain.
+//! The JSON encoding. A value names the branch of its union, so the check never backtracks.
 
 use std::collections::BTreeSet;
 

@@ -24,7 +24,7 @@ pub(super) struct Schema {
 struct Type {
     /// The full name of a named type, and otherwise a word such as `int` or `array`.
     name: Arc<str>,
-    /// Without namespaces.
+    /// The type's aliases, without namespaces.
     aliases: HashSet<String>,
     kind: Kind,
 }

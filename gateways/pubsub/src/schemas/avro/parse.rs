@@ -1,4 +1,4 @@
-//! Reads a definition. `serde_json` refuses 128 levels, which bounds the recursion here.
+//! Parses a schema definition. `serde_json` rejects 128 levels of nesting, which bounds the recursion here.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! What may differ between revisions: fields that are not required come and go, and the others stay as they
-//! are. Names count too, because JSON has no numbers.
+//! Compatibility between revisions: fields that are not required may be added or removed, and all others must
+//! stay unchanged. Field names matter too, because JSON has no field numbers.
 
 use std::collections::HashSet;
 

@@ -1,4 +1,4 @@
-//! The JSON mapping. Unknown fields are refused, as parsers do by default.
+//! The JSON mapping. Unknown fields are rejected, as parsers do by default.
 
 use std::collections::BTreeSet;
 

@@ -22,15 +22,15 @@ pub(super) struct Schema {
     enums: Vec<Enum>,
     /// A position in `messages`.
     root: usize,
-    /// In proto3, strings must be UTF-8, and enums take any number.
+    /// Whether the syntax is proto3, where strings must be UTF-8 and enums accept any number.
     is_proto3: bool,
 }
 
 #[derive(Default)]
 struct Message {
-    /// By number.
+    /// The fields, keyed by field number.
     fields: BTreeMap<u32, Field>,
-    /// By name and by JSON name.
+    /// The field numbers, keyed by name and by JSON name.
     numbers: HashMap<String, u32>,
     required: Vec<u32>,
 }
@@ -51,7 +51,7 @@ enum Kind {
     Enum(usize),
     Message(usize),
     Group(usize),
-    /// With the message of its entries.
+    /// A map, with the message type of its entries.
     Map(usize),
 }
 

@@ -1,8 +1,8 @@
 //! Receipt handles whose lease has ended.
 //!
 //! In a standard queue such a handle still deletes and hides, as long as nobody else has the message. In a
-//! FIFO queue it does only if the lease ended because an earlier message of the group was returned: in SQS
-//! that lease would still last. Deleting twice succeeds in both.
+//! FIFO queue it does only if the lease ended because an earlier message of the group was made visible again:
+//! in SQS that lease would still last. Deleting twice succeeds in both.
 
 use std::time::Duration;
 
@@ -99,7 +99,7 @@ async fn delete(
     Ok(!is_stored(call, address, handle.sequence).await?)
 }
 
-/// Whether the queue still has a message. A receiver may learn that without the right to browse.
+/// Whether the queue still has a message. A receiver may learn that without the permission to browse.
 async fn is_stored(call: &Call, address: &QueueAddress, sequence: u64) -> Result<bool, Error> {
     let peek = Peek { max_messages: 1, sequences: vec![sequence], ..Peek::default() };
     Ok(!call.own_client(address).admin().peek(&address.name, peek).await?.messages.is_empty())

@@ -84,7 +84,9 @@ async fn settle_batch(
     let address = call.queue_address(&mut input).await?;
     let entries = read_entries(&mut input, "Entries")?;
     call.find_queue(&address).await?;
-    let (mut ids, mut deliveries, mut failures) = (Vec::new(), Vec::new(), Vec::new());
+    let mut ids = Vec::new();
+    let mut deliveries = Vec::new();
+    let mut failures = Vec::new();
     for (id, mut entry) in entries {
         match read_delivery(&mut entry, &read_change) {
             Ok(delivery) => {
@@ -110,13 +112,14 @@ fn read_delivery(
     input: &mut Input,
     read_change: impl Fn(&mut Input) -> Result<Change, ApiError>,
 ) -> Result<Delivery, ApiError> {
-    let (text, change) = (input.required("ReceiptHandle")?, read_change(input)?);
+    let text = input.required("ReceiptHandle")?;
+    let change = read_change(input)?;
     let handle = ReceiptHandle::decode(&text).ok_or_else(|| invalid_handle(&text))?;
     Ok(Delivery { text, handle, change })
 }
 
 /// Settles deliveries of one queue. Returns a result for each, in order. An error of the cluster fails the
-/// whole call: SDKs repeat calls, not entries, and repeating those that succeeded does no harm.
+/// whole call: SDKs retry calls, not entries, and retrying entries that succeeded does no harm.
 async fn settle(
     call: &Call,
     address: &QueueAddress,

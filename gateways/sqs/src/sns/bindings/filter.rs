@@ -1,7 +1,7 @@
 //! Filter policies as filters of Phalanx.
 //!
 //! A policy names attributes, and for each a list of conditions of which one must hold. Conditions that
-//! Phalanx has no test for are refused, since a subscription must not get other messages than it asks for.
+//! Phalanx has no test for are rejected, since a subscription must get only the messages that it asks for.
 
 use phalanx_client::headers::stored_name;
 use phalanx_gateway::quote::filter_string;

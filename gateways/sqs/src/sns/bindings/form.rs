@@ -1,5 +1,5 @@
-//! The form of a message that a binding has brought. A binding changes no message, so the form is looked up
-//! at each receive.
+//! The delivery format of a message that arrived through a binding. A binding does not change messages, so
+//! the format is looked up on each receive.
 
 use std::time::Duration;
 

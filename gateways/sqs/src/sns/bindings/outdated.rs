@@ -1,7 +1,7 @@
 //! Tells the operator which subscriptions are still bindings after the upgrade.
 //!
 //! They are not converted: no call ends a binding and begins a subscription at the same message, so messages
-//! would be lost or doubled.
+//! would be lost or duplicated.
 
 use std::time::Duration;
 

@@ -16,7 +16,7 @@ use crate::sns::subscription::attributes::FILTER_POLICY;
 use crate::sns::{TopicAddress, read_attributes};
 use crate::wire::errors::{ApiError, SERVICE_UNAVAILABLE};
 
-/// From this feature level on, all gateways hide the header.
+/// The feature level from which all gateways hide the verdicts header.
 pub(super) const VERDICTS_LEVEL: u32 = 10;
 /// Says that the shard of a binding has the filter that reads verdicts. The catalog has it earlier. Stored.
 const READY_ANNOTATION: &str = "sns.reads-verdicts";
@@ -68,7 +68,7 @@ pub(in crate::sns) fn compared_types(bindings: &[Binding]) -> ComparedTypes {
     ComparedTypes::of(&policies.collect::<Vec<_>>())
 }
 
-/// The same conditions for the binding `name`, but a verdict overrules their filter.
+/// Returns the conditions for the binding `name`, changed so that a verdict overrules their filter.
 pub(super) fn with_verdicts(mut conditions: Conditions, topic: &str, name: &str) -> Conditions {
     let key = key_of(topic, name);
     let filter = &conditions.filter;

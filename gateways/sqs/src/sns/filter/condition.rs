@@ -1,4 +1,4 @@
-//! Conditions on one value. Errors have the words of SNS.
+//! Conditions on one value. Errors use the wording of SNS.
 
 use std::cmp::Ordering::{self, Equal, Greater, Less};
 use std::net::IpAddr;
@@ -13,9 +13,9 @@ pub(super) enum Condition {
     Literal(Value),
     /// Bounds, each with the results of the comparison that it allows.
     Numeric(Vec<(Number, &'static [Ordering])>),
-    /// The texts before, between and after the stars. Prefixes and suffixes are wildcards, too.
+    /// The strings before, between and after the stars. Prefixes and suffixes are wildcards, too.
     Wildcard(Vec<String>),
-    /// In lower case.
+    /// A case-insensitive match. The string is in lower case.
     EqualsIgnoreCase(String),
     Cidr(IpNet),
     Exists(bool),

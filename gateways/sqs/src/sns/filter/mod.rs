@@ -23,7 +23,7 @@ pub(crate) use types::ComparedTypes;
 
 /// Values in a prefilter. It must stay within the limits of the cluster's filters.
 const PREFILTER_VALUES_MAX: usize = 32;
-/// One of these values, bytes.
+/// Longest value in a prefilter, bytes.
 const PREFILTER_VALUE_BYTES_MAX: usize = 48;
 
 /// What a policy looks at.
@@ -83,7 +83,8 @@ impl Field {
         self.conditions.iter().any(|condition| matches!(condition, Condition::Exists(false)))
     }
 
-    /// Without `has_types` the message comes from another protocol, whose headers are text and number alike.
+    /// Whether an attribute satisfies the field. Without `has_types` the message comes from another protocol,
+    /// whose headers match as both strings and numbers.
     fn accepts_attribute(&self, attribute: Option<&AttributeValue>, has_types: bool) -> bool {
         let Some(attribute) = attribute else { return self.accepts_absence() };
         if attribute.is_binary() {

@@ -6,7 +6,7 @@ use super::FilterPolicy;
 use super::condition::Condition;
 use crate::message::Attributes;
 
-/// The names of the attributes that are compared with texts, and with numbers.
+/// The names of the attributes that are compared with strings, and with numbers.
 #[derive(Debug, Default)]
 pub(crate) struct ComparedTypes {
     texts: BTreeSet<String>,

@@ -41,7 +41,7 @@ struct SnsRelay {
     mirror: Weak<RecordMirror<RelayTable>>,
     subscription: Subscription,
     backlog: String,
-    /// Since when the backlog is missing.
+    /// The time since which the backlog has been missing.
     orphaned_since: Option<Instant>,
 }
 

@@ -1,4 +1,4 @@
-//! What a subscription makes of a published message, whatever its protocol.
+//! How a subscription handles a published message, independently of its protocol.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -19,7 +19,7 @@ use crate::sns::subscription::attributes::Policies;
 use crate::sns::subscription::{Protocol, Subscription};
 use crate::sns::topic::cache::KnownTopic;
 
-/// From this feature level on, a dead letter says where it comes from, and can go back there.
+/// The feature level from which a dead letter says where it comes from, and can go back there.
 const FAILURES_LEVEL: u32 = 9;
 const CAUSE_CHARS_MAX: usize = 256;
 
@@ -38,7 +38,7 @@ pub(super) struct Route<'a> {
 pub(super) struct Notification {
     pub(super) message: Message,
     pub(super) form: Form,
-    /// It was a dead letter of this subscription.
+    /// Whether the message was a dead letter of this subscription, and has been sent back.
     pub(super) is_sent_back: bool,
     /// Tells it from the other messages of its topic.
     pub(super) relay_key: String,

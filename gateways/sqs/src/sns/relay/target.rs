@@ -48,8 +48,8 @@ impl Target {
             && ready_bytes_max(&self.queue).is_none()
     }
 
-    /// On their way to a full queue of another shard, messages would wait in an outbox that other queues
-    /// need too. The counts may be some seconds old.
+    /// Checks that the queue has room. On their way to a full queue of another shard, messages would wait in
+    /// an outbox that other queues need too. The counts may be some seconds old.
     pub(super) fn require_room(&self, route: &Route<'_>) -> Result<(), Interruption> {
         let room = QueueRoom::of(&self.queue.info, &self.queue.extra);
         if self.queue.extra.parts.is_none() && room.is_full && !room.evicts_oldest {
@@ -60,7 +60,7 @@ impl Target {
     }
 
     /// The error of a send, or [`Error::Invalid`] for a body above the limit of ready bytes. The queue only
-    /// says that it is full, and everything behind that message would wait for ever.
+    /// says that it is full, and everything behind that message would wait forever.
     pub(super) async fn explain(
         &self,
         route: &Route<'_>,

@@ -19,7 +19,7 @@ pub(super) const DELIVERY_POLICY: &str = "DeliveryPolicy";
 /// One attribute, bytes. All of them must fit a record.
 const VALUE_BYTES_MAX: usize = 48 * 1024;
 
-/// With their defaults.
+/// The attributes of a subscription, with their defaults and effects.
 pub(crate) const ATTRIBUTES: &[(&str, &str, SettingEffect)] = &[
     (RAW_DELIVERY, "false", AsInOriginal),
     (FILTER_POLICY, "", AsInOriginal),
@@ -38,7 +38,7 @@ pub(in crate::sns) struct Policies {
 }
 
 impl Subscription {
-    /// Its value, or its default.
+    /// Returns the value of an attribute, or its default.
     pub(in crate::sns) fn attribute(&self, name: &str) -> &str {
         let default =
             || ATTRIBUTES.iter().find(|(known, ..)| *known == name).map_or("", |(_, default, _)| default);

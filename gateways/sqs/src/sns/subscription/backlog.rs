@@ -1,7 +1,7 @@
-//! What becomes of waiting messages when their subscription is changed or ended.
+//! What happens to waiting messages when their subscription is changed or deleted.
 //!
-//! In AWS a queue has them by then, so a call first waits for the relay. What still waits afterwards is
-//! delivered later, as if the call had not been made.
+//! In AWS they would already be in the queue, so the call first waits for the relay. Messages that are still
+//! waiting afterwards are delivered later, as if the call had not been made.
 
 use std::slice;
 use std::time::Duration;
@@ -16,11 +16,12 @@ use crate::call::Call;
 use crate::sns::AttributeTexts;
 use crate::wire::errors::{ApiError, SERVICE_UNAVAILABLE};
 
-/// From this feature level on, all relays know ended subscriptions and earlier attributes.
+/// The feature level from which all relays know ended subscriptions and earlier attributes.
 pub(super) const KEPT_BACKLOG_LEVEL: u32 = 10;
 /// Longest wait for a backlog: enough for a takeover.
 pub(super) const RELAY_WAIT: Duration = Duration::from_secs(15);
-/// The same below that level, while a queue takes messages. SDKs wait a minute for a response.
+/// Longest wait for a backlog below [`KEPT_BACKLOG_LEVEL`], while a queue accepts messages. SDKs wait a
+/// minute for a response.
 const DRAIN_WAIT: Duration = Duration::from_secs(45);
 pub(super) const DRAIN_POLL: Duration = Duration::from_millis(20);
 /// How often a relay looks whether the backlog of an ended subscription is delivered.

@@ -1,4 +1,4 @@
-//! Subscriptions in files.
+//! Subscriptions in the files of `export` and `apply`.
 
 use phalanx_client::AccessAction;
 use phalanx_gateway::catalog_objects::{Plan, SettingValues, Viewer, changed_keys, check_keys};

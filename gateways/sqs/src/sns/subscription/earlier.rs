@@ -1,4 +1,5 @@
-//! A message that waits in a backlog keeps the filter policy and the form of the time of its publish. Pure.
+//! Earlier subscription attributes: a message in a backlog keeps the filter policy and the delivery format
+//! that applied when it was published. Pure.
 
 use phalanx_client::limits::RECORD_VALUE_BYTES_MAX;
 use serde::{Deserialize, Serialize};

@@ -45,11 +45,11 @@ pub(super) struct Subscription {
     pub(super) subscriber: Option<String>,
     /// How the subscriber has addressed the gateway.
     pub(super) base_url: String,
-    /// With this an HTTP endpoint confirms. Empty for a queue.
+    /// The token with which an HTTP endpoint confirms the subscription. Empty for a queue.
     pub(super) token: String,
     pub(super) is_pending: bool,
     pub(super) created_ms: u64,
-    /// For the messages that waited when attributes changed, the oldest first.
+    /// Earlier attributes, oldest first, for the messages that were waiting when the attributes changed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) earlier: Vec<EarlierAttributes>,
     /// Clients no longer see it. It takes no new messages, and is deleted when its backlog is delivered.
@@ -58,10 +58,11 @@ pub(super) struct Subscription {
     /// If its backlog can outlive its topic: those attributes of the topic that deliveries depend on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) deleted_topic: Option<AttributeTexts>,
-    /// In a record: it has ended, and has the backlog of the binding with its name.
+    /// Whether the subscription is a binding. In a record, this means that it has ended, and has the backlog
+    /// of the binding with its name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_binding: bool,
-    /// Of the record, or of the binding.
+    /// The version of the record, or of the binding.
     #[serde(skip)]
     pub(super) version: u64,
 }

@@ -1,7 +1,7 @@
 //! Where a subscription is kept: in a record, and in a subscription of Phalanx for its backlog.
 //!
-//! It exists while both do. The backlog is made first and takes no messages until its record is there, so a
-//! call that breaks off leaves nothing that grows. Only gateways can read and write the record.
+//! It exists while both do. The backlog is made first and takes no messages until its record is there, so an
+//! interrupted call leaves nothing that grows. Only gateways can read and write the record.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,12 +17,13 @@ use crate::sns::TopicAddress;
 pub(in crate::sns) const RECORD_KIND: &str = "~gateway.secret.sns.subscription";
 /// Relays follow a changed record after this time, and the change is confirmed only then.
 pub(in crate::sns) const STALENESS_MAX: Duration = Duration::from_millis(100);
-/// So much of an id follows from the endpoint, characters. It is the key, so an endpoint has one record.
+/// The number of characters of an id that are derived from the endpoint. They are the record's key, so an
+/// endpoint has one record.
 pub(super) const KEY_CHARS: usize = 18;
 /// Has a backlog's filter once more, because reading a single subscription does not give it.
 const FILTER_ANNOTATION: &str = "sns.filter";
 pub(super) const NO_MESSAGES: &str = "exists(pending) and not exists(pending)";
-/// After this time without a relay, that of another node takes over.
+/// The time without a relay after which the relay of another node takes over.
 pub(super) const RELAY_RESUME: Duration = Duration::from_secs(2);
 /// Calls that are made at once for the subscriptions of a topic.
 pub(super) const CALLS_MAX: usize = 32;
@@ -85,7 +86,8 @@ impl Store {
         }
     }
 
-    /// Also those that have ended, or have lost their backlog.
+    /// Lists the records of a topic's subscriptions, including those that have ended or have lost their
+    /// backlog.
     pub(in crate::sns) async fn list_records(&self, topic: &str) -> Result<Vec<Subscription>, Error> {
         self.records_with_prefix(&key(topic, "")).await
     }
@@ -103,7 +105,8 @@ impl Store {
         Ok(subscriptions)
     }
 
-    /// Its version is that of the record to replace, or 0. [`Self::update_filter`] must follow.
+    /// Stores a new subscription, whose version is that of the record to replace, or 0.
+    /// [`Self::update_filter`] must follow.
     pub(super) async fn create(&self, new: &Subscription) -> Result<(), Error> {
         let (settings, annotations) = backlog_settings(new, NO_MESSAGES);
         self.0.admin().create_subscription_with(&new.topic, &new.name, settings, None, annotations).await?;

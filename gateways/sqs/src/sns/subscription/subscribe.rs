@@ -26,7 +26,7 @@ use crate::wire::{ApiError, Input};
 
 /// Attempts while others subscribe the same endpoint.
 const ATTEMPTS_MAX: usize = 3;
-/// So much of the end of its id is in the name of a backlog, characters.
+/// The number of characters from the end of the id that go into the name of a backlog.
 pub(super) const NAME_ID_CHARS: usize = 12;
 
 pub(in crate::sns) async fn subscribe(call: &Call, mut input: Input) -> Result<Answer, ApiError> {
@@ -145,7 +145,7 @@ fn read_protocol(text: &str) -> Result<Protocol, ApiError> {
     }
 }
 
-/// Returns a text that is the same for all ways to name this endpoint, and a word for people.
+/// Returns a string that is the same for all ways to name this endpoint, and a word for people.
 fn check_endpoint(
     call: &Call,
     topic: &TopicAddress,
@@ -260,8 +260,9 @@ async fn find_binding(
     Ok(found)
 }
 
-/// With a `RedrivePolicy`, messages count also while the queue is missing, and a replacement would miss those
-/// that are published meanwhile. So the binding waits for its queue, and other attributes are refused.
+/// Whether a binding must not be replaced. With a `RedrivePolicy`, messages count even while the queue is
+/// missing, and a replacement would miss those that are published meanwhile. So the binding waits for its
+/// queue, and other attributes are rejected.
 async fn must_stay(call: &Call, topic: &TopicAddress, binding: &Subscription) -> Result<bool, ApiError> {
     let store = Store::of(call, topic);
     Ok(matches!(binding.dead_letter_queue(), Ok(Some(_)))

@@ -79,7 +79,7 @@ fn period(annotations: &Annotations) -> Option<Duration> {
     parse_period(read_attributes(annotations).get(ARCHIVE_POLICY)?)
 }
 
-/// Tools write the days as a number or as a text.
+/// Tools write the days as a number or as a string.
 fn parse_period(policy: &str) -> Option<Duration> {
     let policy = json::object(policy).ok()?;
     let days = policy.get("MessageRetentionPeriod")?;

@@ -1,4 +1,4 @@
-//! What publishes and relays need to know of a topic, kept for as long as a queue's attributes are.
+//! A cache of the topic data that publishes and relays need, kept for as long as a queue's attributes.
 
 use std::sync::Arc;
 
@@ -35,7 +35,7 @@ pub(in crate::sns) struct KnownTopic {
     pub(in crate::sns) may_have_bindings: bool,
     /// Whether it has a subscription, a binding or a retention.
     pub(in crate::sns) keeps_messages: bool,
-    /// Its creator may have meant another account.
+    /// Whether the topic's creator may have meant another account.
     pub(super) is_account_assumed: bool,
     /// `None`: all regions share it.
     pub(super) region: Option<String>,

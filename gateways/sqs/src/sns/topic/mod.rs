@@ -254,8 +254,7 @@ pub(super) async fn list_tags(call: &Call, mut input: Input) -> Result<Answer, A
     Ok(json!({ "Tags": tags }).into())
 }
 
-/// Changes the annotations of a topic. If somebody else changes it at the same time, the caller has to
-/// repeat.
+/// Changes the annotations of a topic. After a concurrent change, the caller has to retry.
 async fn edit(
     topic: &TopicAddress,
     change: impl FnOnce(&mut Annotations) -> Result<(), ApiError> + Send,

@@ -119,7 +119,8 @@ pub(in crate::sns) async fn check_publish(
     )))
 }
 
-/// Also covers a subscriber in the wrong account, for which no call can be refused. `name` is that in SNS.
+/// Returns the problem of a topic that may be in the wrong account. This also covers a subscriber in the
+/// wrong account, for which no call can be rejected. `name` is the topic's name in SNS.
 pub(super) async fn trouble(call: &Call, topic: &Topic, name: &str) -> Result<Option<Problem>, Error> {
     let state = &call.state;
     if !is_default_of_several(call, &topic.namespace) {

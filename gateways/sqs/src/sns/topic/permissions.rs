@@ -51,7 +51,7 @@ pub(in crate::sns) async fn remove(call: &Call, mut input: Input) -> Result<Answ
     .await
 }
 
-/// In SNS every topic has a policy, and tools parse it.
+/// Returns the default policy. In SNS every topic has one, and tools parse it.
 pub(super) fn default_policy(arn: &Arn) -> Value {
     json!({
         "Version": "2008-10-17",
