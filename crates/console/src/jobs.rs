@@ -1,7 +1,7 @@
-//! Changes that take long. They run in this process, whether or not a browser is open.
+//! Long-running changes. They run in this process, whether or not a browser is open.
 //!
-//! A job keeps no messages. Each of its steps is one call that the cluster makes whole or not at all, so
-//! every message is in one place whenever the job, this process or a leader stops.
+//! A job holds no messages. Each of its steps is one atomic call, so every message is in exactly one place
+//! whenever the job, this process or a leader stops.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::web::request::PageRequest;
 const RUNNING_MAX: usize = 16;
 /// Jobs that are remembered, running ones included.
 const JOBS_MAX: usize = 100;
-/// A job gives up when the cluster has not answered for this long.
+/// A job gives up when the cluster has not responded for this long.
 const RETRY_FOR: Duration = Duration::from_secs(5 * 60);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
@@ -28,7 +28,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 pub enum JobState {
     Running,
     Finished,
-    /// It has ended, and has done none of what there was to do.
+    /// The job has ended without doing any of its work.
     Ineffective,
     Stopped,
     Failed(Error),
@@ -110,7 +110,8 @@ impl Jobs {
         expected: Option<u64>,
         progress: Option<JobProgress>,
     ) -> PageResult<SharedStatus> {
-        let (namespace, queue) = (request.namespace().to_owned(), request.name().to_owned());
+        let namespace = request.namespace().to_owned();
+        let queue = request.name().to_owned();
         let mut all = self.all.lock();
         let statuses = all.iter().map(|job| job.lock().clone());
         let running: Vec<JobStatus> = statuses.filter(|job| job.state == JobState::Running).collect();
@@ -152,7 +153,8 @@ impl Jobs {
         tokio::spawn(async move {
             let state = shutdown.run_until_cancelled(work).await.unwrap_or(JobState::Stopped);
             let mut status = status.lock();
-            (status.state, status.ended) = (state, Some(SystemTime::now()));
+            status.state = state;
+            status.ended = Some(SystemTime::now());
         });
     }
 }

@@ -3,9 +3,9 @@
 //! | Folder | What belongs there |
 //! |---|---|
 //! | `web/` | from an HTTP request to a page: routes, guards against other sites, sessions, links |
-//! | `pages/` | what only reads: a file for each page |
-//! | `changes/` | what changes something: a form that says what will happen, and the function that does it |
-//! | `html/` | what pages are made of: frame, charts, message bodies, numbers and times |
+//! | `pages/` | read-only pages, one per file |
+//! | `changes/` | changes: a form that previews each one, and the function that applies it |
+//! | `html/` | components: frame, charts, message bodies, numbers and times |
 //!
 //! Invariants: a `GET` changes nothing but a session. Every call of a page is made in the name of the person
 //! who asks. What users wrote reaches a page only as escaped text. Every address in a page is relative,
@@ -67,7 +67,7 @@ pub struct ConsoleOptions {
     pub server: String,
     /// The gateways, which say how their objects are shown.
     pub protocols: Protocols,
-    /// Where requests and pages count.
+    /// The memory share that requests and pages are charged to.
     pub memory: MemoryShare,
     /// The issuer at which people may sign in. It goes with [`SignIn::Accounts`].
     pub single_sign_on: Option<SingleSignOn>,
@@ -100,7 +100,8 @@ impl Console {
             // Whoever may see a message may see its id, which follows from that of the cluster.
             SignIn::Accounts(callers) => MessageReader::new(&callers.own(), options.protocols),
         };
-        let (sessions, jobs) = (Sessions::new(sign_in, &options), Jobs::new(shutdown.clone()));
+        let sessions = Sessions::new(sign_in, &options);
+        let jobs = Jobs::new(shutdown.clone());
         Self(Arc::new(ConsoleState {
             options,
             sessions,
@@ -124,7 +125,7 @@ impl Console {
         Box::pin(phalanx_gateway::http::serve(incoming, service, guard, LIMITS, memory, shutdown))
     }
 
-    /// Answers one request as [`Self::serve`] does.
+    /// Responds to one request as [`Self::serve`] does.
     pub fn respond(&self, request: Request<Bytes>) -> BoxFuture<'_, Response<Bytes>> {
         match self.guard().refuse(&request) {
             Some(refusal) => Box::pin(std::future::ready(refusal)),

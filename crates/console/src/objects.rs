@@ -1,4 +1,4 @@
-//! Reads the objects of gateways for a page, and says where each one has its own.
+//! Reads gateways' objects for a page, and finds the page of each object.
 
 use futures::future::join_all;
 use phalanx_client::{Annotations, QueueStats};
@@ -184,7 +184,7 @@ pub enum Ownership {
     Native,
     /// The gateway keeps it for itself.
     Internal,
-    /// It belongs to an object that clients made.
+    /// Belongs to an object that clients created.
     Object(ObjectId, Role),
 }
 

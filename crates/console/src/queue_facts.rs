@@ -1,4 +1,4 @@
-//! What follows from the name and the counts of a queue.
+//! Facts that are derived from a queue's name and counts.
 
 use phalanx_client::{Error, MessageState, QueueInfo, ResourceKind};
 use phalanx_operator::messages::InspectedQueue;
@@ -10,7 +10,7 @@ pub async fn subscription_names(request: &PageRequest) -> Result<Option<(&str, &
     split_subscription(request, request.name()).await
 }
 
-/// The same for any name.
+/// Splits any name into a topic and a subscription name. `None` if it does not name a subscription.
 pub async fn split_subscription<'a>(
     request: &PageRequest,
     name: &'a str,

@@ -1,4 +1,5 @@
-//! Whose each queue of a list is, and how its clients spell its name. Statistics say neither.
+//! Labels for a list of queues: which protocol owns each queue, and how its clients spell the name. Queue
+//! statistics contain neither.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,7 +27,8 @@ pub struct QueueLabel {
     pub owner: String,
 }
 
-/// By uid, with the time of the read. Viewers share it, since each asks only for rows that they may see.
+/// A cache of labels by queue uid, each with the time of its read. Viewers share it, since each asks only for
+/// rows that they may see.
 #[derive(Default)]
 pub struct QueueLabels(Mutex<BTreeMap<u64, (Instant, QueueLabel)>>);
 

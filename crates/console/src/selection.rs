@@ -1,5 +1,5 @@
-//! Which messages a page is about. The list, the confirmation of a job and the job itself read it from the
-//! same parameters, so they cannot disagree.
+//! The selection of messages that a page acts on. The list, the confirmation of a job and the job itself
+//! parse it from the same parameters, so they cannot disagree.
 
 use std::time::{Duration, SystemTime};
 

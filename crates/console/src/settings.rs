@@ -1,4 +1,4 @@
-//! The settings of a queue as text, for pages and forms. A text is empty where the setting is not set.
+//! The settings of a queue as strings, for pages and forms. An unset setting is the empty string.
 
 use phalanx_client::{AppliedPolicy, Extended, QueueSettings, SubscriptionSettings};
 use phalanx_formats::settings::{self, Kind, Setting, SettingValues};
@@ -23,7 +23,7 @@ pub fn text(setting: &Setting, settings: &Extended<QueueSettings>) -> String {
     setting.get(settings).map(|value| value.form_text()).unwrap_or_default()
 }
 
-/// The default that a setting has beside the `others`.
+/// The default of a setting, given the `others`.
 pub fn default_text(setting: &Setting, others: &Extended<QueueSettings>) -> String {
     let default = setting.default_beside(&SettingValues::of(others));
     default.map_or_else(|| setting.unset_text().to_owned(), |value| value.form_text())

@@ -1,4 +1,4 @@
-//! What is in trouble in all namespaces that the viewer may see.
+//! Collects the problems in all namespaces that the viewer may see.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ impl ClusterSurvey {
         request.viewer.survey.get(request.namespace(), Box::pin(Self::read_anew(request))).await
     }
 
-    /// Whether nothing can be wrong beside its problems.
+    /// Whether nothing can be wrong other than the listed problems.
     pub fn is_whole(&self) -> bool {
         /// Queues that have numbers while a node is too old to list them.
         const ESTIMATED_QUEUES_MAX: u64 = 500;
@@ -87,7 +87,7 @@ impl ClusterSurvey {
     }
 }
 
-/// Fills `pages` as the answers come, so that a deadline keeps those that have.
+/// Fills `pages` as the responses come, so that a deadline keeps those that have.
 async fn read_queues(
     request: &PageRequest,
     pages: &mut BTreeMap<String, Option<QueueStatsPage>>,

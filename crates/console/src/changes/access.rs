@@ -1,5 +1,5 @@
-//! Changes users and roles: their rules, roles, quotas and passwords. Each change names the version that the
-//! person saw.
+//! Changes users and roles: their rules, roles, quotas and passwords. Each change carries the version that
+//! the operator saw, so that a concurrent change is detected.
 
 use maud::{Markup, html};
 use phalanx_client::{Access, AccessAction, AccessNames, AccessRule, Quota};
@@ -20,7 +20,8 @@ const EFFECTS: [Choice<bool>; 2] =
     [("allow", "allow", false), ("deny", "deny, whatever other rules allow", true)];
 
 pub async fn ask_add_rule(request: &PageRequest) -> PageResult<Confirmation> {
-    let (params, rule) = (&request.params, typed_rule(request)?);
+    let params = &request.params;
+    let rule = typed_rule(request)?;
     let subject = Some(subject_name(params.text("subject"))).filter(|subject| !subject.is_empty());
     let content = html! {
         div.fields {
@@ -37,7 +38,8 @@ pub async fn ask_add_rule(request: &PageRequest) -> PageResult<Confirmation> {
 }
 
 pub async fn add_rule(request: &PageRequest) -> PageResult<Done> {
-    let (subject, rule) = (subject_name(request.params.text("subject")), typed_rule(request)?);
+    let subject = subject_name(request.params.text("subject"));
+    let rule = typed_rule(request)?;
     let found = request.admin.access_list().await?.into_iter().find(|entry| entry.name == subject);
     let mut entry = found.unwrap_or_else(|| Access { name: subject.clone(), ..Access::default() });
     let notice = html! { (name(&subject)) " has the rule: " (describe_rule(&rule)) "." };
@@ -123,7 +125,8 @@ pub async fn ask_update(request: &PageRequest) -> PageResult<Confirmation> {
 }
 
 pub async fn update(request: &PageRequest) -> PageResult<Done> {
-    let (mut entry, params) = (entry(request).await?, &request.params);
+    let mut entry = entry(request).await?;
+    let params = &request.params;
     entry.version = params.required_number("version")?;
     if params.get("roles").is_some_and(|typed| typed != entry.roles.join(", ")) {
         let roles = params.text("roles").split(',').map(str::trim).filter(|role| !role.is_empty());
@@ -176,7 +179,8 @@ async fn entry(request: &PageRequest) -> PageResult<Access> {
 
 /// A rule is known by its position, which means something only in the version that was shown.
 async fn entry_and_rule(request: &PageRequest) -> PageResult<(Access, usize)> {
-    let (entry, index) = (entry(request).await?, request.params.required_number("rule")? as usize);
+    let entry = entry(request).await?;
+    let index = request.params.required_number("rule")? as usize;
     if entry.version != request.params.required_number("version")? || index >= entry.rules.len() {
         return Err(PageError::Stale(format!(
             "{} was changed meanwhile. Look at its rules again.",
@@ -188,7 +192,8 @@ async fn entry_and_rule(request: &PageRequest) -> PageResult<(Access, usize)> {
 
 fn typed_rule(request: &PageRequest) -> PageResult<AccessRule> {
     let params = &request.params;
-    let (deny, action) = (params.choice("effect", &EFFECTS)?.2, params.choice("action", &ACTIONS)?.2);
+    let deny = params.choice("effect", &EFFECTS)?.2;
+    let action = params.choice("action", &ACTIONS)?.2;
     let everywhere = AccessRule { deny, ..AccessRule::everywhere([action]) };
     if action == AccessAction::Cluster {
         return Ok(everywhere);
@@ -226,6 +231,7 @@ fn confirmation(
     command: ShellCommand,
     is_destructive: bool,
 ) -> Confirmation {
-    let (button, back) = (title.clone(), request.link("access"));
+    let button = title.clone();
+    let back = request.link("access");
     Confirmation { section: "access", title, content, command, button, is_destructive, missing: None, back }
 }

@@ -1,4 +1,5 @@
-//! Drains, replaces and removes nodes, hands a shard over, and spreads replicas.
+//! Cluster operations: drain, replace or remove a node, transfer a shard's leadership, and rebalance
+//! replicas.
 
 use maud::{Markup, html};
 use phalanx_client::{AccessAction, NodeChange};
@@ -44,8 +45,8 @@ pub async fn ask_change_node(request: &PageRequest) -> PageResult<Confirmation> 
 }
 
 pub async fn change_node(request: &PageRequest) -> PageResult<Done> {
-    let (node, change) =
-        (request.params.required_number("node")?, request.params.choice("do", &NODE_CHANGES)?.2);
+    let node = request.params.required_number("node")?;
+    let change = request.params.choice("do", &NODE_CHANGES)?.2;
     if is_final(change) {
         check_name_field(request, &format!("node {node}"))?;
     }
@@ -57,7 +58,8 @@ pub async fn change_node(request: &PageRequest) -> PageResult<Done> {
 }
 
 pub async fn ask_hand_over(request: &PageRequest) -> PageResult<Confirmation> {
-    let (group, cluster) = (request.params.required_number("group")?, request.viewer.cluster().await?);
+    let group = request.params.required_number("group")?;
+    let cluster = request.viewer.cluster().await?;
     let placement = cluster.status.placements.iter().find(|placement| placement.group == group);
     let placement =
         placement.ok_or_else(|| PageError::Input(format!("The cluster has no shard {group}.")))?;
@@ -84,7 +86,8 @@ pub async fn ask_hand_over(request: &PageRequest) -> PageResult<Confirmation> {
 }
 
 pub async fn hand_over(request: &PageRequest) -> PageResult<Done> {
-    let (group, node) = (request.params.required_number("group")?, request.params.required_number("node")?);
+    let group = request.params.required_number("group")?;
+    let node = request.params.required_number("node")?;
     request.admin.transfer_leader(group, node).await?;
     Ok(Done::new(html! { "Node " (node) " leads " (group_name(group)) "." }, request.link("cluster")))
 }
@@ -116,6 +119,7 @@ async fn confirmation(
     command: ShellCommand,
 ) -> Confirmation {
     let missing = Permissions::read(request, "").await.lacks(AccessAction::Cluster);
-    let (button, back) = (title.clone(), request.link("cluster"));
+    let button = title.clone();
+    let back = request.link("cluster");
     Confirmation { section: "cluster", title, content, command, button, is_destructive: false, missing, back }
 }

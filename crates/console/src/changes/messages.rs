@@ -1,4 +1,5 @@
-//! Sends selected messages back, moves, redrives, frees or deletes them: first the count, then a job.
+//! Bulk actions on selected messages: send back, move, redrive, free or delete. The messages are counted
+//! first, and a job then does the work.
 
 use std::time::{Duration, SystemTime};
 
@@ -68,7 +69,8 @@ struct SelectionCount {
 }
 
 pub async fn ask(request: &PageRequest) -> PageResult<Confirmation> {
-    let (plan, queue) = (JobPlan::of(request).await?, request.name());
+    let plan = JobPlan::of(request).await?;
+    let queue = request.name();
     let info = &plan.queue.info;
     let missing = Permissions::read(request, queue).await.lacks(AccessAction::Manage);
     let end = plan.queue.end_sequence().await?;
@@ -124,7 +126,8 @@ pub async fn ask(request: &PageRequest) -> PageResult<Confirmation> {
 }
 
 pub async fn start_job(request: &PageRequest) -> PageResult<Done> {
-    let (plan, params) = (JobPlan::of(request).await?, &request.params);
+    let plan = JobPlan::of(request).await?;
+    let params = &request.params;
     if plan.needs_name() {
         check_name_field(request, request.name())?;
     }
@@ -194,8 +197,8 @@ impl<'a> JobPlan<'a> {
             counted_at.and_then(|ms| SystemTime::UNIX_EPOCH.checked_add(ms)).unwrap_or(request.now);
         let sequences = sequences(params)?;
         let queue = inspect(request, request.name()).await?;
-        let (search, is_subscription) =
-            (MessageSearch::of(params, counted_at)?, subscription_names(request).await?.is_some());
+        let search = MessageSearch::of(params, counted_at)?;
+        let is_subscription = subscription_names(request).await?.is_some();
         Ok(Self { request, queue, kind, verb, search, sequences, is_subscription, counted_at })
     }
 

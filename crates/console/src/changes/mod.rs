@@ -1,8 +1,8 @@
-//! What changes something. Each change has two functions: one says what will happen, with the command that
-//! does the same, and one does it. Both have the same address; `GET` asks, and `POST` does.
+//! Pages that change something. Each change has two functions with the same URL: `GET` previews the effect
+//! and shows the equivalent command, and `POST` applies it.
 //!
-//! What the change is about stands in the query. The form has what people type, and the uid or version that
-//! they saw.
+//! The query string identifies the target of the change. The form holds the operator's input, and the uid or
+//! version that the operator saw.
 
 pub mod access;
 pub mod cluster;
@@ -39,7 +39,7 @@ pub struct Confirmation {
     pub content: Markup,
     pub command: ShellCommand,
     pub button: String,
-    /// It cannot be undone.
+    /// Whether the change cannot be undone.
     pub is_destructive: bool,
     pub missing: MissingRight,
     /// Where one comes from, and where one can see whether it has happened.
@@ -96,7 +96,7 @@ pub async fn run(
     }
 }
 
-/// Neither an error nor a success, and without a button that repeats it.
+/// The page for an unknown outcome: neither an error nor a success, and without a button to retry.
 fn unknown_outcome(cause: &str, back: &Link) -> Page {
     let look = html! { a.button.primary href=(back) { "Look" } };
     let content = html! {
@@ -151,7 +151,7 @@ fn text_area(request: &PageRequest, field: &str, label: &str, initial: &str, row
     html! { label { (label) textarea name=(field) rows=(rows) spellcheck="false" { "\n" (text) } } }
 }
 
-/// Carries what the person saw, such as a uid, through the form and through its repetitions.
+/// Carries what the operator saw, such as a uid, through the form and its resubmissions.
 fn seen_field(request: &PageRequest, field: &str, current: u64) -> Markup {
     html! { input type="hidden" name=(field) value=(request.params.seen(field).unwrap_or(current)); }
 }

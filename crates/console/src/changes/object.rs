@@ -1,4 +1,4 @@
-//! Runs an action of a gateway's object, and only as its preview has shown it.
+//! Runs an action on a gateway's object, provided that it still matches its preview.
 
 use maud::{Markup, html};
 use phalanx_gateway::objects::{Action, Inputs, Kind, Object, ObjectError, ObjectId, Outcome, Section};

@@ -15,8 +15,10 @@ use crate::web::permissions::Permissions;
 use crate::web::request::PageRequest;
 
 pub async fn ask_put(request: &PageRequest) -> PageResult<Confirmation> {
-    let (current, params) = (current(request).await?, &request.params);
-    let (is_new, precedence) = (current.name.is_empty(), current.precedence.to_string());
+    let current = current(request).await?;
+    let params = &request.params;
+    let is_new = current.name.is_empty();
+    let precedence = current.precedence.to_string();
     let pattern = params.get("pattern").unwrap_or(&current.pattern).trim();
     let form =
         SettingsForm { request, settings: settings_of(false), current: current.settings(), policies: None };
@@ -67,7 +69,8 @@ pub async fn ask_put(request: &PageRequest) -> PageResult<Confirmation> {
 }
 
 pub async fn put(request: &PageRequest) -> PageResult<Done> {
-    let (current, policy) = (current(request).await?, policy_name(request));
+    let current = current(request).await?;
+    let policy = policy_name(request);
     if request.params.seen("version") != Some(fingerprint(&current)) {
         return Err(PageError::Stale("Nothing was saved: somebody has changed the policy meanwhile.".into()));
     }

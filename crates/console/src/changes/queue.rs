@@ -81,7 +81,8 @@ pub async fn ask_move(request: &PageRequest) -> PageResult<Confirmation> {
         request.viewer.cluster(),
         Permissions::read(request, queue)
     );
-    let (info, cluster) = (info?, cluster?);
+    let info = info?;
+    let cluster = cluster?;
     let others =
         cluster.status.placements.iter().filter(|shard| ![0, info.queue.shard].contains(&shard.group));
     let chosen =
@@ -118,7 +119,8 @@ pub async fn ask_move(request: &PageRequest) -> PageResult<Confirmation> {
 }
 
 pub async fn move_to_shard(request: &PageRequest) -> PageResult<Done> {
-    let (admin, queue) = (request.admin.clone(), request.name().to_owned());
+    let admin = request.admin.clone();
+    let queue = request.name().to_owned();
     let shard = request.params.required_number("shard")?;
     let call = async move { admin.move_queue(&queue, shard).await };
     request.console.jobs.start_call(request, "Changing the shard of", call)?;

@@ -66,7 +66,8 @@ pub async fn ask_update(request: &PageRequest) -> PageResult<Confirmation> {
 }
 
 pub async fn update(request: &PageRequest) -> PageResult<Done> {
-    let (queue, version) = (request.name(), Some(request.params.required_number("version")?));
+    let queue = request.name();
+    let version = Some(request.params.required_number("version")?);
     let admin = request.admin.only_uid(request.params.required_number("uid")?);
     let current = admin.extended().queue_info(queue).await?.queue();
     let subscription = subscription_names(request).await?;

@@ -99,7 +99,7 @@ pub async fn run(request: &PageRequest) -> PageResult<Done> {
     Ok(Done::new(notice, request.link("queues")))
 }
 
-/// In the order of their names. If any of them must not go, none does.
+/// Reads the selected queues, sorted by name. If any of them is protected, none is removed.
 async fn read_targets(request: &PageRequest, removal: Removal) -> PageResult<Vec<RemovalTarget<'_>>> {
     let names: BTreeSet<&str> = request.params.all("queue").collect();
     if !(1..=QUEUES_MAX).contains(&names.len()) {

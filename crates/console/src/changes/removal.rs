@@ -1,4 +1,4 @@
-//! Purging and deleting, for one queue or several: what must not go, and how the rest does.
+//! Purge and delete for one or more queues: which queues are protected, and how the others are removed.
 
 use phalanx_client::QueueInfo;
 use phalanx_gateway::objects::{Inputs, ObjectError, Role};
@@ -63,7 +63,7 @@ impl<'a> RemovalTarget<'a> {
         }))
     }
 
-    /// The right that the viewer lacks for it.
+    /// The permission that the viewer lacks for it.
     pub async fn missing_right(&self, request: &PageRequest) -> MissingRight {
         let topic = match (self.removal, self.subscription) {
             (Removal::Delete, Some((topic, _))) => topic,

@@ -14,7 +14,8 @@ use crate::web::request::PageRequest;
 const KINDS: [Choice<bool>; 2] = [("pause", "Pause", true), ("resume", "Resume", false)];
 
 pub async fn ask(request: &PageRequest) -> PageResult<Confirmation> {
-    let (queue, schedule) = (request.name(), request.params.text("schedule"));
+    let queue = request.name();
+    let schedule = request.params.text("schedule");
     let (word, verb, is_pause) = *request.params.choice("do", &KINDS)?;
     let content = html! {
         p {
@@ -36,7 +37,8 @@ pub async fn ask(request: &PageRequest) -> PageResult<Confirmation> {
 }
 
 pub async fn pause(request: &PageRequest) -> PageResult<Done> {
-    let (schedule, is_pause) = (request.params.text("schedule"), request.params.choice("do", &KINDS)?.2);
+    let schedule = request.params.text("schedule");
+    let is_pause = request.params.choice("do", &KINDS)?.2;
     request.admin.pause_schedule(request.name(), schedule, is_pause).await?;
     let notice = html! { (name(schedule)) @if is_pause { " is paused." } @else { " runs again." } };
     Ok(Done::new(notice, request.link("schedules")))

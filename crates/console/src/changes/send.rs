@@ -1,4 +1,4 @@
-//! Sends one message: a new one, a copy from a log, or a corrected one in place of one that has failed.
+//! Sends one message: a new one, a copy from a log, or a corrected replacement for a failed one.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,8 @@ const EXCERPT_CHARS: usize = 200;
 const TOPIC_HINT: &str = "A topic gives it to all subscriptions that match, which may be none.";
 
 pub async fn ask_send(request: &PageRequest) -> PageResult<Confirmation> {
-    let (target, params) = (request.name(), &request.params);
+    let target = request.name();
+    let params = &request.params;
     check_not_internal(target)?;
     let is_topic = params.text("kind") == "topic";
     let content = html! {
@@ -57,7 +58,8 @@ pub async fn ask_send(request: &PageRequest) -> PageResult<Confirmation> {
 }
 
 pub async fn send(request: &PageRequest) -> PageResult<Done> {
-    let (target, params) = (request.name(), &request.params);
+    let target = request.name();
+    let params = &request.params;
     check_not_internal(target)?;
     let id = request_id(request)?;
     let mut message = Message::new(typed_body(request, false))
@@ -78,7 +80,8 @@ pub async fn send(request: &PageRequest) -> PageResult<Done> {
 }
 
 pub async fn ask_again(request: &PageRequest) -> PageResult<Confirmation> {
-    let (target, position) = (request.name(), request.params.required_number("open")?);
+    let target = request.name();
+    let position = request.params.required_number("open")?;
     check_not_internal(target)?;
     let topic = log::inspect(request, target).await?;
     let entry = log::read_entry(&topic, position).await?;
@@ -102,7 +105,8 @@ pub async fn ask_again(request: &PageRequest) -> PageResult<Confirmation> {
 
 pub async fn again(request: &PageRequest) -> PageResult<Done> {
     let topic = log::inspect(request, request.name()).await?;
-    let (position, id) = (request.params.required_number("open")?, request_id(request)?);
+    let position = request.params.required_number("open")?;
+    let id = request_id(request)?;
     let copy = topic.send_again(position, id).await?;
     let noun = if topic.has_offsets { "offset" } else { "message" };
     let notice = html! { "It was sent again, as " (noun) " " (thousands(copy)) "." };
@@ -110,7 +114,8 @@ pub async fn again(request: &PageRequest) -> PageResult<Done> {
 }
 
 pub async fn ask_edit(request: &PageRequest) -> PageResult<Confirmation> {
-    let (queue, sequence) = (request.name(), request.params.required_number("open")?);
+    let queue = request.name();
+    let sequence = request.params.required_number("open")?;
     let (inspected, permissions) = tokio::join!(inspect(request, queue), Permissions::read(request, queue));
     let inspected = inspected?;
     let (old, body) = editable(request, sequence).await?;

@@ -1,4 +1,4 @@
-//! The fields for the settings of a queue, a subscription or a policy.
+//! The form fields for the settings of a queue, a subscription or a policy.
 
 use maud::{Markup, html};
 use phalanx_client::{AppliedPolicy, Extended, QueueSettings};
@@ -15,7 +15,7 @@ pub struct SettingsForm<'a> {
     pub request: &'a PageRequest,
     pub settings: Vec<&'static Setting>,
     pub current: Extended<QueueSettings>,
-    /// For a queue that exists: its `current` values include those of these policies, and the defaults.
+    /// The policies that apply to an existing queue. Its `current` values include theirs, and the defaults.
     pub policies: Option<Vec<Extended<AppliedPolicy>>>,
 }
 

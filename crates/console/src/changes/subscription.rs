@@ -1,4 +1,4 @@
-//! Moves a subscription in the log of its topic, and marks its position.
+//! Seeks a subscription within its topic's log, and marks its position.
 
 use maud::html;
 use phalanx_formats::parse;
@@ -14,14 +14,16 @@ use crate::web::request::PageRequest;
 const PLACE_HINT: &str = "earliest, latest, a sequence, how long ago (such as 15m), or mark:NAME";
 
 pub async fn ask_seek(request: &PageRequest) -> PageResult<Confirmation> {
-    let (queue, (topic, own_name)) = (request.name(), names(request)?);
+    let queue = request.name();
+    let (topic, own_name) = names(request)?;
     let admin = &request.admin;
     let (info, log, missing) = tokio::join!(
         admin.queue_info(queue),
         admin.topic_info(topic),
         lacks_to_change(request, topic, queue)
     );
-    let (info, log) = (info?, log?);
+    let info = info?;
+    let log = log?;
     let content = html! {
         p {
             (name(queue)) " drops its " (messages(message_count(&info)))
@@ -52,7 +54,8 @@ pub async fn ask_seek(request: &PageRequest) -> PageResult<Confirmation> {
 }
 
 pub async fn seek(request: &PageRequest) -> PageResult<Done> {
-    let (queue, (topic, own_name)) = (request.name(), names(request)?);
+    let queue = request.name();
+    let (topic, own_name) = names(request)?;
     let place = request.params.parsed("place", "Position", parse::place)?;
     let place = place.ok_or_else(|| PageError::Input(format!("Position: expected {PLACE_HINT}.")))?;
     if message_count(&request.admin.queue_info(queue).await?) > 0 {
@@ -64,7 +67,8 @@ pub async fn seek(request: &PageRequest) -> PageResult<Done> {
 }
 
 pub async fn ask_mark(request: &PageRequest) -> PageResult<Confirmation> {
-    let (queue, (topic, own_name)) = (request.name(), names(request)?);
+    let queue = request.name();
+    let (topic, own_name) = names(request)?;
     let mark = Some(request.params.typed("mark")).filter(|mark| !mark.is_empty()).unwrap_or("NAME");
     let content = html! {
         p {
@@ -86,7 +90,8 @@ pub async fn ask_mark(request: &PageRequest) -> PageResult<Confirmation> {
 }
 
 pub async fn mark(request: &PageRequest) -> PageResult<Done> {
-    let ((topic, own_name), mark) = (names(request)?, request.params.typed("mark"));
+    let (topic, own_name) = names(request)?;
+    let mark = request.params.typed("mark");
     let sequence = request.admin.mark_subscription(topic, own_name, mark).await?;
     let notice = html! { "The mark " (name(mark)) " is at message " (thousands(sequence)) "." };
     Ok(Done::new(notice, request.link_to("topic", topic)))

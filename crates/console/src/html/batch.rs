@@ -1,4 +1,4 @@
-//! A message that is a whole batch of records, as a gateway has packed them.
+//! Renders a message in which a gateway has packed a batch of records.
 
 use maud::{Markup, html};
 use phalanx_client::Message;

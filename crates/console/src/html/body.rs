@@ -1,4 +1,4 @@
-//! A message body as JSON, text or hex. No number is ever parsed, so none is rounded.
+//! Renders a message body as JSON, text or hex. Numbers are never parsed, so none is rounded.
 
 use std::fmt::Write as _;
 
@@ -60,14 +60,16 @@ pub fn hex(part: &[u8], offset: usize) -> Markup {
         let is_shown = |byte: u8| byte.is_ascii_graphic() || byte == b' ';
         let chars: String =
             bytes.iter().map(|byte| if is_shown(*byte) { char::from(*byte) } else { '.' }).collect();
-        let (at, width) = (offset + index * HEX_BYTES_PER_LINE, HEX_BYTES_PER_LINE * 3);
+        let at = offset + index * HEX_BYTES_PER_LINE;
+        let width = HEX_BYTES_PER_LINE * 3;
         let _ = writeln!(lines, "{at:06x}  {:width$} {chars}", digits.join(" "));
     }
     html! { pre { (lines) } }
 }
 
 fn marked(bytes: &[u8], found: &str) -> Markup {
-    let (text, found) = (escape(bytes, true), escape(found.as_bytes(), true));
+    let text = escape(bytes, true);
+    let found = escape(found.as_bytes(), true);
     html! {
         @if found.is_empty() { (text) } @else {
             @for (index, piece) in text.split(&found).enumerate() {

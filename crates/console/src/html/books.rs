@@ -1,4 +1,4 @@
-//! The picture of where messages went: the accepted ones divide into a band for each fate.
+//! The diagram of where messages went: the accepted messages split into one band for each outcome.
 
 use maud::{Markup, html};
 use phalanx_client::{Books, EndCount};
@@ -11,7 +11,7 @@ use super::widgets::{Tone, banner, card, empty, state};
 use crate::web::error::{PageError, PageResult};
 
 const TITLE: &str = "Where the messages went";
-/// In units of the picture, which the style sheet stretches to the list beside it.
+/// Height of a row in SVG units. The style sheet stretches the diagram to match the list next to it.
 const ROW_HEIGHT: f64 = 52.0;
 /// The thickness of all bands together.
 const TRUNK_HEIGHT: f64 = 44.0;
@@ -20,7 +20,7 @@ const BAND_HEIGHT_MIN: f64 = 1.5;
 
 /// One band, and the row at its end.
 struct FateRow {
-    /// Its class in the style sheet.
+    /// The row's CSS class.
     class: &'static str,
     label: &'static str,
     explanation: &'static str,
@@ -46,7 +46,8 @@ pub fn cards(read: &PageResult<ObjectBooks>, scope: Option<&str>) -> Markup {
     }
 }
 
-/// For the page of an exchange. A picture would read as if it had lost all that it has accepted.
+/// Renders the unroutable messages for the page of an exchange. A diagram would suggest that the exchange had
+/// lost everything it accepted.
 pub fn unrouted(read: &PageResult<ObjectBooks>) -> Markup {
     let content = match read {
         Ok(all) => html! {

@@ -109,7 +109,7 @@ pub fn trend(title: &str, samples: &[Option<u64>]) -> Markup {
     card(title, html! { span.quiet { (change) } }, picture)
 }
 
-/// The same, small enough for a row.
+/// A chart of samples at even intervals that is small enough for a table row.
 pub fn sparkline_with_gaps(samples: &[Option<u64>]) -> Markup {
     let highest = samples.iter().flatten().copied().max().unwrap_or(0).max(1);
     html! {
@@ -194,7 +194,8 @@ fn end_labels(mut heights: Vec<f64>) -> Vec<f64> {
         && (*first - *second).abs() < LABEL_DISTANCE
     {
         let middle = f64::midpoint(*first, *second).min(100.0 - LABEL_DISTANCE / 2.0);
-        (*first, *second) = (middle - LABEL_DISTANCE / 2.0, middle + LABEL_DISTANCE / 2.0);
+        *first = middle - LABEL_DISTANCE / 2.0;
+        *second = middle + LABEL_DISTANCE / 2.0;
     }
     heights
 }

@@ -1,5 +1,5 @@
-//! The `phalanx` command that does the same as a page. What users wrote stays one word of it in any shell
-//! that is like bash, and the command shows exactly what is copied.
+//! Renders the `phalanx` command that is equivalent to a page. User input is quoted so that it stays one word
+//! in any bash-like shell, and the page shows exactly what is copied.
 
 use std::fmt::{self, Display};
 

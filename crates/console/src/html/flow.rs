@@ -1,8 +1,8 @@
-//! Where messages go, as a tree of boxes and labelled arrows.
+//! Renders message routes as a tree of boxes and labelled arrows.
 //!
-//! Each arrow has a row of its own, so that labels of any length never meet. A box that several arrows reach
-//! is repeated, and continued only once, which also ends cycles. It is made of nested lists, which screen
-//! readers and keyboards can follow.
+//! Each arrow has its own row, so labels of any length never overlap. A box that several arrows reach is
+//! repeated but expanded only once, which also terminates cycles. The markup is nested lists, which screen
+//! readers and keyboards can navigate.
 
 use maud::{Markup, html};
 use phalanx_gateway::objects::{Edge, Stored, Value};

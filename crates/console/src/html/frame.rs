@@ -1,4 +1,4 @@
-//! What is around every page: head, top bar, navigation, and the line of running jobs.
+//! The layout around every page: head, top bar, navigation, and the line of running jobs.
 
 use std::time::Duration;
 
@@ -78,7 +78,8 @@ impl FrameData {
 }
 
 pub fn render(request: &PageRequest, data: &FrameData, page: Page) -> Markup {
-    let (options, jobs) = (&request.console.options, job_line::recent(request));
+    let options = &request.console.options;
+    let jobs = job_line::recent(request);
     // A page that does not refresh itself still follows its jobs.
     let refresh = match (page.is_live, jobs.is_empty()) {
         (true, _) => Some(request.here()),

@@ -1,4 +1,4 @@
-//! A job in one line: what it does, how far it is, and the button that stops it.
+//! A one-line summary of a job: its description, its progress, and a stop button.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! What pages are made of. Nothing here calls the cluster, but for the few numbers of the frame.
+//! The HTML components of pages. Nothing here calls the cluster, except for the few numbers in the page
+//! frame.
 
 pub mod batch;
 pub mod body;

@@ -1,4 +1,4 @@
-//! The parts of an object's page, which the pages of queues and of previews have, too.
+//! The sections of an object's page, which the queue and preview pages also use.
 
 use maud::{Markup, html};
 use phalanx_gateway::objects::{Action, Detail, Field, Inputs, Object, ObjectId, Outcome, Role, Value};

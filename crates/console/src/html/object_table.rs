@@ -79,7 +79,8 @@ pub fn objects(request: &PageRequest, listing: &Listing, extras: RowExtras<'_>) 
     table(&listing.title(), "objects", head, rows)
 }
 
-/// With `ordered_at`, the headings of amounts lead to that page with the rows in their order.
+/// Renders a table. With `ordered_at`, the headings of numeric columns link to that page, sorted by the
+/// column.
 pub fn rows(request: &PageRequest, source: &Table, ordered_at: Option<&Link>) -> Markup {
     let order = request.params.text("order");
     let mut rows: Vec<&Vec<Field>> = source.rows.iter().collect();

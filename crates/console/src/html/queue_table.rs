@@ -1,4 +1,4 @@
-//! Queues with their numbers, a row each.
+//! The table of queues, with one row of statistics for each.
 
 use maud::{Markup, html};
 use phalanx_client::{QueueCondition, QueueOrder, QueueStats, QueueStatsPage};

@@ -1,4 +1,4 @@
-//! Names, numbers and times as people read them.
+//! Human-readable formatting of names, numbers and times.
 
 use std::time::{Duration, SystemTime};
 
@@ -101,7 +101,7 @@ pub fn time(at: SystemTime) -> Markup {
     html! { time datetime=(text) { (text[..19].replace('T', " ")) " UTC" } }
 }
 
-/// The same, without seconds.
+/// A time in UTC without seconds, which the page's script converts to the reader's time zone.
 pub fn minute(at: SystemTime) -> Markup {
     let text = rfc3339(at);
     html! { time.minute datetime=(text) { (text[..16].replace('T', " ")) " UTC" } }

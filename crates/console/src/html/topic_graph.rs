@@ -1,4 +1,4 @@
-//! Topics and what they feed, as a picture: sources on the left, and an arrow for each subscription and
+//! The diagram of topics and their targets: sources on the left, and an arrow for each subscription and
 //! binding.
 
 use std::collections::BTreeMap;
@@ -86,9 +86,13 @@ pub fn render(request: &PageRequest, graph: &TopicGraph) -> Markup {
 }
 
 fn arrow(from: (usize, usize), to: (usize, usize), edge: &TopicEdge, shares_target: bool) -> Markup {
-    let (x1, y1, x2, y2) = (from.0 + BOX_WIDTH, from.1 + BOX_HEIGHT / 2, to.0, to.1 + BOX_HEIGHT / 2);
+    let x1 = from.0 + BOX_WIDTH;
+    let y1 = from.1 + BOX_HEIGHT / 2;
+    let x2 = to.0;
+    let y2 = to.1 + BOX_HEIGHT / 2;
     // The bend lies in the gap before the target, and leaves room for the label.
-    let (start, end) = (x2.saturating_sub(COLUMN_WIDTH - BOX_WIDTH).max(x1), x2.saturating_sub(60));
+    let start = x2.saturating_sub(COLUMN_WIDTH - BOX_WIDTH).max(x1);
+    let end = x2.saturating_sub(60);
     let middle = start.midpoint(end);
     let (label_x, label_y) = if shares_target && y1 != y2 {
         (middle + 24, y1.midpoint(y2))
@@ -118,7 +122,9 @@ fn layout(graph: &TopicGraph) -> Layout<'_> {
     }
     let mut sources: Vec<&str> = graph.keys().map(|topic| &**topic).collect();
     sources.sort_by_key(|topic| std::cmp::Reverse((columns[topic], *topic)));
-    let (mut places, mut row, mut stack) = (Layout::new(), 0, sources);
+    let mut places = Layout::new();
+    let mut row = 0;
+    let mut stack = sources;
     while let Some(name) = stack.pop() {
         if places.contains_key(name) {
             continue;

@@ -1,4 +1,4 @@
-//! The values of gateways' objects as people read them.
+//! Human-readable formatting of the values in gateways' objects.
 
 use std::time::{Duration, SystemTime};
 
@@ -75,7 +75,7 @@ pub fn tone(harm: Severity) -> Tone {
     if harm == Severity::Idle { Tone::Warning } else { Tone::Bad }
 }
 
-/// Of an idle consumer group, whether its backlog is gone: it was removed before the group had read it.
+/// Whether an idle consumer group has no lag, because its backlog was removed before the group had read it.
 pub fn has_no_lag(object: &Object) -> bool {
     object.field("lag") == Some(&Value::Count(0))
 }

@@ -1,4 +1,4 @@
-//! Small parts that many pages have.
+//! Small components that many pages share.
 
 use maud::{Markup, html};
 
@@ -37,7 +37,7 @@ pub fn banner(tone: Tone, text: Markup, button: Markup) -> Markup {
     html! { div class={ "banner " (tone.class()) } { p { (text) } (button) } }
 }
 
-/// A link that looks like a button. Without the right it is greyed out, and says which one is missing.
+/// A link that looks like a button. Without the permission it is greyed out, and says which one is missing.
 pub fn button(label: &str, link: &Link, style: &str, missing: MissingRight) -> Markup {
     html! {
         @if let Some(right) = missing { (refused_button(label, right)) } @else {
@@ -111,7 +111,7 @@ pub fn hidden_fields(link: &Link) -> Markup {
     html! { @for (name, value) in link.query() { input type="hidden" name=(name) value=(value); } }
 }
 
-/// Narrows the list at `link` to the names that have a text.
+/// A form that narrows the list at `link` to the names that contain a string.
 pub fn search_form(link: &Link, text: &str) -> Markup {
     html! {
         form.row action=(link.page()) {

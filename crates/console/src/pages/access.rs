@@ -1,4 +1,4 @@
-//! Users, roles and quotas, and the answer to "may this user do that, and by which rule?".
+//! Users, roles and quotas, and a checker that shows whether a user may do something and which rule decides.
 
 use maud::{Markup, html};
 use phalanx_client::{
@@ -134,8 +134,8 @@ fn question_form(request: &PageRequest, me: &str) -> Markup {
 }
 
 async fn answer(request: &PageRequest, me: Option<&AccessCheck>) -> PageResult<Markup> {
-    let (queue, (word, verb, action)) =
-        (request.params.typed("name"), *request.params.choice("to", &QUESTIONS)?);
+    let queue = request.params.typed("name");
+    let (word, verb, action) = *request.params.choice("to", &QUESTIONS)?;
     let subject = subject_name(request.params.text("who"));
     let other =
         Some(&*subject).filter(|subject| !subject.is_empty() && me.is_none_or(|me| me.subject != *subject));

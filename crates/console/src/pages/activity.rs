@@ -1,4 +1,4 @@
-//! The jobs of this console, and who has changed what.
+//! The jobs of this console, and the audit log of changes.
 
 use std::time::{Duration, SystemTime};
 
@@ -18,9 +18,11 @@ const JOBS_SHOWN: usize = 20;
 const DETAIL_CHARS_MAX: usize = 200;
 
 pub async fn show(request: &PageRequest) -> PageResult {
-    let (params, mut query) = (&request.params, AuditQuery::default());
-    (query.name, query.subject, query.limit) =
-        (request.name().to_owned(), subject_name(params.text("who")), ENTRIES_PER_PAGE);
+    let params = &request.params;
+    let mut query = AuditQuery::default();
+    query.name = request.name().to_owned();
+    query.subject = subject_name(params.text("who"));
+    query.limit = ENTRIES_PER_PAGE;
     query.before = params
         .number("before")?
         .and_then(|micros| SystemTime::UNIX_EPOCH.checked_add(Duration::from_micros(micros)));
@@ -44,7 +46,8 @@ pub async fn show(request: &PageRequest) -> PageResult {
     Ok(Page::new("activity", "Activity", content).into())
 }
 
-/// Only the jobs. Pages that do not refresh themselves fetch this one while a job runs: it costs no call.
+/// Shows only the jobs. Pages that do not refresh themselves fetch this one while a job runs, since it makes
+/// no call to the cluster.
 pub async fn show_jobs(request: &PageRequest) -> PageResult {
     Ok(Page::new("activity", "Jobs", html! { h1 { "Jobs" } (job_card(request)) }).live().into())
 }

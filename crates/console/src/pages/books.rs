@@ -1,4 +1,4 @@
-//! Where messages went: the discards of all namespaces, and the books of what was deleted.
+//! Where messages went: the discards of all namespaces, and the books of deleted objects.
 
 use futures::future::BoxFuture;
 use http::StatusCode;

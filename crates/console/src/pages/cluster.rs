@@ -23,8 +23,10 @@ const STANDBY_LAG_MAX: Duration = Duration::from_secs(60);
 pub async fn show(request: &PageRequest) -> PageResult {
     let (cluster, permissions, standbys) =
         tokio::join!(request.viewer.cluster(), Permissions::read(request, ""), standbys(request));
-    let (cluster, missing) = (cluster?, permissions.lacks(AccessAction::Cluster));
-    let (status, findings) = (&cluster.status, diagnosis::of_cluster(request, &cluster));
+    let cluster = cluster?;
+    let missing = permissions.lacks(AccessAction::Cluster);
+    let status = &cluster.status;
+    let findings = diagnosis::of_cluster(request, &cluster);
     let content = html! {
         div.head {
             div {
@@ -152,7 +154,8 @@ fn nodes(request: &PageRequest, cluster: &ClusterView, missing: MissingRight) ->
 }
 
 fn shard_map(request: &PageRequest, cluster: &ClusterView, missing: MissingRight) -> Markup {
-    let (groups, lost) = (cluster.groups(), cluster.lost_nodes());
+    let groups = cluster.groups();
+    let lost = cluster.lost_nodes();
     let head = html! {
         th { "Shard" }
         @for node in &cluster.status.nodes { th { "Node " (node.node) } }

@@ -1,5 +1,5 @@
-//! Dead letters of all queues, counted by origin and reason, because one bug is one group. Parked messages,
-//! too.
+//! Dead letters and parked messages of all queues. Dead letters are grouped by origin and reason, so that one
+//! bug shows as one group.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -38,7 +38,7 @@ const EXCERPT_CHARS: usize = 80;
 
 /// Dead letters with one origin and one reason.
 struct DeadLetterGroup {
-    /// That of the newest of them. `None`: messages that somebody has sent here directly.
+    /// Origin of the newest dead letter in the group. `None` for messages that were sent here directly.
     origin: Option<DeadLetter>,
     count: u64,
     newest: u64,
@@ -55,10 +55,14 @@ struct DeadLetterCount {
 
 pub async fn show(request: &PageRequest) -> PageResult {
     let offset = request.params.number("offset")?.unwrap_or(0);
-    let (mut targets, mut parked) = (request.queue_query(), QueueStatsQuery::default());
-    (targets.filter, targets.order, targets.limit) =
-        (QueueFilter::DeadLetters, QueueOrder::Waiting, RANKED_QUEUES_MAX);
-    (parked.filter, parked.order, parked.limit) = (QueueFilter::Parked, QueueOrder::Parked, QUEUES_PER_PAGE);
+    let mut targets = request.queue_query();
+    let mut parked = QueueStatsQuery::default();
+    targets.filter = QueueFilter::DeadLetters;
+    targets.order = QueueOrder::Waiting;
+    targets.limit = RANKED_QUEUES_MAX;
+    parked.filter = QueueFilter::Parked;
+    parked.order = QueueOrder::Parked;
+    parked.limit = QUEUES_PER_PAGE;
     let (targets, parked) = tokio::try_join!(request.queue_stats(&targets), request.queue_stats(&parked))?;
     let of_gateways =
         part(async { PageResult::Ok(dead_letter_queues(&request.client, request.protocols()).await) }).await;
@@ -139,7 +143,8 @@ async fn queue_card(request: &PageRequest, name: &str) -> Markup {
             return html! { section.card { header { h2 { (queue_link(request, name)) } } (error.banner()) } };
         }
     };
-    let (browse, manage) = (permissions.lacks(AccessAction::Browse), permissions.lacks(AccessAction::Manage));
+    let browse = permissions.lacks(AccessAction::Browse);
+    let manage = permissions.lacks(AccessAction::Manage);
     let count = if browse.is_none() { Some(count(request, &queue).await) } else { None };
     let is_empty = matches!(&count, Some(Ok(count)) if count.counted == 0 && count.is_complete);
     html! {
@@ -171,14 +176,16 @@ async fn queue_card(request: &PageRequest, name: &str) -> Markup {
 async fn count(request: &PageRequest, queue: &InspectedQueue) -> PageResult<DeadLetterCount> {
     let mut by_cause: BTreeMap<Option<(String, String)>, DeadLetterGroup> = BTreeMap::new();
     let mut peek = Peek { max_messages: PEEK_PAGE_MESSAGES, body_bytes_max: Some(0), ..Peek::default() };
-    let (mut counted, started) = (0, Instant::now());
+    let mut counted = 0;
+    let started = Instant::now();
     let is_complete = loop {
         let page = queue.peek(peek.clone()).await?;
         for peeked in page.messages {
             let origin = queue.dead_letter(&peeked);
             let key = origin.as_ref().map(|origin| (origin.source.clone(), origin.reason.clone()));
             let count = by_cause.get(&key).map_or(0, |group| group.count) + 1;
-            let (newest, newest_at) = (peeked.sequence, peeked.enqueued);
+            let newest = peeked.sequence;
+            let newest_at = peeked.enqueued;
             by_cause
                 .insert(key, DeadLetterGroup { origin, count, newest, newest_at, example: String::new() });
             counted += 1;

@@ -1,4 +1,4 @@
-//! What is wrong, in sentences, each with the button that helps. Pure.
+//! Describes problems in sentences, each with a button for its remedy. Pure.
 
 use std::time::Duration;
 
@@ -152,7 +152,8 @@ pub fn of_object(request: &PageRequest, object: &Object) -> Option<Finding> {
 
 /// `None`: the queue is well.
 pub fn of_queue(request: &PageRequest, queue: &QueueStats) -> Option<Finding> {
-    let (name, waiting) = (queue_link(request, &queue.name), backlog(queue));
+    let name = queue_link(request, &queue.name);
+    let waiting = backlog(queue);
     let mut help = ("Open the queue", request.link_to("queue", &queue.name));
     let (headline, details) = match queue.condition {
         QueueCondition::Well => return None,

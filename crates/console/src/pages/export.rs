@@ -1,4 +1,5 @@
-//! A selection as a file. It is whole, or refused: a file cannot say that something is missing.
+//! Exports a selection of messages as a file. An incomplete export is rejected, because a file cannot show
+//! that something is missing.
 
 use std::time::Duration;
 
@@ -34,7 +35,7 @@ struct ExportFile {
     command: &'static str,
 }
 
-/// For a form whose fields select the messages.
+/// The export buttons, for a form whose fields select the messages.
 pub fn buttons() -> Markup {
     html! {
         @for (word, label, _) in FORMATS {

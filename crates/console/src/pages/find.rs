@@ -1,5 +1,5 @@
-//! The search field: goes to what has the name, URL or ARN, or else lists what has a part of it. If
-//! nothing has, it searches messages.
+//! The search field. It redirects to the object with that exact name, URL or ARN, or else lists partial
+//! matches. If there are none, it searches messages.
 
 use maud::{Markup, html};
 use phalanx_client::{QueueStatsPage, ResourceKind, Topic};
@@ -86,7 +86,8 @@ pub async fn show(request: &PageRequest) -> PageResult {
     Ok(Page::new("", "Search", content).into())
 }
 
-/// In all namespaces, since a URL names its own. Sessions are left out: listing them reads every queue.
+/// Searches all namespaces, since a URL names its own. Sessions are omitted, because listing them reads every
+/// queue.
 async fn search(request: &PageRequest, text: &str) -> Vec<Listing> {
     let query = Query::new("").with_search(text).with_limit(ROWS_SHOWN);
     objects::list(request, &|_, kind| kind.section != Section::Sessions, &query).await

@@ -1,4 +1,4 @@
-//! The part of the search that looks into messages: what it has found, and what it has not looked at.
+//! The search within messages: its matches, and what it did not scan.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::web::error::PageError;
 use crate::web::link::Link;
 use crate::web::request::PageRequest;
 
-/// From the request on. It is below the deadline of a page.
+/// Time limit of a search, counted from the start of the request. It is shorter than the deadline of a page.
 const TIME_MAX: Duration = Duration::from_secs(5);
 const MESSAGES_MAX: u64 = 200_000;
 const HITS_SHOWN: usize = 100;

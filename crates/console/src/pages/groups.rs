@@ -20,7 +20,8 @@ pub struct GroupRow {
 
 pub async fn show(request: &PageRequest) -> PageResult {
     let (info, rows) = tokio::join!(request.admin.queue_info(request.name()), read(request, GROUPS_SHOWN));
-    let (info, rows) = (info?, rows?);
+    let info = info?;
+    let rows = rows?;
     let count = html! { span.quiet { (rows.len()) " of " (counted(info.groups, "group")) } };
     let content = html! {
         div {
@@ -91,7 +92,8 @@ pub fn render(request: &PageRequest, rows: &[GroupRow], info: &QueueInfo) -> Mar
 
 /// Why a group does not go on, if that is not just the lack of a consumer.
 pub fn blockage(row: &GroupRow, info: &QueueInfo) -> Option<Markup> {
-    let (key, first) = (html! { span.name { (key_text(&row.group)) } }, row.first.as_ref()?);
+    let key = html! { span.name { (key_text(&row.group)) } };
+    let first = row.first.as_ref()?;
     match (&row.group.holder, &first.state) {
         (Some(holder), _) => {
             Some(html! { "The oldest group, " (key) ", is held by " (holder_text(holder, info)) "." })

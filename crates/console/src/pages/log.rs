@@ -1,4 +1,4 @@
-//! The log on the page of a topic: its end, a page of it, or what a search finds.
+//! The log on a topic's page: its tail, one page of it, or the matches of a search.
 
 use std::time::Duration;
 
@@ -54,7 +54,7 @@ pub async fn read_entry(topic: &InspectedTopic, position: u64) -> PageResult<Log
     found.filter(|found| found.position == position).ok_or_else(|| message::gone(position))
 }
 
-/// The list, beside the entry that is open.
+/// The list, next to the entry that is open.
 pub async fn section(request: &PageRequest) -> PageResult<Markup> {
     let topic = inspect(request, request.name()).await?;
     let search = search_of(request);

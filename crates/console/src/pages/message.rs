@@ -1,4 +1,4 @@
-//! One message, beside the list that it is in: its body, its headers, and who had it before.
+//! One message, shown next to its list: its body, its headers, and its earlier consumers.
 
 use std::time::{Duration, SystemTime};
 
@@ -54,9 +54,9 @@ const TABS: [Choice<MessageTab>; 7] = [
 pub struct ShownMessage<'a> {
     /// `Message`, or `Offset` for a record.
     pub noun: &'static str,
-    /// Its sequence or offset.
+    /// The message's sequence or offset.
     pub position: u64,
-    /// With its whole body.
+    /// The message, with its whole body.
     pub message: &'a Message,
     pub view: &'a MessageView,
     pub past: &'a [PastDelivery],
@@ -135,7 +135,8 @@ pub async fn panel(
 }
 
 pub fn render(request: &PageRequest, shown: &ShownMessage<'_>) -> PageResult<Markup> {
-    let (message, here) = (shown.message, request.here().without(&["part"]));
+    let message = shown.message;
+    let here = request.here().without(&["part"]);
     let decompressed = decompress(&message.body, shown.view, DECOMPRESSED_BYTES_MAX);
     let content = decompressed.as_ref().map_or(&message.body, |opened| &opened.bytes);
     let first_part = &content[..content.len().min(TEXT_PART_BYTES)];

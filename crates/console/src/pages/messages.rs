@@ -1,4 +1,4 @@
-//! The messages of a queue: searched without being taken, and selected for a job.
+//! The messages of a queue: searched without being consumed, and selected for a job.
 
 use std::time::Duration;
 
@@ -51,16 +51,18 @@ struct SearchResult {
     looked_at: u64,
     /// Where the next page begins.
     next_sequence: Option<u64>,
-    /// It has reached the end of the queue.
+    /// Whether the search has reached the end of the queue.
     is_complete: bool,
     is_newest_first: bool,
 }
 
 pub async fn show(request: &PageRequest) -> PageResult {
-    let (queue, search) = (request.name(), MessageSearch::of(&request.params, request.now)?);
+    let queue = request.name();
+    let search = MessageSearch::of(&request.params, request.now)?;
     let (inspected, permissions, subscription) =
         tokio::join!(inspect(request, queue), Permissions::read(request, queue), subscription_names(request));
-    let (inspected, is_subscription) = (inspected?, subscription?.is_some());
+    let inspected = inspected?;
+    let is_subscription = subscription?.is_some();
     let info = &inspected.info;
     let open = request.params.number("open")?.filter(|sequence| *sequence > 0);
     let (result, panel) = tokio::join!(run_search(request, &inspected, &search), async {
@@ -121,8 +123,8 @@ async fn run_search(
 
 /// Reads a page of matches. With conditions it goes on to count the others, without their bodies.
 async fn scan(queue: &InspectedQueue, search: &MessageSearch, mut peek: Peek) -> PageResult<SearchResult> {
-    let (mut result, started) =
-        (SearchResult { is_newest_first: peek.newest_first, ..SearchResult::default() }, Instant::now());
+    let mut result = SearchResult { is_newest_first: peek.newest_first, ..SearchResult::default() };
+    let started = Instant::now();
     loop {
         // One more than a page tells whether another one follows.
         let wanted = (ROWS_PER_PAGE + 1).saturating_sub(result.rows.len());
@@ -244,7 +246,8 @@ fn list(
     }
 }
 
-/// Without a selection, the buttons are about all that the search finds. The next page counts them.
+/// The action buttons. Without a selection, they apply to all matches of the search, which the next page
+/// counts.
 fn actions(
     search: &MessageSearch,
     result: &SearchResult,

@@ -1,4 +1,4 @@
-//! The pages that only read: a file for each. `show` reads, and the other functions render what was read.
+//! The read-only pages, one per file. `show` reads the data, and the other functions render it.
 
 pub mod access;
 pub mod activity;

@@ -1,4 +1,4 @@
-//! One node: its numbers, and for one that is in trouble, what to do.
+//! One node: its statistics and, if it is unhealthy, what to do.
 
 use maud::{Markup, html};
 use phalanx_client::{AccessAction, ConditionKind, NodeResources, NodeStatus};

@@ -1,4 +1,4 @@
-//! One object of a gateway: its trouble, numbers, picture, tables, what stands under it, and its actions.
+//! One object of a gateway: its problems, statistics, diagram, tables, child objects and actions.
 
 use maud::{Markup, html};
 use phalanx_gateway::Protocol;
@@ -128,7 +128,7 @@ fn head(request: &PageRequest, kind: &Kind, detail: &Detail) -> Markup {
 }
 
 fn is_figure(field: &Field) -> bool {
-    /// Longest word, such as a state or a type, that fits beside the numbers, bytes.
+    /// Longest word, such as a state or a type, that fits next to the numbers, bytes.
     const WORD_BYTES_MAX: usize = 12;
     match &field.value {
         Value::Text(text) => text.len() <= WORD_BYTES_MAX,
@@ -144,7 +144,7 @@ fn numbers(object: &Object) -> Markup {
     figures(&cells)
 }
 
-/// The form of an action that changes nothing, with its answer once it was asked.
+/// The form of an action that changes nothing, with its result once it was submitted.
 fn question(
     request: &PageRequest,
     object: &Object,

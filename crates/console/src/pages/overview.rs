@@ -1,4 +1,5 @@
-//! The overview: what needs somebody in any namespace, the worst first, and the numbers of one namespace.
+//! The overview: problems that need attention in any namespace, worst first, and the statistics of one
+//! namespace.
 
 use std::cmp::Reverse;
 
@@ -26,12 +27,13 @@ const GROUPS_SHOWN: usize = 5;
 const NAMESPACES_SHOWN: usize = 20;
 /// Findings of each kind, about nodes and about the rest. More would push the numbers off the screen.
 const FINDINGS_SHOWN: usize = 5;
-/// The same for who asks for more.
+/// Most findings of each kind that are shown when the viewer asks for more.
 const FINDINGS_MAX: usize = 200;
 
 pub async fn show(request: &PageRequest) -> PageResult {
     let mut query = request.queue_query();
-    (query.order, query.limit) = (QueueOrder::Condition, QUEUES_SHOWN as u32);
+    query.order = QueueOrder::Condition;
+    query.limit = QUEUES_SHOWN as u32;
     let all_objects = objects::query(request).with_limit(PAGE_OBJECTS_MAX);
     let (cluster, stats, history, survey, mut groups, logs) = tokio::join!(
         request.viewer.cluster(),
@@ -151,7 +153,8 @@ fn numbers(
     logs: &[Listing],
 ) -> Markup {
     let nodes = cluster.map_or(html! { span.quiet { (UNKNOWN) } }, |cluster| {
-        let (all, lost) = (cluster.status.nodes.len(), cluster.lost_nodes().len());
+        let all = cluster.status.nodes.len();
+        let lost = cluster.lost_nodes().len();
         let text = format!("{} of {all}", all - lost);
         if lost == 0 {
             html! { (text) }

@@ -1,4 +1,4 @@
-//! The policies of a namespace in the order of their precedence, each with the queues that it fits.
+//! The policies of a namespace in order of precedence, each with the queues that it matches.
 
 use futures::{StreamExt as _, stream};
 use maud::{Markup, html};
@@ -21,7 +21,8 @@ pub async fn show(request: &PageRequest) -> PageResult {
     let offset = request.params.number("offset")?.unwrap_or(0);
     let (policies, permissions) =
         tokio::join!(request.admin.extended().policies(), Permissions::read(request, ""));
-    let (mut policies, missing) = (policies?, permissions.lacks(AccessAction::Manage));
+    let mut policies = policies?;
+    let missing = permissions.lacks(AccessAction::Manage);
     // They come by name, which also decides between equal precedences.
     policies.sort_by_key(|policy| std::cmp::Reverse(policy.precedence));
     let total = policies.len() as u64;
@@ -64,7 +65,8 @@ pub async fn show(request: &PageRequest) -> PageResult {
 /// The first queues whose names fit the pattern of a policy; `None` if that cannot be told.
 pub async fn queues_matching(request: &PageRequest, pattern: &str) -> Option<QueueStatsPage> {
     let mut query = QueueStatsQuery::default();
-    (query.pattern, query.limit) = (pattern.to_owned(), QUEUES_NAMED);
+    query.pattern = pattern.to_owned();
+    query.limit = QUEUES_NAMED;
     part(request.queue_stats(&query)).await.ok()
 }
 

@@ -1,4 +1,4 @@
-//! One queue or subscription: why it stands still, its last hour, groups, consumers and settings.
+//! One queue or subscription: why it is stalled, its last hour, and its groups, consumers and settings.
 
 use maud::{Markup, html};
 use phalanx_client::{
@@ -31,7 +31,8 @@ struct QueueView {
     info: Extended<QueueInfo>,
     stats: QueueStats,
     permissions: Permissions,
-    /// For changing and deleting it. That of a subscription is a right on its topic.
+    /// The permission that the viewer lacks to change or delete the queue. For a subscription, it is a
+    /// permission on its topic.
     missing_for_settings: MissingRight,
     groups: PageResult<Vec<GroupRow>>,
     last_update: Option<AuditEntry>,
@@ -39,7 +40,8 @@ struct QueueView {
 }
 
 pub async fn show(request: &PageRequest) -> PageResult {
-    let (admin, queue) = (&request.admin, request.name());
+    let admin = &request.admin;
+    let queue = request.name();
     let (info, stats, history, books, permissions) = tokio::join!(
         admin.extended().queue_info(queue),
         request.viewer.stats.read_one(admin, queue),
@@ -47,7 +49,8 @@ pub async fn show(request: &PageRequest) -> PageResult {
         super::books::read(request),
         Permissions::read(request, queue),
     );
-    let (info, mut stats) = (info?, stats?);
+    let info = info?;
+    let mut stats = stats?;
     let stored = stored_queue(queue, stats.is_subscription);
     let ownership = Ownership::of(request, &stored, &info.queue.annotations);
     // What is not allowed is not tried: each refusal is an entry of the audit log.
@@ -98,7 +101,8 @@ async fn last_update(
 }
 
 fn head(request: &PageRequest, view: &QueueView) -> Markup {
-    let (queue, lacks) = (&view.info.queue, |action| view.permissions.lacks(action));
+    let queue = &view.info.queue;
+    let lacks = |action| view.permissions.lacks(action);
     let link = |page| request.link_to(page, &queue.name);
     let topic = queue.name.rsplit_once('/').filter(|_| view.stats.is_subscription).map(|(topic, _)| topic);
     let topic = topic.filter(|topic| !topic.is_empty());
@@ -157,7 +161,8 @@ fn head(request: &PageRequest, view: &QueueView) -> Markup {
 
 fn sentence(request: &PageRequest, view: &QueueView, discards: Option<Markup>) -> Markup {
     let Some(finding) = diagnosis::of_queue(request, &view.stats) else {
-        let (stats, consumers) = (&view.stats, counted(view.stats.consumers.into(), "consumer"));
+        let stats = &view.stats;
+        let consumers = counted(view.stats.consumers.into(), "consumer");
         let text = html! {
             @if stats.waiting + stats.in_flight == 0 && stats.acked_per_second == 0.0 {
                 "Nothing waits. It has " (consumers) "."
@@ -169,7 +174,8 @@ fn sentence(request: &PageRequest, view: &QueueView, discards: Option<Markup>) -
         };
         return discards.unwrap_or_else(|| banner(Tone::Well, text, html! {}));
     };
-    let (info, oldest_group) = (&view.info, view.groups.iter().flatten().next());
+    let info = &view.info;
+    let oldest_group = view.groups.iter().flatten().next();
     let text = html! {
         (finding.headline) " " (finding.details)
         @if let Some(last) = info.last_consumer.as_ref().filter(|_| view.stats.consumers == 0) {
@@ -185,7 +191,8 @@ fn sentence(request: &PageRequest, view: &QueueView, discards: Option<Markup>) -
 }
 
 fn numbers(view: &QueueView) -> Markup {
-    let (info, value) = (&view.info, |text: String| html! { (text) });
+    let info = &view.info;
+    let value = |text: String| html! { (text) };
     let deferred = match view.stats.deferred {
         0 => String::new(),
         count => format!("({} deferred)", thousands(count)),

@@ -1,4 +1,4 @@
-//! What gateways know of a queue: how their clients see it, who holds its messages, and its sessions.
+//! What gateways report about a queue: how their clients see it, who holds its messages, and its sessions.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ pub struct GatewayViews {
     selves: Vec<Listing>,
     views: Vec<PageResult<Detail>>,
     connections: Vec<Listing>,
-    /// Those of the connections, for their actions.
+    /// Details of the connections, which provide their actions.
     connection_details: Vec<PageResult<Detail>>,
     sessions: Vec<Listing>,
 }

@@ -1,4 +1,4 @@
-//! The list of queues: found by name, filtered by trouble, ordered by any column.
+//! The list of queues: searched by name, filtered by condition, and sorted by any column.
 
 use maud::{Markup, html};
 use phalanx_client::{QueueFilter, QueueOrder, QueueStatsPage, QueueStatsQuery};
@@ -25,8 +25,10 @@ const FILTERS: [Choice<QueueFilter>; 5] = [
 pub async fn show(request: &PageRequest) -> PageResult {
     let params = &request.params;
     let mut query = request.queue_query();
-    (query.name, query.pattern) = (params.typed("q").to_owned(), params.typed("pattern").to_owned());
-    (query.filter, query.order) = (params.choice("only", &FILTERS)?.2, params.choice("order", &ORDERS)?.2);
+    query.name = params.typed("q").to_owned();
+    query.pattern = params.typed("pattern").to_owned();
+    query.filter = params.choice("only", &FILTERS)?.2;
+    query.order = params.choice("order", &ORDERS)?.2;
     query.reverse = !params.text("reverse").is_empty();
     query.offset = params.number("offset")?.map_or(0, |offset| u32::try_from(offset).unwrap_or(u32::MAX));
     query.limit = ROWS_PER_PAGE;

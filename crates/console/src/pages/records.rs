@@ -1,4 +1,4 @@
-//! The newest records of all partitions of a topic, or the first that a search finds in each.
+//! The newest records in all partitions of a topic, or the first matches of a search in each.
 
 use std::cmp::Reverse;
 use std::time::SystemTime;

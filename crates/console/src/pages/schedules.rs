@@ -1,4 +1,5 @@
-//! The schedules of all queues: those that have skipped a firing first, then by their next one.
+//! The schedules of all queues. Those that have skipped a firing come first, and the rest are sorted by their
+//! next firing.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use maud::{Markup, html};
@@ -27,7 +28,8 @@ struct ScheduleRow {
 pub async fn show(request: &PageRequest) -> PageResult {
     let offset = request.params.number("offset")?.unwrap_or(0);
     let mut query = QueueStatsQuery::default();
-    (query.filter, query.limit) = (QueueFilter::Scheduled, QUEUES_PER_PAGE);
+    query.filter = QueueFilter::Scheduled;
+    query.limit = QUEUES_PER_PAGE;
     query.offset = u32::try_from(offset).unwrap_or(u32::MAX);
     let queues = request.queue_stats(&query).await?;
     let reads = stream::iter(queues.queues).map(|queue| read(request, queue.name));
@@ -69,8 +71,8 @@ async fn read(request: &PageRequest, queue: String) -> Result<Vec<ScheduleRow>, 
     if permissions.lacks(AccessAction::Browse).is_some() {
         return Ok(Vec::new());
     }
-    let (schedules, missing) =
-        (or_none(request.admin.schedules(&queue).await)?, permissions.lacks(AccessAction::Manage));
+    let schedules = or_none(request.admin.schedules(&queue).await)?;
+    let missing = permissions.lacks(AccessAction::Manage);
     Ok(schedules.into_iter().map(|info| ScheduleRow { queue: queue.clone(), info, missing }).collect())
 }
 

@@ -1,4 +1,4 @@
-//! The topics that clients of gateways made, each with its subscriptions below it.
+//! The topics that clients of gateways created, each with its subscriptions below it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

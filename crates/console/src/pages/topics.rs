@@ -1,4 +1,4 @@
-//! The topics of gateways, and native ones with what they feed: a picture, and the same as a list.
+//! The topics of gateways, and native topics with their targets, as a diagram and as a list.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,8 @@ const EDGES_SHOWN: usize = 6;
 const PARALLEL: usize = 8;
 
 pub async fn show(request: &PageRequest) -> PageResult {
-    let (text, offset) = (request.params.typed("q"), request.params.number("offset")?.unwrap_or(0));
+    let text = request.params.typed("q");
+    let offset = request.params.number("offset")?.unwrap_or(0);
     let (all, objects) = tokio::join!(request.admin.list_topics(), TopicObjects::read(request, text));
     let all = all?;
     let mut found: Vec<String> = Vec::new();
@@ -95,7 +96,9 @@ pub async fn subscription_stats(
     most: usize,
 ) -> Result<Vec<QueueStats>, Error> {
     let mut query = QueueStatsQuery::default();
-    (query.name, query.order, query.limit) = (format!("{topic}/*"), QueueOrder::Condition, most as u32);
+    query.name = format!("{topic}/*");
+    query.order = QueueOrder::Condition;
+    query.limit = most as u32;
     let mut queues = request.queue_stats(&query).await?.queues;
     queues.retain(|queue| {
         queue.is_subscription && queue.name.rsplit_once('/').is_some_and(|(own, _)| own == topic)
@@ -143,7 +146,8 @@ async fn read_edges(
     );
     let mut edges: Vec<TopicEdge> = Vec::new();
     for queue in subscriptions? {
-        let (tone, state) = (queue_table::tone(queue.condition), queue_table::condition(&queue));
+        let tone = queue_table::tone(queue.condition);
+        let state = queue_table::condition(&queue);
         edges.push(TopicEdge {
             target: queue.name,
             kind: TargetKind::Subscription,
@@ -153,7 +157,8 @@ async fn read_edges(
         });
     }
     for info in or_none(bindings)? {
-        let ((tone, state), target) = (binding_state(&info), info.binding.target);
+        let (tone, state) = binding_state(&info);
+        let target = info.binding.target;
         let kind =
             if all.iter().any(|topic| topic.name == target) { TargetKind::Topic } else { TargetKind::Queue };
         edges.push(TopicEdge { target, kind, waiting: info.waiting, tone, state });

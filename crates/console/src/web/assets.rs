@@ -1,4 +1,5 @@
-//! The style sheet, the scripts and the icon. Their addresses have a hash, so browsers keep them for ever.
+//! The style sheet, the scripts and the icon. Their URLs contain a hash, so browsers can cache them
+//! indefinitely.
 
 use std::sync::LazyLock;
 

@@ -1,4 +1,4 @@
-//! Why a page could not be made or a change was not done: what happened, and what to do.
+//! Errors of pages and changes: what happened, and what to do.
 
 use http::StatusCode;
 use maud::{Markup, html};
@@ -22,7 +22,7 @@ pub enum PageError {
     Input(String),
     /// What the form showed is no longer true. A whole sentence.
     Stale(String),
-    /// The cluster did not answer a read in the time that a person will wait.
+    /// The cluster did not respond to a read in the time that a person will wait.
     NoAnswer,
     NoSuchPage,
 }

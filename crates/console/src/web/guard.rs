@@ -1,4 +1,5 @@
-//! Keeps other web sites from using the console through an operator's browser.
+//! Protects against cross-site requests, by which other web sites could use the console through an operator's
+//! browser.
 
 use bytes::Bytes;
 use http::{Response, StatusCode};

@@ -1,5 +1,5 @@
-//! Addresses of pages. They are flat and relative, with all names in the query, so that they work behind any
-//! prefix and no proxy rewrites a `%2F`.
+//! URLs of pages. They are flat and relative, with all names in the query string, so that they work behind
+//! any path prefix and no proxy rewrites a `%2F`.
 
 use std::fmt::{self, Display};
 
@@ -38,7 +38,7 @@ impl Link {
         self
     }
 
-    /// The same parameters for another page.
+    /// Returns a link with the same parameters to another page.
     pub fn at(self, page: &str) -> Self {
         Self { page: page.to_owned(), ..self }
     }

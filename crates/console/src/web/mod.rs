@@ -1,4 +1,4 @@
-//! From an HTTP request to a page.
+//! The HTTP layer: turns a request into a page.
 
 pub mod assets;
 pub mod error;

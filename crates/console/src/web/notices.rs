@@ -1,5 +1,5 @@
-//! What a change has done, for the page that follows it. The address carries only an id, so that nobody can
-//! make the console say something by sending a link.
+//! The result of a change, shown on the next page. The URL carries only an id, so that a crafted link cannot
+//! make the console display arbitrary text.
 
 use std::collections::VecDeque;
 

@@ -38,7 +38,7 @@ impl Params {
         self.form_field(name)?.parse().ok()
     }
 
-    /// The same for a text.
+    /// A string that a page of the console has put into its form. A link cannot forge one.
     pub fn form_field(&self, name: &str) -> Option<&str> {
         self.form.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }

@@ -1,4 +1,5 @@
-//! What the viewer may do, so that a button that would be refused is greyed out. The nodes decide anyway.
+//! The viewer's permissions, used to grey out buttons whose request would be denied. The nodes still enforce
+//! the rules.
 
 use phalanx_client::{AccessAction, AccessQuestion};
 
@@ -20,7 +21,7 @@ pub fn action_name(action: AccessAction) -> &'static str {
     ACTIONS.iter().find(|choice| choice.2 == action).map_or("something newer", |choice| choice.0)
 }
 
-/// The right that the viewer lacks for something; `None`: it is allowed.
+/// The permission that the viewer lacks for something; `None`: it is allowed.
 pub type MissingRight = Option<&'static str>;
 
 /// What the viewer lacks to change, seek or delete each of these subscriptions of `topic`.

@@ -1,4 +1,4 @@
-//! What a page function returns, and the HTTP responses that are made of it.
+//! The return type of page functions, and its conversion to HTTP responses.
 
 use bytes::Bytes;
 use http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE, LOCATION, STRICT_TRANSPORT_SECURITY};

@@ -1,4 +1,4 @@
-//! Everything that a page function gets.
+//! The context that is passed to a page function.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -44,11 +44,13 @@ impl PageRequest {
         };
         // Nothing can be forced here, so the nodes refuse what a page forgets to.
         let client = client.with_guards(true);
-        let (console, admin, page) = (Arc::clone(console), client.admin(), page.to_owned());
+        let console = Arc::clone(console);
+        let admin = client.admin();
+        let page = page.to_owned();
         Self { console, viewer, client, admin, page, params, is_post, now: SystemTime::now() }
     }
 
-    /// The same viewer in another namespace, without parameters.
+    /// Returns a request of the same viewer in another namespace, without parameters.
     pub fn in_namespace(&self, namespace: &str) -> Self {
         let plain = Self::new(&self.console, Arc::clone(&self.viewer), &self.page, Params::default(), false);
         let client = self.client.in_namespace(namespace);

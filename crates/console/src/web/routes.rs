@@ -1,4 +1,4 @@
-//! Which function answers which address.
+//! The routing table from URLs to page functions.
 
 use std::time::Duration;
 

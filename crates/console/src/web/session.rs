@@ -1,4 +1,4 @@
-//! Who has signed in. Sessions live in the memory of this process alone, except those of single sign-on.
+//! Login sessions. They live only in the memory of this process, except for those of single sign-on.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -62,7 +62,8 @@ pub struct Sessions {
 
 impl Sessions {
     pub fn new(sign_in: SignIn, options: &ConsoleOptions) -> Self {
-        let (mut everybody, mut key) = (None, None);
+        let mut everybody = None;
+        let mut key = None;
         let mut sign_on = None;
         match &sign_in {
             SignIn::Open(client) => everybody = Some(Viewer::new(Caller::default(), client.clone())),
@@ -135,7 +136,8 @@ impl Sessions {
             return Err(LoginError::Refused("this console takes no passwords".to_owned()));
         };
         let caller = callers.log_in(Credentials::Password { user, password }, origin(request)).await?;
-        let (client, expires_at) = (callers.client_of(&caller), caller.expires_at);
+        let client = callers.client_of(&caller);
+        let expires_at = caller.expires_at;
         let token = expires_at.map(|_| (password.to_owned(), Instant::now()));
         Ok(self.open(Viewer::new(caller, client), expires_at, token))
     }
@@ -159,7 +161,8 @@ impl Sessions {
         expires_at: Option<Instant>,
         token: Option<(String, Instant)>,
     ) -> String {
-        let (secret, now) = (new_secret(), Instant::now());
+        let secret = new_secret();
+        let now = Instant::now();
         let expires_at = expires_at.unwrap_or(now + SESSION_LIFE).min(now + SESSION_LIFE);
         let mut sessions = self.by_cookie.lock();
         sessions.retain(|_, session| session.expires_at > now && !session.viewer.revoked.is_cancelled());

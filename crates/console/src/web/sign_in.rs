@@ -19,14 +19,15 @@ use crate::html::widgets::{Tone, banner};
 const IMPORTED_HINT: &str = "the password was imported from RabbitMQ. That holds only for AMQP and the \
     management API: for the console, an administrator sets one with phalanx access password";
 
-/// The answer to a browser without a session. It comes back to `page` afterwards.
+/// The response to a browser without a session. It comes back to `page` afterwards.
 pub fn ask(console: &ConsoleState, page: &str, query: &str, is_post: bool) -> Response<Bytes> {
     let problem = is_post.then_some("Your session has ended, and nothing was changed.");
     form(console, &format!("{page}?{query}"), "", problem)
 }
 
 pub async fn sign_in(console: &ConsoleState, request: &Request<Bytes>, params: &Params) -> Response<Bytes> {
-    let (sessions, next) = (&console.sessions, params.text("next"));
+    let sessions = &console.sessions;
+    let next = params.text("next");
     let user = params.typed("user");
     let cookie = match &sessions.sign_in {
         SignIn::OneTimeKey(..) => match sessions.open_with_key(params.typed("key")) {

@@ -1,4 +1,4 @@
-//! A person who uses the console, with what all their tabs share.
+//! A user of the console, with the state that all their tabs share.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,9 +21,9 @@ const REUSE: Duration = Duration::from_millis(2_500);
 /// Longer than the wait for a silent node, so that the view is there when it is needed most.
 const CLUSTER_DEADLINE: Duration = Duration::from_secs(6);
 
-/// Who looks at the pages. What is kept here was read with their rights.
+/// Who looks at the pages. What is kept here was read with their permissions.
 pub struct Viewer {
-    /// As access rules name them; `None` where nobody signs in.
+    /// The user's name in the access rules. `None` if the console has no sign-in.
     pub name: Option<String>,
     /// Cancelled when what they signed in with no longer holds.
     pub revoked: CancellationToken,
@@ -59,7 +59,7 @@ impl Viewer {
         self.cluster.get("", read).await
     }
 
-    /// After a change, the next page must show its effect.
+    /// Drops the cached reads, so that the page after a change shows its effect.
     pub async fn forget_reads(&self) {
         *self.frame.0.lock().await = None;
         *self.survey.0.lock().await = None;

@@ -1,7 +1,8 @@
-//! Single sign-on. Any node may get any step: a login under way is in a cookie, and a session in a record.
+//! Single sign-on. Any node may handle any step: a login in progress is kept in a cookie, and a session in a
+//! record.
 //!
-//! Browsers go to the issuer by links, because `form-action 'self'` also stops a redirect after a form. They
-//! come back with a `GET`, the only request from another site that has the cookies with `SameSite=Lax`.
+//! Browsers reach the issuer through links, because `form-action 'self'` also blocks a redirect after a form.
+//! They return with a `GET`, the only cross-site request that carries cookies with `SameSite=Lax`.
 
 mod session;
 mod store;
@@ -100,7 +101,8 @@ impl SignOnSessions {
         }
     }
 
-    /// It leads to the configured address, because the cookie must be where the browser comes back to.
+    /// The sign-in button. It links to the configured address, because the cookie must be set on the origin
+    /// that the browser returns to.
     pub fn button(&self, next: &str) -> Markup {
         let address = format!("{}{}", self.console_url, Link::to(BEGIN_PAGE).with("next", next));
         html! { p { a.button.primary href=(address) { "Continue with single sign-on" } } }

@@ -1,7 +1,7 @@
-//! One session of single sign-on, as a node knows it.
+//! A node's copy of one single sign-on session.
 //!
-//! Each request compares it with its record, so a sign-out counts at all nodes. While the cluster does not
-//! respond, the node goes by its copy: that is when operators need the console most.
+//! Each request compares the copy with its record, so a sign-out takes effect on all nodes. While the cluster
+//! does not respond, the node relies on its copy: that is when operators need the console most.
 
 use std::sync::Arc;
 use std::time::Duration;

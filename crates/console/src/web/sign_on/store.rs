@@ -1,7 +1,7 @@
-//! Sessions as records of the cluster, so that every node knows them.
+//! Stores sessions as records in the cluster, so that every node knows them.
 //!
-//! A record is encrypted with a key that only the browser's cookie gives. So neither an administrator nor a
-//! backup has anybody's tokens.
+//! A record is encrypted with a key that only the browser's cookie provides. So neither an administrator nor
+//! a backup has access to anybody's tokens.
 
 use std::time::{Duration, SystemTime};
 
@@ -36,7 +36,7 @@ pub struct StoredSignOn {
     pub tokens: LoginTokens,
     /// Rises with each change. A node that has refreshed the tokens without a quorum is ahead of the record.
     pub generation: u64,
-    /// Until then one node refreshes the tokens, and no other may. Milliseconds since 1970.
+    /// Until this time one node has the exclusive claim to refresh the tokens. Milliseconds since 1970.
     pub claimed_until_ms: u64,
 }
 
@@ -131,7 +131,7 @@ impl SignOnStore {
     }
 }
 
-/// Those of the sorted keys of records that must go before `new` is added.
+/// Given the sorted keys of records, returns those that must be deleted before `new` is added.
 pub fn surplus(records: Vec<String>, new: &SignOnKey) -> Vec<String> {
     let mut kept_count = 1;
     let mut own_count = 1;
