@@ -2,10 +2,10 @@
 //!
 //! | Build | Version |
 //! |---|---|
-//! | of a commit | `0.2.0+1a2b3c4d` |
-//! | with changes that are not committed | `0.2.0+1a2b3c4d.dirty` |
-//! | with `PHALANX_BUILD=name`, for sources without their history | `0.2.0+name` |
-//! | without optimisation | `0.2.0+debug` |
+//! | of a commit | `0.3.0+1a2b3c4d` |
+//! | with changes that are not committed | `0.3.0+1a2b3c4d.dirty` |
+//! | with `PHALANX_BUILD=name`, for sources without their history | `0.3.0+name` |
+//! | without optimisation | `0.3.0+debug` |
 //!
 //! It also sets `PHALANX_OPT_LEVEL`, the optimisation level of this crate.
 

@@ -17,4 +17,4 @@ configMapGenerator:
     files: [phalanx.toml]
 images:
   - name: phalanx
-    newTag: 0.2.0
+    newTag: 0.3.0

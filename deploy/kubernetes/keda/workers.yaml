@@ -54,7 +54,7 @@ spec:
       containers:
         # Your program goes here. This one prints each message.
         - name: worker
-          image: phalanx:0.2.0
+          image: phalanx:0.3.0
           args: [consume, orders, --follow]
           env:
             - {name: PHALANX_SERVERS, value: "phalanx:7420"}

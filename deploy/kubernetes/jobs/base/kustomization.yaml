@@ -5,4 +5,4 @@ namespace: phalanx
 resources: [job.yaml]
 images:
   - name: phalanx
-    newTag: 0.2.0
+    newTag: 0.3.0
