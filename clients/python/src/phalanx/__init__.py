@@ -12,8 +12,8 @@
                 print(delivery.body)
                 delivery.ack()
 
-:class:`Client` is for programs with threads. :mod:`phalanx.aio` has the same interface for asyncio; this
-package runs on it.
+:class:`Client` is the blocking, thread-safe client. It is built on :mod:`phalanx.aio`, which offers the same
+interface for asyncio.
 """
 
 from phalanx import aio
@@ -134,7 +134,7 @@ from phalanx.topic_types import (
     TopicSettings,
 )
 
-__version__ = "0.2.0"
+__version__ = "0.3.0"
 
 __all__ = [
     "AppendBatch",

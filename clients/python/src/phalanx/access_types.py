@@ -1,4 +1,4 @@
-"""The types of access control."""
+"""Types for access control: keys, rules, permission checks and the audit log."""
 
 from __future__ import annotations
 
@@ -22,15 +22,18 @@ _ACTIONS = {
 
 
 def unix_us(time: datetime) -> int:
-    """Microseconds since 1970, without the rounding of a float. A time without a zone is local."""
+    """Converts a time to microseconds since the Unix epoch, without floating-point rounding.
+
+    A naive datetime is taken as local time.
+    """
     return (time.astimezone(timezone.utc) - _EPOCH) // _MICROSECOND
 
 
 @dataclass(frozen=True)
 class AccessKey:
-    """An access key. Programs sign their requests to a gateway with it, such as those of Amazon SQS."""
+    """An access key for signing requests to a gateway, such as the Amazon SQS gateway."""
 
-    #: The id. It is no secret.
+    #: The access key id, which is not secret.
     id: str
     secret: str = field(repr=False)
 
@@ -41,37 +44,37 @@ class AccessRule:
 
     #: Denies the actions, even if other rules allow them.
     deny: bool
-    #: See :attr:`AccessQuestion.action`.
+    #: The actions that the rule allows or denies. See :attr:`AccessQuestion.action`.
     actions: Tuple[str, ...]
-    #: `None`: all namespaces.
+    #: The namespace that the rule applies to, or `None` for all namespaces.
     namespace: Optional[str]
-    #: The name of a queue or topic, or the beginning of names.
+    #: The name of a queue or topic, or a name prefix if `is_prefix` is set.
     queue: str
-    #: Whether the rule is for all names that begin with `queue`.
+    #: Whether the rule applies to all names that start with `queue`.
     is_prefix: bool
 
     @classmethod
     def from_wire(cls, rule: pb.AccessRule) -> AccessRule:
-        """From the protobuf form. Actions that only newer versions know are left out."""
+        """Creates a rule from its protobuf message. Actions that this version does not know are omitted."""
         actions = tuple(name for name, action in _ACTIONS.items() if action in rule.actions)
         return cls(rule.deny, actions, rule.namespace or None, rule.queue, rule.is_prefix)
 
 
 @dataclass(frozen=True)
 class AccessQuestion:
-    """Whether an action is allowed somewhere."""
+    """A permission to check: an action on a queue, a topic, a namespace or the cluster."""
 
-    #: ``send``, ``receive``, ``browse``, ``manage``, ``observe``, ``subscribe``, or ``cluster``, which needs
-    #: no names.
+    #: The action: ``send``, ``receive``, ``browse``, ``manage``, ``observe``, ``subscribe``, or ``cluster``,
+    #: which needs no names.
     action: str
-    #: Empty: ``default``, whatever the client's namespace is. ``observe`` without any name asks about the
-    #: status of the cluster.
+    #: The namespace. Empty means ``default``, regardless of the client's namespace. ``observe`` without a
+    #: namespace or queue checks access to the cluster status.
     namespace: str = ""
-    #: A queue, a topic, or ``topic/subscription``; it need not exist. Empty: the namespace as a whole.
+    #: A queue, a topic, or ``topic/subscription``, which need not exist. Empty means the whole namespace.
     queue: str = ""
 
     def to_wire(self) -> pb.AccessQuestion:
-        """The protobuf form.
+        """Converts the question to its protobuf message.
 
         :raises ValueError: there is no such action.
         """
@@ -82,23 +85,24 @@ class AccessQuestion:
 
 @dataclass(frozen=True)
 class AccessDecision:
-    """The answer to one :class:`AccessQuestion`."""
+    """The result of checking one :class:`AccessQuestion`."""
 
     is_allowed: bool
-    #: The configuration of the nodes allows this caller all that no rule denies.
+    #: Whether the node configuration makes the caller an administrator, who may do anything that no rule
+    #: denies.
     is_administrator: bool
-    #: The first rule that allows it, or the first that denies it; `None`: there is no such rule.
+    #: The first rule that allows the action, or the first that denies it. `None` if no rule matches.
     rule: Optional[AccessRule]
-    #: The user or role that has the rule.
+    #: The user or role that the rule belongs to.
     entry: str
-    #: No rule allows it, but a permission that holds only for RabbitMQ's clients does.
+    #: Whether the action is allowed only by a permission that applies to RabbitMQ clients alone.
     is_by_permission: bool = False
-    #: Where clients will meet another answer, as texts for people.
+    #: Human-readable notes on cases in which clients will get a different result.
     remarks: Tuple[str, ...] = field(default=(), compare=False)
 
     @classmethod
     def from_wire(cls, decision: pb.AccessDecision) -> AccessDecision:
-        """From the protobuf form."""
+        """Creates an instance from its protobuf message."""
         rule = AccessRule.from_wire(decision.rule) if decision.HasField("rule") else None
         return cls(
             is_allowed=decision.is_allowed,
@@ -112,44 +116,49 @@ class AccessDecision:
 
 @dataclass(frozen=True)
 class AccessCheck:
-    """What a caller may do."""
+    """The result of ``check_access``."""
 
-    #: Whom the answer is about, such as ``user:ann``. Empty without access control.
+    #: The identity that was checked, such as ``user:ann``. Empty if access control is disabled.
     subject: str
-    #: `False`: the cluster has no access control, and everything is allowed.
+    #: Whether access control is enabled. If it is not, everything is allowed.
     is_enforced: bool
-    #: One for each question, in their order.
+    #: One decision per question, in the order of the questions.
     decisions: Tuple[AccessDecision, ...]
 
 
 @dataclass(frozen=True)
 class AuditEntry:
-    """A call that changed something or tried to, that was refused, or that read messages with ``audit.browse``."""
+    """An entry of the audit log.
+
+    The log records calls that changed something or tried to, rejected calls and, with ``audit.browse``, calls
+    that read messages.
+    """
 
     #: When the call ended, by the clock of its node.
     at: datetime
     #: The node that the client called.
     node: int
-    #: Who called, such as ``user:ann``. Empty without access control.
+    #: The caller, such as ``user:ann``. Empty if access control is disabled.
     subject: str
     #: The client's ``host:port``. Empty for a call from the node's own process, such as a gateway's.
     address: str
     #: The name of the RPC, such as ``UpdateQueue``; ``log in``; or an operation of a gateway.
     call: str
-    #: Empty: it is about the cluster.
+    #: The namespace of the call. Empty for a cluster-wide call.
     namespace: str
-    #: The queue, topic, ``topic/subscription``, policy or access entry, if it is about one.
+    #: The queue, topic, ``topic/subscription``, policy or access entry that the call addressed, if any.
     name: str
-    #: What was asked for, as a text for people.
+    #: A human-readable description of the request.
     detail: str
-    #: ``ok``, or the reason of the error.
+    #: ``ok``, or the error reason.
     outcome: str
-    #: Calls that the entry stands for: the pages of a job and repeated refusals share one.
+    #: The number of calls that this entry covers. The pages of a job share one entry, as do repeated
+    #: rejections.
     count: int
 
     @classmethod
     def from_wire(cls, entry: pb.AuditEntry) -> AuditEntry:
-        """From the protobuf form."""
+        """Creates an instance from its protobuf message."""
         return cls(
             at=_EPOCH + entry.at_us * _MICROSECOND,
             node=entry.node,
@@ -166,11 +175,11 @@ class AuditEntry:
 
 @dataclass(frozen=True)
 class AuditPage:
-    """Entries of the audit log, from all nodes."""
+    """A page of the audit log, merged from all nodes."""
 
-    #: Newest first. A call that was forwarded is there once.
+    #: The entries, newest first. A forwarded call appears once.
     entries: Tuple[AuditEntry, ...]
-    #: Nodes whose entries are missing: they did not answer, or run an older version.
+    #: Nodes whose entries are missing: they did not respond, or run an older version.
     silent_nodes: Tuple[int, ...]
     #: Whether there are older entries.
     has_more: bool

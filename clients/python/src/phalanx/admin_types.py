@@ -1,4 +1,4 @@
-"""The types of the administration API, and their protobuf forms."""
+"""The types of the administration API, and their conversions to and from protobuf."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from phalanx.v1 import admin_pb2 as pb
 
 
 def millis(seconds: Optional[float]) -> int:
-    """A duration in milliseconds.
+    """Converts seconds to milliseconds.
 
-    `None` becomes 0, which stands for the default, so the shortest duration is 1 ms.
+    `None` becomes 0, which selects the default, so the shortest duration is 1 ms.
     """
     return 0 if seconds is None else max(1, round(seconds * 1000))
 
@@ -24,30 +24,30 @@ def _seconds(value_ms: int) -> Optional[float]:
 
 
 def time_of(unix_ms: int) -> datetime:
-    """A point in time, in UTC."""
+    """Converts milliseconds since the Unix epoch to a datetime in UTC."""
     return datetime.fromtimestamp(unix_ms / 1000, tz=timezone.utc)
 
 
 @dataclass(frozen=True)
 class Backoff:
-    """How long a returned message waits before it is delivered again, if its consumer named no delay.
+    """The redelivery delay for messages that are nacked without a delay, or with a delay of 0.
 
-    Durations are seconds.
+    Durations are in seconds.
     """
 
-    #: Delay after the first attempt, at most 12 h.
+    #: The delay after the first attempt, at most 12 h.
     delay: float
     #: With each further attempt the delay stays the same
     #: (``fixed``), grows by its first value (``linear``), or doubles (``exponential``).
     growth: str = "fixed"
-    #: Longest delay. Default and maximum: 12 h.
+    #: The maximum delay. Default and upper limit: 12 h.
     max: Optional[float] = None
-    #: Shortens each delay by a random part of up to this percentage, so that messages that failed together do
-    #: not come back together.
+    #: Shortens each delay by a random amount of up to this percentage, so that messages that failed together
+    #: are not redelivered together.
     jitter_percent: int = 0
 
     def to_wire(self) -> pb.Backoff:
-        """The protobuf form."""
+        """Converts this value to its protobuf message."""
         return pb.Backoff(
             delay_ms=millis(self.delay),
             growth=f"GROWTH_{self.growth.upper()}",
@@ -57,7 +57,7 @@ class Backoff:
 
     @classmethod
     def from_wire(cls, backoff: pb.Backoff) -> Backoff:
-        """From the protobuf form."""
+        """Creates an instance from its protobuf message."""
         growth = pb.Growth.Name(backoff.growth)[len("GROWTH_") :].lower()
         return cls(backoff.delay_ms / 1000, growth, _seconds(backoff.delay_max_ms), backoff.jitter_percent)
 
@@ -75,7 +75,7 @@ def _reasons_to_wire(reasons: Iterable[str]) -> List[pb.DeadLetterReason]:
     try:
         return [_REASONS[name.replace("-", "_")] for name in names]
     except KeyError as unknown:
-        raise ValueError(f"dead_letter_on: {unknown} is none of {', '.join(_REASONS)}") from None
+        raise ValueError(f"dead_letter_on: {unknown} is not one of {', '.join(_REASONS)}") from None
 
 
 def _reasons_from_wire(reasons: Iterable[int]) -> Tuple[str, ...]:
@@ -84,107 +84,117 @@ def _reasons_from_wire(reasons: Iterable[int]) -> Tuple[str, ...]:
 
 @dataclass(frozen=True)
 class QueueSettings:
-    """Settings of a queue. `None` stands for the default. Durations are seconds."""
+    """The settings of a queue. `None` selects the default. Durations are in seconds."""
 
-    #: Lease of a delivery. Default 30 s; at most 12 h.
+    #: How long a consumer has to settle a delivery before the message is redelivered. Default: 30 s; at most
+    #: 12 h.
     lease: Optional[float] = None
-    #: Treats the whole queue as one ordering group.
+    #: Treats the whole queue as a single ordering group.
     strict: bool = False
-    #: Most messages in the queue. Default 10,000,000.
+    #: Maximum number of messages in the queue. Default: 10,000,000.
     length_max: Optional[int] = None
-    #: Most payload bytes in the queue. Default 8 GiB.
+    #: Maximum total size of the queue's messages in bytes, including headers. Default: 8 GiB.
     bytes_max: Optional[int] = None
-    #: How long deduplication ids are remembered. Default 5 min.
+    #: How long deduplication ids are remembered. Default: 5 min.
     dedup_window: Optional[float] = None
-    #: How long a disconnected consumer keeps its leases. Default 10 s.
+    #: The reconnect grace period: how long a disconnected consumer keeps its leases. Default: 10 s.
     resume: Optional[float] = None
-    #: Largest body of a message, bytes. Default 1 MiB; at most 16 MiB.
+    #: Maximum size of a message body, in bytes. Default: 1 MiB; at most 16 MiB.
     body_bytes_max: Optional[int] = None
     #: Deletes the queue after this time without a consumer or a receive. At most 365 days. Default: never.
     expires: Optional[float] = None
-    #: Allows only one consumer at a time and refuses others.
+    #: Allows only one consumer at a time, and rejects others.
     exclusive: bool = False
     #: Deletes the queue when its last consumer was closed or did not reconnect in time.
     auto_delete: bool = False
-    #: Delay of messages that were sent without one. Default: none.
+    #: The delivery delay for messages that do not set their own. Default: none.
     delay: Optional[float] = None
-    #: Lets later messages of an ordering group pass a message that was delayed when it was sent.
+    #: Lets later messages of an ordering group overtake a message that was sent with a delay.
     group_delay_skip: bool = False
-    #: Time to live of a message, from when it could first be delivered. It does not expire while it is in
-    #: flight. Default: unlimited.
+    #: The time to live of a message, counted from when it first becomes deliverable. A message does not
+    #: expire while it is in flight. Default: unlimited.
     ttl: Optional[float] = None
-    #: Delay of a message that a consumer returned without naming one. Default: none.
+    #: The redelivery delay for messages that are nacked without a delay, or with a delay of 0. Default: none.
     backoff: Optional[Backoff] = None
-    #: Delivery attempts after which a message is parked, or goes to `dead_letter`. Default 20.
+    #: The number of delivery attempts after which a message is parked or sent to `dead_letter`. Default: 20.
     max_deliveries: Optional[int] = None
-    #: Lets a message that has used up its attempts block its ordering group. Default: the group continues
-    #: without it.
+    #: Lets a message that has exhausted its attempts block its ordering group. By default the group continues
+    #: without the message.
     exhausted_block: bool = False
-    #: The queue or topic that receives messages which were rejected, expired, or used up their attempts.
-    #: Default: rejected and expired messages are dropped, the others parked.
+    #: The queue or topic that receives rejected and expired messages, and those that have exhausted their
+    #: attempts. By default rejected and expired messages are dropped, and exhausted ones are parked.
     dead_letter: Optional[str] = None
-    #: Delivers all messages to a single consumer: the one with the highest priority, or the first among
-    #: equals. When it is gone, the next one takes over.
+    #: Delivers all messages to a single active consumer: the one with the highest priority, or the first
+    #: among equals. When that consumer leaves, the next one takes over.
     single_active: bool = False
-    #: Delivers round robin over the values of this header, such as a customer id, however many messages each
-    #: value has. Default: in the order of the queue.
+    #: Enables fair queueing: deliveries rotate over the values of this header, such as a customer id,
+    #: regardless of how many messages each value has. By default messages are delivered in queue order.
     fair_by: Optional[str] = None
-    #: What happens to a send when the queue is full: ``reject`` refuses it, ``drop_oldest`` drops the oldest
-    #: messages that are not in flight, ``dead_letter_oldest`` turns them into dead letters.
+    #: What happens to a send when the queue is full: ``reject`` fails the send, ``drop_oldest`` drops the
+    #: oldest messages that are not in flight, ``dead_letter_oldest`` dead-letters them.
     overflow: str = "reject"
     #: The reasons for which a message goes to `dead_letter`: ``rejected``, ``max_deliveries``, ``expired``,
-    #: ``overflow``. For any other reason it is dropped or parked, as without a `dead_letter`. Empty: all.
+    #: ``overflow``. For any other reason the message is dropped or parked, as without a `dead_letter`. Empty
+    #: means all reasons.
     dead_letter_on: Tuple[str, ...] = ()
-    #: Counts every lease that runs out or is lost as a delivery attempt. Default: of several that a consumer
-    #: loses together none counts yet, and their messages are tried one by one.
+    #: Counts every expired or lost lease as a delivery attempt. By default, when a consumer loses several
+    #: leases at once, none of them counts yet, and the messages are retried one at a time.
     count_all_deliveries: bool = False
-    #: Most messages that wait for a consumer. Those that are in flight, delayed, parked or on their way to
-    #: another queue do not count. Beyond it, `overflow` applies. Default: no such limit.
+    #: Maximum number of ready messages, beyond which `overflow` applies. Messages that are in flight,
+    #: delayed, parked or in transit to another queue do not count. Default: no limit.
     ready_max: Optional[int] = None
-    #: The same for the bytes of the bodies of those messages.
+    #: Maximum total body size of the ready messages in bytes, beyond which `overflow` applies. 0 means no
+    #: limit.
     ready_bytes_max: Optional[int] = None
-    #: A change of `ttl` also applies to the messages that wait, unless they have a time to live of their own.
+    #: Applies a change of `ttl` to waiting messages too, unless they have their own time to live.
     ttl_retroactive: bool = False
-    #: A receive takes all it can of the ordering groups that its consumer holds, before it takes another.
+    #: Fills a receive from the ordering groups that the consumer already holds before taking another group.
     batch_by_group: bool = False
-    #: After this many deliveries by priority, the oldest message goes next, whatever its priority. Default: never.
+    #: Prevents starvation: after this many deliveries by priority, the oldest message is delivered next,
+    #: regardless of its priority. Default: disabled.
     priority_burst: Optional[int] = None
-    #: Receives are served beside an exclusive or single active consumer, and do not hold it up.
+    #: Serves unary receives in addition to an exclusive or single active consumer, without blocking that
+    #: consumer.
     shared_receives: bool = False
-    #: `backoff` also delays a message whose lease has expired. Needs feature level 9.
+    #: Applies `backoff` after an expired lease too. Requires feature level 9.
     backoff_on_expiry: bool = False
-    #: The queue or topic to which every message goes when it is due. Messages wait while nothing has that
-    #: name.
+    #: The queue or topic to which every message is forwarded when it is due. Messages wait while the target
+    #: does not exist.
     forward_to: Optional[str] = None
-    #: With `dead_letter`: a message without an ordering key goes there.
+    #: Dead-letters messages that have no ordering key, if `dead_letter` is set.
     requires_group: bool = False
-    #: Ordering keys are delivered, and order nothing. Cannot be changed after the queue was created.
+    #: Delivers ordering keys with their messages, but does not enforce their order. Cannot be changed after
+    #: creation.
     ignore_groups: bool = False
-    #: Sends and delayed messages also keep the queue from expiring.
+    #: Counts sends and delayed messages as activity that keeps the queue from expiring.
     expires_counts_sends: bool = False
-    #: The header whose value is the deduplication id of a message that is forwarded here.
+    #: The header whose value is used as the deduplication id of messages that are forwarded here.
     forward_dedup_by: Optional[str] = None
-    #: Spreads the queue over so many parts, at most 64, with order only within a group. Limits apply to each
-    #: part. Cannot be changed after the queue was created.
+    #: Partitions the queue into this many parts, at most 64. Order is then kept only within an ordering
+    #: group, and limits apply to each part. Cannot be changed after creation.
     parts: Optional[int] = None
-    #: A change of `delay` also applies to the messages that still wait for it. Needs feature level 10.
+    #: Applies a change of `delay` to messages that are still waiting for that delay. Requires feature level
+    #: 10.
     delay_retroactive: bool = False
-    #: No message may wait for a consumer, whatever `ready_max` says. Needs feature level 10.
+    #: Sets the limit of ready messages to zero, overriding `ready_max`. Requires feature level 10.
     ready_max_zero: bool = False
-    #: Only messages without a body may wait, whatever `ready_bytes_max` says. Needs feature level 10.
+    #: Sets the limit of ready bytes to zero, overriding `ready_bytes_max`: only messages with an empty body
+    #: may wait. Requires feature level 10.
     ready_bytes_max_zero: bool = False
-    #: Only the limits of ready messages evict; the others refuse sends. Needs feature level 10.
+    #: Evicts messages only at `ready_max` and `ready_bytes_max`. At the other limits, sends are rejected.
+    #: Requires feature level 10.
     evicts_only_ready: bool = False
-    #: Dead letters go to whatever has the name `dead_letter`, and attempts have no limit while nothing has
-    #: it. Messages become dead letters while nothing takes them under the name `forward_to`.
+    #: Resolves `dead_letter` and `forward_to` by name. While the dead-letter target does not exist, delivery
+    #: attempts are unlimited. While no target accepts messages under the name `forward_to`, they are
+    #: dead-lettered.
     targets_by_name: bool = False
-    #: Messages wait instead of going to `forward_to`.
+    #: Pauses forwarding: messages wait instead of going to `forward_to`.
     forward_paused: bool = False
-    #: Queues that forward to it act as if it did not exist.
+    #: Rejects forwarded messages: queues that forward here behave as if this target did not exist.
     refuses_forwarded: bool = False
 
     def to_wire(self) -> pb.QueueSettings:
-        """The protobuf form."""
+        """Converts this value to its protobuf message."""
         return pb.QueueSettings(
             lease_ms=millis(self.lease),
             strict=self.strict,
@@ -232,7 +242,7 @@ class QueueSettings:
 
     @classmethod
     def from_wire(cls, settings: pb.QueueSettings) -> QueueSettings:
-        """From the protobuf form."""
+        """Creates an instance from its protobuf message."""
         return cls(
             lease=_seconds(settings.lease_ms),
             strict=settings.strict,
@@ -281,20 +291,23 @@ class QueueSettings:
 
 @dataclass(frozen=True)
 class SubscriptionSettings:
-    """Settings of a subscription, and the messages that it receives.
+    """The settings of a subscription, including which messages it receives.
 
-    `None` stands for the default. Durations are seconds.
+    `None` selects the default. Durations are in seconds.
     """
 
-    #: Pattern for routing keys: words between dots, ``*`` for one word, ``#`` for any number. Empty: any key.
+    #: The routing key pattern: dot-separated words, where ``*`` matches one word and ``#`` any number of
+    #: words. Empty matches any key.
     pattern: str = ""
-    #: Expression over headers, such as ``region = 'eu' and amount >= 10.5``. Empty: any message.
+    #: A filter expression over headers, such as ``region = 'eu' and amount >= 10.5``. Empty matches any
+    #: message.
     filter: str = ""
-    #: Lease of a delivery. Default 30 s; at most 12 h.
+    #: How long a consumer has to settle a delivery before the message is redelivered. Default: 30 s; at most
+    #: 12 h.
     lease: Optional[float] = None
     #: Treats the whole subscription as one ordering group.
     strict: bool = False
-    #: How long a disconnected consumer keeps its leases. Default 10 s.
+    #: The reconnect grace period: how long a disconnected consumer keeps its leases. Default: 10 s.
     resume: Optional[float] = None
     #: Keeps only the newest waiting message of each ordering key. Cannot be changed after the subscription
     #: was created.
@@ -302,55 +315,59 @@ class SubscriptionSettings:
     #: Deletes the subscription after this time without a consumer or a receive. At most 365 days. Default:
     #: never.
     expires: Optional[float] = None
-    #: Allows only one consumer at a time and refuses others.
+    #: Allows only one consumer at a time, and rejects others.
     exclusive: bool = False
     #: Deletes the subscription when its last consumer was closed or did not reconnect in time.
     auto_delete: bool = False
-    #: Delay of messages that were published without one. Default: none.
+    #: The delivery delay for messages that do not set their own. Default: none.
     delay: Optional[float] = None
-    #: Lets later messages of an ordering group pass a message that was delayed when it was published.
+    #: Lets later messages of an ordering group overtake a message that was published with a delay.
     group_delay_skip: bool = False
-    #: Time to live of a message, from when it could first be delivered. It does not expire while it is in
-    #: flight. Default: unlimited.
+    #: The time to live of a message, counted from when it first becomes deliverable. A message does not
+    #: expire while it is in flight. Default: unlimited.
     ttl: Optional[float] = None
-    #: Delay of a message that a consumer returned without naming one. Default: none.
+    #: The redelivery delay for messages that are nacked without a delay, or with a delay of 0. Default: none.
     backoff: Optional[Backoff] = None
-    #: Delivery attempts after which a message is parked, or goes to `dead_letter`. Default 20.
+    #: The number of delivery attempts after which a message is parked or sent to `dead_letter`. Default: 20.
     max_deliveries: Optional[int] = None
-    #: Lets a message that has used up its attempts block its ordering group. Default: the group continues
-    #: without it.
+    #: Lets a message that has exhausted its attempts block its ordering group. By default the group continues
+    #: without the message.
     exhausted_block: bool = False
-    #: The queue or topic that receives messages which were rejected, expired, or used up their attempts.
-    #: Default: rejected and expired messages are dropped, the others parked.
+    #: The queue or topic that receives rejected and expired messages, and those that have exhausted their
+    #: attempts. By default rejected and expired messages are dropped, and exhausted ones are parked.
     dead_letter: Optional[str] = None
-    #: Delivers all messages to a single consumer: the one with the highest priority, or the first among
-    #: equals. When it is gone, the next one takes over.
+    #: Delivers all messages to a single active consumer: the one with the highest priority, or the first
+    #: among equals. When that consumer leaves, the next one takes over.
     single_active: bool = False
     #: The reasons for which a message goes to `dead_letter`: ``rejected``, ``max_deliveries``, ``expired``,
-    #: ``overflow``. For any other reason it is dropped or parked, as without a `dead_letter`. Empty: all.
+    #: ``overflow``. For any other reason the message is dropped or parked, as without a `dead_letter`. Empty
+    #: means all reasons.
     dead_letter_on: Tuple[str, ...] = ()
-    #: Counts every lease that runs out or is lost as a delivery attempt. Default: of several that a consumer
-    #: loses together none counts yet, and their messages are tried one by one.
+    #: Counts every expired or lost lease as a delivery attempt. By default, when a consumer loses several
+    #: leases at once, none of them counts yet, and the messages are retried one at a time.
     count_all_deliveries: bool = False
-    #: `backoff` also delays a message whose lease has expired. Needs feature level 9.
+    #: Applies `backoff` after an expired lease too. Requires feature level 9.
     backoff_on_expiry: bool = False
-    #: A change of `ttl` also applies to the messages that wait, and they expire even while nobody consumes.
+    #: Applies a change of `ttl` to waiting messages too, and expires messages even while there is no
+    #: consumer.
     ttl_retroactive: bool = False
-    #: Ordering keys are delivered, and order nothing. Cannot be changed after the subscription was created.
+    #: Delivers ordering keys with their messages, but does not enforce their order. Cannot be changed after
+    #: creation.
     ignore_groups: bool = False
-    #: The queue or topic to which every message goes when it is due. Messages wait while nothing has that
-    #: name.
+    #: The queue or topic to which every message is forwarded when it is due. Messages wait while the target
+    #: does not exist.
     forward_to: Optional[str] = None
-    #: With `dead_letter`: a message without an ordering key goes there.
+    #: Dead-letters messages that have no ordering key, if `dead_letter` is set.
     requires_group: bool = False
-    #: Dead letters go to whatever has the name `dead_letter`, and attempts have no limit while nothing has
-    #: it. Messages become dead letters while nothing takes them under the name `forward_to`.
+    #: Resolves `dead_letter` and `forward_to` by name. While the dead-letter target does not exist, delivery
+    #: attempts are unlimited. While no target accepts messages under the name `forward_to`, they are
+    #: dead-lettered.
     targets_by_name: bool = False
-    #: Messages wait instead of going to `forward_to`.
+    #: Pauses forwarding: messages wait instead of going to `forward_to`.
     forward_paused: bool = False
 
     def to_wire(self) -> pb.SubscriptionSettings:
-        """The protobuf form, which has no pattern and filter: requests carry these separately."""
+        """Converts the settings to protobuf. Requests carry the pattern and filter separately."""
         return pb.SubscriptionSettings(
             lease_ms=millis(self.lease),
             strict=self.strict,
@@ -380,7 +397,7 @@ class SubscriptionSettings:
 
     @classmethod
     def from_wire(cls, settings: pb.SubscriptionSettings, pattern: str = "", filter: str = "") -> SubscriptionSettings:
-        """From the protobuf form, and the conditions that come beside it."""
+        """Creates the settings from their protobuf message and the separate pattern and filter."""
         return cls(
             pattern=pattern,
             filter=filter,
@@ -415,75 +432,75 @@ class SubscriptionSettings:
 class Policy:
     """Settings for all queues of a namespace whose names match a pattern.
 
-    Each setting of a queue comes from the queue itself, else from the matching policy with the highest
-    precedence that has it, else from the defaults.
+    Each setting of a queue comes from the queue itself, or else from the matching policy with the highest
+    precedence that sets it, or else from the defaults.
     """
 
-    #: Name of the policy, unique within the namespace.
+    #: The name of the policy, unique within the namespace.
     name: str
-    #: Pattern for names of queues, such as ``orders.*``: ``*`` for one word between dots, ``#`` for any
+    #: The pattern for queue names, such as ``orders.*``: ``*`` matches one dot-separated word, and ``#`` any
     #: number of words.
     pattern: str
-    #: The settings. The policy does not have those that are `None` or off.
+    #: The settings to apply. Fields that are `None` or `False` are not set by the policy.
     settings: QueueSettings
-    #: The policy with the higher precedence wins; among equals the first by name.
+    #: Resolves conflicts between policies: the higher precedence wins, and among equals the first by name.
     precedence: int = 0
 
     def to_wire(self) -> pb.Policy:
-        """The protobuf form."""
+        """Converts this value to its protobuf message."""
         settings = self.settings.to_wire()
         return pb.Policy(name=self.name, pattern=self.pattern, precedence=self.precedence, settings=settings)
 
     @classmethod
     def from_wire(cls, policy: pb.Policy) -> Policy:
-        """From the protobuf form."""
+        """Creates an instance from its protobuf message."""
         return cls(policy.name, policy.pattern, QueueSettings.from_wire(policy.settings), policy.precedence)
 
 
 @dataclass(frozen=True)
 class AppliedPolicy:
-    """The settings that a queue takes from a policy."""
+    """The settings that a queue inherits from a policy."""
 
-    #: Name of the policy.
+    #: The name of the policy.
     name: str
-    #: Precedence of the policy.
+    #: The precedence of the policy.
     precedence: int
-    #: The settings that the queue takes from it.
+    #: The settings that the queue inherits from this policy.
     settings: QueueSettings
 
 
 @dataclass(frozen=True)
 class Queue:
-    """A queue as the catalog describes it."""
+    """The definition of a queue, as stored in the catalog."""
 
-    #: Namespace of the queue.
+    #: The namespace of the queue.
     namespace: str
-    #: Name of the queue.
+    #: The name of the queue.
     name: str
-    #: Unique id. A queue that is created later under the same name has another one.
+    #: The unique id. A queue that is recreated under the same name gets a new one.
     uid: int
     #: Shard that holds the queue.
     shard: int
-    #: Rises with each change of settings or annotations.
+    #: Increases with each change of settings or annotations.
     version: int
-    #: Settings of the queue.
+    #: The settings of the queue.
     settings: QueueSettings
     #: When the queue was created, by the cluster's clock.
     created: datetime
     #: ``creating``, ``live`` or ``deleting``.
     state: str
-    #: Policies that the queue takes settings from, highest precedence first.
+    #: The policies from which the queue inherits settings, highest precedence first.
     policies: Tuple[AppliedPolicy, ...] = ()
-    #: What programs keep with it. Phalanx does not read it.
+    #: Application-defined metadata, which Phalanx stores but does not interpret.
     annotations: Mapping[str, bytes] = field(default_factory=dict, hash=False)
-    #: When an update last changed it, or when it was created, by the cluster's clock.
+    #: The time of the last update, or of the creation if there was none, by the cluster's clock.
     updated: datetime = time_of(0)
-    #: The queue with which this one is deleted; empty: none.
+    #: The queue whose deletion also deletes this queue. Empty if there is none.
     owner: str = ""
 
     @classmethod
     def from_wire(cls, queue: pb.Queue) -> Queue:
-        """From the protobuf form."""
+        """Creates an instance from its protobuf message."""
         return cls(
             namespace=queue.namespace,
             name=queue.name,
@@ -506,13 +523,13 @@ class Queue:
 class DeletedMessages:
     """The result of ``delete_messages``. Messages in neither list did not exist."""
 
-    #: Sequences of the deleted messages.
+    #: The sequences of the deleted messages.
     removed: Tuple[int, ...]
     #: Sequences of messages that are in flight, and were therefore not deleted.
     leased: Tuple[int, ...]
 
 
-#: A state that messages are selected by.
+#: A message state that a :class:`Selection` can match.
 MessageState = Literal["ready", "delayed", "leased", "parked"]
 
 
@@ -520,27 +537,29 @@ MessageState = Literal["ready", "delayed", "leased", "parked"]
 class Selection:
     """Selects messages that meet all conditions. The default selects every message."""
 
-    #: Messages with these sequences, at most 1,000; empty: any.
+    #: Matches messages with these sequences, at most 1,000. Empty matches any.
     sequences: Tuple[int, ...] = ()
-    #: Messages with this ordering key; empty: any.
+    #: Matches messages with this ordering key. Empty matches any.
     group: bytes = b""
-    #: Messages whose headers match this expression, such as ``region = 'eu' and amount >= 10.5``; empty: any.
+    #: Matches messages by an expression over headers, such as ``region = 'eu' and amount >= 10.5``. Empty
+    #: matches any.
     filter: str = ""
-    #: Messages whose bodies have this prefix.
+    #: Matches messages whose body starts with these bytes.
     body_prefix: bytes = b""
-    #: Only parked messages.
+    #: Matches only parked messages.
     parked: bool = False
-    #: Messages whose bodies contain these bytes. ``run_on_selection`` needs feature level 6 for it.
+    #: Matches messages whose body contains these bytes. ``run_on_selection`` needs feature level 6 for it.
     body_contains: bytes = b""
-    #: Messages in this state. ``run_on_selection`` needs feature level 6 for another one than parked.
+    #: Matches messages in this state. ``run_on_selection`` needs feature level 6 for any state except
+    #: ``parked``.
     state: Optional[MessageState] = None
 
     def normalized(self) -> Selection:
-        """Asks for parked messages in the way that all nodes know."""
+        """Expresses the state ``parked`` with the `parked` flag, which older nodes support too."""
         return replace(self, parked=True, state=None) if self.state == "parked" else self
 
     def to_wire(self) -> pb.Selection:
-        """The conditions that have no field of their own in requests: all but `group` and `parked`."""
+        """Converts all conditions except `group` and `parked`, which requests carry in separate fields."""
         return pb.Selection(
             sequences=self.sequences,
             filter=self.filter,
@@ -558,12 +577,12 @@ class SelectionProgress:
     looked_at: int = 0
     #: Messages that matched the selection.
     chosen: int = 0
-    #: Messages that the action was applied to. If a reply was lost, its messages are missing here.
+    #: Messages that the action was applied to. Messages of a page whose response was lost are not counted.
     done: int = 0
-    #: Selected messages that are in flight, and were therefore left alone.
+    #: Selected messages that are in flight, and were therefore skipped.
     leased: int = 0
-    #: Selected messages that cannot go back, because the queue that they came from does not exist or is
-    #: unknown.
+    #: Selected messages that could not be moved back, because their source queue is unknown or does not
+    #: exist.
     homeless: int = 0
 
     def plus(self, page: pb.SiftResponse) -> SelectionProgress:
@@ -577,18 +596,18 @@ class SelectionProgress:
         )
 
 
-#: The old name of :class:`SelectionProgress`.
+#: An alias of :class:`SelectionProgress`, kept for compatibility.
 Sifted = SelectionProgress
 
 
 @dataclass(frozen=True)
 class Schedule:
-    """A message that a queue sends to itself at recurring times."""
+    """A recurring message, which is sent to a queue according to a cron expression."""
 
-    #: Name of the schedule, unique within the queue.
+    #: The name of the schedule, unique within the queue.
     name: str
-    #: Cron expression: minute, hour, day, month and weekday, such as ``30 9 * * MON-FRI``. With six fields
-    #: the first one is the second.
+    #: Cron expression: minute, hour, day, month and weekday, such as ``30 9 * * MON-FRI``. An optional sixth
+    #: field, placed first, gives the seconds.
     cron: str
     #: The message, at most 64 KiB. Its deduplication id is ignored.
     message: MessageLike
@@ -596,30 +615,31 @@ class Schedule:
     time_zone: str = "UTC"
 
     def to_wire(self) -> pb.Schedule:
-        """The protobuf form."""
+        """Converts this value to its protobuf message."""
         return pb.Schedule(name=self.name, cron=self.cron, time_zone=self.time_zone, message=to_wire(self.message))
 
 
 @dataclass(frozen=True)
 class ScheduleInfo:
-    """A schedule and its progress."""
+    """A schedule and its status."""
 
     #: The schedule.
     schedule: Schedule
     #: Whether the schedule is paused.
     paused: bool
-    #: When it will fire next; `None` if it is paused, never fires again, or the time is still being computed.
+    #: The next firing time. `None` if the schedule is paused or will never fire again, or if the time is
+    #: still being computed.
     next: Optional[datetime]
-    #: When it last fired.
+    #: The last firing time, if any.
     last: Optional[datetime]
-    #: Messages that it has sent since it was created.
+    #: The number of messages sent since the schedule was created.
     fired_total: int
-    #: Messages that it could not send because the queue was full.
+    #: The number of firings that were skipped because the queue was full.
     skipped_total: int
 
     @classmethod
     def from_wire(cls, one: pb.Schedule) -> ScheduleInfo:
-        """From the protobuf form."""
+        """Creates an instance from its protobuf message."""
         return cls(
             schedule=Schedule(one.name, one.cron, from_wire(one.message), one.time_zone),
             paused=one.paused,
@@ -634,36 +654,36 @@ class ScheduleInfo:
 class ConsumerInfo:
     """A consumer of a queue.
 
-    `user`, `address`, `since` and `acked_total` describe its stream to the present leader, and begin anew when
-    it connects again. They are empty for a consumer without a stream.
+    `user`, `address`, `since` and `acked_total` describe the consumer's stream to the current leader, and are
+    reset when it reconnects. They are empty for a consumer without a stream.
     """
 
-    #: Id of the consumer, 16 bytes.
+    #: The id of the consumer, 16 bytes.
     consumer_id: bytes
-    #: Name of the consumer, for people.
+    #: The display name of the consumer.
     name: str
     #: Whether the consumer is connected.
     attached: bool
     #: Messages that the consumer has in flight.
     in_hand: int
-    #: Most messages that it may have in flight.
+    #: The maximum number of messages that the consumer may have in flight.
     window_messages: int
-    #: Priority on a queue with a single active consumer: the highest is active.
+    #: The consumer's priority. On a queue with a single active consumer, the highest is active.
     priority: int = 0
-    #: Whether the consumer waits for another one, which is active.
+    #: Whether the consumer is waiting while another consumer is active.
     stands_by: bool = False
-    #: Who opened the stream, such as ``user:ann``; empty without access control.
+    #: The user who opened the stream, such as ``user:ann``. Empty if access control is disabled.
     user: str = ""
-    #: Where the stream comes from, such as ``10.0.4.17:51234``; empty for a gateway in a node.
+    #: The remote address of the stream, such as ``10.0.4.17:51234``. Empty for a gateway that runs in a node.
     address: str = ""
     #: When the consumer attached, by the cluster's clock.
     since: Optional[datetime] = None
-    #: Messages that it has acknowledged since then.
+    #: The number of messages acknowledged since the consumer attached.
     acked_total: int = 0
 
     @classmethod
     def from_wire(cls, one: pb.ConsumerInfo) -> ConsumerInfo:
-        """From the protobuf form."""
+        """Creates an instance from its protobuf message."""
         return cls(
             consumer_id=one.consumer_id,
             name=one.name,
@@ -683,26 +703,26 @@ class ConsumerInfo:
 class PartInfo:
     """One part of a partitioned queue."""
 
-    #: Its name, such as ``orders~3of8``.
+    #: The name of the part, such as ``orders~3of8``.
     name: str
-    #: Its uid.
+    #: The unique id of the part.
     uid: int
-    #: The shard that holds its messages.
+    #: The shard that stores the part's messages.
     shard: int
     #: The node that leads that shard.
     leader_node: int
-    #: Messages that wait.
+    #: Messages waiting for a consumer.
     ready: int
     #: Messages in flight.
     leased: int
-    #: Messages that it has got, ever.
+    #: The number of messages sent to the part since it was created.
     sent_total: int
-    #: The sequence of its next message.
+    #: The sequence that the part's next message will get.
     next_sequence: int
 
     @classmethod
     def from_wire(cls, part: pb.PartInfo) -> PartInfo:
-        """From the protobuf form."""
+        """Creates an instance from its protobuf message."""
         return cls(
             name=part.name,
             uid=part.uid,
@@ -721,17 +741,17 @@ class QueueInfo:
 
     #: The queue.
     queue: Queue
-    #: Messages that wait for a consumer, including delayed ones.
+    #: Messages waiting for a consumer, including delayed ones.
     ready: int
     #: Messages in flight.
     leased: int
     #: Delayed messages. Also counted in `ready`.
     delayed: int
-    #: Payload bytes of the messages.
+    #: The total size of the messages in bytes, including headers.
     bytes: int
     #: Ordering groups that have messages.
     groups: int
-    #: Age of the oldest message, seconds; `None` when the queue is empty.
+    #: The age of the oldest message, in seconds; `None` when the queue is empty.
     oldest_age: Optional[float]
     #: Sequence that the next message will get.
     next_sequence: int
@@ -749,8 +769,8 @@ class QueueInfo:
     consumers: Tuple[ConsumerInfo, ...]
     #: The node that leads the queue's shard.
     leader_node: int
-    #: For a subscription that was moved back: older messages that were not compared with its pattern and
-    #: filter yet.
+    #: For a subscription after a backward seek: older messages that have not been matched against its pattern
+    #: and filter yet.
     unseen: int
     #: For a subscription: name and sequence of its marks.
     marks: Tuple[Tuple[str, int], ...]
@@ -762,21 +782,22 @@ class QueueInfo:
     leaving: int
     #: Messages that went to the dead-letter target since the queue was created.
     dead_lettered_total: int
-    #: Each priority of which a message could be delivered now, highest first, and the time since the next
-    #: message of that priority was sent, seconds.
+    #: For each priority that has a deliverable message, highest first: the priority, and the age of its next
+    #: message in seconds.
     priorities: Tuple[Tuple[int, float], ...]
     #: Messages that were dropped because the queue was full, since it was created.
     dropped_total: int
-    #: While no consumer is attached: the one whose stream ended last, if that was at the present leader.
+    #: The consumer that disconnected last. Set only while no consumer is attached, and only if it was
+    #: connected to the current leader.
     last_consumer: Optional[ConsumerInfo] = None
-    #: When that stream ended, by the cluster's clock.
+    #: When `last_consumer` disconnected, by the cluster's clock.
     last_consumer_left: Optional[datetime] = None
-    #: Of a partitioned queue. The counts above are their sums.
+    #: The parts of a partitioned queue. The other counts are sums over all parts.
     parts: Tuple[PartInfo, ...] = ()
 
     @classmethod
     def from_wire(cls, info: pb.QueueInfo) -> QueueInfo:
-        """From the protobuf form."""
+        """Creates an instance from its protobuf message."""
         return cls(
             queue=Queue.from_wire(info.queue),
             ready=info.ready,
@@ -809,9 +830,9 @@ class QueueInfo:
 
 @dataclass(frozen=True)
 class NodeStatus:
-    """A node, as another node sees it."""
+    """The status of a node, as seen by the responding node."""
 
-    #: Id of the node.
+    #: The id of the node.
     node: int
     #: Address for clients.
     client_address: str
@@ -819,19 +840,19 @@ class NodeStatus:
     peer_address: str
     #: Failure domain of the node.
     zone: str
-    #: Whether the answering node can reach it.
+    #: Whether the responding node can reach this node.
     reachable: bool
-    #: Since when the answering node has not reached it.
+    #: When this node became unreachable from the responding node, if it is unreachable.
     silent_since: Optional[datetime] = None
-    #: About when its replicas are created on other nodes if it stays silent. `None`: it is not silent, the
-    #: repair is switched off, or no node can take any of them.
+    #: The approximate time at which this node's replicas will be recreated elsewhere if it stays unreachable.
+    #: `None` if the node is reachable, automatic repair is disabled, or no node can take any of the replicas.
     repair_at: Optional[datetime] = None
-    #: The machine that it runs on; empty: not known.
+    #: The machine that the node runs on. Empty if unknown.
     machine: str = ""
 
     @classmethod
     def from_wire(cls, node: pb.NodeStatus) -> NodeStatus:
-        """From the protobuf form."""
+        """Creates an instance from its protobuf message."""
         silent_since, repair_at = (time_of(ms) if ms else None for ms in (node.silent_since_ms, node.repair_at_ms))
         return cls(
             node.node,
@@ -847,32 +868,34 @@ class NodeStatus:
 
 @dataclass(frozen=True)
 class NodeResources:
-    """What a node uses of its machine, and how fast it has been of late."""
+    """The resource usage and recent latencies of a node."""
 
-    #: Free on the file system of its data directory; `None`: not known.
+    #: The free space on the file system of the data directory, or `None` if unknown.
     disk_free_bytes: Optional[int]
-    #: Size of that file system; `None`: not known.
+    #: The size of the file system of the data directory, or `None` if unknown.
     disk_bytes: Optional[int]
-    #: Whether it refuses messages for want of disk space.
+    #: Whether the node rejects messages because it is low on disk space.
     is_disk_nearly_full: bool
-    #: Segments of its log that hold something needed.
+    #: The size of the log segments that are still needed.
     log_bytes: int
-    #: Disk space that its log may use.
+    #: The maximum disk space that the log may use.
     log_bytes_max: int
-    #: Resident memory of its process; 0: not known.
+    #: The resident memory of the node's process, or 0 if unknown.
     memory_bytes: int
-    #: Open connections of clients.
+    #: The number of open client connections.
     connections: int
-    #: 99th percentile of the commits that it led in about the last minute, seconds; `None`: there were none.
+    #: The 99th percentile latency, in seconds, of the commits that the node led in about the last minute.
+    #: `None` if there were none.
     commit_p99: Optional[float]
-    #: The same for writes to its log, each with its fsync.
+    #: The 99th percentile latency, in µs, of log writes including fsync in about the last minute. 0 if there
+    #: were none.
     fsync_p99: Optional[float]
-    #: When it started.
+    #: When the node started.
     started: datetime
 
     @classmethod
     def from_wire(cls, resources: pb.NodeResources) -> NodeResources:
-        """From the protobuf form."""
+        """Creates an instance from its protobuf message."""
         return cls(
             disk_free_bytes=resources.disk_free_bytes if resources.disk_bytes else None,
             disk_bytes=resources.disk_bytes or None,
@@ -891,7 +914,7 @@ class NodeResources:
 class GroupStatus:
     """A Raft group, as one node sees it."""
 
-    #: Id of the Raft group; 0: the catalog.
+    #: The id of the Raft group. Group 0 is the catalog.
     group: int
     #: The leader; `None` if unknown.
     leader_node: Optional[int]
@@ -899,25 +922,25 @@ class GroupStatus:
     term: int
     #: Nodes with a voting replica.
     voter_nodes: Tuple[int, ...]
-    #: Index of the last entry that the answering node's replica has applied.
+    #: The index of the last entry that the responding node's replica has applied.
     applied_index: int
-    #: Index of the last entry in the answering node's replica.
+    #: The index of the last entry in the responding node's replica.
     last_index: int
-    #: State digest of the answering node's replica at `applied_index`.
+    #: State digest of the responding node's replica at `applied_index`.
     digest: int
-    #: ``healthy``, or the problem.
+    #: ``healthy``, or a description of the problem.
     state: str
 
 
 @dataclass(frozen=True)
 class CriticalDomain:
-    """A zone or a machine without which groups of three or more voters have no quorum."""
+    """A zone or machine whose loss would cost Raft groups with three or more voters their quorum."""
 
     #: ``zone`` or ``machine``.
     kind: str
-    #: Its name.
+    #: The name of the topic.
     name: str
-    #: The groups; 0 is the catalog.
+    #: The Raft groups that would lose their quorum. Group 0 is the catalog.
     groups: Tuple[int, ...]
 
 
@@ -925,26 +948,26 @@ class CriticalDomain:
 class ClusterStatus:
     """The cluster as one node sees it."""
 
-    #: Id of the cluster, 16 bytes; empty while the node knows none.
+    #: The id of the cluster, 16 bytes; empty while the node knows none.
     cluster_id: bytes
-    #: The node that answered.
+    #: The id of the responding node.
     node: int
-    #: Version of that node.
+    #: The version of the responding node.
     version: str
     #: All nodes.
     nodes: Tuple[NodeStatus, ...]
-    #: The catalog (0) and all shards of which that node has a replica.
+    #: The catalog (0) and all shards of which the responding node has a replica.
     groups: Tuple[GroupStatus, ...]
-    #: What that node uses of its machine; `None`: it runs an older version.
+    #: The resource usage of the responding node. `None` if its version does not report it.
     resources: Optional[NodeResources] = None
     #: Zones and machines whose loss would stop groups.
     critical_domains: Tuple[CriticalDomain, ...] = ()
-    #: The idle groups whose replicas on that node sleep.
+    #: The idle Raft groups whose replicas on the responding node are sleeping.
     sleeping_groups: Tuple[int, ...] = ()
 
     @classmethod
     def from_wire(cls, status: pb.StatusResponse) -> ClusterStatus:
-        """From the protobuf form."""
+        """Creates an instance from its protobuf message."""
         nodes = tuple(map(NodeStatus.from_wire, status.nodes))
         groups = tuple(
             GroupStatus(
@@ -976,6 +999,6 @@ class Topology:
 
     @classmethod
     def from_wire(cls, topology: pb.TopologyResponse) -> Topology:
-        """From the protobuf form."""
+        """Creates an instance from its protobuf message."""
         nodes = tuple((node.node, node.client_address) for node in topology.nodes)
         return cls(nodes, topology.leader_node or None)

@@ -1,4 +1,4 @@
-"""Annotations: what programs keep with a queue, topic, subscription or binding, and their protobuf forms."""
+"""Annotations: application-defined metadata of a queue, topic, subscription or binding."""
 
 from __future__ import annotations
 
@@ -6,12 +6,12 @@ from typing import Dict, Mapping, Optional, Union
 
 from phalanx.v1 import admin_pb2 as pb
 
-#: Annotations as a program gives them. Text is stored as UTF-8.
+#: Annotations as passed by the application. Strings are stored as UTF-8.
 AnnotationsLike = Mapping[str, Union[str, bytes]]
 
 
 def annotations_to_wire(annotations: Optional[AnnotationsLike]) -> Optional[pb.Annotations]:
-    """The protobuf form. `None` stays `None`: an update then leaves the annotations as they are."""
+    """Converts annotations to protobuf. `None` stays `None`, which makes an update leave them unchanged."""
     if annotations is None:
         return None
     encoded = {key: value.encode() if isinstance(value, str) else value for key, value in annotations.items()}
@@ -19,5 +19,5 @@ def annotations_to_wire(annotations: Optional[AnnotationsLike]) -> Optional[pb.A
 
 
 def annotations_from_wire(annotations: pb.Annotations) -> Dict[str, bytes]:
-    """From the protobuf form."""
+    """Creates an instance from its protobuf message."""
     return dict(annotations.entries)

@@ -1,4 +1,4 @@
-"""The types of the administration API for bindings, and their protobuf forms."""
+"""The types of the administration API for bindings, and their conversions to and from protobuf."""
 
 from __future__ import annotations
 
@@ -15,45 +15,47 @@ from phalanx.v1 import admin_pb2 as pb
 class Conditions:
     """Which messages of a topic a binding forwards. Default: all."""
 
-    #: Pattern for routing keys: words between dots, ``*`` for one word, ``#`` for any number. Empty: any key.
+    #: The routing key pattern: dot-separated words, where ``*`` matches one word and ``#`` any number of
+    #: words. Empty matches any key.
     pattern: str = ""
-    #: Expression over headers, such as ``region = 'eu' and amount >= 10.5``. Empty: any message.
+    #: A filter expression over headers, such as ``region = 'eu' and amount >= 10.5``. Empty matches any
+    #: message.
     filter: str = ""
 
 
 @dataclass(frozen=True)
 class Binding:
-    """A binding as the catalog describes it."""
+    """The definition of a binding, as stored in the catalog."""
 
-    #: Namespace of the binding.
+    #: The namespace of the binding.
     namespace: str
-    #: Topic that it reads from.
+    #: The source topic.
     topic: str
-    #: Name of the binding. Subscriptions and bindings of a topic have different names.
+    #: The name of the binding, unique among the topic's subscriptions and bindings.
     name: str
-    #: Queue or topic that it forwards to.
+    #: The target queue or topic.
     target: str
-    #: Unique id. A binding that is created later under the same name has another one.
+    #: The unique id. A binding that is recreated under the same name gets a new one.
     uid: int
     #: Shard that holds the binding: that of its topic.
     shard: int
-    #: Rises with each change of conditions or annotations.
+    #: Increases with each change of conditions or annotations.
     version: int
-    #: Which messages it forwards.
+    #: The conditions that select the messages to forward.
     conditions: Conditions
     #: When the binding was created, by the cluster's clock.
     created: datetime
     #: ``creating``, ``live``, ``deleting``, or ``target-deleted``. The last one comes only from
     #: ``list_bindings`` and ``binding_info``.
     state: str
-    #: What programs keep with it. Phalanx does not read it.
+    #: Application-defined metadata, which Phalanx stores but does not interpret.
     annotations: Mapping[str, bytes] = field(default_factory=dict, hash=False)
-    #: When an update last changed it, or when it was created, by the cluster's clock.
+    #: The time of the last update, or of the creation if there was none, by the cluster's clock.
     updated: datetime = time_of(0)
 
     @classmethod
     def from_wire(cls, one: pb.Binding) -> Binding:
-        """From the protobuf form."""
+        """Creates an instance from its protobuf message."""
         return cls(
             one.namespace,
             one.topic,
@@ -76,22 +78,22 @@ class BindingInfo:
 
     #: The binding.
     binding: Binding
-    #: Messages that it has not forwarded yet. They count towards the topic's limits.
+    #: Messages that have not been forwarded yet. They count towards the topic's limits.
     waiting: int
     #: Payload bytes of these messages.
     waiting_bytes: int
-    #: Age of the oldest of these messages, seconds; `None` when there is none.
+    #: The age of the oldest of these messages, in seconds; `None` when there is none.
     oldest_age: Optional[float]
-    #: Messages that it has forwarded since it was created.
+    #: Messages forwarded since the binding was created.
     carried_total: int
-    #: Older messages that were not compared with its conditions yet.
+    #: Older messages that have not been matched against the conditions yet.
     unseen: int
     #: Whether the target was deleted. The backlog then stays until the binding is deleted.
     target_gone: bool
 
     @classmethod
     def from_wire(cls, info: pb.BindingInfo) -> BindingInfo:
-        """From the protobuf form."""
+        """Creates an instance from its protobuf message."""
         return cls(
             Binding.from_wire(info.binding),
             info.waiting,

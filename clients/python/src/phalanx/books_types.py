@@ -1,4 +1,4 @@
-"""The books: where the messages of queues, topics and subscriptions went."""
+"""The books: counters that account for every message of a queue, topic or subscription."""
 
 from __future__ import annotations
 
@@ -19,66 +19,68 @@ _REASON_NAMES: Dict[int, str] = {
 
 @dataclass(frozen=True)
 class EndCount:
-    """The messages that ended for one reason. Those that were settled have only a count."""
+    """Statistics of the messages that ended for one reason. Settled messages have only a `count`."""
 
-    #: How many have ended.
+    #: The number of messages that ended for this reason.
     count: int
-    #: When the last one ended.
+    #: When the most recent of these messages ended.
     last_at: Optional[datetime]
-    #: How many ended in the last 5 to 10 minutes.
+    #: The number that ended in the last 5 to 10 minutes.
     recent: int
-    #: The average over that time.
+    #: The average rate over the period of `recent`.
     per_second: float
 
     @classmethod
     def from_wire(cls, end: pb.EndCount) -> EndCount:
-        """Converts a count of the API."""
+        """Creates an instance from its protobuf message."""
         return cls(end.count, time_of(end.last_ms) if end.last_ms else None, end.recent, end.per_second)
 
 
 @dataclass(frozen=True)
 class Books:
-    """Where messages went: ``accepted == settled + here + unread``. A topic counts records."""
+    """Accounts for every accepted message: ``accepted == settled + here + unread``. Topics count records."""
 
-    #: The name of the queue, topic or subscription. It is empty in a sum.
+    #: The name of the queue, topic or subscription. Empty in totals.
     name: str
-    #: Its uid, which tells it from earlier ones with that name.
+    #: The unique id, which distinguishes the object from earlier ones with the same name.
     uid: int
     #: Whether these are the books of a topic.
     is_topic: bool
-    #: Messages that it has taken.
+    #: Messages that were accepted.
     accepted: int
     #: Messages that were acknowledged or passed on.
     settled: int
-    #: Messages that it still has, in any state.
+    #: Messages that are still stored, in any state.
     here: int
     #: Messages that ended unread.
     unread: int
     #: The part of `unread` that neither its sender nor its subscriber had withdrawn.
     discarded: int
-    #: `settled` and `unread` by reason, such as ``"expired"``. A reason that is newer than this client has its number.
+    #: `settled` and `unread` by reason, such as ``"expired"``. A reason that is newer than this client is
+    #: keyed by its number.
     ends: Dict[str, EndCount]
-    #: Messages that ended before this time without an ack are in no count. None: the books are complete.
+    #: Messages that ended before this time without an ack are not counted. `None` if the books are complete.
     since: Optional[datetime]
-    #: When it was deleted.
+    #: When the object was deleted, or `None` if it exists.
     deleted_at: Optional[datetime]
-    #: What a consumer group has missed may be counted too high, and what has aged out too low by as much.
+    #: Whether the count of records that a consumer group missed may be too high, and the count of aged-out
+    #: records too low by the same amount.
     is_upper_bound: bool
 
     def count(self, reason: str) -> int:
-        """How many messages have ended for this reason.
+        """Returns the number of messages that ended for this reason.
 
-        :raises ValueError: the reason is not known.
+        :raises ValueError: the reason is unknown.
         """
         if reason in self.ends:
             return self.ends[reason].count
         if reason not in _REASON_NAMES.values():
-            raise ValueError(f"{reason!r} is not a reason for which messages end")
+            raise ValueError(f"{reason!r} is not a known end reason")
         return 0
 
     @classmethod
     def from_wire(cls, books: pb.Books) -> Books:
-        """Converts books of the API."""
+        """Creates an instance from its protobuf message."""
         return cls(
             name=books.name,
             uid=books.uid,
@@ -99,17 +101,17 @@ class Books:
 class BooksPage:
     """The books of a namespace."""
 
-    #: The books by their recent discards, then by all their discards, the most first.
+    #: The books, in descending order of recent discards and then of total discards.
     books: List[Books]
-    #: How many books match, whatever the limit.
+    #: The number of matching books, regardless of the limit.
     matching: int
     #: The sum of all books that match. A message counts in each object that has accepted it.
     totals: Books
-    #: Shards whose leader did not answer in time. Their queues are in no row and in no total.
+    #: Shards whose leader did not respond in time. Their queues are missing from the rows and totals.
     missing_shards: List[int]
 
     @classmethod
     def from_wire(cls, page: pb.ListBooksResponse) -> BooksPage:
-        """Converts a page of the API."""
+        """Creates an instance from its protobuf message."""
         books = [Books.from_wire(row) for row in page.books]
         return cls(books, page.matching, Books.from_wire(page.totals), list(page.missing_shards))

@@ -1,4 +1,4 @@
-"""What ``receive_as`` and ``settle_as`` take and return: deliveries without a handle."""
+"""Arguments and results of ``receive_as`` and ``settle_as``."""
 
 from __future__ import annotations
 
@@ -18,17 +18,18 @@ from phalanx.v1 import messages_pb2 as pb
 
 @dataclass(frozen=True)
 class ReceivedMessage:
-    """A message and what is known of its delivery."""
+    """A message with the metadata of its delivery."""
 
-    #: The fencing token. It rises with every delivery of the queue, and names this one in ``settle_as``.
+    #: The fencing token, which increases with every delivery of the queue and identifies this one in
+    #: ``settle_as``.
     token: int
-    #: Position of the message in its queue.
+    #: The position of the message in its queue.
     sequence: int
     #: Number of this delivery attempt, from 1.
     attempt: int
     #: When the message was sent, by the cluster's clock.
     enqueued: datetime
-    #: How long the lease lasts from the arrival of this message, seconds.
+    #: The remaining lease at the time the message arrived, in seconds.
     lease_left: float
     #: Why the previous attempt ended; `None` for a first delivery.
     redelivery: Optional[ReturnReason]
@@ -36,12 +37,12 @@ class ReceivedMessage:
     message: Message
     #: The state that a consumer stored with the message's ordering group; empty if there is none.
     group_state: bytes = b""
-    #: Messages that were still ready after the receive that brought this one, without delayed ones.
+    #: Messages that were still ready after the receive that returned this message, excluding delayed ones.
     ready_count: int = 0
 
     @classmethod
     def from_wire(cls, delivery: pb.Delivery, ready_count: int = 0) -> ReceivedMessage:
-        """From the protobuf form."""
+        """Creates an instance from its protobuf message."""
         return cls(
             token=delivery.token,
             sequence=delivery.sequence,
@@ -57,7 +58,7 @@ class ReceivedMessage:
 
 @dataclass(frozen=True)
 class SettleItem:
-    """One delivery and what happens to it. Create it with one of the methods below."""
+    """A settlement of one delivery, for ``settle_as``. Create it with a method such as :meth:`ack`."""
 
     #: The token of the delivery.
     token: int
@@ -71,7 +72,7 @@ class SettleItem:
 
     @classmethod
     def late_ack(cls, token: int, sequence: int, attempt: int) -> SettleItem:
-        """Like :meth:`ack`, and if the lease has ended or was given back, still removes the message.
+        """Like :meth:`ack`, but removes the message even if the lease has ended or was released.
 
         The message stays if it is in flight again, or has had a later attempt. The outcome is ``ACKED`` if it
         is not in the queue any more, whatever removed it.
@@ -80,23 +81,24 @@ class SettleItem:
 
     @classmethod
     def nack(cls, token: int, delay: Optional[float] = None) -> SettleItem:
-        """Returns the message to its position, to be delivered again after `delay` seconds, at most 12 h.
+        """Returns the message to its position, to be redelivered after `delay` seconds, at most 12 h.
 
-        `None`: after the queue's back-off, if it has one.
+        With `None` or 0 the queue's back-off applies, if it has one.
         """
         return cls(token, Action(pb.SETTLE_ACTION_NACK, delay_ms=millis(delay)))
 
     @classmethod
     def late_nack(cls, token: int, sequence: int, attempt: int, delay: Optional[float] = None) -> SettleItem:
-        """Like :meth:`nack`, and if the lease has ended, still makes the message wait for `delay` seconds.
+        """Like :meth:`nack`, but delays the message by `delay` seconds even if the lease has ended.
 
-        Nothing changes if it is in flight again, parked, or has had a later attempt. Needs feature level 9.
+        Nothing changes if it is in flight again, parked, or has had a later attempt. Requires feature level
+        9.
         """
         return cls(token, Action(pb.SETTLE_ACTION_NACK, delay_ms=millis(delay), late=(sequence, attempt)))
 
     @classmethod
     def reject(cls, token: int, cause: str = "", headers: RejectHeaders = None) -> SettleItem:
-        """Rejects the message for good: it goes to the dead-letter target, or is dropped if there is none.
+        """Rejects the message permanently: it goes to the dead-letter target, or is dropped if there is none.
 
         For `cause` and `headers` see :meth:`phalanx.Delivery.reject`.
         """
@@ -104,29 +106,31 @@ class SettleItem:
 
     @classmethod
     def extend(cls, token: int, lease: Optional[float] = None) -> SettleItem:
-        """Extends the lease to `lease` seconds from now, at most 12 h; `None`: to its original length."""
+        """Extends the lease to `lease` seconds from now (at most 12 h), or by its original duration if
+        `None`.
+        """
         return cls(token, Action(pb.SETTLE_ACTION_EXTEND, lease_ms=millis(lease)))
 
     @classmethod
     def release(cls, token: int) -> SettleItem:
-        """Returns the message at once, without counting the delivery as an attempt."""
+        """Returns the message immediately, without counting the delivery as an attempt."""
         return cls(token, RELEASE)
 
     @classmethod
     def defer(cls, token: int) -> SettleItem:
-        """Parks the message until somebody receives it by its sequence."""
+        """Parks the message until it is received by its sequence."""
         return cls(token, DEFER)
 
     def with_headers(self, changes: Mapping[str, Union[bytes, str, None]]) -> SettleItem:
-        """The same nack, release, defer or reject, which also changes headers; `None` removes one.
+        """Returns a copy of this nack, release, defer or reject that also changes headers.
 
-        Later deliveries, peeks and the dead letter have the changes: at most 256 KiB for one
-        message. Needs feature level 9.
+        A value of `None` removes a header. The changes are visible in later deliveries, peeks and the dead
+        letter, and are limited to 256 KiB per message. Requires feature level 9.
         """
         return replace(self, _header_changes=self._header_changes + tuple(changes.items()))
 
     def to_wire(self) -> pb.SettleItem:
-        """The protobuf form."""
+        """Converts this value to its protobuf message."""
         item = self._action.to_wire()
         item.tokens.add(first=self.token, last=self.token)
         for name, value in dict(self._header_changes).items():
@@ -138,7 +142,7 @@ class SettleItem:
 
 
 class SettleOutcome(enum.Enum):
-    """What became of a delivery. If it had been settled before, this is the first result."""
+    """The outcome of settling a delivery. For a delivery that was already settled, the original outcome."""
 
     #: The message was acknowledged.
     ACKED = 1
@@ -150,7 +154,7 @@ class SettleOutcome(enum.Enum):
     EXTENDED = 4
     #: The lease had already ended, or belongs to another consumer: nothing was changed.
     LEASE_OVER = 5
-    #: The lease had ended when the call was repeated after a lost answer. The first attempt may have settled
+    #: The lease had ended when the call was retried after a lost response. The first attempt may have settled
     #: the delivery.
     OUTCOME_UNKNOWN = 6
 
@@ -158,13 +162,13 @@ class SettleOutcome(enum.Enum):
 def outcomes_of(
     items: Sequence[SettleItem], answer: Iterable[pb.SettleOutcome], is_repeated: bool
 ) -> List[SettleOutcome]:
-    """Reads the answer to a call that settled these items. It has one result for each of them, in order."""
+    """Reads the response to a call that settled these items. It has one result for each of them, in order."""
     results = _results(answer)
     outcomes: List[SettleOutcome] = []
     for item in items:
         token, result = next(results, (0, 0))
         if token != item.token:
-            raise errors.OutcomeUnknown("the answer is about other deliveries")
+            raise errors.OutcomeUnknown("the response is for other deliveries")
         if pb.SETTLE_RESULT_ACKED <= result <= pb.SETTLE_RESULT_EXTENDED:
             outcomes.append(SettleOutcome(result))
         elif is_repeated and item._action.kind != pb.SETTLE_ACTION_EXTEND:

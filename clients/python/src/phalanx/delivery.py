@@ -1,4 +1,4 @@
-"""What the deliveries of both interfaces have in common."""
+"""Delivery code shared by the blocking and asyncio interfaces."""
 
 from __future__ import annotations
 
@@ -33,9 +33,9 @@ class SettleTarget(Protocol):
 class BaseDelivery:
     """A received message and its lease.
 
-    If it is dropped without being settled, its lease is no longer extended, and the message is delivered
-    again when the lease ends. While the application holds a delivery of a consumer, the client extends its
-    lease, up to ``max_processing``.
+    If a delivery is garbage-collected without being settled, its lease is no longer extended, and the message
+    is redelivered when the lease ends. While the application holds a delivery of a consumer, the client
+    extends its lease, up to ``max_processing``.
 
     If two workers must never process the message at the same time, watch :attr:`is_lost`, and store the
     :attr:`token` with the data that you change: a later delivery has a higher token.
@@ -44,9 +44,9 @@ class BaseDelivery:
     def __init__(self, delivery: pb.Delivery, lease: Lease, settling: SettleTarget) -> None:
         #: The message. Its body, group and header values are bytes.
         self.message: Message = from_wire(delivery.message)
-        #: The fencing token. It rises with every delivery of the queue.
+        #: The fencing token. It increases with every delivery of the queue.
         self.token: int = delivery.token
-        #: Position of the message in its queue.
+        #: The position of the message in its queue.
         self.sequence: int = delivery.sequence
         #: Number of this delivery attempt, from 1.
         self.attempt: int = delivery.attempt
@@ -70,7 +70,7 @@ class BaseDelivery:
 
     @property
     def lease_left(self) -> float:
-        """The remaining time of the lease, seconds."""
+        """The remaining time of the lease, in seconds."""
         return max(0.0, self._lease.deadline - time.monotonic())
 
     @property
@@ -89,7 +89,7 @@ class BaseDelivery:
         return self._settle_target.holder
 
     def settle_silently(self, action: Action) -> None:
-        """Settles it without reporting the result: for a transaction, which has settled it already."""
+        """Settles the delivery without reporting the result. Used after a transaction has settled it."""
         self._settle_target.settle(self._lease, action, is_awaited=False)
 
     def __repr__(self) -> str:
@@ -102,12 +102,12 @@ class BaseDelivery:
 
 
 def nack_action(delay: float) -> Action:
-    """Returns the message, to be delivered again after `delay` seconds."""
+    """Returns the message, to be redelivered after `delay` seconds."""
     return Action(pb.SETTLE_ACTION_NACK, delay_ms=max(0, round(delay * 1000)))
 
 
 def extend_action(lease: Optional[float]) -> Action:
-    """Extends the lease to `lease` seconds from now; `None`: to its original length."""
+    """Extends the lease to `lease` seconds from now, or by its original duration if `lease` is `None`."""
     return Action(pb.SETTLE_ACTION_EXTEND, lease_ms=0 if lease is None else max(1, round(lease * 1000)))
 
 
@@ -115,12 +115,15 @@ def reject_action(cause: str, headers: RejectHeaders) -> Action:
     """Rejects the message. Checks the limits here, because the server would end the consumer's stream."""
     values = {name: value.encode() if isinstance(value, str) else value for name, value in (headers or {}).items()}
     size = sum(len(name.encode()) + len(value) for name, value in values.items())
-    count_max, bytes_max = limits.REJECT_HEADERS_MAX, limits.REJECT_DETAILS_BYTES_MAX
+    count_max = limits.REJECT_HEADERS_MAX
+    bytes_max = limits.REJECT_DETAILS_BYTES_MAX
     if len(values) > count_max or size > bytes_max:
-        raise errors.Invalid(f"a reject has {len(values)} headers of {size} bytes: at most {count_max} of {bytes_max}")
+        raise errors.Invalid(
+            f"a reject has {len(values)} headers of {size} bytes: at most {count_max} headers and {bytes_max} bytes"
+        )
     for name in values:
         if not 1 <= len(name.encode()) <= limits.HEADER_NAME_BYTES_MAX or name.startswith("phalanx-"):
-            rule = f"a name has 1 to {limits.HEADER_NAME_BYTES_MAX} bytes, and does not begin with phalanx-"
+            rule = f"a name must have 1 to {limits.HEADER_NAME_BYTES_MAX} bytes, and must not begin with phalanx-"
             raise errors.Invalid(f"header {name!r} of a reject: {rule}")
     cause = cause.encode(errors="replace")[: bytes_max - size].decode(errors="ignore")
     return Action(pb.SETTLE_ACTION_REJECT, details=pb.RejectDetails(cause=cause, headers=values).SerializeToString())

@@ -1,7 +1,6 @@
-"""Errors: what happened, and what the caller may do about it.
+"""The exceptions of the client.
 
-The most important rule: what may have happened is never reported as failed. :class:`OutcomeUnknown` is a
-class of its own.
+An operation that may have taken effect is never reported as failed: it raises :class:`OutcomeUnknown`.
 """
 
 from __future__ import annotations
@@ -12,16 +11,16 @@ from typing import Optional
 class Error(Exception):
     """The base class of all errors of the client.
 
-    The client has already retried, up to the deadline of the call, whatever can be retried without risk.
+    By the time an error is raised, the client has already made all safe retries that the deadline allows.
     """
 
     #: Whether the same call can succeed later.
     retryable: bool = False
-    #: Machine-readable reason. Those of servers are listed in docs/errors.
+    #: The machine-readable reason. The server's reasons are listed in docs/errors.
     reason: str = ""
-    #: How long the server asks to wait before the next attempt, seconds.
+    #: How long the server asks to wait before the next attempt, in seconds.
     retry_after: Optional[float]
-    #: The server's message, or why there was no reply.
+    #: The server's error message, or the reason why there was no response.
     message: str
 
     def __init__(self, message: str, *, reason: str = "", retry_after: Optional[float] = None) -> None:
@@ -35,19 +34,19 @@ class Error(Exception):
         return f"{self.reason}: {self.message}" if self.reason else self.message
 
     def again(self) -> Error:
-        """A copy for another caller, without this one's traceback."""
+        """Returns a copy without the traceback, to be raised to another caller."""
         return type(self)(self.message, reason=self.reason, retry_after=self.retry_after)
 
     def unknown(self) -> Error:
-        """The same error without a claim about whether it happened."""
+        """Returns this error as an :class:`OutcomeUnknown`."""
         return self.again() if isinstance(self, OutcomeUnknown) else OutcomeUnknown(str(self))
 
 
 class OutcomeUnknown(Error):
     """The operation may have taken effect, or may still do so.
 
-    Check before you repeat it, or repeat it with the same request id. It is not `retryable`, because
-    repeating the call may do it twice, which only the caller can judge.
+    Check the result before you retry, or retry with the same request id. This error is not `retryable`,
+    because a retry may apply the operation twice, and only the caller can tell whether that is safe.
     """
 
     reason = "OUTCOME_UNKNOWN"
@@ -89,7 +88,7 @@ class DedupFull(Error):
 
 
 class BatchRefused(Error):
-    """The message shared a batch with one that was refused.
+    """The message shared a batch with one that was rejected.
 
     Nothing of the batch was appended: send it again.
     """
@@ -99,10 +98,10 @@ class BatchRefused(Error):
 
 
 class ProducerStopped(Error):
-    """An earlier message failed, at which this producer stops. This message was not sent."""
+    """The producer stopped because an earlier message failed. This message was not sent."""
 
     reason = "PRODUCER_STOPPED"
-    #: The error of that message.
+    #: The error of the first message that failed.
     first: Optional[Error]
 
     def __init__(
@@ -117,7 +116,7 @@ class ProducerStopped(Error):
         self.first = first
 
     def again(self) -> ProducerStopped:
-        """A copy for another caller, without this one's traceback."""
+        """Returns a copy without the traceback, to be raised to another caller."""
         return type(self)(self.message, reason=self.reason, retry_after=self.retry_after, first=self.first)
 
 
@@ -166,13 +165,13 @@ class Unroutable(Error):
 
 
 class VersionMismatch(Error):
-    """Someone else changed the settings or the record in the meantime. Read them again, then decide."""
+    """The settings or the record were changed concurrently. Read them again before you retry."""
 
     reason = "VERSION_MISMATCH"
 
 
 class Duplicate(Error):
-    """The server has handled this batch before, but no longer remembers the result.
+    """The server has already processed this batch, but has discarded the result.
 
     It was not appended again.
     """
@@ -181,7 +180,7 @@ class Duplicate(Error):
 
 
 class SequenceGap(Error):
-    """The server lacks an earlier batch of this producer. Nothing was appended."""
+    """The server is missing an earlier batch of this producer. Nothing was appended."""
 
     reason = "SEQUENCE_GAP"
 
@@ -193,7 +192,7 @@ class ProducerForgotten(Error):
 
 
 class LeaseOver(Error):
-    """The lease had already ended: the settle changed nothing, and the message is delivered again."""
+    """The lease had already ended: the settle changed nothing, and the message is redelivered."""
 
     reason = "LEASE_OVER"
 
@@ -231,10 +230,10 @@ class Closed(Error):
 class Other(Error):
     """An error that this version of the client does not know.
 
-    Look up `reason` to find out whether anything was done.
+    Look up `reason` in docs/errors to find out whether anything was done.
     """
 
     @property
     def retryable(self) -> bool:  # type: ignore[override]
-        """Whether the server said when to try again."""
+        """Whether the server specified a retry delay."""
         return self.retry_after is not None

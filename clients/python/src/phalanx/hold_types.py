@@ -1,4 +1,4 @@
-"""What the calls about holds return."""
+"""The result types of the methods for holds."""
 
 from __future__ import annotations
 
@@ -16,24 +16,24 @@ class GroupHold:
 
     #: The ordering key.
     group: bytes
-    #: How long the hold lasts from the arrival of this answer, seconds.
+    #: The remaining time of the hold when the response arrived, in seconds.
     lease_left: float
-    #: When it ends, by the cluster's clock.
+    #: When the hold expires, by the cluster's clock.
     deadline: datetime
     #: The group's state; empty if there is none.
     state: bytes
 
     @classmethod
     def from_wire(cls, hold: pb.GroupHold) -> GroupHold:
-        """From the protobuf form."""
+        """Creates an instance from its protobuf message."""
         return cls(hold.group, hold.lease_left_ms / 1000, time_of(hold.deadline_ms), hold.state)
 
 
 @dataclass(frozen=True)
 class GroupState:
-    """What is kept with an ordering group apart from its messages."""
+    """The state and holder of an ordering group."""
 
-    #: What a consumer stored; empty if there is none.
+    #: The state that a consumer stored. Empty if there is none.
     state: bytes
-    #: Id of the consumer that has a hold on the group.
+    #: The id of the consumer that has a hold on the group.
     holder: Optional[bytes]

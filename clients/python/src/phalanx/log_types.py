@@ -1,4 +1,4 @@
-"""The types of a topic's log of records, and their protobuf forms."""
+"""The types of a topic's log of records, and their conversions to and from protobuf."""
 
 from __future__ import annotations
 
@@ -17,57 +17,63 @@ Key = Union[bytes, str]
 
 
 def key_bytes(key: Key) -> bytes:
-    """An ordering key as it is sent."""
+    """Encodes an ordering key as bytes."""
     return key.encode() if isinstance(key, str) else key
 
 
 @dataclass(frozen=True)
 class AppendMessage:
-    """A message, and what its sender says about the records in it."""
+    """A message to append, with metadata about the records that it contains."""
 
-    #: The message. Subscriptions get it as one, however many records it holds.
+    #: The message. Subscriptions receive it as one message, regardless of how many records it contains.
     message: MessageLike
-    #: How many offsets it takes, at most 2**24.
+    #: The number of offsets that the message occupies, at most 2**24.
     records: int = 1
-    #: The highest time of its records, ms since 1970. `None`: it is found by when it was published.
+    #: The highest timestamp of its records, in ms since the Unix epoch. With `None`, searches by time use the
+    #: publication time.
     time_ms: Optional[int] = None
-    #: An empty body is a value, and does not delete its key. In a compacted topic this needs feature level 9.
+    #: Treats an empty body as a value rather than a tombstone. In a compacted topic this requires feature
+    #: level 9.
     keeps_key: bool = False
 
 
 @dataclass(frozen=True)
 class ProducerSequence:
-    """The position of a batch among the records of its producer. A refused batch uses up no numbers."""
+    """The position of a batch among the records of its producer. A rejected batch uses up no numbers."""
 
-    #: Any number that no other producer of the topic uses.
+    #: The producer id: any number that no other producer of the topic uses.
     id: int
-    #: A higher epoch begins with record 0 again. From then on lower ones are refused with ``PRODUCER_FENCED``.
+    #: The producer epoch. A higher epoch restarts at record 0, and fences lower ones with
+    #: ``PRODUCER_FENCED``.
     epoch: int
-    #: The number of the batch's first record, from 0. After 2**31 - 1 comes 0.
+    #: The number of the batch's first record. Numbers start at 0 and wrap around after 2**31 - 1.
     first: int
 
 
 @dataclass(frozen=True)
 class AppendBatch:
-    """Messages that are appended all, in order, or not at all."""
+    """Messages that are appended atomically and in order."""
 
-    #: At least one. None may have a deduplication id.
+    #: The messages, at least one. They must not have deduplication ids.
     messages: Sequence[Union[AppendMessage, MessageLike]]
     #: Makes the batch idempotent for 7 days, and keeps the batches of a producer in order.
     producer: Optional[ProducerSequence] = None
-    #: Without a producer, 16 bytes: a repetition within two minutes does not append again. Default: random.
+    #: The idempotency key for a batch without a producer, 16 bytes. A retry within two minutes does not
+    #: append again. Default: random.
     request_id: Optional[bytes] = None
-    #: For compacted topics: the offset that the newest message of each key must have; `None`: it must have none.
+    #: A precondition for compacted topics: the expected offset of each key's newest message, or `None` if the
+    #: key must have no message.
     if_latest: Mapping[Key, Optional[int]] = field(default_factory=dict)
-    #: The batch is refused with ``HAS_SUBSCRIPTIONS`` if the topic has a subscription or binding.
+    #: The batch is rejected with ``HAS_SUBSCRIPTIONS`` if the topic has a subscription or binding.
     if_no_subscriptions: bool = False
-    #: A producer that the topic does not know may begin with this batch, whatever its first number is.
+    #: Lets a producer that is unknown to the topic start with this batch, regardless of its first number.
     resumes_producer: bool = False
-    #: The topic's limits do not refuse the batch. Needs the permission to manage the topic, and feature level 9.
+    #: Exempts the batch from the topic's limits. Requires permission to manage the topic, and feature level
+    #: 9.
     ignores_limits: bool = False
 
     def to_wire(self, sealed_for: str) -> pb.AppendBatch:
-        """The protobuf form. `sealed_for` is the topic, if the messages get checksums."""
+        """Converts the batch to protobuf. `sealed_for` is the topic, if the messages get checksums."""
         if isinstance(self.messages, (str, bytes)):
             raise TypeError("messages must be a list of messages, not one body")
         given = [one if isinstance(one, AppendMessage) else AppendMessage(one) for one in self.messages]
@@ -97,19 +103,19 @@ class AppendBatch:
 
 @dataclass(frozen=True)
 class Appended:
-    """Where the records of a batch are."""
+    """The position of an appended batch."""
 
-    #: Offset of the first record. The others follow without gaps.
+    #: The offset of the first record. The others follow without gaps.
     first_offset: int
-    #: Sequence of the first message.
+    #: The sequence of the first message.
     first_sequence: int
-    #: An earlier call, or an earlier attempt of this one, has appended the batch.
+    #: Whether the batch had already been appended by an earlier call or attempt.
     repeated: bool
 
 
 @dataclass(frozen=True)
 class LogBounds:
-    """Where the records of a topic begin and end."""
+    """The first and end offsets of a topic's log."""
 
     #: Records before this one were removed by retention or a trim. Always 0 in a compacted topic.
     first_offset: int
@@ -118,32 +124,32 @@ class LogBounds:
 
     @classmethod
     def from_wire(cls, bounds: pb.LogBounds) -> LogBounds:
-        """Converts the bounds of the API."""
+        """Creates an instance from its protobuf message."""
         return cls(bounds.first_offset, bounds.end_offset)
 
 
 @dataclass(frozen=True)
 class FetchedMessage:
-    """A message with its place among the records."""
+    """A fetched message and its position in the log."""
 
-    #: Offset of its first record.
+    #: The offset of the message's first record.
     offset: int
-    #: How many records it holds.
+    #: The number of records in the message.
     records: int
-    #: Its position among the messages.
+    #: The sequence of the message, which counts messages rather than records.
     sequence: int
-    #: The time that its sender gave, ms since 1970.
+    #: The sender's timestamp, in ms since the Unix epoch.
     time_ms: Optional[int]
-    #: When it was published, by the cluster's clock.
+    #: When the message was published, by the cluster's clock.
     published: datetime
     #: The message.
     message: Message
 
     @classmethod
     def from_wire(cls, one: pb.FetchedMessage) -> FetchedMessage:
-        """Converts a message of the API, and checks its checksum."""
+        """Creates an instance from its protobuf message, and verifies the checksum."""
         if not is_whole(one.message):
-            raise errors.Unavailable(f"the message at offset {one.offset} arrived damaged")
+            raise errors.Unavailable(f"the message at offset {one.offset} does not match its checksum")
         time_ms = one.time_ms if one.HasField("time_ms") else None
         return cls(one.offset, one.records, one.sequence, time_ms, time_of(one.enqueued_ms), from_wire(one.message))
 
@@ -152,23 +158,24 @@ class FetchedMessage:
 class FetchPage:
     """The result of a fetch."""
 
-    #: In order. A compacted topic may return none although more follow.
+    #: The messages, in order. A compacted topic may return an empty page although more messages follow.
     messages: List[FetchedMessage]
-    #: Where to go on.
+    #: The offset for the next fetch.
     next_offset: int
-    #: Just after a change of leader the end may lag. An end below the requested offset is linearizable.
+    #: The bounds of the log. Just after a leader change, the end may be stale. An end below the requested
+    #: offset is linearizable.
     bounds: LogBounds
 
 
 @dataclass(frozen=True)
 class FoundOffset:
-    """A message that was found by its time."""
+    """A message that was found by its timestamp."""
 
-    #: Offset of its first record.
+    #: The offset of the message's first record.
     offset: int
-    #: How many records it holds.
+    #: The number of records in the message.
     records: int
-    #: Its position among the messages.
+    #: The sequence of the message, which counts messages rather than records.
     sequence: int
-    #: The sender's time, or else when it was published, ms since 1970.
+    #: The sender's timestamp, or else the publication time, in ms since the Unix epoch.
     time_ms: int

@@ -12,54 +12,55 @@ from phalanx.v1 import messages_pb2 as pb
 
 @dataclass(frozen=True)
 class Message:
-    """A message: a body, headers and fields. Text is encoded as UTF-8."""
+    """A message: a body, headers and metadata. Strings are encoded as UTF-8."""
 
     #: The payload, which the server does not interpret. At most 1 MiB, unless the queue allows more.
     body: Union[bytes, str] = b""
-    #: Headers of the application. Filters of subscriptions can use them.
+    #: Application-defined headers. Subscription filters can match them.
     headers: Mapping[str, Union[bytes, str]] = field(default_factory=dict)
-    #: The media type of the body, such as ``application/json``. Free text.
+    #: The media type of the body, such as ``application/json``. Not validated.
     content_type: str = ""
     #: Ordering key. Messages with the same key are settled in order, and only one consumer at a time has
-    #: messages with that key. Empty: none.
+    #: messages with that key. Empty if there is none.
     group: Union[bytes, str] = b""
     #: Deduplication id. The queue drops a message whose id it has seen within its deduplication window. At
-    #: most 256 bytes. Empty: none.
+    #: most 256 bytes. Empty if there is none.
     deduplication_id: str = ""
-    #: Connects a reply to its request. For applications.
+    #: An application-defined id that correlates a reply with its request.
     correlation_id: str = ""
-    #: The queue that expects a reply. For applications.
+    #: The queue to which the application should send a reply.
     reply_to: str = ""
     #: W3C trace context.
     traceparent: str = ""
     #: For topics: words separated by dots, which the patterns of subscriptions match. At most 255 bytes.
     routing_key: str = ""
-    #: How many seconds the message stays hidden from consumers after it was sent. 0: it is available at once.
-    #: `None`: the queue's setting. Never set in a received message.
+    #: How many seconds the message stays hidden from consumers after it was sent. With 0 it is available
+    #: immediately, and with `None` the queue's setting applies. Never set in a received message.
     delay: Optional[float] = None
     #: The message stays hidden from consumers until this time. If `delay` is set too, the later time counts.
     #: Never set in a received message.
     deliver_at: Optional[datetime] = None
     #: Time to live, seconds, from when the message could first be delivered. After it the message expires.
-    #: `None`: the queue's setting; if both are set, the shorter one counts. Never set in a received message.
+    #: With `None` the queue's setting applies. If both are set, the shorter one applies. Never set in a
+    #: received message.
     ttl: Optional[float] = None
     #: Messages with a higher priority are delivered first; 0 to 255. Priority never changes the order within
     #: an ordering group.
     priority: int = 0
 
 
-#: What can be sent: a message, or only its body.
+#: Anything that can be sent: a :class:`Message`, or just a body.
 MessageLike = Union[Message, bytes, str]
 
 
 @dataclass(frozen=True)
 class Sent:
-    """The result for one message that is on disk on a majority of the replicas."""
+    """The confirmation of a message that is stored on disk on a majority of the replicas."""
 
-    #: Position of the message in the queue. For a duplicate, the position of the original message. 0 if a
+    #: The position of the message in the queue. For a duplicate, the position of the original message. 0 if a
     #: transaction sent the message to another shard, where it has not arrived yet.
     sequence: int
-    #: The queue had seen the deduplication id, and did not append the message again.
+    #: Whether the queue had already seen the deduplication id, and so did not append the message.
     duplicate: bool = False
     #: For a topic: the number of subscriptions that matched, summed over all messages of the batch.
     matched: int = 0
@@ -70,12 +71,12 @@ def _bytes(value: Union[bytes, str]) -> bytes:
 
 
 def _unix_ms(time: Optional[datetime]) -> int:
-    """Milliseconds since 1970. Earlier times become 1, because 0 means that no time is set."""
+    """Milliseconds since the Unix epoch. Earlier times become 1, because 0 means that no time is set."""
     return 0 if time is None else max(1, round(time.timestamp() * 1000))
 
 
 def to_wire(message: MessageLike) -> pb.Message:
-    """The protobuf form."""
+    """Converts this value to its protobuf message."""
     if not isinstance(message, Message):
         return pb.Message(body=_bytes(message))
     return pb.Message(
@@ -100,7 +101,7 @@ def _checksum(message: pb.Message) -> int:
 
 
 def seal(messages: Iterable[pb.Message], sent_to: str) -> None:
-    """Gives messages a checksum over their body and their destination, ``namespace/queue``. Empty: none."""
+    """Adds a checksum over the body and the destination, ``namespace/queue``, unless that is empty."""
     for message in messages if sent_to else ():
         message.sent_to = sent_to
         message.checksum = _checksum(message)
@@ -112,7 +113,7 @@ def is_whole(message: pb.Message) -> bool:
 
 
 def from_wire(message: pb.Message) -> Message:
-    """From the protobuf form. The body, the group and header values are bytes."""
+    """Creates an instance from its protobuf message. The body, the group and header values are bytes."""
     return Message(
         body=message.body,
         headers=dict(message.headers),
@@ -128,7 +129,7 @@ def from_wire(message: pb.Message) -> Message:
 
 
 def size_of(message: pb.Message) -> int:
-    """The size that counts in windows: the body plus headers and fields, bytes."""
+    """The size that counts in windows: the body plus headers and fields, in bytes."""
     texts = (
         message.content_type,
         message.deduplication_id,
@@ -155,9 +156,9 @@ def sent_of(response: pb.SendResponse, messages: int) -> Iterator[Sent]:
 
 
 def all_to_wire(messages: object) -> List[pb.Message]:
-    """The protobuf form of a batch.
+    """Converts a batch to protobuf.
 
-    Refuses a single body: ``b"abc"`` would otherwise become three messages.
+    Rejects a single body: ``b"abc"`` would otherwise become three messages.
     """
     if isinstance(messages, (bytes, str, Message)):
         raise TypeError("expected a list of messages, not one message")

@@ -1,4 +1,4 @@
-"""Messages and ordering groups as they are seen without receiving them."""
+"""The results of inspecting messages and ordering groups without receiving them."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ _STATES = {
 class Holder:
     """The consumer of a message or an ordering group."""
 
-    #: Id of the consumer, 16 bytes.
+    #: The id of the consumer, 16 bytes.
     consumer_id: bytes
-    #: Name of the consumer, for people.
+    #: The display name of the consumer.
     name: str
 
 
@@ -33,7 +33,7 @@ class Holder:
 class Peeked:
     """A message of a queue, as ``peek`` shows it."""
 
-    #: Position of the message in the queue.
+    #: The position of the message in the queue.
     sequence: int
     #: When the message was sent, by the cluster's clock.
     enqueued: datetime
@@ -41,18 +41,18 @@ class Peeked:
     state: str
     #: Delivery attempts, including the current one.
     attempts: int
-    #: Remaining time of its delay or lease, seconds; `None` in other states.
+    #: Remaining time of its delay or lease, in seconds; `None` in other states.
     left: Optional[float]
     #: The consumer of a leased message.
     holder: Optional[Holder]
-    #: The message. Its body may be cut.
+    #: The message. Its body may be truncated.
     message: Message
-    #: Length of the whole body, bytes.
+    #: The length of the whole body, in bytes.
     body_len: int
 
     @classmethod
     def from_wire(cls, one: pb.PeekedMessage) -> Peeked:
-        """From the protobuf form."""
+        """Creates an instance from its protobuf message."""
         state = _STATES.get(one.state, "unknown")
         return cls(
             sequence=one.sequence,
@@ -70,9 +70,10 @@ class Peeked:
 class PeekPage:
     """A page of messages, by rising or falling sequence."""
 
-    #: There may be fewer than requested, or none, although more follow: the work for one page is limited.
+    #: The messages. The work per page is limited, so a page may be short or empty although more messages
+    #: follow.
     messages: Tuple[Peeked, ...]
-    #: Where the next page begins; `None`: this was the last.
+    #: The sequence at which the next page starts, or `None` on the last page.
     next_sequence: Optional[int]
     #: Messages that were compared with the conditions for this page. Those of other groups and states do not
     #: count.
@@ -89,15 +90,15 @@ class OrderingGroup:
     messages: int
     #: Messages with this key that are in flight.
     leased: int
-    #: Age of the group's first message, seconds.
+    #: The age of the group's first message, in seconds.
     oldest_age: float
     #: The consumer that has messages of the group in flight.
     holder: Optional[Holder]
-    #: Sequence of the group's first message; 0 from older nodes.
+    #: The sequence of the group's first message; 0 from older nodes.
     first_sequence: int
 
     @classmethod
     def from_wire(cls, one: pb.QueueGroup) -> OrderingGroup:
-        """From the protobuf form."""
+        """Creates an instance from its protobuf message."""
         holder = Holder(one.holder.consumer_id, one.holder.name) if one.HasField("holder") else None
         return cls(one.key, one.messages, one.leased, one.oldest_age_ms / 1000, holder, one.first_sequence)

@@ -1,4 +1,4 @@
-"""The types of records, and their protobuf forms."""
+"""The types of records, and their conversions to and from protobuf."""
 
 from __future__ import annotations
 
@@ -10,20 +10,20 @@ from phalanx.v1 import records_pb2 as pb
 
 @dataclass(frozen=True)
 class Record:
-    """A small value that programs share. It is found by kind and key."""
+    """A small shared value, identified by its kind and key."""
 
-    #: What sort of record it is. Programs choose their own kinds.
+    #: The application-defined category of the record.
     kind: str
-    #: Key of the record, unique in its namespace and kind.
+    #: The key of the record, unique in its namespace and kind.
     key: str
     #: The value.
     value: bytes
-    #: Rises with each change of a record, over all records of the cluster.
+    #: The version of the record's last change. Versions increase across all records of the cluster.
     version: int
 
     @classmethod
     def from_wire(cls, record: pb.Record) -> Record:
-        """Converts a record of the API."""
+        """Creates an instance from its protobuf message."""
         return cls(record.kind, record.key, record.value, record.version)
 
 
@@ -33,7 +33,7 @@ class RecordPage:
 
     #: The records, by kind and key.
     records: List[Record]
-    #: Token of the next page; empty: this was the last.
+    #: The token of the next page. Empty on the last page.
     next_page_token: str
     #: The page has all changes up to this version. ``watch(after=...)`` continues from there.
     version: int
@@ -41,24 +41,24 @@ class RecordPage:
 
 @dataclass(frozen=True)
 class RecordChange:
-    """What a watch returns. Apply it to a copy of the records to keep that up to date."""
+    """An event of a watch. Apply these events to a local copy of the records to keep it up to date."""
 
     #: ``put``: the record was created or replaced, or existed already when the watch began. ``deleted``: it was
     #: deleted. ``caught-up``: there are no further changes at the moment, so a copy is complete. ``restarted``:
     #: the cluster no longer knows what was deleted since the last change: drop your copy, all records follow.
     action: str
-    #: Version of the change. With ``caught-up``, a copy has all changes up to this version.
+    #: The version of the change. With ``caught-up``, a copy has all changes up to this version.
     version: int = 0
-    #: Kind of the record.
+    #: The kind of the record.
     kind: str = ""
-    #: Key of the record.
+    #: The key of the record.
     key: str = ""
     #: New value of the record.
     value: bytes = b""
 
     @classmethod
     def from_wire(cls, change: pb.RecordChange) -> RecordChange:
-        """Converts a change of the API."""
+        """Creates an instance from its protobuf message."""
         record = change.record
         action = "deleted" if change.deleted else "put"
         return cls(action, record.version, record.kind, record.key, record.value)

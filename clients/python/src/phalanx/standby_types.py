@@ -12,10 +12,11 @@ from phalanx.v1 import admin_pb2 as pb
 class StandbyNode:
     """A node that follows a cluster from another region."""
 
-    #: Its id in its own region.
+    #: The id of the node in its own region.
     node: int
     peer_address: str
-    #: It has all that was confirmed until so many seconds ago; `None`: not known.
+    #: The replication lag: the node has everything that was confirmed up to this many seconds ago. `None` if
+    #: unknown.
     lag: Optional[float]
 
     @classmethod
@@ -25,15 +26,16 @@ class StandbyNode:
 
 @dataclass(frozen=True)
 class PromotedGroup:
-    """What a promoted shard, or the catalog (0), may lack."""
+    """The data that a promoted shard, or the catalog (0), may be missing."""
 
     group: int
-    #: It has all that was confirmed until then, seconds since the Unix epoch; `None`: it may lack everything.
+    #: The group has everything that was confirmed up to this time, in seconds since the Unix epoch. `None` if
+    #: everything may be missing.
     complete_until: Optional[float]
     #: Up to 100 queues that were newer than the catalog, and are gone.
     dropped_queues: Tuple[str, ...]
     dropped_count: int
-    #: Up to 100 queues that were between two shards, and have lost all their messages.
+    #: Up to 100 queues that were being moved between shards, and have lost all their messages.
     emptied_queues: Tuple[str, ...]
     emptied_count: int
 
@@ -53,14 +55,14 @@ class PromotedGroup:
 class Promotion:
     """The progress or the result of a promotion."""
 
-    #: What it waits for, for people; `None`: it is done, or this is a dry run.
+    #: A description of what the promotion is waiting for. `None` if it is complete, or in a dry run.
     waits_for: Optional[str]
-    #: The new cluster; empty until it exists.
+    #: The id of the new cluster. Empty until it exists.
     cluster_id: bytes
     groups: Tuple[PromotedGroup, ...]
-    #: Standbys that take no part. They join with an empty data directory.
+    #: Standby nodes that do not take part. They join with an empty data directory.
     absent_nodes: Tuple[int, ...]
-    #: Of a dry run: why a promotion would have to be forced.
+    #: In a dry run, the reasons why the promotion would have to be forced.
     objections: Tuple[str, ...]
 
     @classmethod

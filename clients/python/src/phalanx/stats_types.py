@@ -1,4 +1,4 @@
-"""The numbers of queues and their last hour, and the protobuf forms of these."""
+"""Types for queue statistics and their history over the last hour."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from typing import List, Literal, Optional
 from phalanx.admin_types import time_of
 from phalanx.v1 import stats_pb2 as pb
 
-#: Which queues a page has. ``dead_letters``: dead-letter targets, also empty ones. ``scheduled``: queues with
-#: schedules.
+#: Selects the queues of a page. ``dead_letters``: dead-letter targets, also empty ones. ``scheduled``: queues
+#: with schedules.
 QueueFilter = Literal["all", "in_trouble", "no_consumer", "parked", "nearly_full", "dead_letters", "scheduled"]
-#: The order of a page. Names rise; all other orders begin with the largest or worst.
+#: The sort order of a page: ascending for names, otherwise largest or worst first.
 QueueOrder = Literal[
     "name",
     "condition",
@@ -29,21 +29,22 @@ QueueOrder = Literal[
 
 
 class QueueCondition(enum.IntEnum):
-    """How a queue is doing, from best to worst. It has the worst condition that applies to it."""
+    """The health of a queue, from best to worst. A queue reports the worst condition that applies."""
 
-    #: None of the others applies.
+    #: No other condition applies.
     WELL = 0
     #: A dead-letter target that has messages.
     DEAD_LETTERS = 1
-    #: It has parked messages.
+    #: The queue has parked messages.
     PARKED = 2
-    #: It has consumers, but its backlog has grown for two minutes, and a message has waited for one.
+    #: The queue has consumers, but its backlog has grown for two minutes, and a message has waited for one
+    #: minute.
     FALLING_BEHIND = 3
-    #: It has consumers and messages for them, but nothing was acknowledged for a minute.
+    #: The queue has consumers and messages for them, but nothing was acknowledged for a minute.
     STALLED = 4
-    #: A message has waited for 10 s, it has no consumer, and nothing was delivered in the last minute.
+    #: A message has waited for 10 s, the queue has no consumer, and nothing was delivered in the last minute.
     NO_CONSUMER = 5
-    #: Its fullness is 0.8 or more, and it refuses sends when it is full.
+    #: The queue is at least 80% full, and will reject sends when it is full.
     NEARLY_FULL = 6
 
 
@@ -53,57 +54,58 @@ def _time_or_none(unix_ms: int) -> Optional[datetime]:
 
 @dataclass(frozen=True)
 class QueueStats:
-    """The numbers of a queue or subscription.
+    """The statistics of a queue or subscription.
 
     Rates are averages over the last 60 to 90 s, or over the life of a younger queue.
     """
 
-    #: Name of the queue; of a subscription: ``topic/name``.
+    #: The name of the queue, or ``topic/name`` for a subscription.
     name: str
-    #: Unique id. A queue that is created later under the same name has another one.
+    #: The unique id. A queue that is recreated under the same name gets a new one.
     uid: int
     #: Shard that holds the queue.
     shard: int
     #: Whether it is a subscription.
     is_subscription: bool
-    #: How it is doing.
+    #: The health of the queue.
     condition: QueueCondition
-    #: Messages that wait for a consumer, without delayed ones.
+    #: Messages waiting for a consumer, excluding delayed ones.
     waiting: int
-    #: Messages that wait for a time.
+    #: Delayed messages that are not due yet.
     delayed: int
     #: Messages in flight.
     in_flight: int
     #: Messages that are hidden from consumers until they are redriven.
     parked: int
-    #: Payload bytes of the messages.
+    #: The total size of the messages in bytes, including headers.
     bytes: int
     #: Ordering groups that have messages.
     groups: int
-    #: Age of the oldest message, seconds; `None` when the queue is empty.
+    #: The age of the oldest message, in seconds; `None` when the queue is empty.
     oldest_age: Optional[float]
     #: Attached consumers, and programs that poll and hold messages or have just had some.
     consumers: int
-    #: Messages sent.
+    #: Messages sent per second.
     sent_per_second: float
-    #: Deliveries, including repeated ones.
+    #: Deliveries per second, including redeliveries.
     delivered_per_second: float
-    #: Messages acknowledged.
+    #: Messages acknowledged per second.
     acked_per_second: float
-    #: 0 to 1: the largest share used of `length_max`, `bytes_max`, `ready_max` and `ready_bytes_max`. A
-    #: subscription has its topic's limits.
+    #: The highest utilization of `length_max`, `bytes_max`, `ready_max` and `ready_bytes_max`, from 0 to 1. A
+    #: subscription uses its topic's limits.
     fullness: float
-    #: Number of its schedules.
+    #: The number of schedules.
     schedules: int
-    #: Where its dead letters go; empty: nowhere.
+    #: The dead-letter target. Empty if there is none.
     dead_letter: str
-    #: Whether it takes the dead letters of some queue or subscription.
+    #: Whether this is the dead-letter target of a queue or subscription.
     is_dead_letter_target: bool
-    #: Waiting messages over the known part of the last hour: at most 24 points, the last one now.
+    #: The number of waiting messages over the last hour, as far as known: up to 24 points, ending with the
+    #: current value.
     trend: List[int]
-    #: While it has no consumer: when the last one was seen, if one was.
+    #: When the last consumer was seen. Set only while the queue has no consumer.
     no_consumer_since: Optional[datetime]
-    #: Since when the backlog has grown, if it does.
+    #: When the backlog started growing, or `None` if it is not growing.
     growing_since: Optional[datetime]
     #: Messages sent since the queue was created.
     sent_total: int
@@ -111,14 +113,14 @@ class QueueStats:
     delivered_total: int
     #: Messages acknowledged since the queue was created.
     acked_total: int
-    #: When these numbers were read. With the totals, two reads give rates over the time between them.
+    #: When the statistics were read. Use it with the totals to compute rates between two reads.
     read_at: datetime
-    #: Of a partitioned queue: the number of its parts. It has their sums.
+    #: The number of parts of a partitioned queue, whose statistics are sums over its parts.
     parts: int = 0
 
     @classmethod
     def from_wire(cls, row: pb.QueueStats) -> QueueStats:
-        """Converts a row of the API."""
+        """Creates an instance from its protobuf message."""
         return cls(
             name=row.name,
             uid=row.uid,
@@ -154,13 +156,13 @@ class QueueStats:
 
 @dataclass(frozen=True)
 class QueueTotals:
-    """The numbers of many queues together."""
+    """Statistics summed over many queues."""
 
-    #: Queues and subscriptions.
+    #: The number of queues and subscriptions.
     queues: int
-    #: Those in any condition but ``WELL``.
+    #: The number of queues and subscriptions whose condition is not ``WELL``.
     in_trouble: int
-    #: Messages that wait for a consumer, without delayed ones.
+    #: Messages waiting for a consumer, excluding delayed ones.
     waiting: int
     #: Messages in flight.
     in_flight: int
@@ -168,14 +170,14 @@ class QueueTotals:
     parked: int
     #: Messages in dead-letter targets.
     dead_letters: int
-    #: Messages sent. A message of a topic counts once for each subscription that gets it.
+    #: Messages sent per second. A topic's message counts once for each subscription that receives it.
     sent_per_second: float
-    #: Messages acknowledged.
+    #: Messages acknowledged per second.
     acked_per_second: float
 
     @classmethod
     def from_wire(cls, totals: pb.QueueTotals) -> QueueTotals:
-        """Converts the totals of the API."""
+        """Creates an instance from its protobuf message."""
         return cls(
             queues=totals.queues,
             in_trouble=totals.in_trouble,
@@ -190,60 +192,65 @@ class QueueTotals:
 
 @dataclass(frozen=True)
 class QueueStatsPage:
-    """One page of queues with their numbers."""
+    """A page of queues with their statistics."""
 
     #: Queues and subscriptions, in the order that was asked for.
     queues: List[QueueStats]
     #: Queues that match, on all pages.
     matching: int
-    #: Of all queues of the namespace that the caller may observe, whether they match or not.
+    #: Totals over all queues of the namespace that the caller may observe, whether they match or not.
     totals: QueueTotals
-    #: Shards whose leader did not answer within a second. Their queues are in no row and in no total.
+    #: Shards whose leader did not respond within a second. Their queues are missing from the rows and totals.
     missing_shards: List[int]
 
     @classmethod
     def from_wire(cls, page: pb.ListQueueStatsResponse) -> QueueStatsPage:
-        """Converts a page of the API."""
+        """Creates an instance from its protobuf message."""
         queues = [QueueStats.from_wire(row) for row in page.queues]
         return cls(queues, page.matching, QueueTotals.from_wire(page.totals), list(page.missing_shards))
 
 
 @dataclass(frozen=True)
 class HistorySample:
-    """Counts at one time, and rates since the sample before. The sample for now has the rates of the last minute."""
+    """Counts at one point in time, and rates since the previous sample.
 
-    #: When it was taken.
+    The newest sample has the rates of the last minute.
+    """
+
+    #: When the sample was taken.
     at: datetime
-    #: Messages sent.
+    #: Messages sent per second.
     sent_per_second: float
-    #: Deliveries, including repeated ones.
+    #: Deliveries per second, including redeliveries.
     delivered_per_second: float
-    #: Messages acknowledged.
+    #: Messages acknowledged per second.
     acked_per_second: float
     #: Messages that waited for a consumer, without delayed ones.
     waiting: int
     #: Messages in flight.
     in_flight: int
-    #: Consumers.
+    #: The number of consumers.
     consumers: int
 
     @classmethod
     def from_wire(cls, sample: pb.HistorySample) -> HistorySample:
-        """Converts a sample of the API."""
+        """Creates an instance from its protobuf message."""
         rates = (sample.sent_per_second, sample.delivered_per_second, sample.acked_per_second)
         return cls(time_of(sample.at_ms), *rates, sample.waiting, sample.in_flight, sample.consumers)
 
 
 @dataclass(frozen=True)
 class History:
-    """The last hour. Nodes keep it in memory, so it reaches back to their start at most."""
+    """Statistics over the last hour. Nodes keep them in memory, so they go back no further than a node's
+    start.
+    """
 
-    #: Oldest first, 30 s apart, only as far back as is known. The last one is for now.
+    #: The available samples, oldest first and 30 s apart. The last one has the current values.
     samples: List[HistorySample]
-    #: Shards whose leader did not answer within a second. Their queues are in no sample.
+    #: Shards whose leader did not respond within a second. Their queues are missing from the samples.
     missing_shards: List[int]
 
     @classmethod
     def from_wire(cls, history: pb.History) -> History:
-        """Converts a history of the API."""
+        """Creates an instance from its protobuf message."""
         return cls([HistorySample.from_wire(sample) for sample in history.samples], list(history.missing_shards))

@@ -1,4 +1,4 @@
-"""The types of the administration API for topics, and their protobuf forms."""
+"""The types of the administration API for topics, and their conversions to and from protobuf."""
 
 from __future__ import annotations
 
@@ -15,27 +15,29 @@ from phalanx.v1 import admin_pb2 as pb
 
 @dataclass(frozen=True)
 class TopicSettings:
-    """Settings of a topic. `None` stands for the default. Durations are seconds."""
+    """The settings of a topic. `None` selects the default. Durations are in seconds."""
 
-    #: Most messages that are stored for subscriptions which have not settled them. Messages that are kept
-    #: only by retention do not count. Default 10,000,000.
+    #: Maximum number of messages that are stored for subscriptions which have not settled them. Messages that
+    #: are kept only by retention do not count. Default: 10,000,000.
     length_max: Optional[int] = None
-    #: Most payload bytes of these messages. Default 8 GiB.
+    #: Maximum total size in bytes, including headers, of the messages that subscriptions have not settled.
+    #: Default: 8 GiB.
     bytes_max: Optional[int] = None
-    #: How long deduplication ids are remembered. Default 5 min.
+    #: How long deduplication ids are remembered. Default: 5 min.
     dedup_window: Optional[float] = None
-    #: Largest body of a message, bytes. Default 1 MiB; at most 16 MiB.
+    #: Maximum size of a message body, in bytes. Default: 1 MiB; at most 16 MiB.
     body_bytes_max: Optional[int] = None
-    #: How long messages are kept, even if all subscriptions have settled them. Default: without a time limit
-    #: if `retain_bytes` is set, otherwise not at all.
+    #: How long messages are retained after publication, even if all subscriptions have settled them. Default:
+    #: no time limit if `retain_bytes` is set, and otherwise no retention.
     retain: Optional[float] = None
-    #: How many payload bytes are kept of the newest messages. Default: 8 GiB if `retain` is set.
+    #: Maximum total size of the retained messages, including headers. Default: 8 GiB if `retain` is set.
     retain_bytes: Optional[int] = None
-    #: Keeps the newest message of each ordering key. A message without a body deletes its key. Cannot be
-    #: changed after the topic was created.
+    #: Enables log compaction, which keeps the newest message of each ordering key. A message without a body
+    #: deletes its key. Cannot be turned off. An update that also sets `tombstone` turns it on for later
+    #: messages.
     compact: bool = False
-    #: With `compact`: a message that deletes its key stays at least this long, and while it is the last message.
-    #: Needs feature level 9, like the next two.
+    #: With `compact`, the minimum time for which a tombstone (a message that deletes its key) is kept. It is
+    #: also kept while it is the last message. Requires feature level 9, as do the next two fields.
     tombstone: Optional[float] = None
     #: With `compact`: a key expires this long after its newest message. Default: never.
     key_ttl: Optional[float] = None
@@ -45,15 +47,15 @@ class TopicSettings:
     keep_scheduled: bool = False
     #: The topic is deleted after this many seconds without a send or a subscription. Default: never.
     expires: Optional[float] = None
-    #: The header whose value is the deduplication id of a message that is forwarded here.
+    #: The header whose value is used as the deduplication id of messages that are forwarded here.
     forward_dedup_by: Optional[str] = None
-    #: The longest time to live of a new message, in all subscriptions, seconds.
+    #: The maximum time to live of new messages in all subscriptions, in seconds.
     message_ttl: Optional[float] = None
-    #: Queues that forward to it act as if it did not exist.
+    #: Rejects forwarded messages: queues that forward here behave as if this target did not exist.
     refuses_forwarded: bool = False
 
     def to_wire(self) -> pb.TopicSettings:
-        """The protobuf form."""
+        """Converts this value to its protobuf message."""
         return pb.TopicSettings(
             length_max=self.length_max or 0,
             bytes_max=self.bytes_max or 0,
@@ -74,7 +76,7 @@ class TopicSettings:
 
     @classmethod
     def from_wire(cls, settings: pb.TopicSettings) -> TopicSettings:
-        """From the protobuf form."""
+        """Creates an instance from its protobuf message."""
         return cls(
             length_max=settings.length_max or None,
             bytes_max=settings.bytes_max or None,
@@ -96,32 +98,32 @@ class TopicSettings:
 
 @dataclass(frozen=True)
 class Topic:
-    """A topic as the catalog describes it."""
+    """The definition of a topic, as stored in the catalog."""
 
-    #: Namespace of the topic.
+    #: The namespace of the topic.
     namespace: str
-    #: Name of the topic.
+    #: The name of the topic.
     name: str
-    #: Unique id. A topic that is created later under the same name has another one.
+    #: The unique id. A topic that is recreated under the same name gets a new one.
     uid: int
     #: Shard that holds the topic and its subscriptions.
     shard: int
-    #: Rises with each change of settings or annotations.
+    #: Increases with each change of settings or annotations.
     version: int
-    #: Settings of the topic.
+    #: The settings of the topic.
     settings: TopicSettings
     #: When the topic was created, by the cluster's clock.
     created: datetime
     #: ``creating``, ``live`` or ``deleting``.
     state: str
-    #: What programs keep with it. Phalanx does not read it.
+    #: Application-defined metadata, which Phalanx stores but does not interpret.
     annotations: Mapping[str, bytes] = field(default_factory=dict, hash=False)
-    #: When an update last changed it, or when it was created, by the cluster's clock.
+    #: The time of the last update, or of the creation if there was none, by the cluster's clock.
     updated: datetime = time_of(0)
 
     @classmethod
     def from_wire(cls, topic: pb.Topic) -> Topic:
-        """From the protobuf form."""
+        """Creates an instance from its protobuf message."""
         return cls(
             topic.namespace,
             topic.name,
@@ -146,11 +148,11 @@ class TopicInfo:
     stored: int
     #: Payload bytes of these messages.
     bytes: int
-    #: Age of the oldest of these messages, seconds; `None` when there is none.
+    #: The age of the oldest of these messages, in seconds; `None` when there is none.
     oldest_age: Optional[float]
     #: Number of subscriptions.
     subscriptions: int
-    #: Sequence from which on the topic has all messages.
+    #: The sequence from which the topic has all messages.
     first_sequence: int
     #: Sequence that the next message will get.
     next_sequence: int
@@ -161,7 +163,7 @@ class TopicInfo:
 
     @classmethod
     def from_wire(cls, info: pb.TopicInfo) -> TopicInfo:
-        """From the protobuf form."""
+        """Creates an instance from its protobuf message."""
         return cls(
             topic=Topic.from_wire(info.topic),
             stored=info.stored,
@@ -177,49 +179,49 @@ class TopicInfo:
 
 @dataclass(frozen=True)
 class TopicName:
-    """A topic of any namespace."""
+    """The name of a topic, qualified by its namespace."""
 
-    #: Its namespace.
+    #: The namespace of the topic.
     namespace: str
-    #: Its name.
+    #: The name of the topic.
     name: str
 
 
 @dataclass(frozen=True)
 class Subscription:
-    """A subscription as the catalog describes it."""
+    """The definition of a subscription, as stored in the catalog."""
 
-    #: Namespace of the subscription.
+    #: The namespace of the subscription.
     namespace: str
     #: Topic of the subscription; empty for a standalone one.
     topic: str
-    #: Name of the subscription, unique within the topic.
+    #: The name of the subscription, unique within the topic.
     name: str
     #: ``topic/name``: the name to use where a queue is expected, as for consumers, receivers and
     #: ``queue_info``.
     queue: str
-    #: Unique id. A subscription that is created later under the same name has another one.
+    #: The unique id. A subscription that is recreated under the same name gets a new one.
     uid: int
     #: Shard that holds the subscription: that of its topic.
     shard: int
-    #: Rises with each change of settings or annotations.
+    #: Increases with each change of settings or annotations.
     version: int
-    #: Settings of the subscription.
+    #: The settings of the subscription.
     settings: SubscriptionSettings
     #: When the subscription was created, by the cluster's clock.
     created: datetime
     #: ``creating``, ``live`` or ``deleting``.
     state: str
-    #: What programs keep with it. Phalanx does not read it.
+    #: Application-defined metadata, which Phalanx stores but does not interpret.
     annotations: Mapping[str, bytes] = field(default_factory=dict, hash=False)
-    #: When an update last changed it, or when it was created, by the cluster's clock.
+    #: The time of the last update, or of the creation if there was none, by the cluster's clock.
     updated: datetime = time_of(0)
-    #: Of a standalone subscription: its topic, unless that was deleted.
+    #: The topic of a standalone subscription, unless that topic was deleted.
     source: Optional[TopicName] = None
 
     @classmethod
     def from_wire(cls, one: pb.Subscription) -> Subscription:
-        """From the protobuf form."""
+        """Creates an instance from its protobuf message."""
         settings = SubscriptionSettings.from_wire(one.settings, one.pattern, one.filter)
         return cls(
             one.namespace,
@@ -240,19 +242,20 @@ class Subscription:
 
 @dataclass(frozen=True)
 class Backlog:
-    """Exactly the messages that a subscription has not settled. Needs feature level 9."""
+    """A position that selects exactly the unsettled messages of a subscription. Requires feature level 9."""
 
-    #: Queue name of a subscription of the same topic. Empty: the one that is moved.
+    #: The queue name of a subscription of the same topic. Empty means the subscription that is being moved.
     subscription: str = ""
     #: Only messages that were published at this time or later.
     since: Optional[datetime] = None
-    #: Also the settled messages that the topic retains.
+    #: Also includes the settled messages that the topic retains.
     with_settled: bool = False
-    #: Only in a seek: the subscription's time to live counts from now for these messages. Needs feature level 10.
+    #: Only in a seek: the subscription's time to live counts from now for these messages. Requires feature
+    #: level 10.
     restart_ttl: bool = False
 
     def to_wire(self) -> pb.Backlog:
-        """The protobuf form."""
+        """Converts this value to its protobuf message."""
         since_ms = 0 if self.since is None else max(0, int(self.since.timestamp() * 1000))
         return pb.Backlog(
             subscription=self.subscription,
@@ -281,11 +284,11 @@ class Place:
     backlog: Optional[Backlog] = None
 
     def to_wire(self) -> pb.Place:
-        """The protobuf form."""
+        """Converts this value to its protobuf message."""
         places = (self.sequence, self.time, self.mark, self.backlog)
         given = [self.earliest, *(one is not None for one in places)]
         if sum(given) > 1:
-            raise ValueError("a position is one of earliest, sequence, time, mark and backlog")
+            raise ValueError("a position must set only one of earliest, sequence, time, mark and backlog")
         if self.earliest:
             return pb.Place(earliest=True)
         if self.sequence is not None:
@@ -303,7 +306,7 @@ class Place:
 class LogMessage:
     """A message of a topic's log."""
 
-    #: Position of the message.
+    #: The position of the message.
     sequence: int
     #: When the message was published, by the cluster's clock.
     published: datetime
@@ -315,9 +318,9 @@ class LogMessage:
 class LogPage:
     """A page of a topic's log."""
 
-    #: In the order of their sequences. There may be fewer than requested, or none, although more follow.
+    #: The messages, in sequence order. A page may be short or empty although more messages follow.
     messages: Tuple[LogMessage, ...]
-    #: Where the next page begins.
+    #: The sequence at which the next page starts.
     next_sequence: int
     #: The first message that the topic still has. If it is higher than the requested sequence, the messages
     #: before it are gone.
@@ -327,7 +330,7 @@ class LogPage:
 
     @classmethod
     def from_wire(cls, page: pb.ReadLogResponse) -> LogPage:
-        """From the protobuf form."""
+        """Creates an instance from its protobuf message."""
         messages = tuple(
             LogMessage(one.sequence, time_of(one.enqueued_ms), from_wire(one.message)) for one in page.messages
         )

@@ -1,4 +1,4 @@
-"""Pauses between attempts."""
+"""Exponential back-off between retries."""
 
 from __future__ import annotations
 
@@ -18,12 +18,14 @@ class Backoff:
         self._attempts = 0
 
     def next(self, asked: Optional[float]) -> float:
-        """The next pause, seconds: the exponential one, or the server's if that is longer."""
+        """Returns the next delay in seconds: the exponential back-off, or the server's delay if that is
+        longer.
+        """
         doubled: float = limits.BACKOFF_MIN_S * 2 ** min(self._attempts, _DOUBLINGS_MAX)
         self._attempts += 1
         span = max(min(doubled, limits.BACKOFF_MAX_S), min(asked or 0.0, limits.RETRY_AFTER_MAX_S))
         return span * random.uniform(0.5, 1.0)
 
     def reset(self) -> None:
-        """Starts again with the shortest pause, after a success."""
+        """Resets the back-off to its minimum, after a success."""
         self._attempts = 0

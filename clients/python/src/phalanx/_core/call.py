@@ -1,8 +1,7 @@
 """Unary calls with their retries.
 
-Invariants: a call that may have been carried out is repeated only if the server recognises the repetition.
-Once an attempt to change something may have been carried out, a later refusal no longer proves that nothing
-happened.
+Invariants: a call that may have been applied is retried only if the server recognises the retry. Once an
+attempt to change something may have been applied, a later rejection no longer proves that nothing happened.
 """
 
 from __future__ import annotations
@@ -27,11 +26,11 @@ from phalanx._core.status import ErrorClass, Failure
 
 
 class Idempotency(enum.Enum):
-    """What happens when a call is repeated."""
+    """What a retry of a call does."""
 
     #: Nothing: the call changes nothing.
     READ_ONLY = 1
-    #: Nothing more: the server recognises the repetition, or the effect is that of one call.
+    #: Nothing more: the server recognises the retry, or the effect is that of one call.
     IDEMPOTENT = 2
     #: The change is made again.
     NOT_IDEMPOTENT = 3
@@ -57,7 +56,7 @@ class Core:
         self.home_uids: Dict[QueueKey, int] = {}
 
     def for_caller(self, login: Optional[Login]) -> Core:
-        """The same for another caller. Both share their connections."""
+        """Returns a copy with other credentials, which shares these connections."""
         other = copy.copy(self)
         other.login = login
         return other
@@ -76,12 +75,12 @@ class Core:
         definite_error: Optional[Type[errors.Error]] = None,
         final_reason: Optional[str] = None,
     ) -> Response:
-        """Calls the method until it succeeds, is refused, or reaches its deadline.
+        """Calls the method until it succeeds, is rejected, or reaches its deadline.
 
-        That is `deadline` + `extra` seconds from now. `request` may be a function that creates the request
-        for each attempt. `on_outcome_unknown` is called after each attempt that may have been carried out but
-        was not answered. A `definite_error` is reported as it is, even if earlier attempts may have been
-        carried out. An error with the `final_reason` is not retried.
+        The deadline is `deadline` + `extra` seconds from now. `request` may be a function that creates the
+        request for each attempt. `on_outcome_unknown` is called after each attempt that may have been applied
+        but got no response. A `definite_error` is reported as it is, even if earlier attempts may have been
+        applied. An error with the `final_reason` is not retried.
         """
         end = time.monotonic() + (self.settings.request_deadline if deadline is None else deadline) + extra
         # An attempt may take longer than a stream may stall, because the node itself may be waiting for an
@@ -96,7 +95,7 @@ class Core:
             target = only_target or await self._find(queue)
             timeout = min(end - time.monotonic(), attempt_max)
             attempt = self._attempt(target, method, request() if callable(request) else request, timeout)
-            # Calls that wait for messages are silent for a good reason.
+            # Long polls are expected to be silent, so they do not trigger a leader probe.
             if queue is not None and only_target is None and not extra and self.router.is_known_leader(queue, target):
                 outcome = await self._unless_leader_changed(attempt, queue, target)
             else:
@@ -115,9 +114,9 @@ class Core:
             if definite_error is not None and isinstance(outcome.error, definite_error):
                 raise outcome.error
             if not may_retry or outcome.error.reason == final_reason or time.monotonic() + pause >= end:
-                # The deadline may have left this attempt too little time to get the same refusal.
+                # The deadline may have left this attempt too little time to get the same rejection.
                 if refusal is not None and outcome.error_class is ErrorClass.OUTCOME_UNKNOWN:
-                    outcome.error.message += f'; the attempt before it failed with "{refusal}"'
+                    outcome.error.message += f'; the previous attempt failed with "{refusal}"'
                 raise _final_error(idempotency, outcome_unknown, outcome.error)
             refusal = outcome.error if outcome.error_class is ErrorClass.RETRYABLE else None
             await asyncio.sleep(pause)
@@ -181,7 +180,7 @@ class Core:
 
 def _final_error(idempotency: Idempotency, outcome_unknown: bool, error: errors.Error) -> errors.Error:
     if idempotency is Idempotency.READ_ONLY:
-        # A read changes nothing, so its outcome cannot be unknown: it got no reply.
+        # A read changes nothing, so its outcome cannot be unknown: it got no response.
         return errors.Unavailable(error.message) if isinstance(error, errors.OutcomeUnknown) else error
-    # A partitioned queue has refused the earlier attempts, too.
+    # A partitioned queue has rejected the earlier attempts, too.
     return error.unknown() if outcome_unknown and error.reason != status.PARTITIONED else error

@@ -31,8 +31,8 @@ _HOLDS_LEVEL_SETTINGS = {
 async def receive(core: Core, queue: QueueKey, request: pb.ReceiveRequest, wait: float) -> pb.ReceiveResponse:
     """Receives messages. Waits up to `wait` seconds for the first one.
 
-    The call is repeated under one request id until it is answered. Messages that do not match their checksums
-    are among the result.
+    The call is retried with the same request id until it gets a response. Messages that do not match their
+    checksums are among the result.
     """
     if request.held_group or request.keep_parked or request.include_ready:
         await require_holds_level(core, queue, "held_group, keep_parked or include_ready")
@@ -64,7 +64,7 @@ async def settle(
 ) -> Tuple[Sequence[pb.SettleOutcome], bool]:
     """Settles deliveries of a consumer.
 
-    Also returns whether an earlier attempt of the call may have been carried out but was not answered.
+    Also returns whether an earlier attempt of the call may have been applied but got no response.
     """
     if any(item.HasField("headers") for item in items):
         await require_holds_level(core, queue, "changing headers")
@@ -83,8 +83,8 @@ async def settle(
 async def commit(core: Core, home: QueueKey, request: pb.TransactRequest) -> pb.TransactResponse:
     """Commits a transaction whose first queue is `home`.
 
-    A later queue of that name does not know the request id. It would refuse the settles of a retry, but not
-    its sends, so the attempts of a commit without settles name the uid.
+    A queue that is recreated under that name does not know the request id. It would reject the settles of a
+    retry, but not its sends, so the attempts of a commit without settles name the uid.
     """
     if not request.settles:
         request.home_uid = core.home_uids.get(home, 0)
@@ -108,7 +108,7 @@ async def commit(core: Core, home: QueueKey, request: pb.TransactRequest) -> pb.
             core.home_uids.clear()
         core.home_uids[home] = response.later_home_uid
         if request.home_uid and unknown_attempts:
-            raise errors.OutcomeUnknown(f"queue {home.name!r} was created again before the commit's retry")
+            raise errors.OutcomeUnknown(f"queue {home.name!r} was recreated before the commit was retried")
         request.home_uid = response.later_home_uid
 
 
@@ -130,19 +130,19 @@ async def cancel_scheduled(core: Core, queue: QueueKey, sequences: Iterable[int]
         on_outcome_unknown=lambda: unknown_attempts.append(True),
     )
     if unknown_attempts and len(response.cancelled) < len(request.sequences):
-        raise errors.OutcomeUnknown("the messages are no longer scheduled: cancelled before, or due")
+        raise errors.OutcomeUnknown("the messages are no longer scheduled: they were already cancelled, or are due")
     return list(response.cancelled)
 
 
 async def require_holds_level(core: Core, queue: QueueKey, what: str) -> None:
-    """Refuses fields that older nodes would ignore. A level never falls, so one success is enough."""
+    """Rejects fields that older nodes would ignore. A level never falls, so one success is enough."""
     if core.feature_level < limits.HOLDS_LEVEL:
         core.feature_level = (await lookup(core, queue)).feature_level
     _check_holds_level(core, what)
 
 
 async def require_settings_level(core: Core, namespace: str, settings: ProtoMessage) -> None:
-    """The same for the settings of something that may not exist yet."""
+    """Like `require_holds_level`, for the settings of an object that may not exist yet."""
     names = {field.name for field, _ in settings.ListFields()}
     topic_expires = isinstance(settings, admin_pb2.TopicSettings) and "expires_ms" in names
     if core.feature_level >= limits.HOLDS_LEVEL or not (topic_expires or names & _HOLDS_LEVEL_SETTINGS):
@@ -165,6 +165,6 @@ def _check_holds_level(core: Core, what: str) -> None:
 
 
 async def lookup(core: Core, queue: QueueKey) -> admin_pb2.LookupResponse:
-    """What a name stands for."""
+    """Resolves a name to its object."""
     request = admin_pb2.LookupRequest(namespace=queue.namespace, name=queue.name)
     return await core.call(rpc.LOOKUP, request, Idempotency.READ_ONLY)

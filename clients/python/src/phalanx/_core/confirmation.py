@@ -75,5 +75,6 @@ class UnreportedErrors:
         """Returns the first error that no caller has seen, and forgets all."""
         unseen = (error for confirmation, error in self._errors if not confirmation.is_seen)
         first = next(unseen, self._overflow)
-        self._errors, self._overflow = [], None
+        self._errors = []
+        self._overflow = None
         return None if first is None else first.again()

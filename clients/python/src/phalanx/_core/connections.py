@@ -1,4 +1,4 @@
-"""The connections to one node: as many as its calls need.
+"""The connection pool for one node.
 
 A node accepts a limited number of concurrent calls on one connection. Further calls wait inside HTTP/2,
 without an error, until others end, but the calls of consumers and producers never end. So the client spreads
@@ -117,7 +117,8 @@ class Connections:
 
     async def close(self) -> None:
         """Closes all connections and ends the calls on them."""
-        connections, self._connections = self._connections, []
+        connections = self._connections
+        self._connections = []
         for connection in connections:
             if connection.idle_timer is not None:
                 connection.idle_timer.cancel()

@@ -26,7 +26,7 @@ from phalanx.v1 import messages_pb2 as pb
 _log = logging.getLogger("phalanx")
 _Stream = OpenStream[pb.ConsumeRequest, pb.ConsumeResponse]
 _CLOSED = "closed"
-#: The server has no consumer left to detach.
+#: Errors that mean that the server has no consumer left to detach.
 _ALREADY_DETACHED = (errors.QueueNotFound, errors.QueueGone, errors.ConsumerReplaced)
 
 
@@ -34,14 +34,14 @@ _ALREADY_DETACHED = (errors.QueueNotFound, errors.QueueGone, errors.ConsumerRepl
 class ConsumerOptions:
     """The options of a consumer."""
 
-    #: 16 bytes; `None`: random.
+    #: The consumer id, 16 bytes, or `None` for a random one.
     consumer_id: Optional[bytes] = None
     name: str = ""
     window_messages: int = limits.CONSUMER_WINDOW_MESSAGES
     window_bytes: int = limits.CONSUMER_WINDOW_BYTES
-    #: Milliseconds; 0: the queue's lease.
+    #: The lease duration in milliseconds. 0 selects the queue's lease.
     lease_ms: int = 0
-    #: Seconds; `None`: leases are never extended.
+    #: How long leases are extended automatically, in seconds. `None` disables extensions.
     max_processing: Optional[float] = limits.MAX_PROCESSING_S
     settle_deadline: float = limits.SETTLE_DEADLINE_S
     #: Consumers with a higher one are served first.
@@ -80,7 +80,8 @@ async def next_delivery(
         if received is not None or source.is_closing:
             return received
         if source.has_ended:
-            error, source.error = source.error, None
+            error = source.error
+            source.error = None
             if error is not None:
                 raise error
             return None
@@ -102,7 +103,7 @@ class ConsumerWorker:
         self._options = options
         self.consumer_id = options.consumer_id or random_id()
         if len(self.consumer_id) != 16:
-            raise errors.Invalid(f"a consumer id has 16 bytes, not {len(self.consumer_id)}")
+            raise errors.Invalid(f"a consumer id must have 16 bytes, not {len(self.consumer_id)}")
         # An earlier process may have attached with this id. The wall clock gives this one a higher
         # incarnation.
         self._incarnation = 1 if options.consumer_id is None else int(time.time() * 1000)
@@ -132,7 +133,7 @@ class ConsumerWorker:
         self._tasks = [asyncio.ensure_future(self._run(first)), asyncio.ensure_future(self._sweep())]
 
     async def next(self, timeout: Optional[float]) -> Optional[LeasedMessage]:
-        """The next delivery; `None`: none arrived in time, or there will be no more.
+        """Returns the next delivery, or `None` if none arrives in time or the consumer has ended.
 
         Raises the error that ended the consumer, once.
         """
@@ -150,9 +151,9 @@ class ConsumerWorker:
         self._work.notify_waiters()
 
     async def close(self) -> None:
-        """Waits until all settles are answered, then returns all other deliveries."""
-        # In this mode closing returns no messages, so release them here. The later ones of a group must go
-        # first, because a return also ends the leases behind it.
+        """Waits until all settles are complete, then returns all other deliveries."""
+        # In this mode closing returns no messages, so release them here. The later messages of a group go
+        # first, because returning a message also ends the leases behind it.
         while self._options.auto_ack:
             lease = self.in_flight.take_latest_ready()
             if lease is None:
@@ -164,10 +165,10 @@ class ConsumerWorker:
             _, late = await asyncio.wait(self._tasks[:1], timeout=limits.CLOSE_DEADLINE_S)
             await self.abort()
             if late:
-                raise errors.OutcomeUnknown("no reply to the close in time")
+                raise errors.OutcomeUnknown("closing the consumer timed out")
 
     async def abort(self) -> None:
-        """Ends at once. The leases run out."""
+        """Stops immediately, and lets the leases expire."""
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -194,8 +195,8 @@ class ConsumerWorker:
             self._settle_queue.expire(time.monotonic())
 
     async def _attach(self) -> Union[_Stream, Failure]:
-        # A consumer that is closing attaches only to say so. It asks for the smallest window, and must not
-        # acknowledge anything automatically.
+        # A consumer that is closing reattaches only to send the close. It asks for the smallest window, and
+        # must not acknowledge anything automatically.
         is_closing = self.in_flight.is_closing
         window = window_of(1, 1) if is_closing else self.in_flight.window_for_attach()
         attach = pb.ConsumerAttach(
@@ -234,7 +235,7 @@ class ConsumerWorker:
         return await connect(self._core, self._queue, rpc.CONSUME, handshake)
 
     async def _run_streams(self, first: _Stream) -> Optional[errors.Error]:
-        """Runs until the consumer is closed (`None`) or the server refuses it for good."""
+        """Runs until the consumer is closed (`None`) or the server rejects it permanently."""
         stream: Union[_Stream, Failure] = first
         backoff = Backoff()
         while True:
@@ -260,7 +261,7 @@ class ConsumerWorker:
     async def _run_stream(self, stream: _Stream) -> Optional[Failure]:
         """Sends and receives until the stream ends.
 
-        `None`: the owner closed the consumer, and all settles are answered.
+        Returns `None` if the application closed the consumer and no settle is pending.
         """
         limit = self._core.settings.stall_timeout
         stall = Stall(limit)
@@ -284,7 +285,8 @@ class ConsumerWorker:
 
     async def _read(self, stream: _Stream, stall: Stall, close_sent: asyncio.Event) -> Union[Failure, str]:
         frame: Union[pb.ConsumeResponse, Failure, None]
-        frame, self._first = self._first, None
+        frame = self._first
+        self._first = None
         while True:
             if isinstance(frame, Failure):
                 return frame
@@ -292,14 +294,14 @@ class ConsumerWorker:
                 return _CLOSED if close_sent.is_set() else status.stream_ended(stream.target.address)
             if not self._apply_response(frame):
                 return status.broken_protocol(stream.target.address, "more deliveries than the window allows")
-            stall.progress(self._awaits_answer() or close_sent.is_set())
+            stall.progress(self._awaits_response() or close_sent.is_set())
             self._work.notify_waiters()
             frame = await stream.read()
 
     def _next_credit(self) -> Optional[pb.Credit]:
         return None
 
-    def _awaits_answer(self) -> bool:
+    def _awaits_response(self) -> bool:
         return self._settle_queue.has_unanswered
 
     def _apply_response(self, frame: pb.ConsumeResponse) -> bool:
@@ -312,7 +314,8 @@ class ConsumerWorker:
             return False
         while self.in_flight.damaged:
             self.settle(self.in_flight.damaged.pop(), DAMAGED, is_awaited=False)
-        # The later ones of a group go first, because a return also ends the leases behind it.
+        # Release the later messages of a group first, because returning a message also ends the leases behind
+        # it.
         while self.in_flight.unwanted:
             self.settle(self.in_flight.unwanted.pop(), RELEASE, is_awaited=False)
         for ended in frame.ended:
@@ -321,19 +324,19 @@ class ConsumerWorker:
         return True
 
     async def _write(self, stream: _Stream, stall: Stall, close_sent: asyncio.Event) -> None:
-        """Returns when the stream has ended. `_read` returns the reason."""
+        """Writes frames until the stream ends. `_read` returns the reason."""
         while True:
             credit = self._next_credit()
             if self._settle_queue.has_unsent or self.in_flight.window_changed or credit is not None:
                 frame = pb.ConsumeRequest(
                     settle=self._settle_queue.next_frame(), window=self.in_flight.changed_window(), credit=credit
                 )
-            elif self.in_flight.is_closing and not self._awaits_answer() and not close_sent.is_set():
+            elif self.in_flight.is_closing and not self._awaits_response() and not close_sent.is_set():
                 frame = pb.ConsumeRequest(close=True)
                 close_sent.set()
             else:
                 await self._work.wait()
                 continue
-            stall.set_waiting(self._awaits_answer() or close_sent.is_set())
+            stall.set_waiting(self._awaits_response() or close_sent.is_set())
             if not await stream.write(frame):
                 return

@@ -1,7 +1,7 @@
 """The task of a stream with credit: it keeps the stream attached, and turns credit into absolute counts.
 
-Invariants: tokens arrive in rising order, so the last one tells a new stream which leases to deliver again.
-No credit is sent while a drain is unanswered.
+Invariants: tokens arrive in increasing order, so the last one tells a new stream which leases to redeliver.
+No credit is sent while a drain is pending.
 """
 
 from __future__ import annotations
@@ -35,12 +35,12 @@ class CreditWorker:
         self.queue = QueueKey(attach.namespace, attach.queue)
         self.consumer_id = attach.consumer_id
         self.changed = Notify()
-        #: Deliveries that may still arrive.
+        #: The remaining credit: how many more deliveries may arrive.
         self.credit = 0
         self.wants_drain = False
-        #: By token, oldest first.
+        #: Buffered deliveries by token, oldest first.
         self.arrived: Dict[int, pb.Delivery] = {}
-        #: Why the stream has ended for good.
+        #: Why the stream has ended permanently.
         self.error: Optional[errors.Error] = None
         self._attach = attach
         # An earlier process may have attached with this id.
@@ -52,8 +52,9 @@ class CreditWorker:
         self._begin_counts()
 
     def take_arrived(self) -> Sequence[pb.Delivery]:
-        """Oldest first."""
-        arrived, self.arrived = self.arrived, {}
+        """Removes and returns the buffered deliveries, oldest first."""
+        arrived = self.arrived
+        self.arrived = {}
         return list(arrived.values())
 
     async def open(self) -> None:
@@ -87,7 +88,7 @@ class CreditWorker:
         if not isinstance(first, pb.ConsumeResponse):
             return first or status.stream_ended(stream.target.address)
         if self._queue_uid not in (0, first.attached.queue_uid):
-            return Failure(errors.QueueGone("it was created again"), ErrorClass.REFUSED)
+            return Failure(errors.QueueGone("the queue was recreated"), ErrorClass.REFUSED)
         self._queue_uid = first.attached.queue_uid
         self._begin_counts()
         self._apply(first)

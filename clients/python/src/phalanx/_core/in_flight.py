@@ -19,12 +19,13 @@ from phalanx._core.settle_queue import LeaseUpdate
 from phalanx.message import is_whole
 from phalanx.v1 import messages_pb2 as pb
 
-#: Most deliveries in flight; more can only come from a faulty server. Twice the largest window, for two
-#: reasons: a restarted consumer also gets the deliveries of its previous instance, and the server refills the
-#: window before the client hears that its settles were carried out.
+#: Maximum number of deliveries in flight; more can only come from a faulty server. Twice the largest window,
+#: for two reasons: a restarted consumer also gets the deliveries of its previous instance, and the server
+#: refills the window before the client hears that its settles were applied.
 _IN_FLIGHT_MAX = 2 * limits.CONSUMER_WINDOW_MESSAGES_MAX
-#: Shortest and longest pause between two sweeps, seconds.
-_SWEEP_MIN_S, _SWEEP_MAX_S = 0.01, 5.0
+#: Shortest and longest pause between two sweeps, in seconds.
+_SWEEP_MIN_S = 0.01
+_SWEEP_MAX_S = 5.0
 
 #: A delivery and its lease.
 LeasedMessage = Tuple[pb.Delivery, Lease]
@@ -34,9 +35,9 @@ LeasedMessage = Tuple[pb.Delivery, Lease]
 class _InFlightLease:
     lease: Lease
     body_bytes: int
-    #: The lease is extended until then; `None`: never.
+    #: The lease is extended until then. `None` means never.
     extend_until: Optional[float]
-    #: Whether an extension has been sent and not answered.
+    #: Whether an extension is awaiting its response.
     is_extending: bool = False
 
 
@@ -47,9 +48,9 @@ class InFlight:
         #: With 0 messages the consumer is paused.
         self.window = window
         self.window_changed = False
-        #: Whether the consumer was paused when its stream was attached, and is since.
+        #: Whether the consumer has been paused ever since its stream was attached.
         self._attached_paused = False
-        #: The length of new leases, seconds.
+        #: The length of new leases, in seconds.
         self.lease_s = 0.0
         self.is_closing = False
         #: The error that ended the consumer; `None` if the application closed it.
@@ -57,18 +58,18 @@ class InFlight:
         self.has_ended = False
         self.changed = Notify()
         self._in_flight: Dict[int, _InFlightLease] = {}
-        #: The size of their bodies.
+        #: The total body size of the deliveries in flight.
         self.body_bytes = 0
         self._ready: Deque[LeasedMessage] = deque()
         #: Leases of messages that do not match their checksums. They must be returned.
         self.damaged: List[Lease] = []
-        #: Leases that a paused consumer must release: they came because it could not attach with a window of
-        #: 0.
+        #: Leases that a paused consumer must release. They arrived because a stream cannot attach with a
+        #: window of 0.
         self.unwanted: List[Lease] = []
         self._max_processing = max_processing
         #: The server gives these messages to nobody else, so the application gets them even without a lease.
         self._is_auto_ack = is_auto_ack
-        #: The token of the delivery that arrived last; 0: none has.
+        #: The token of the delivery that arrived last. 0 means none has.
         self.last_token = 0
 
     def __len__(self) -> int:
@@ -110,8 +111,7 @@ class InFlight:
     def stream_attached(self, attached: pb.ConsumerAttached) -> None:
         """Processes the first frame of a stream.
 
-        Drops the leases that were lost while the consumer was disconnected, unless a settle is still
-        unanswered.
+        Drops the leases that were lost while the consumer was disconnected, unless a settle is still pending.
         """
         self.lease_s = attached.lease_ms / 1000
         for token in attached.lost:
@@ -126,7 +126,7 @@ class InFlight:
             deadline = now + delivery.lease_left_ms / 1000
             entry = self._in_flight.get(delivery.token)
             if entry is not None:
-                # Sent again after a reconnect.
+                # The server resent this delivery after a reconnect.
                 entry.lease.set_deadline(deadline)
                 continue
             if len(self._in_flight) >= _IN_FLIGHT_MAX:
@@ -184,7 +184,7 @@ class InFlight:
         return ranges
 
     def sweep_interval(self) -> float:
-        """How often to call :meth:`sweep`, seconds."""
+        """How often to call :meth:`sweep`, in seconds."""
         return min(max(self.lease_s / 6, _SWEEP_MIN_S), _SWEEP_MAX_S)
 
     def sweep(self) -> List[Lease]:
@@ -221,7 +221,8 @@ class InFlight:
 
     def changed_window(self) -> Optional[pb.Window]:
         """The window if it has changed since the last call."""
-        changed, self.window_changed = self.window_changed, False
+        changed = self.window_changed
+        self.window_changed = False
         return self.window if changed else None
 
     def close(self) -> None:

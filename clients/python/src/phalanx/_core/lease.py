@@ -37,10 +37,10 @@ class Lease:
 
     def __init__(self, token: int, deadline: float) -> None:
         self.token = token
-        #: By the local clock. For a new delivery this is a little later than the server's deadline, by the
-        #: time that the frame was on its way; after an extension it is a little earlier.
+        #: The lease deadline by the local clock. For a new delivery this is a little later than the server's
+        #: deadline, by the time that the frame was on its way; after an extension it is a little earlier.
         self.deadline = deadline
-        #: Length of the lease when the delivery arrived, seconds. The default of an extension.
+        #: The length of the lease when the delivery arrived, in seconds. The default of an extension.
         self.granted_s = deadline - time.monotonic()
         self._lost_reason: Optional[ReturnReason] = None
         #: Nobody holds the delivery any more. Any thread may set this.

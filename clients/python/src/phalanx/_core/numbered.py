@@ -1,4 +1,4 @@
-"""One batch under a producer id and a number that the caller keeps."""
+"""Sends one batch with a producer id and a batch number that the caller persists."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _Stream = OpenStream[pb.SendStreamRequest, pb.SendStreamResponse]
 
 
 async def send(core: Core, queue: QueueKey, producer_id: bytes, batch: pb.ProducerBatch) -> List[Sent]:
-    """Repeats the batch until it is confirmed or refused. Unlike a producer, it never takes another id."""
+    """Retries the batch until it is confirmed or rejected. Unlike a producer, never switches to a new id."""
     opening = pb.ProducerOpen(namespace=queue.namespace, queue=queue.name, producer_id=producer_id)
     cause = "no reply"
 
@@ -47,7 +47,8 @@ async def send(core: Core, queue: QueueKey, producer_id: bytes, batch: pb.Produc
 
 
 async def _attempt(core: Core, queue: QueueKey, stream: _Stream, batch: pb.ProducerBatch) -> Union[List[Sent], Failure]:
-    address, limit = stream.target.address, core.settings.stall_timeout
+    address = stream.target.address
+    limit = core.settings.stall_timeout
     try:
         await stream.write(pb.SendStreamRequest(batches=[batch]))
         frame = await asyncio.wait_for(stream.read(), limit)

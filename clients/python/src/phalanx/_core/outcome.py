@@ -1,4 +1,4 @@
-"""What the server's results, and the end of a stream, mean for the batches in flight.
+"""Applies confirmations and stream failures to a producer's batches in flight.
 
 Invariant: a message is reported as not appended only in two cases: the server said so for its batch number,
 or it was never sent under a number that the server may have accepted. In all other cases its outcome is
@@ -30,12 +30,12 @@ class StreamEnd:
     """How a stream ended."""
 
     failure: Failure
-    #: Whether the server refused the first batch in flight, as opposed to the whole stream.
+    #: Whether the server rejected the first batch in flight, as opposed to the whole stream.
     refused_front: bool = False
 
 
 def confirm(window: Window, confirmation: pb.Confirmation, address: str) -> Optional[StreamEnd]:
-    """Applies one confirmation. A result ends the stream."""
+    """Applies one confirmation. Returns a `StreamEnd` if the stream must end."""
     if not window.in_flight or confirmation.number < window.in_flight[0].number:
         return None
     if confirmation.number > window.in_flight[0].number or window.sent_count == 0:
@@ -74,8 +74,8 @@ def _fail_front(window: Window, error: errors.Error) -> None:
         return
     window.release(batch.count, batch.bytes)
     if isinstance(error, (errors.Invalid, errors.Unroutable)) and len(batch.items) > 1:
-        # If several callers share the batch, it is not known whose message is invalid. From now on each
-        # message gets a batch of its own, so that an invalid one affects no others.
+        # If several callers share the batch, it is unknown whose message is invalid. From now on each message
+        # gets a batch of its own, so that an invalid one affects no others.
         window.coalesce = 1
         error = errors.BatchRefused(f"one of {batch.count} messages: {error.message}")
     _fail(window, batch, error)
@@ -88,13 +88,15 @@ def _fail(window: Window, batch: Batch, error: errors.Error) -> None:
 
 def stream_ended(window: Window, end: StreamEnd) -> None:
     """Processes the end of a stream, or a failed attempt to open one, and prepares for the next stream."""
-    sent_count, window.sent_count = window.sent_count, 0
-    error, error_class = end.failure.error, end.failure.error_class
-    # If the frame itself was refused and carried a single batch, that batch is the cause.
+    sent_count = window.sent_count
+    window.sent_count = 0
+    error = end.failure.error
+    error_class = end.failure.error_class
+    # If the frame itself was rejected and carried a single batch, that batch is the cause.
     refused_front = end.refused_front or (sent_count == 1 and isinstance(error, errors.Invalid))
-    # Batches are accepted in order. So if the server refused the first unconfirmed batch, it also refused all
-    # later ones, because they would leave a gap, and no outcome is unknown. There is one exception: the
-    # server refused the batch before it reached the log, but an earlier stream had appended it. Then there
+    # Batches are accepted in order. So if the server rejected the first unconfirmed batch, it also rejected
+    # all later ones, because they would leave a gap, and no outcome is unknown. There is one exception: the
+    # server rejected the batch before it reached the log, but an earlier stream had appended it. Then there
     # was no gap, and the later ones may have been appended too.
     front_may_be_appended = bool(window.in_flight) and window.in_flight[0].outcome_unknown
     had_no_gap = error_class is ErrorClass.RETRYABLE and front_may_be_appended
@@ -116,7 +118,7 @@ def stream_ended(window: Window, end: StreamEnd) -> None:
 
 
 def _refuse_front(window: Window, error: errors.Error) -> None:
-    """Handles the first batch in flight, which was refused without using up its number."""
+    """Handles the first batch in flight, which was rejected without using up its number."""
     if not window.in_flight:
         return
     front = window.in_flight[0]

@@ -1,5 +1,6 @@
-"""The producer's tasks: they keep a stream open while there is something to send, and repeat unconfirmed
-batches."""
+"""The producer's background tasks, which keep a stream open while there is work and resend unconfirmed
+batches.
+"""
 
 from __future__ import annotations
 
@@ -24,8 +25,8 @@ from phalanx.v1 import messages_pb2 as pb
 
 _log = logging.getLogger("phalanx")
 _Stream = OpenStream[pb.SendStreamRequest, pb.SendStreamResponse]
-#: Result of a stream's tasks when the producer is closed and everything is answered.
-_OVER = "over"
+#: The result of a stream's tasks when the producer is closed and no batch is pending.
+_FINISHED = "finished"
 
 
 class ProducerWorker:
@@ -37,8 +38,11 @@ class ProducerWorker:
         self.window = Window(bounds, random_id())
         #: Serves the callers of `enqueue` in the order of their calls.
         self._enqueue_lock = asyncio.Lock()
-        #: Notified when something leaves the window, enters it, or is resolved.
-        self._room, self._work, self._progress = Notify(), Notify(), Notify()
+        #: Notified when an item leaves the window (`_room`), enters it (`_work`), or is resolved
+        #: (`_progress`).
+        self._room = Notify()
+        self._work = Notify()
+        self._progress = Notify()
         self._backoff = Backoff()
         self._tasks: List[asyncio.Future[None]] = []
 
@@ -59,7 +63,7 @@ class ProducerWorker:
         window = self.window
         item = window.item(messages, single)
         if self._enqueue_lock.locked() or not window.has_room(len(messages), item.bytes):
-            # The first in line waits no longer than its deadline, so the line keeps moving.
+            # The first waiter gives up at its deadline, so later waiters are not blocked forever.
             async with self._enqueue_lock:
                 while not window.has_room(len(messages), item.bytes) and not window.refuses_messages:
                     if not await self._room.wait(max(item.deadline - time.monotonic(), 0)):
@@ -112,12 +116,12 @@ class ProducerWorker:
             await self.abort()
 
     async def abort(self) -> None:
-        """Ends at once. Unconfirmed messages have an unknown outcome."""
+        """Stops immediately. Unconfirmed messages have an unknown outcome."""
         self.window.closed = True
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
-        self._fail_all(errors.OutcomeUnknown("the producer was closed before the confirmation came"))
+        self._fail_all(errors.OutcomeUnknown("the producer was closed before the confirmation arrived"))
 
     def _fail_all(self, error: errors.Error) -> None:
         """Fails everything that is left.
@@ -191,7 +195,7 @@ class ProducerWorker:
     async def _run_stream(self, stream: _Stream) -> Optional[StreamEnd]:
         """Sends and receives until the stream ends.
 
-        `None`: the producer is closed, and everything is answered.
+        Returns `None` if the producer is closed and no batch is pending.
         """
         limit = self._core.settings.stall_timeout
         stall = Stall(limit)
@@ -204,7 +208,7 @@ class ProducerWorker:
             end = await first_of(self._read(stream, stall), self._write(stream, stall), watch())
         finally:
             stream.end()
-        if end == _OVER:
+        if end == _FINISHED:
             return None
         assert isinstance(end, StreamEnd), "reading ends with a reason"
         self._core.update_router(self._queue, stream.target, end.failure)
@@ -226,14 +230,14 @@ class ProducerWorker:
             self._notify_progress()
             self._work.notify_waiters()
             if self.window.is_finished:
-                return _OVER
+                return _FINISHED
 
     async def _write(self, stream: _Stream, stall: Stall) -> Optional[str]:
-        """`None`: the stream has ended. `_read` returns the reason."""
+        """Writes frames. Returns `None` if the stream has ended, in which case `_read` returns the reason."""
         while True:
             while not self.window.has_batch_to_send:
                 if self.window.is_finished:
-                    return _OVER
+                    return _FINISHED
                 await self._work.wait()
             frame = self.window.next_frame()
             stall.set_waiting(is_waiting=True)

@@ -23,7 +23,7 @@ from phalanx.v1 import messages_pb2 as pb
 _log = logging.getLogger("phalanx")
 #: After these errors no settle can succeed.
 _FINAL_ERRORS = (errors.QueueGone, errors.QueueNotFound, errors.Denied, errors.Closed)
-#: How often to check for overdue settles, seconds.
+#: How often to check for overdue settles, in seconds.
 _EXPIRE_PAUSE_S = limits.SETTLE_DEADLINE_S / 10
 
 
@@ -55,7 +55,7 @@ class ReceiverWorker:
         while sum(len(worker._settle_queue) for worker in self._all_workers()) > limits.SETTLES_WAITING_MAX:
             left = settles_deadline - time.monotonic()
             if left <= 0:
-                raise errors.Unavailable(f"more than {limits.SETTLES_WAITING_MAX} settles are not answered")
+                raise errors.Unavailable(f"more than {limits.SETTLES_WAITING_MAX} settles are waiting for a response")
             await self._progress.wait(left)
         until = time.monotonic() + wait
         while True:
@@ -102,7 +102,8 @@ class ReceiverWorker:
         if self._settle_queue.has_unsent and (self._task is None or self._task.done()):
             self._task = asyncio.ensure_future(self._run())
         if action.kind == pb.SETTLE_ACTION_EXTEND:
-            since, lasts = time.monotonic(), action.lease_ms / 1000 if action.lease_ms else lease.granted_s
+            since = time.monotonic()
+            lasts = action.lease_ms / 1000 if action.lease_ms else lease.granted_s
             future.add_done_callback(lambda settled: _extended(settled, lease, since, lasts))
         return future
 
@@ -148,13 +149,13 @@ class ReceiverWorker:
             self._progress.notify_waiters()
 
     async def close(self) -> None:
-        """Waits until all settles are answered."""
+        """Waits until all settles are complete."""
         if tasks := [worker._task for worker in self._all_workers() if worker._task is not None]:
             await asyncio.wait(tasks, timeout=limits.CLOSE_DEADLINE_S)
         await self.abort()
 
     async def abort(self) -> None:
-        """Ends at once."""
+        """Stops immediately."""
         await layout.wait_for_all(worker.abort() for worker in self._part_workers.values())
         if self._task is not None:
             self._task.cancel()

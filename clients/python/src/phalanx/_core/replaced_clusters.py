@@ -1,7 +1,7 @@
-"""Keeps a client away from a cluster that its own has replaced by a promotion.
+"""Fences off a cluster that was replaced by the promotion of a standby region.
 
-A promoted cluster names its predecessor in each response. The client repeats that in each request, and a
-node of the named cluster refuses the call before it has any effect.
+A promoted cluster names its predecessor in each response. The client echoes that name in each request, and a
+node of the named cluster rejects the call before it has any effect.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 import grpc.aio
 
 _HEADER = "phalanx-replaced-cluster"
-#: Most clusters that are remembered. Each promotion adds one.
+#: Maximum number of clusters that are remembered. Each promotion adds one.
 _CLUSTERS_MAX = 4
 
 

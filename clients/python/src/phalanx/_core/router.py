@@ -22,7 +22,7 @@ from phalanx._core.replaced_clusters import ReplacedClusters
 from phalanx._core.rpc import Login, Settings, Target
 from phalanx.v1 import admin_pb2 as admin
 
-#: Nodes that one choice passes over.
+#: Maximum number of nodes that one selection skips.
 _NODES_PASSED_MAX = 5
 #: Round trips to connect: TCP, TLS and HTTP/2.
 _CONNECT_ROUND_TRIPS = 3
@@ -39,7 +39,7 @@ class QueueKey(NamedTuple):
 class _Node:
     target: Target
     avoid_until: float = 0.0
-    #: How long the node is avoided after its next failure, seconds.
+    #: How long the node is avoided after its next failure, in seconds.
     penalty: float = limits.PENALTY_MIN_S
 
     def is_avoided(self, now: float) -> bool:
@@ -79,7 +79,7 @@ class Router:
         self._settings = settings
         #: The configured nodes come first.
         self._nodes: List[_Node] = []
-        #: Index of the node to ask next for a leader.
+        #: The index of the node to ask next for a leader.
         self._preferred = 0
         self._leaders: Dict[QueueKey, _Leader] = {}
         self._replaced = ReplacedClusters()
@@ -129,7 +129,7 @@ class Router:
         try:
             topology = await seed.unary(rpc.TOPOLOGY, request, self._settings.stall_timeout, login)
         except grpc.aio.AioRpcError as error:
-            # A node that refuses the question (the queue may be too new for it) can still forward.
+            # A node that rejects the question (the queue may be too new for it) can still forward.
             if status.from_rpc(error).transport:
                 self.record_failure(seed)
             return seed
@@ -158,7 +158,8 @@ class Router:
     async def _connects(self, target: Target, round_trip: float = 0.0) -> bool:
         """Whether the node connects soon; if not, it is avoided.
 
-        The address of a deleted pod refuses nothing, and its name may still lead there when the node is back.
+        Connections to a deleted pod hang instead of failing, and its DNS name may still resolve to the old
+        address after the node is back.
         """
         if self.closed:
             return False
@@ -250,7 +251,7 @@ class Router:
         self._rotate()
 
     def record_success(self, target: Target) -> None:
-        """The node answered: no longer avoids it."""
+        """The node responded: no longer avoids it."""
         for node in self._nodes:
             if node.target is target:
                 node.avoid_until = 0.0

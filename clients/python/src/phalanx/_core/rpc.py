@@ -143,7 +143,7 @@ READ_AUDIT = Method("/phalanx.v1.AccessControl/ReadAudit", access.ReadAuditReque
 
 #: Headers of a call.
 Metadata = Tuple[Tuple[str, str], ...]
-#: Returns the headers that prove who calls. Called before every call.
+#: Returns the authentication metadata. Called before every call.
 Login = Callable[[], Metadata]
 
 
@@ -159,13 +159,15 @@ class Settings:
     go_to_leader: bool = True
     #: Concurrent calls on one connection. Further calls use another one.
     calls_per_connection: int = limits.CALLS_PER_CONNECTION
-    #: TLS; `None`: unencrypted.
+    #: The TLS credentials, or `None` for plaintext.
     credentials: Optional[grpc.ChannelCredentials] = None
     #: Whether messages are sent with a checksum.
     checksums: bool = False
 
     def sealed_for(self, namespace: str, queue: str) -> str:
-        """What the checksum of a message for this queue covers beside its body; empty: no checksum."""
+        """What the checksum of a message for this queue covers in addition to its body. Empty means no
+        checksum.
+        """
         return f"{namespace}/{queue}" if self.checksums else ""
 
 
@@ -233,7 +235,8 @@ class Target:
         return credentials + self._replaced.headers
 
     def _open_channel(self) -> grpc.aio.Channel:
-        options, credentials = _options(self._settings), self._settings.credentials
+        options = _options(self._settings)
+        credentials = self._settings.credentials
         if credentials is None:
             return grpc.aio.insecure_channel(self.address, options=options)
         return grpc.aio.secure_channel(self.address, credentials, options=options)

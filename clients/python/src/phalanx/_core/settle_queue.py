@@ -1,8 +1,8 @@
-"""Settles that are not answered yet: those that wait to be sent, and those that were sent.
+"""The queue of pending settles, both unsent and awaiting a response.
 
-Invariants: settles are sent in the order in which they were requested, and answered in that order. When a
-stream breaks, its unanswered settles are sent again before all others; the server answers a repeated settle
-like the first one.
+Invariants: settles are sent in the order in which they were requested, and their responses arrive in that
+order. When a stream breaks, its pending settles are resent before all others. The server gives a retried
+settle the same result as the first attempt.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from phalanx import errors, limits
 from phalanx._core.lease import Lease
 from phalanx.v1 import messages_pb2 as pb
 
-#: Streams on which a settle may stay unanswered before the client gives it up.
+#: The number of streams on which a settle may get no response before the client gives up.
 _SENDS_MAX = 10
 #: Tokens that are processed of one outcome. No consumer has more in flight.
 _OUTCOME_TOKENS_MAX = limits.CONSUMER_WINDOW_MESSAGES_MAX
@@ -39,7 +39,7 @@ class Action:
     kind: pb.SettleAction
     #: For a nack only.
     delay_ms: int = 0
-    #: For an extension only; 0: the original length of the lease.
+    #: For an extension only. 0 means the original length of the lease.
     lease_ms: int = 0
     #: For a late ack only: sequence and attempt of the delivery.
     late: Optional[Tuple[int, int]] = None
@@ -58,8 +58,8 @@ class Action:
 
 ACK = Action(pb.SETTLE_ACTION_ACK)
 REJECT = Action(pb.SETTLE_ACTION_REJECT)
-#: For a message that does not match its checksum. It is delivered again after a second, and parked after too
-#: many attempts.
+#: For a message that does not match its checksum. It is redelivered after a second, and parked after too many
+#: attempts.
 DAMAGED = Action(pb.SETTLE_ACTION_NACK, delay_ms=1000)
 RELEASE = Action(pb.SETTLE_ACTION_RELEASE)
 DEFER = Action(pb.SETTLE_ACTION_DEFER)
@@ -74,7 +74,7 @@ class LeaseUpdate:
 
     token: int
     lost: bool = False
-    #: When the extension was sent; `None` if it is none. The lease lasts `lease_ms` from then; 0: its
+    #: When the extension was sent; `None` if it is none. The lease lasts `lease_ms` from then. 0 means its
     #: original length.
     extended_at: Optional[float] = None
     lease_ms: int = 0
@@ -115,19 +115,19 @@ class _PendingSettle:
     def resolve_lease_over(self) -> LeaseUpdate:
         """The server no longer knows the lease.
 
-        For a repeated settle the outcome is then unknown: the first attempt may have ended the lease, and the
+        For a retried settle the outcome is then unknown: the first attempt may have ended the lease, and the
         server forgets settles when it forgets the consumer.
         """
-        message = f"the lease of delivery {self.lease.token} was over"
+        message = f"the lease of delivery {self.lease.token} has ended"
         if self.sends > 1 and self.action.kind != pb.SETTLE_ACTION_EXTEND:
-            self.resolve(errors.OutcomeUnknown(f"{message}; the settle may have been carried out before"))
+            self.resolve(errors.OutcomeUnknown(f"{message}; an earlier attempt may have settled it"))
         else:
             self.resolve(errors.LeaseOver(message))
         return LeaseUpdate(self.lease.token, lost=True)
 
 
 class SettleQueue:
-    """The unanswered settles and extensions of one consumer."""
+    """The pending settles and extensions of one consumer."""
 
     def __init__(self, settle_deadline: float) -> None:
         self._deadline = settle_deadline
@@ -144,7 +144,9 @@ class SettleQueue:
         settle = _PendingSettle(lease, action, time.monotonic() + self._deadline, [future] if is_awaited else [])
         if lease.is_acked:
             settle.resolve(
-                None if action.kind == pb.SETTLE_ACTION_ACK else errors.LeaseOver("acknowledged when it came")
+                None
+                if action.kind == pb.SETTLE_ACTION_ACK
+                else errors.LeaseOver("the message was acknowledged automatically on delivery")
             )
             return future
         if self._closed is not None:
@@ -160,7 +162,7 @@ class SettleQueue:
         return future
 
     def __len__(self) -> int:
-        """Number of unanswered settles and extensions."""
+        """Number of pending settles and extensions."""
         return len(self._unsent) + len(self._extensions) + len(self._unanswered)
 
     @property
@@ -170,7 +172,7 @@ class SettleQueue:
 
     @property
     def has_unanswered(self) -> bool:
-        """Whether something was sent and not answered."""
+        """Whether a settle was sent and is awaiting its response."""
         return bool(self._unanswered)
 
     def next_frame(self) -> List[pb.SettleItem]:
@@ -180,7 +182,7 @@ class SettleQueue:
         last: Optional[Action] = None
         details_count = 0
         for _ in range(limits.SETTLES_PER_FRAME):
-            # Repeated settles come first, then extensions, because they are more urgent than new settles.
+            # Retried settles come first, then extensions, because they are more urgent than new settles.
             if self._unsent and (self._unsent[0].sends > 0 or not self._extensions):
                 settle = self._unsent.popleft()
             elif self._extensions:
@@ -197,7 +199,7 @@ class SettleQueue:
         return items
 
     def requeue_unanswered(self) -> List[LeaseUpdate]:
-        """The stream broke: queues its unanswered settles again.
+        """The stream broke: queues its pending settles again.
 
         Returns the results of those that were given up.
         """
@@ -207,19 +209,19 @@ class SettleQueue:
             if settle.sends < _SENDS_MAX:
                 self._unsent.appendleft(settle)
             else:
-                settle.resolve(errors.OutcomeUnknown("the server did not answer the settle"))
+                settle.resolve(errors.OutcomeUnknown("the server did not respond to the settle"))
                 updates.append(LeaseUpdate(settle.lease.token, lost=True))
         return updates
 
     def mark_repeated(self) -> None:
-        """Marks the settles that were sent as repeated: the first attempt may have been carried out."""
+        """Marks the settles that were sent as retried: the first attempt may have been applied."""
         for settle in self._unanswered:
             settle.sends = max(settle.sends, 2)
 
     def apply_outcome(self, outcome: pb.SettleOutcome) -> List[LeaseUpdate]:
         """Applies an outcome.
 
-        Each of its tokens answers the first settle of that token. The server answers in order and skips
+        Each of its tokens resolves the first settle of that token. The server responds in order and skips
         unknown tokens, so earlier settles are resolved too: their leases have ended.
         """
         updates: List[LeaseUpdate] = []
@@ -235,7 +237,7 @@ class SettleQueue:
         return updates
 
     def lease_ended(self, token: int) -> None:
-        """The server has ended the lease, so no settle of it was or will be carried out."""
+        """The server has ended the lease, so no settle of it was or will be applied."""
         for name in ("_unanswered", "_unsent"):
             settles: Deque[_PendingSettle] = getattr(self, name)
             over = [settle for settle in settles if settle.lease.token == token]
@@ -252,17 +254,18 @@ class SettleQueue:
 
         The rest concerns leases that it no longer knows.
         """
-        left, self._unanswered = self._unanswered, deque()
+        left = self._unanswered
+        self._unanswered = deque()
         return [settle.resolve_lease_over() for settle in left]
 
     def expire(self, now: float) -> None:
-        """Reports overdue settles as unknown. They are still repeated."""
+        """Reports overdue settles as unknown. They are still retried."""
         for settle in chain(self._unanswered, self._unsent, self._extensions.values()):
             if settle.deadline <= now:
-                settle.resolve(errors.OutcomeUnknown("no answer to the settle before the deadline"))
+                settle.resolve(errors.OutcomeUnknown("no response to the settle before the deadline"))
 
     def close(self, error: errors.Error) -> None:
-        """Fails all settles, now and later. Those that may have been carried out have an unknown outcome."""
+        """Fails all settles, now and later. Those that may have been applied have an unknown outcome."""
         if self._closed is None:
             self._closed = error
         for settle in chain(self._unanswered, self._unsent, self._extensions.values()):
@@ -279,7 +282,7 @@ def _add_to_frame(items: List[pb.SettleItem], last: Optional[Action], settle: _P
         items.append(settle.action.to_wire())
     tokens = items[-1].tokens
     # The server skips unknown tokens of a wider range, and reports the end of their leases instead. For a
-    # repeated settle that report may never come, so it gets a range, and thus a result, of its own.
+    # retried settle that report may never come, so it gets a range, and thus a result, of its own.
     if tokens and settle.sends == 1 and tokens[-1].last + 1 == token:
         tokens[-1].last = token
     else:

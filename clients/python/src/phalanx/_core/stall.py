@@ -1,4 +1,4 @@
-"""Measures how long a reply has been outstanding."""
+"""Detects stalled streams by timing outstanding responses."""
 
 from __future__ import annotations
 

@@ -20,7 +20,7 @@ from phalanx.v1 import messages_pb2 as pb
 
 #: `ErrorInfo.domain` of the statuses that Phalanx nodes create.
 _DOMAIN = "phalanx"
-#: The reason with which nodes refuse a call about messages that does not name a part.
+#: The reason with which nodes reject a call about messages that does not name a part.
 PARTITIONED = "QUEUE_PARTITIONED"
 _DETAILS_KEY = "grpc-status-details-bin"
 _ERROR_INFO = "type.googleapis.com/google.rpc.ErrorInfo"
@@ -30,11 +30,11 @@ _RETRY_INFO = "type.googleapis.com/google.rpc.RetryInfo"
 class ErrorClass(enum.Enum):
     """What a failed attempt means for the next one."""
 
-    #: Nothing was done, and the same call will be refused again.
+    #: Nothing was done, and the same call will be rejected again.
     REFUSED = 1
     #: Nothing was done, and the same call can succeed.
     RETRYABLE = 2
-    #: It may have been done. The call may be repeated only if the server recognises the repetition.
+    #: It may have been done. The call may be retried only if the server recognises the retry.
     OUTCOME_UNKNOWN = 3
 
 
@@ -90,18 +90,18 @@ class Failure:
     error_class: ErrorClass
     #: Whether the node or the connection failed, not the request.
     transport: bool = False
-    #: The pause that the server asked for, seconds.
+    #: The retry delay that the server asked for, in seconds.
     retry_after: Optional[float] = None
 
 
 def stalled(address: str, after: float) -> Failure:
-    """The node did not answer in time."""
-    return _unanswered(f"no answer from {address} for {after:g} s")
+    """The node did not respond in time."""
+    return _unanswered(f"no response from {address} for {after:g} s")
 
 
 def leader_changed(address: str) -> Failure:
-    """The node did not answer, and another node leads now."""
-    return _unanswered(f"no answer from {address}, which does not lead any more")
+    """The node did not respond, and another node leads now."""
+    return _unanswered(f"no response from {address}, which is no longer the leader")
 
 
 def stream_ended(address: str) -> Failure:
@@ -111,7 +111,7 @@ def stream_ended(address: str) -> Failure:
 
 def broken_protocol(address: str, what: str) -> Failure:
     """The node violated the protocol."""
-    return _unanswered(f"{address} broke the protocol: {what}")
+    return _unanswered(f"{address} violated the protocol: {what}")
 
 
 def not_connected(address: str) -> Failure:
@@ -121,7 +121,8 @@ def not_connected(address: str) -> Failure:
 
 def too_many_calls(address: str) -> Failure:
     """All connections to the node are full. Nothing was sent, and the node is not at fault."""
-    count, wait = limits.CONNECTIONS_PER_NODE_MAX, limits.RETRY_AFTER_DEFAULT_S
+    count = limits.CONNECTIONS_PER_NODE_MAX
+    wait = limits.RETRY_AFTER_DEFAULT_S
     message = f"all {count} connections to {address} are full of calls"
     return Failure(errors.Overloaded(message, retry_after=wait), ErrorClass.RETRYABLE, retry_after=wait)
 

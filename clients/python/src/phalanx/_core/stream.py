@@ -22,8 +22,8 @@ from phalanx._core.router import QueueKey
 from phalanx._core.rpc import Method, Request, Response, Target
 from phalanx._core.status import ErrorClass, Failure
 
-#: How long to wait for a refusal after the response headers, seconds. A refusal that arrives later is noticed
-#: by the next read.
+#: How long to wait for a rejection after the response headers, in seconds. A rejection that arrives later is
+#: noticed by the next read.
 REFUSAL_GRACE_S = 0.02
 
 
@@ -46,7 +46,7 @@ class OpenStream(Generic[Request, Response]):
             return False
 
     async def read(self) -> Union[Response, Failure, None]:
-        """The next frame, or how the stream failed; `None`: the server ended it without an error."""
+        """The next frame, or how the stream failed. `None` means the server ended it without an error."""
         try:
             frame: Any = await self._call.read()
         except grpc.aio.AioRpcError as error:
@@ -54,7 +54,7 @@ class OpenStream(Generic[Request, Response]):
         return None if frame is grpc.aio.EOF else frame
 
     async def refusal(self) -> Optional[Failure]:
-        """Waits for the response headers. Returns the refusal, if the server refused the call."""
+        """Waits for the response headers. Returns the rejection, if the server rejected the call."""
         try:
             await self._call.initial_metadata()
             await asyncio.wait_for(asyncio.shield(asyncio.ensure_future(self._call.code())), REFUSAL_GRACE_S)
@@ -112,7 +112,7 @@ async def open_first(
     """Opens the first stream, which shows whether the queue can be used."""
     end = time.monotonic() + deadline
     backoff = Backoff()
-    last: errors.Error = errors.Unavailable("no node answered")
+    last: errors.Error = errors.Unavailable("no node responded")
     while True:
         try:
             outcome = await asyncio.wait_for(attempt(), max(end - time.monotonic(), 0.001))

@@ -2,7 +2,7 @@
 
 Invariants: messages leave `unsent` in the order of their arrival, and batches leave `in_flight` in the order
 of their numbers, which are consecutive. `used_*` covers both. A batch with a number is sent until the server
-answers, even if its callers were told at the deadline that its outcome is unknown.
+responds, even if its callers were told at the deadline that its outcome is unknown.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ class WindowLimits:
     messages: int = limits.PRODUCER_WINDOW_MESSAGES
     bytes: int = limits.PRODUCER_WINDOW_BYTES
     coalesce: int = limits.COALESCE_MESSAGES
-    #: Seconds.
+    #: The timeout from `enqueue` to the confirmation, in seconds.
     send_deadline: float = limits.SEND_DEADLINE_S
     #: For topics: whether each message must match a subscription.
     mandatory: bool = False
-    #: The queue that checksums cover, as ``namespace/queue``; empty: no checksums.
+    #: The queue that checksums cover, as ``namespace/queue``. Empty means no checksums.
     sealed_for: str = ""
     #: Stops at the first message that fails. A batch is only sent when the one before it is confirmed, so the
     #: promise holds whatever happens to the stream.
@@ -89,13 +89,13 @@ class Batch:
         self.bytes += item.bytes
 
     def to_wire(self, mandatory: bool) -> pb.ProducerBatch:
-        """The protobuf form."""
+        """Converts this value to its protobuf message."""
         messages = [message for item in self.items for message in item.messages]
         return pb.ProducerBatch(number=self.number, messages=messages, mandatory=mandatory)
 
 
 def check(messages: List[pb.Message]) -> int:
-    """Refuses a batch that no queue accepts, before it gets a number. Returns its size, bytes."""
+    """Rejects a batch that no queue accepts, before it gets a number. Returns its size, in bytes."""
     if not messages:
         raise errors.Invalid("a batch needs at least one message")
     if len(messages) > limits.BATCH_MESSAGES_MAX:
@@ -142,7 +142,8 @@ class Window:
 
         One item is always allowed. Other threads may call this.
         """
-        used_messages, used_bytes = self.used_messages + ahead[0], self.used_bytes + ahead[1]
+        used_messages = self.used_messages + ahead[0]
+        used_bytes = self.used_bytes + ahead[1]
         if used_messages and used_messages + messages > self.bounds.messages:
             return False
         return used_bytes == 0 or used_bytes + size <= self.bounds.bytes
@@ -161,12 +162,12 @@ class Window:
         return self.closed or self.stopped is not None
 
     def refusal(self) -> errors.Error:
-        """The error for messages that it refuses."""
+        """The error that is raised for new messages once the window no longer accepts any."""
         return errors.Closed("the producer was closed") if self.stopped is None else self.stopped.again()
 
     @property
     def is_finished(self) -> bool:
-        """Whether the producer is closed and everything is answered."""
+        """Whether the producer is closed and no batch is pending."""
         return self.closed and not self.has_work
 
     @property
@@ -194,7 +195,7 @@ class Window:
     def next_frame(self) -> pb.SendStreamRequest:
         """The next frame.
 
-        First batches of earlier streams, then waiting messages, up to the size of a frame.
+        It contains resent batches first, and then waiting messages, up to the size of a frame.
         """
         batches: List[pb.ProducerBatch] = []
         size = 0
@@ -211,7 +212,8 @@ class Window:
         """Makes a batch of waiting messages."""
         batch = Batch(self.next_number)
         batch.add(self.unsent.popleft())
-        message_bytes_max, batch_bytes_max = limits.COALESCE_MESSAGE_BYTES_MAX, limits.COALESCE_BYTES
+        message_bytes_max = limits.COALESCE_MESSAGE_BYTES_MAX
+        batch_bytes_max = limits.COALESCE_BYTES
         if self.bounds.stop_on_refusal:
             # Only one batch at a time is in flight, so larger ones are faster.
             message_bytes_max = batch_bytes_max = limits.SOLO_BYTES
@@ -230,9 +232,9 @@ class Window:
         self.used_bytes -= size
 
     def split(self, batch: Batch) -> None:
-        """Returns the messages of a refused batch to the front, to be sent in smaller batches.
+        """Returns the messages of a rejected batch to the front, to be sent in smaller batches.
 
-        So the message that caused the refusal is found, and those before it are appended.
+        So the message that caused the rejection is found, and those before it are appended.
         """
         self.coalesce = max(len(batch.items) // 2, 1)
         self.unsent.extendleft(reversed(batch.items))
@@ -242,7 +244,8 @@ class Window:
         self.fail_alone(item, error)
         self.stop(error)
         if self.stopped is not None:
-            later, self.unsent = self.unsent, deque()
+            later = self.unsent
+            self.unsent = deque()
             for one in later:
                 self.release(len(one.messages), one.bytes)
                 self.fail_alone(one, self.stopped)

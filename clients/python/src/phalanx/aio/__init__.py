@@ -1,4 +1,4 @@
-"""The client for asyncio programs.
+"""The asyncio client.
 
 ::
 

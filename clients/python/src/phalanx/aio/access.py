@@ -1,4 +1,4 @@
-"""Questions about access, and the audit log."""
+"""Permission checks and the audit log."""
 
 from __future__ import annotations
 
@@ -12,18 +12,20 @@ from phalanx.v1 import access_pb2 as pb
 
 
 class AccessAdmin:
-    """The part of ``client.admin`` that says who may do what, and who did what."""
+    """The methods of ``client.admin`` for permission checks and the audit log."""
 
     _core: Core
     _namespace: str
 
     async def check_access(self, questions: Iterable[AccessQuestion] = (), *, subject: str = "") -> AccessCheck:
-        """Says whether the caller may do what up to 1,000 questions name, and which rule decides.
+        """Checks up to 1,000 permissions of the caller, and returns the rule that decides each.
 
-        Without questions it only says who calls. That needs no right, unlike ``client.connect``.
+        Without questions, only returns the caller's identity. This requires no permission, unlike
+        ``client.connect``.
 
-        :param subject: asks about somebody else, such as ``user:ann``.
-        :raises Denied: the caller has proved no name, or asks about somebody else without the action ``cluster``.
+        :param subject: checks another identity, such as ``user:ann``.
+        :raises Denied: the caller is not authenticated, or checks another identity without the action
+            ``cluster``.
         """
         request = pb.CheckRequest(subject=subject, questions=[question.to_wire() for question in questions])
         check = await self._core.call(rpc.CHECK, request, Idempotency.READ_ONLY)
@@ -32,18 +34,19 @@ class AccessAdmin:
     async def read_audit(
         self, name: str = "", *, subject: str = "", before: Optional[datetime] = None, limit: int = 100
     ) -> AuditPage:
-        """The newest entries of the audit log, from the memory of all nodes.
+        """Returns the newest entries of the audit log, which the nodes keep in memory.
 
-        Who may manage a queue or topic gets the entries about it; all others need the action ``cluster``.
+        Permission to manage a queue or topic is enough to read its entries. All other entries require the
+        action ``cluster``.
 
-        :param name: only entries about this queue, policy, or topic with its subscriptions. Empty: entries of all
-            namespaces and of the cluster.
+        :param name: only entries about this queue, policy, or topic with its subscriptions. Empty means
+            entries of all namespaces and of the cluster.
         :param subject: only entries of this caller.
-        :param before: only older entries. For the next page, give the last entry's `at`.
-        :param limit: most entries, up to 1,000.
+        :param before: only older entries. For the next page, pass the last entry's `at`.
+        :param limit: maximum number of entries, up to 1,000.
         :raises Denied: the caller may not manage `name`.
         """
-        # 0 stands for now in the request, so the earliest time that can be set is 1 µs.
+        # In the request, 0 means now, so the earliest time that can be expressed is 1 µs.
         before_us = 0 if before is None else max(1, unix_us(before))
         request = pb.ReadAuditRequest(
             namespace=self._namespace, name=name, subject=subject, before_us=before_us, limit=limit

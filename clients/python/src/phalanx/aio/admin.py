@@ -34,13 +34,13 @@ from phalanx.standby_types import Promotion, StandbyNode
 from phalanx.v1 import access_pb2
 from phalanx.v1 import admin_pb2 as pb
 
-#: Pause between two checks of shards that were added, seconds.
+#: The polling interval while waiting for new shards, in seconds.
 _SHARDS_POLL_S = 1.0
 
 
 @contextmanager
 def _after_acceptance() -> Iterator[None]:
-    """While the cluster carries out a change, no error may say that nothing was done."""
+    """Once the cluster has accepted a change, errors must not claim that nothing was done."""
     try:
         yield
     except errors.Error as error:
@@ -50,7 +50,7 @@ def _after_acceptance() -> Iterator[None]:
 
 
 class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
-    """Administration of one namespace and of the cluster. Created by ``client.admin``."""
+    """Administers the queues and topics of one namespace, and the cluster. Available as ``client.admin``."""
 
     def __init__(self, core: Core, namespace: str) -> None:
         self._core = core
@@ -65,14 +65,14 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
         annotations: Optional[AnnotationsLike] = None,
         owner: str = "",
     ) -> Queue:
-        """Creates a queue. If a queue with the same name and settings exists already, returns that one.
+        """Creates a queue. If a queue with the same name and settings already exists, returns that one.
 
-        :param colocate_with: a queue or topic on the same shard, so that both can take part in one
-            transaction.
-        :param annotations: what the program keeps with the queue. An existing queue must have the same ones,
-            unless there are none here.
-        :param owner: another queue. When that one is deleted or expires, this one is deleted, too.
-        :raises AlreadyExists: the queue has other settings or annotations, or is being deleted.
+        :param colocate_with: a queue or topic whose shard the new queue shares, so that both can take part in
+            one transaction.
+        :param annotations: application-defined metadata. If not empty, an existing queue must have the same
+            annotations.
+        :param owner: another queue, whose deletion or expiry also deletes this queue.
+        :raises AlreadyExists: the queue has different settings or annotations, or is being deleted.
         """
         wire = (settings or QueueSettings()).to_wire()
         await calls.require_settings_level(self._core, self._namespace, wire)
@@ -96,12 +96,13 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
     ) -> Queue:
         """Replaces all settings of a queue. With `if_version`, only if the queue still has that version.
 
-        :param annotations: replace those of the queue. Default: these stay as they are.
+        :param annotations: the new annotations. By default they are left unchanged.
         :raises VersionMismatch: someone else changed the settings.
         :raises OutcomeUnknown: also when someone else changed the settings after an attempt of this call that
             may have changed them.
         """
-        wire, new_annotations = settings.to_wire(), annotations_to_wire(annotations)
+        wire = settings.to_wire()
+        new_annotations = annotations_to_wire(annotations)
         await calls.require_settings_level(self._core, self._namespace, wire)
         queue = await self._update(
             "queue",
@@ -123,7 +124,7 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
     async def delete_queue(self, name: str) -> None:
         """Deletes a queue with its messages. Returns when the name can be used again.
 
-        If the queue is replaced by another of the same name meanwhile, that one is not affected.
+        A queue that is recreated under the same name in the meantime is not affected.
 
         :raises QueueNotFound: the queue does not exist.
         """
@@ -137,30 +138,32 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
     async def purge_queue(
         self, name: str, *, keep_in_flight: bool = False, forget_deduplication_ids: bool = False
     ) -> int:
-        """Removes all messages of a queue, including those in flight. Returns how many.
+        """Removes all messages of a queue, including those in flight. Returns the number removed.
 
-        The call is not retried when its reply is lost, because a repetition would remove messages that were
-        sent since. If the queue is replaced by another of the same name, that one is not affected.
+        The call is not retried when its response is lost, because a retry would remove messages that were
+        sent since. A queue that is recreated under the same name is not affected.
 
-        :param keep_in_flight: leave the messages that are in flight, or on their way to another queue.
-        :param forget_deduplication_ids: accept messages again whose deduplication ids the queue has seen.
+        :param keep_in_flight: keep messages that are in flight or in transit to another queue.
+        :param forget_deduplication_ids: also clear the remembered deduplication ids.
         """
-        found, level = await self._lookup(name), limits.PURGE_OPTIONS_LEVEL
+        found = await self._lookup(name)
+        level = limits.PURGE_OPTIONS_LEVEL
         # An older node would ignore the options and purge everything.
         if (keep_in_flight or forget_deduplication_ids) and found.feature_level < level:
             raise errors.Invalid(f"the options of a purge need feature level {level}: run `phalanx cluster upgrade`")
         request = pb.PurgeQueueRequest(namespace=self._namespace, name=name, uid=found.uid)
-        request.keep_in_flight, request.forget_deduplication_ids = keep_in_flight, forget_deduplication_ids
+        request.keep_in_flight = keep_in_flight
+        request.forget_deduplication_ids = forget_deduplication_ids
         response = await self._core.call(
             rpc.PURGE_QUEUE, request, Idempotency.NOT_IDEMPOTENT, QueueKey(self._namespace, name)
         )
         return response.removed
 
     async def delete_messages(self, name: str, sequences: Iterable[int]) -> DeletedMessages:
-        """Deletes messages by their sequences, at most 16,384, also delayed and parked ones.
+        """Deletes up to 16,384 messages by sequence, including delayed and parked ones.
 
-        The call is not retried when its reply is lost, because the messages that it deleted could not be told
-        from those that were delivered meanwhile.
+        The call is not retried when its response is lost, because a retry could not distinguish the messages
+        that the first attempt deleted from those that were consumed in the meantime.
         """
         uid = await self._uid(name)
         request = pb.DeleteMessagesRequest(namespace=self._namespace, name=name, sequences=sequences, uid=uid)
@@ -170,14 +173,16 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
         return DeletedMessages(tuple(response.removed), tuple(response.leased))
 
     async def redrive(self, name: str, sequences: Iterable[int] = ()) -> int:
-        """Makes parked messages available again, as if they had never been delivered. Returns how many.
+        """Makes parked messages available again, as if they had never been delivered. Returns their number.
 
-        Applies to the messages with the given sequences, at most 4,096, or to all if there are none. The call
-        is not retried when a reply is lost.
+        Applies to the messages with the given sequences, at most 4,096, or to all parked messages if none are
+        given. The call is not retried when a response is lost.
         """
-        chosen, uid = list(sequences), await self._uid(name)
+        chosen = list(sequences)
+        uid = await self._uid(name)
         response = await self._redrive_some(name, uid, chosen)
-        redriven, everything = response.redriven, response.redriven + response.left
+        redriven = response.redriven
+        everything = response.redriven + response.left
         # One call redrives a limited number. Messages that are parked after the first call are left alone.
         while not chosen and response.redriven and redriven < everything:
             response = await self._redrive_some(name, uid, chosen)
@@ -198,20 +203,21 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
     ) -> SelectionProgress:
         """Applies an action to selected messages of a queue. Returns the counts.
 
-        `action` is ``count``, ``delete``, ``redrive`` (makes parked messages available again) or
-        ``move``: to the queue or topic `to`, or without `to` each back to the queue that it came from as a
-        dead letter. Messages that arrive later and messages in flight are left alone.
+        `action` is ``count``, ``delete``, ``redrive`` (makes parked messages available again) or ``move``: to
+        the queue or topic `to`, or, without `to`, each dead letter back to its source queue. Messages that
+        arrive later and messages in flight are skipped.
 
         If the call fails, messages that were already processed stay as they are, and another call continues
         with the rest.
 
         :raises QueueNotFound: the queue or the target does not exist.
-        :raises Other: with the reason ``UNSUPPORTED``, for a condition that some node may not know.
+        :raises Other: with the reason ``UNSUPPORTED``, for a condition that some node may not support.
         """
-        which, info = (which or Selection()).normalized(), await self.queue_info(name)
+        which = (which or Selection()).normalized()
+        info = await self.queue_info(name)
         if which.body_contains or which.state is not None:
             # An older node would ignore these conditions and take too much.
-            await self._uid_at_take_level(name, "a selection by state or by a part of the body")
+            await self._uid_at_take_level(name, "a selection by state or by body_contains")
         request = pb.SiftRequest(
             namespace=self._namespace,
             name=name,
@@ -260,19 +266,19 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
     async def sift(
         self, name: str, action: str = "count", which: Optional[Selection] = None, *, to: Optional[str] = None
     ) -> SelectionProgress:
-        """The old name of :meth:`run_on_selection`."""
+        """An alias of :meth:`run_on_selection`, kept for compatibility."""
         return await self.run_on_selection(name, action, which, to=to)
 
     async def put_schedule(self, queue: str, schedule: Schedule) -> None:
-        """Creates or replaces a schedule, which sends messages at recurring times.
+        """Creates or replaces a schedule, which sends a message each time its cron expression fires.
 
-        Each firing sends exactly one.
+        Each firing sends exactly one message.
         """
         request = pb.PutScheduleRequest(namespace=self._namespace, queue=queue, schedule=schedule.to_wire())
         await self._core.call(rpc.PUT_SCHEDULE, request, Idempotency.IDEMPOTENT, QueueKey(self._namespace, queue))
 
     async def pause_schedule(self, queue: str, name: str, paused: bool = True) -> None:
-        """Pauses or resumes a schedule. Times that passed during the pause are skipped."""
+        """Pauses or resumes a schedule. Firings that were missed during the pause are skipped."""
         request = pb.PauseScheduleRequest(namespace=self._namespace, queue=queue, name=name, paused=paused)
         await self._core.call(rpc.PAUSE_SCHEDULE, request, Idempotency.IDEMPOTENT, QueueKey(self._namespace, queue))
 
@@ -284,7 +290,7 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
         )
 
     async def schedules(self, queue: str) -> List[ScheduleInfo]:
-        """The schedules of a queue, by name. Linearizable."""
+        """Returns the schedules of a queue, sorted by name. Linearizable."""
         request = pb.ListSchedulesRequest(namespace=self._namespace, queue=queue)
         response = await self._core.call(
             rpc.LIST_SCHEDULES, request, Idempotency.READ_ONLY, QueueKey(self._namespace, queue)
@@ -307,25 +313,25 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
         await self._core.call(rpc.DELETE_POLICY, request, Idempotency.NOT_IDEMPOTENT)
 
     async def policies(self) -> List[Policy]:
-        """The policies of the namespace, by name. Linearizable."""
+        """Returns the policies of the namespace, sorted by name. Linearizable."""
         request = pb.ListPoliciesRequest(namespace=self._namespace)
         response = await self._core.call(rpc.LIST_POLICIES, request, Idempotency.READ_ONLY)
         return [Policy.from_wire(one) for one in response.policies]
 
     async def queue_info(self, name: str) -> QueueInfo:
-        """Settings, counts and consumers of a queue. Linearizable."""
+        """Returns the settings, counts and consumers of a queue. Linearizable."""
         request = pb.GetQueueRequest(namespace=self._namespace, name=name)
         info = await self._core.call(rpc.GET_QUEUE, request, Idempotency.READ_ONLY, QueueKey(self._namespace, name))
         return QueueInfo.from_wire(info)
 
     async def list_queues_page(self, page_size: int = 100, page_token: str = "") -> Tuple[List[Queue], str]:
-        """A page of the queues, by name, and the token of the next page (empty: this was the last)."""
+        """Returns a page of queues, sorted by name, and the next page token (empty on the last page)."""
         request = pb.ListQueuesRequest(namespace=self._namespace, page_size=page_size, page_token=page_token)
         response = await self._core.call(rpc.LIST_QUEUES, request, Idempotency.READ_ONLY)
         return [Queue.from_wire(queue) for queue in response.queues], response.next_page_token
 
     async def list_queues(self) -> List[Queue]:
-        """All queues of the namespace, by name."""
+        """Returns all queues of the namespace, sorted by name."""
         queues, token = await self.list_queues_page(limits.PAGE_SIZE)
         while token:
             page, token = await self.list_queues_page(limits.PAGE_SIZE, token)
@@ -333,17 +339,17 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
         return queues
 
     async def status(self, address: Optional[str] = None) -> ClusterStatus:
-        """Nodes, Raft groups and leaders, as the node at `address` sees them, or any node."""
+        """Returns the nodes, Raft groups and leaders, as seen by the node at `address` or by any node."""
         target = None if address is None else self._core.router.target_at(address)
         return ClusterStatus.from_wire(
             await self._core.call(rpc.STATUS, pb.StatusRequest(), Idempotency.READ_ONLY, only_target=target)
         )
 
     async def status_of(self, node: int) -> ClusterStatus:
-        """Like :meth:`status`, as this node sees it. Whichever node answers asks it.
+        """Returns the cluster status as seen by the given node. The called node forwards the request.
 
-        :raises Unavailable: that node is silent. The call is not retried.
-        :raises Other: with the reason ``UNSUPPORTED``, if the node that answers is too old to ask another.
+        :raises Unavailable: that node is unreachable. The call is not retried.
+        :raises Other: with the reason ``UNSUPPORTED``, if the called node is too old to forward the call.
         """
         request = pb.StatusRequest(node=node)
         status = await self._core.call(rpc.STATUS, request, Idempotency.READ_ONLY, final_reason="PEER_UNREACHABLE")
@@ -353,23 +359,24 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
         return ClusterStatus.from_wire(status)
 
     async def standbys(self) -> List[StandbyNode]:
-        """The standby nodes and their lag. Members of the cluster and standbys answer."""
+        """Returns the standby nodes and their lag. Works with both cluster members and standby nodes."""
         response = await self._core.call(rpc.GET_STANDBYS, pb.GetStandbysRequest(), Idempotency.READ_ONLY)
         return [StandbyNode.from_wire(node) for node in response.nodes]
 
     async def promote(self, *, dry_run: bool = False, force: bool = False) -> Promotion:
-        """Makes the standby region that this client calls a cluster of its own. That cannot be undone.
+        """Promotes the standby region that this client is connected to into an independent cluster.
 
-        Repeat it until `waits_for` is `None`. Use the client without `connect` or `with`, which wait for a
-        node that serves.
+        This cannot be undone. Call it until `waits_for` is `None`. Use the client without `connect` or
+        `with`, because these wait for a node that serves requests.
         """
         request = pb.PromoteRequest(dry_run=dry_run, force=force)
         return Promotion.from_wire(await self._core.call(rpc.PROMOTE, request, Idempotency.IDEMPOTENT))
 
     async def add_shards(self, total: int) -> int:
-        """Adds shards until the cluster has `total`, and waits until they take queues. Safe to repeat.
+        """Adds shards until the cluster has `total`, and waits until they accept queues. Safe to retry.
 
-        Returns how many it has: a cluster with more stays as it is. Needs feature level 9.
+        Returns the number of shards. A cluster that already has more is left unchanged. Requires feature
+        level 9.
         """
         request = pb.AddShardsRequest(total=total)
         now = await self._core.call(rpc.ADD_SHARDS, request, Idempotency.IDEMPOTENT)
@@ -382,11 +389,11 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
     async def move_queue(self, name: str, shard: int) -> None:
         """Moves a queue or topic to another shard, and waits until it is there. The balancer leaves it there.
 
-        :raises Invalid: it was not moved; the text says why.
-        :raises OutcomeUnknown: the move has begun, and the cluster no longer answers.
+        :raises Invalid: the queue was not moved; the error message says why.
+        :raises OutcomeUnknown: the move has begun, and the cluster has stopped responding.
         """
         if shard == 0:
-            raise errors.Invalid("there is no shard 0: they begin at 1")
+            raise errors.Invalid("there is no shard 0: shards are numbered from 1")
         request = pb.MoveQueueRequest(namespace=self._namespace, name=name, shard=shard)
         now = await self._core.call(rpc.MOVE_QUEUE, request, Idempotency.IDEMPOTENT)
         # 0 only asks for the progress.
@@ -396,24 +403,24 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
                 await asyncio.sleep(_SHARDS_POLL_S)
                 now = await self._core.call(rpc.MOVE_QUEUE, request, Idempotency.IDEMPOTENT)
         if now.shard != shard:
-            raise errors.Invalid(now.failure or "another move replaced it")
+            raise errors.Invalid(now.failure or "the move was superseded by another one")
 
     async def balance_queues(self, enabled: bool, *, queue: Optional[str] = None) -> None:
-        """Allows or forbids automatic moves, in the cluster or of one queue. Needs feature level 9."""
+        """Enables or disables automatic balancing for the cluster or one queue. Requires feature level 9."""
         if queue == "":
             raise errors.Invalid("the name of the queue is empty")
         request = pb.BalanceQueuesRequest(namespace=self._namespace, name=queue, enabled=enabled)
         await self._core.call(rpc.BALANCE_QUEUES, request, Idempotency.IDEMPOTENT)
 
     async def topology(self, queue: str) -> Topology:
-        """The leader of a queue's shard, and the addresses of all nodes."""
+        """Returns the leader of a queue's shard, and the addresses of all nodes."""
         request = pb.TopologyRequest(namespace=self._namespace, queue=queue)
         return Topology.from_wire(await self._core.call(rpc.TOPOLOGY, request, Idempotency.READ_ONLY))
 
     async def create_access_key(self, name: str) -> AccessKey:
-        """The access key of a user: ``user:NAME``, ``cert:URI`` or ``token:SUBJECT``.
+        """Returns the access key of a user: ``user:NAME``, ``cert:URI`` or ``token:SUBJECT``.
 
-        It is the same each time, until it is revoked.
+        Every call returns the same key until that key is revoked.
 
         :raises Invalid: the user has no access entry, or the nodes are not configured for access keys.
         """
@@ -422,9 +429,9 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
         return AccessKey(response.id, response.secret)
 
     async def revoke_access_keys(self, name: str) -> None:
-        """Revokes the access key of a user. The next :meth:`create_access_key` gives another one.
+        """Revokes the access key of a user. The next :meth:`create_access_key` returns a new key.
 
-        The call is not retried when its reply is lost, because a delayed copy could revoke the next key.
+        The call is not retried when its response is lost, because a delayed copy could revoke the next key.
         """
         request = access_pb2.RevokeAccessKeysRequest(name=name)
         await self._core.call(rpc.REVOKE_ACCESS_KEYS, request, Idempotency.NOT_IDEMPOTENT)

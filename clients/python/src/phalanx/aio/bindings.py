@@ -16,7 +16,7 @@ from phalanx.v1 import admin_pb2 as pb
 
 
 class BindingAdmin(VersionedChanges):
-    """The part of ``client.admin`` for bindings."""
+    """The methods of ``client.admin`` for bindings."""
 
     async def create_binding(
         self,
@@ -31,7 +31,7 @@ class BindingAdmin(VersionedChanges):
         """Creates a binding, which forwards messages of a topic to a queue or topic, each once and in order.
 
         :param start: position of the first message. Default: the next message that is published.
-        :raises Invalid: the conditions are invalid, or messages would go round in a cycle.
+        :raises Invalid: the conditions are invalid, or messages would be forwarded in a cycle.
         """
         conditions = conditions or Conditions()
         request = pb.CreateBindingRequest(
@@ -88,13 +88,13 @@ class BindingAdmin(VersionedChanges):
         )
 
     async def binding_info(self, topic: str, name: str) -> BindingInfo:
-        """Conditions and backlog of a binding. Linearizable."""
+        """Returns the conditions and backlog of a binding. Linearizable."""
         request = pb.GetBindingRequest(namespace=self._namespace, topic=topic, name=name)
         info = await self._core.call(rpc.GET_BINDING, request, Idempotency.READ_ONLY, QueueKey(self._namespace, topic))
         return BindingInfo.from_wire(info)
 
     async def list_bindings(self, topic: str) -> List[Binding]:
-        """All bindings of a topic, by name."""
+        """Returns all bindings of a topic, sorted by name."""
         bindings: List[Binding] = []
         token = ""
         while True:

@@ -1,4 +1,4 @@
-"""The client: calls that need no handle, and the creation of handles."""
+"""The asyncio client: unary calls, and factories for producers, consumers and receivers."""
 
 from __future__ import annotations
 
@@ -47,30 +47,32 @@ _Worker = Union[AnyProducer, AnyConsumer, AnyCredit, ReceiverWorker]
 
 
 class Client(HoldCalls):
-    """A connection to a cluster, which is known by the addresses (``host:port``) of some of its nodes.
+    """A client of a Phalanx cluster, created from the addresses (``host:port``) of one or more of its nodes.
 
-    The client finds the leader of each queue and calls it directly; if it cannot, any other node forwards the
-    call. Leader changes, lost connections and lost replies neither lose nor repeat an operation.
+    The client discovers the leader of each queue and calls it directly; if it cannot, any other node forwards
+    the call. Leader changes, lost connections and lost responses neither lose nor duplicate an operation.
 
     Creating a client does no I/O; :meth:`connect` or the first call connects. Close it, or use
     ``async with``.
 
-    :param addresses: one is enough; with several the client can also start while some nodes are down.
-        Default: the three nodes of ``phalanx dev``.
+    :param addresses: the bootstrap addresses. One is enough; with several, the client can also start while
+        some nodes are down. Default: the three nodes of ``phalanx dev``.
     :param namespace: the namespace of the queues.
-    :param request_deadline: time limit for one call, retries included, seconds.
-    :param connect_timeout: time limit for setting up one connection, seconds.
-    :param stall_timeout: how long a node may owe a reply before the client goes to another node, seconds.
-    :param go_to_leader: `False` uses only the given addresses, whose nodes forward: for clients behind a load
-        balancer.
+    :param request_deadline: timeout for one call, retries included, in seconds.
+    :param connect_timeout: timeout for setting up one connection, in seconds.
+    :param stall_timeout: how long to wait for a node's response before failing over to another node, in
+        seconds.
+    :param go_to_leader: whether to connect to leaders directly. With `False` the client uses only the given
+        addresses, and those nodes forward its calls. Use this behind a load balancer.
     :param credentials: TLS credentials from ``grpc.ssl_channel_credentials``.
     :param user: user name and password, for a cluster with access rules.
-    :param token: returns a signed token, for a cluster that trusts its issuer. Called before each call.
-    :param checksums: send each message with a checksum over its queue and body. A node refuses a message that
-        does not match, and the consumers of all clients return one to the queue.
-    :param calls_per_connection: concurrent calls on one connection, open consumers and producers included.
-        Further calls use another connection. It must be less than ``limits.streams`` of the nodes, which is
-        256 by default.
+    :param token: a function that returns a signed token, for a cluster that trusts its issuer. Called before
+        each call.
+    :param checksums: send each message with a checksum over its queue and body. A node rejects a message that
+        does not match, and consumers nack such a message, whatever their own setting.
+    :param calls_per_connection: maximum number of concurrent calls per connection, open consumers and
+        producers included. Further calls use another connection. It must be less than ``limits.streams`` of
+        the nodes, which is 256 by default.
     """
 
     def __init__(
@@ -103,7 +105,7 @@ class Client(HoldCalls):
         self._addresses = addresses
         #: Whether :meth:`close` closes the connections.
         self._owns_connections = True
-        #: The namespace of all queues and topics that this client names.
+        #: The namespace of all queues and topics that this client uses.
         self.namespace = namespace
         self._use(Core(addresses, settings, rpc.login(user, token, credentials is not None, addresses)))
 
@@ -112,24 +114,24 @@ class Client(HoldCalls):
         self._handles: weakref.WeakSet[_Worker] = weakref.WeakSet()
         #: Administration of queues, topics and the cluster.
         self.admin = Admin(core, self.namespace)
-        #: Small values that programs share through the cluster.
+        #: The record store: small key-value entries that programs share through the cluster.
         self.records = Records(core, self.namespace)
         self._requester: Optional[Requester] = None
         self._requester_lock: Optional[asyncio.Lock] = None
 
     def with_token(self, token: Callable[[], str]) -> Client:
-        """The same client for another caller, who proves who it is with a signed token.
+        """Returns a client that authenticates with a signed token, and is otherwise like this one.
 
         `token` is called before each call. The new client shares the connections of this one, so a program
-        that serves many users can make one for each request. It needs no `close`, unless it has opened
-        producers or consumers, and its connections end with this client.
+        that serves many users can create one for each request. It needs no `close`, unless it has opened
+        producers or consumers, and its connections are closed with this client.
 
         :raises ValueError: the token would be sent unencrypted to another machine.
         """
         return self._for_caller(None, token)
 
     def with_user(self, name: str, password: str) -> Client:
-        """The same client for another caller, who has a user name and a password. See :meth:`with_token`."""
+        """Returns a client that authenticates with a user name and password. See :meth:`with_token`."""
         return self._for_caller((name, password), None)
 
     def _for_caller(self, user: Optional[Tuple[str, str]], token: Optional[Callable[[], str]]) -> Client:
@@ -141,20 +143,20 @@ class Client(HoldCalls):
         return other
 
     async def connect(self) -> Client:
-        """Waits until one of the nodes answers.
+        """Waits until one of the nodes responds.
 
-        :raises Unavailable: none did within 10 s.
+        :raises Unavailable: no node responded within 10 s.
         """
         deadline = min(self._core.settings.request_deadline, limits.CONNECT_DEADLINE_S)
-        # A user may have rights in this namespace alone.
+        # A user may have permissions in this namespace only.
         request = admin_pb2.TopologyRequest(namespace=self.namespace)
         await self._core.call(rpc.TOPOLOGY, request, Idempotency.READ_ONLY, deadline=deadline)
         return self
 
     async def close(self) -> None:
-        """Closes the client and everything that it has open.
+        """Closes the client and all its producers, consumers and connections.
 
-        Close producers and consumers first: this abandons their messages.
+        Close producers and consumers first, because this method abandons their pending messages.
         """
         if self._requester is not None:
             await self._requester.close()
@@ -173,7 +175,7 @@ class Client(HoldCalls):
     async def send(
         self, queue: str, message: MessageLike, *, request_id: Optional[bytes] = None, mandatory: bool = False
     ) -> Sent:
-        """Sends one message with one call. See :meth:`send_batch`."""
+        """Sends one message in a single call. See :meth:`send_batch`."""
         return (await self.send_batch(queue, [message], request_id=request_id, mandatory=mandatory))[0]
 
     async def send_batch(
@@ -184,17 +186,17 @@ class Client(HoldCalls):
         request_id: Optional[bytes] = None,
         mandatory: bool = False,
     ) -> List[Sent]:
-        """Sends a batch to a queue or topic with one call. Returns one result for each message.
+        """Sends a batch to a queue or topic in a single call. Returns one result for each message.
 
-        The batch is appended as a whole and in order, or not at all. The call is retried until its deadline
-        under one request id, so nothing is sent twice. For more than a few messages use a :meth:`producer`.
+        The batch is appended atomically and in order. The call is retried until its deadline with the same
+        request id, so nothing is sent twice. For more than a few messages use a :meth:`producer`.
 
-        :param request_id: 16 bytes. Repeating the call with the same id, even from another process, does not
+        :param request_id: 16 bytes. Retrying the call with the same id, even from another process, does not
             send again. The server remembers ids for at least two minutes. Default: random.
-        :param mandatory: for topics: refuse the batch unless every message matches a subscription.
+        :param mandatory: for topics: reject the batch unless every message matches a subscription.
         :raises Unroutable: a mandatory message matches no subscription.
-        :raises OutcomeUnknown: no reply came, and the batch may have been appended. Every other error means
-            that it was not.
+        :raises OutcomeUnknown: no response arrived, and the batch may have been appended. Every other error
+            means that it was not.
         """
         wire = all_to_wire(messages)
         request = messages_pb2.SendRequest(messages=wire, request_id=request_id or random_id(), mandatory=mandatory)
@@ -204,16 +206,17 @@ class Client(HoldCalls):
     async def send_numbered(
         self, queue: str, messages: Iterable[MessageLike], *, producer_id: bytes, number: int
     ) -> List[Sent]:
-        """Sends 1 to 1,024 messages as a batch of a producer whose id and numbers the program stores.
+        """Sends a batch of 1 to 1,024 messages idempotently, with a producer id and number that you persist.
 
-        Repeating the call, even from another process, does not send again. The queue remembers a producer
-        for 7 idle days.
+        Retrying the call, even from another process, does not send again. The queue remembers a producer
+        until it has been idle for 7 days.
 
         :param producer_id: 16 random bytes.
-        :param number: 1 for the first batch, and one more after each that was confirmed.
+        :param number: 1 for the first batch, incremented after each confirmed batch.
         :raises QueueFull: the batch was not appended, and its number is used up.
         :raises Invalid: the batch was not appended. Continue with a new producer id.
-        :raises Error: any other says nothing about earlier attempts. Repeat the call to learn the outcome.
+        :raises Error: any other error says nothing about earlier attempts. Retry the call to learn the
+            outcome.
         """
         wire = all_to_wire(messages)
         seal(wire, self._core.settings.sealed_for(self.namespace, queue))
@@ -221,10 +224,10 @@ class Client(HoldCalls):
         return await numbered.send(self._core, self._key(queue), producer_id, batch)
 
     async def cancel_scheduled(self, queue: str, sequences: Iterable[int]) -> List[int]:
-        """Removes messages of a queue or topic that still wait for the time they were sent for.
+        """Cancels delayed messages of a queue or topic that are not due yet.
 
-        Returns the sequences of those that it removed: the others were due, or gone. Needs only the right to
-        send, and feature level 9. A topic needs ``keep_scheduled``.
+        Returns the sequences of the cancelled messages. The others were already due or gone. Requires only
+        permission to send, and feature level 9. A topic must have ``keep_scheduled`` set.
         """
         return await unary.cancel_scheduled(self._core, self._key(queue), list(sequences))
 
@@ -247,38 +250,39 @@ class Client(HoldCalls):
         renew_on_repeat: bool = False,
         expire_deferred: bool = False,
     ) -> List[ReceivedMessage]:
-        """Receives messages as the consumer `consumer_id`, with one call. Returns them without a handle.
+        """Receives messages as the consumer `consumer_id` in a single call, and returns them as plain data.
 
-        This is for programs that answer requests of others, such as gateways, where the settle comes minutes
-        later and maybe at another process: keep the consumer's id and the tokens, and call :meth:`settle_as`.
-        Nothing runs in the background: no lease is extended, and nothing is returned when you drop the
-        messages. Any number of processes may share a consumer id. Messages of one ordering group may be leased
-        to the same consumer together.
+        Use this in programs such as gateways, where a message may be settled minutes later and by another
+        process: keep the consumer's id and the tokens, and call :meth:`settle_as`. Nothing runs in the
+        background: no lease is extended, and dropping a message does not return it to the queue. Any number
+        of processes may share a consumer id. Messages of one ordering group may be leased to the same
+        consumer together.
 
-        Cancelling the call ends it on the server too. What it may have leased by then comes with a repetition
-        under the same `request_id`, or else when the leases end.
+        Cancelling the call ends it on the server too. Messages that it has already leased are returned by a
+        retry with the same `request_id`, or else are redelivered when the leases end.
 
         :param consumer_id: 16 bytes, such as from :func:`phalanx.random_id`.
         :param max_messages: 1 to 1,024.
-        :param wait: how long to wait for the first message, seconds, at most 20.
-        :param lease: lease of the deliveries, seconds, at most 12 h. Default: the queue's lease.
-        :param request_id: 16 bytes. A repetition of the call under the same id gets what the first one leased.
-            The server remembers ids for at least two minutes. Default: random.
+        :param wait: how long to wait for the first message, in seconds, at most 20.
+        :param lease: lease of the deliveries, in seconds, at most 12 h. Default: the queue's lease.
+        :param request_id: 16 bytes. A retry of the call under the same id gets what the first one leased. The
+            server remembers ids for at least two minutes. Default: random.
         :param auto_ack: at most once: the server acknowledges messages as it delivers them.
         :param sequences: receives the parked messages with these sequences instead of those that are ready.
-        :param held_group: only messages of the group that the consumer holds, see :meth:`hold_group`. Needs
-            feature level 9, like the next two.
+        :param held_group: only messages of the group that the consumer holds, see :meth:`hold_group`.
+            Requires feature level 9, as do `keep_parked` and `include_ready`.
         :param keep_parked: with `sequences`: a message is parked again when it is returned or its lease ends.
-        :param dead_letter_at_receive: a message that has had all its attempts becomes a dead letter when such a
-            receive comes to it, and not when its lease ends. Ignored below feature level 10, like the next two.
-        :param renew_on_repeat: a repetition under the same request id starts the leases anew.
+        :param dead_letter_at_receive: a message that has exhausted its attempts is dead-lettered when such a
+            receive reaches it, and not when its lease ends. Ignored below feature level 10, as are
+            `renew_on_repeat` and `expire_deferred`.
+        :param renew_on_repeat: a retry with the same request id restarts the leases.
         :param expire_deferred: with `sequences`: a deferred message expires now if its time has passed.
         :param include_ready: with `sequences`: also ready messages, unless their group holds them back.
         :param selector: only messages that match this filter, see :meth:`consumer`.
-        :raises OutcomeUnknown: no reply came, and messages may have been leased.
+        :raises OutcomeUnknown: no response arrived, and messages may have been leased.
         """
         if wait > limits.RECEIVE_WAIT_MAX_S:
-            raise errors.Invalid(f"wait: {wait} s, at most {limits.RECEIVE_WAIT_MAX_S}")
+            raise errors.Invalid(f"wait: must be at most {limits.RECEIVE_WAIT_MAX_S} s, not {wait} s")
         chosen = list(sequences)
         request = messages_pb2.ReceiveRequest(
             consumer_id=consumer_id,
@@ -303,17 +307,17 @@ class Client(HoldCalls):
             try:
                 await self.settle_as(queue, consumer_id, [SettleItem(token, DAMAGED) for token in damaged])
             except errors.Error as error:
-                _log.debug("they return when their leases end: %s", error)
+                _log.debug("cannot return corrupt messages, which are redelivered when their leases end: %s", error)
         return [ReceivedMessage.from_wire(one, response.ready) for one in deliveries if one.token not in damaged]
 
     async def settle_as(self, queue: str, consumer_id: bytes, items: Iterable[SettleItem]) -> List[SettleOutcome]:
         """Settles deliveries that the consumer `consumer_id` received. Returns one outcome for each item.
 
-        This is for programs that have the token of a delivery but no handle, because another process received
-        it. Settling twice has the same outcome twice, for as long as the queue remembers the consumer: at
-        least for its reconnect grace after the consumer's last call.
+        Use this when you have only the token of a delivery, for example because another process received it.
+        Settling again returns the same outcome for as long as the queue remembers the consumer: at least for
+        its reconnect grace period after the consumer's last call.
 
-        :raises OutcomeUnknown: no reply came. The call can be repeated.
+        :raises OutcomeUnknown: no response arrived. The call can be retried.
         """
         return await unary.settle(self._core, self._key(queue), consumer_id, list(items))
 
@@ -329,30 +333,31 @@ class Client(HoldCalls):
         mandatory: bool = False,
         stop_on_refusal: bool = False,
     ) -> Producer:
-        """Opens a producer: pipelined, idempotent sends with back-pressure.
+        """Opens a producer, which sends pipelined, idempotent batches with back-pressure.
 
-        :param window: most messages in the window, waiting and unconfirmed together. `enqueue` waits while it
-            is full.
-        :param window_bytes: most payload bytes in the window. One message is always allowed, whatever its
-            size.
-        :param coalesce: most messages that share a batch if they are waiting at the same moment. A batch is
-            appended or refused as a whole. With 1 each message is a batch of its own. Default: 64, or 1,024
-            with `stop_on_refusal`.
-        :param send_deadline: time from `enqueue` to the confirmation, seconds. After it the send fails: with
-            an unknown outcome if the message may have been sent, otherwise with `Unavailable`.
-        :param open_deadline: time limit for this call, seconds.
-        :param mandatory: for topics: refuse a batch, with `Unroutable`, unless each of its messages matches a
+        :param window: maximum number of messages in the window, waiting and unconfirmed together. `enqueue`
+            waits while it is full.
+        :param window_bytes: maximum number of payload bytes in the window. One message is always allowed,
+            regardless of its size.
+        :param coalesce: maximum number of messages that share a batch if they are waiting at the same moment.
+            A batch is appended or rejected atomically. With 1 each message is a batch of its own. Default:
+            64, or 1,024 with `stop_on_refusal`.
+        :param send_deadline: timeout from `enqueue` to the confirmation, in seconds. After it the send fails:
+            with an unknown outcome if the message may have been sent, otherwise with `Unavailable`.
+        :param open_deadline: timeout for this call, in seconds.
+        :param mandatory: for topics: reject a batch, with `Unroutable`, unless each of its messages matches a
             subscription.
         :param stop_on_refusal: stop at the first message that fails. The queue then has all messages before
             that one and none after it, and later sends fail with `ProducerStopped`, which names the failure.
             Only one batch at a time is unconfirmed, so sending is somewhat slower. Without this option a
-            refusal affects only its own batch.
+            rejection affects only its own batch.
         """
         if coalesce is None:
             coalesce = limits.BATCH_MESSAGES_MAX if stop_on_refusal else limits.COALESCE_MESSAGES
         coalesce = min(max(coalesce, 1), limits.BATCH_MESSAGES_MAX)
         sealed_for = self._core.settings.sealed_for(self.namespace, queue)
-        window, window_bytes = max(window, 1), max(window_bytes, 1)
+        window = max(window, 1)
+        window_bytes = max(window_bytes, 1)
         bounds = WindowLimits(window, window_bytes, coalesce, send_deadline, mandatory, sealed_for, stop_on_refusal)
         key = self._key(queue)
 
@@ -384,31 +389,32 @@ class Client(HoldCalls):
         keep_leases: bool = False,
         selector: str = "",
     ) -> Consumer:
-        """Attaches a consumer, which is a stream of deliveries.
+        """Opens a consumer, which streams deliveries from a queue or subscription.
 
-        :param window: most messages in flight, including those that wait in the client. Settling one makes
-            room for the next. With 1, messages are processed strictly in the order of the queue.
-        :param window_bytes: most payload bytes in flight. One delivery is always allowed, whatever its size.
-        :param lease: lease of the deliveries, seconds, at most 12 h. Default: the queue's lease.
-        :param name: a name for people, shown in listings.
+        :param window: maximum number of messages in flight, including those that wait in the client. Settling
+            one makes room for the next. With 1, messages are processed strictly in the order of the queue.
+        :param window_bytes: maximum number of payload bytes in flight. One delivery is always allowed,
+            regardless of its size.
+        :param lease: lease of the deliveries, in seconds, at most 12 h. Default: the queue's lease.
+        :param name: a display name, shown in listings.
         :param consumer_id: a fixed id of 16 bytes. A consumer that restarts with the same id takes over the
             deliveries of its previous instance. Two consumers that run at the same time with one id keep
             replacing each other. Default: random.
-        :param max_processing: how long the client extends leases automatically, seconds. The time runs from
-            the arrival of a delivery, and starts again when the application takes it. `None`: never.
-        :param settle_deadline: time from a settle to its reply, seconds. After it the outcome is reported as
-            unknown.
-        :param open_deadline: time limit for this call, seconds.
+        :param max_processing: how long the client extends leases automatically, in seconds. The time runs
+            from the arrival of a delivery, and starts again when the application takes it. `None`: never.
+        :param settle_deadline: timeout for the response to a settle, in seconds. After it the outcome is
+            reported as unknown.
+        :param open_deadline: timeout for this call, in seconds.
         :param priority: consumers with a lower priority get messages only while the window of this one is
             full; on a queue with a single active consumer, none at all.
         :param auto_ack: at-most-once delivery: each message is acknowledged before you see it. Messages in
             flight are lost if this process dies, and no message is delivered twice.
         :param exclusive: be the only consumer of the queue. The call fails if there is another one, and
-            others are refused until this one has closed or its reconnect grace is over.
-        :param keep_leases: when the consumer is lost, its leases last until their deadlines, so
-            that any process can still end them with :meth:`settle_as`.
+            others are rejected until this one has closed or its reconnect grace period is over.
+        :param keep_leases: when the consumer disconnects, its leases last until their deadlines, so that any
+            process can still settle them with :meth:`settle_as`.
         :param selector: only messages that match this filter, such as ``region = 'eu'``. The others stay
-            where they are. Needs feature level 9.
+            where they are. Requires feature level 9.
         """
         if selector:
             await calls.require_holds_level(self._core, self._key(queue), "selector")
@@ -453,9 +459,9 @@ class Client(HoldCalls):
         name: str = "",
         open_deadline: float = limits.OPEN_DEADLINE_S,
     ) -> CreditStream:
-        """Attaches a consumer that gets messages only for the credit it gives, at first none.
+        """Opens a consumer with credit-based flow control. It starts with no credit.
 
-        For the parameters see :meth:`consumer` and :meth:`receive_as`. Needs feature level 9.
+        For the parameters see :meth:`consumer` and :meth:`receive_as`. Requires feature level 9.
         """
         await calls.require_holds_level(self._core, self._key(queue), "credit")
         attach = messages_pb2.ConsumerAttach(
@@ -487,7 +493,9 @@ class Client(HoldCalls):
     def receiver(
         self, queue: str, *, lease: Optional[float] = None, auto_ack: bool = False, selector: str = ""
     ) -> Receiver:
-        """A receiver, which uses unary calls instead of a stream. `lease` (seconds) replaces the queue's.
+        """Creates a receiver, which polls with unary calls instead of a stream.
+
+        `lease` overrides the queue's lease, in seconds.
 
         `auto_ack` is at-most-once delivery: the server acknowledges messages as it delivers them. If a
         response is lost, so are its messages.
@@ -497,7 +505,7 @@ class Client(HoldCalls):
         return Receiver(worker)
 
     def log(self, topic: str) -> TopicLog:
-        """A topic as a log of records: appending, and reading by offset."""
+        """Returns a handle for appending to a topic and reading it by offset."""
         return TopicLog(self._core, self.namespace, topic)
 
     def transaction(self) -> Transaction:
@@ -505,14 +513,14 @@ class Client(HoldCalls):
         return Transaction(self._core, self.namespace)
 
     async def requester(self) -> Requester:
-        """Opens a requester with a reply queue of its own.
+        """Opens a requester, which has its own reply queue.
 
         :meth:`request` opens and reuses one automatically.
         """
         return await Requester.open(self)
 
     async def request(self, queue: str, message: MessageLike, *, deadline: float = 30.0) -> Message:
-        """Sends a request to a queue and waits for its reply. `deadline` (seconds) limits both together.
+        """Sends a request to a queue and waits for its reply. `deadline` is the total timeout, in seconds.
 
         The first request of a client creates its reply queue, and later ones reuse it.
 
@@ -529,13 +537,13 @@ class Client(HoldCalls):
     async def serve(
         self, queue: str, handler: Handler, *, limit: int = 1, nack_delay: float = limits.NACK_DELAY_S
     ) -> None:
-        """Serves the requests of a queue: sends the results of `handler` as replies.
+        """Serves requests from a queue: calls `handler` for each, and sends its result as the reply.
 
         Runs until it is cancelled.
 
         Up to `limit` requests are processed at a time. A request is acknowledged once its reply is on disk on
         a majority of the replicas, so a process that dies loses none. A request may be processed twice; the
-        requester takes the first reply. If the handler raises an error, the request is delivered again after
+        requester takes the first reply. If the handler raises an error, the request is redelivered after
         `nack_delay` seconds. Any number of processes may serve the same queue.
         """
         await serve(self, queue, handler, limit, nack_delay)

@@ -1,4 +1,4 @@
-"""Deliveries by credit, over reconnects and leader changes."""
+"""Credit-based consumption that survives reconnects and leader changes."""
 
 from __future__ import annotations
 
@@ -13,27 +13,28 @@ from phalanx.call_types import ReceivedMessage, SettleItem
 
 
 class CreditStream:
-    """A stream that brings as many messages as it has credit for, however many are settled.
+    """A consumer that receives one message per unit of credit, regardless of how many are settled.
 
-    No lease is extended, and leases outlast the stream. Settle with ``settle_as``. Close it, or use
-    ``async with``. Its methods raise the error that has ended it, such as `HoldLost`.
+    Leases are not extended automatically, and they outlive the stream. Settle with ``settle_as``. Close the
+    stream, or use ``async with``. After a failure, its methods raise the error that ended it, such as
+    `HoldLost`.
     """
 
     def __init__(self, worker: AnyCredit) -> None:
         self._worker = worker
-        #: The id that holds the leases.
+        #: The consumer id that holds the leases.
         self.consumer_id = worker.consumer_id
 
     async def add_credit(self, messages: int) -> None:
-        """Allows so many more deliveries. During a drain, it first waits for its end."""
+        """Grants credit for more deliveries. If a drain is in progress, waits for it to finish first."""
         if not 0 <= messages < 2**32:
-            raise errors.Invalid(f"a credit of {messages} messages: 0 to {2**32 - 1} are allowed")
+            raise errors.Invalid(f"credit must be 0 to {2**32 - 1} messages, not {messages}")
         await self._wait_for_drain()
         self._worker.credit += messages
         self._worker.changed.notify_waiters()
 
     async def next(self, timeout: Optional[float] = None) -> List[ReceivedMessage]:
-        """The messages that have arrived. Waits up to `timeout` seconds for the first; default: for ever."""
+        """Returns the buffered messages. Waits up to `timeout` seconds for the first, by default forever."""
         end = None if timeout is None else time.monotonic() + timeout
         while self._worker.error is None:
             left = None if end is None else end - time.monotonic()
@@ -44,16 +45,19 @@ class CreditStream:
         raise self._worker.error
 
     async def drain(self) -> List[ReceivedMessage]:
-        """Uses the credit for what is ready, and gives up the rest. Returns all messages that are left."""
+        """Spends the credit on messages that are ready, discards the rest of it, and returns all buffered
+        messages.
+        """
         self._worker.wants_drain = True
         self._worker.changed.notify_waiters()
         await self._wait_for_drain()
         return await self.next(0)
 
     async def close(self) -> None:
-        """Ends the stream, and releases the messages that it has not returned.
+        """Closes the stream, and releases the messages that are still buffered.
 
-        :raises OutcomeUnknown: this took more than 5 s. They then return when their leases end.
+        :raises OutcomeUnknown: this took more than 5 s. The messages are then redelivered when their leases
+            end.
         """
         try:
             if self._worker.error is None:
@@ -61,7 +65,7 @@ class CreditStream:
         except (errors.HoldLost, errors.QueueGone, errors.QueueNotFound):
             pass  # The leases have ended with it.
         except asyncio.TimeoutError:
-            raise errors.OutcomeUnknown("no reply to the close in time") from None
+            raise errors.OutcomeUnknown("closing the consumer timed out") from None
         finally:
             await self._worker.abort()
 
@@ -80,6 +84,7 @@ class CreditStream:
 
     async def _release_rest(self) -> None:
         self._worker.credit = 0
-        # The later ones of a group go first, because a return also ends the leases behind it.
+        # Release the later messages of a group first, because returning a message also ends the leases behind
+        # it.
         items = [SettleItem.release(message.token) for message in reversed(await self.drain())]
         await unary.settle(self._worker.core, self._worker.queue, self.consumer_id, items)

@@ -1,4 +1,4 @@
-"""Holds: one ordering group for one consumer. The consumer's id names the hold, in any process."""
+"""Holds: exclusive locks on ordering groups. A hold is identified by its consumer id, in any process."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from phalanx.v1 import messages_pb2 as pb
 
 
 class HoldCalls:
-    """The part of the client for holds. They need feature level 9."""
+    """The client's methods for holds, which require feature level 9."""
 
     _core: Core
     namespace: str
@@ -31,16 +31,16 @@ class HoldCalls:
         lease: Optional[float] = None,
         wait: float = 0.0,
     ) -> Optional[GroupHold]:
-        """Gives the consumer an ordering group for itself, until it releases the hold or fails to renew it.
+        """Locks an ordering group for a consumer, until the consumer releases the hold or fails to renew it.
 
         Returns `None` if no group was free in time. Receive with ``held_group=True``.
 
-        :param consumer_id: 16 bytes, new for each hold: a repetition with the same id gets the same group.
+        :param consumer_id: 16 bytes, new for each hold: a retry with the same id gets the same group.
         :param group: the ordering key. Default: the next free group that has a message ready.
-        :param lease: how long the hold lasts unless it is renewed, seconds. Default: the queue's lease.
-        :param wait: how long to wait for the next free group, seconds. A named group is never waited for.
+        :param lease: how long the hold lasts unless it is renewed, in seconds. Default: the queue's lease.
+        :param wait: how long to wait for the next free group, in seconds. A named group is never waited for.
         :raises GroupHeld: another consumer has the named group.
-        :raises OutcomeUnknown: there may be a hold: call again, or release it.
+        :raises OutcomeUnknown: the hold may have been acquired. Retry the call, or release the hold.
         """
         key = QueueKey(self.namespace, queue)
         until = time.monotonic() + (wait if group is None else 0.0)
@@ -67,17 +67,17 @@ class HoldCalls:
                 return None
 
     async def renew_hold(self, queue: str, consumer_id: bytes) -> GroupHold:
-        """Makes the hold and its deliveries last for its lease from now.
+        """Renews the hold and the leases of its deliveries for the hold's lease duration.
 
-        :raises HoldLost: it has ended.
+        :raises HoldLost: the hold has ended.
         """
         hold = await self._call_hold(rpc.RENEW_HOLD, Idempotency.IDEMPOTENT, queue, consumer_id)
         return GroupHold.from_wire(hold)
 
     async def get_hold(self, queue: str, consumer_id: bytes) -> GroupHold:
-        """Reads the hold and its group's state.
+        """Returns the hold and the state of its group.
 
-        :raises HoldLost: it has ended.
+        :raises HoldLost: the hold has ended.
         """
         hold = await self._call_hold(rpc.GET_HOLD, Idempotency.READ_ONLY, queue, consumer_id)
         return GroupHold.from_wire(hold)
@@ -91,7 +91,9 @@ class HoldCalls:
         await Transaction(self._core, self.namespace).set_group_state(queue, consumer_id, state).commit()
 
     async def release_hold(self, queue: str, consumer_id: bytes) -> None:
-        """Ends the hold, if there is one. Its deliveries return in order, and do not count as attempts."""
+        """Releases the hold, if any. Its deliveries return to the queue in order, and do not count as
+        attempts.
+        """
         await self._call_hold(rpc.RELEASE_HOLD, Idempotency.IDEMPOTENT, queue, consumer_id)
 
     async def _call_hold(

@@ -19,7 +19,7 @@ from phalanx.v1 import messages_pb2
 
 
 class PeekAdmin(VersionedChanges):
-    """The part of ``client.admin`` for looking into queues."""
+    """The methods of ``client.admin`` for inspecting queues."""
 
     async def peek(
         self,
@@ -33,9 +33,10 @@ class PeekAdmin(VersionedChanges):
     ) -> PeekPage:
         """Reads a page of messages without receiving them: nothing is leased, counted or reordered.
 
-        :param from_sequence: ``next_sequence`` of the page before. Default: the oldest or newest message.
+        :param from_sequence: ``next_sequence`` of the previous page. Default: the oldest or newest message.
         :param max_messages: at most 1,000.
-        :param body_bytes_max: bodies are cut to this, after the conditions were checked; 0: no bodies.
+        :param body_bytes_max: truncates bodies to this size, after the conditions are checked. 0 omits the
+            bodies.
         :raises Other: with the reason ``UNSUPPORTED``, if an older node is asked for the newest first.
         """
         which = (which or Selection()).normalized()
@@ -52,12 +53,12 @@ class PeekAdmin(VersionedChanges):
         )
         response = await self._core.call(rpc.PEEK, request, Idempotency.READ_ONLY, QueueKey(self._namespace, name))
         if not response.HasField("looked_at"):
-            response = _mend_older_answer(request, response)
+            response = _apply_ignored_options(request, response)
         messages = tuple(Peeked.from_wire(one) for one in response.messages)
         return PeekPage(messages, response.next_sequence or None, response.looked_at)
 
     async def group_state(self, name: str, group: Union[bytes, str]) -> GroupState:
-        """Reads the state and the holder of an ordering group. Needs feature level 9."""
+        """Reads the state and the holder of an ordering group. Requires feature level 9."""
         request = messages_pb2.GetGroupStateRequest(
             namespace=self._namespace,
             queue=name,
@@ -70,7 +71,10 @@ class PeekAdmin(VersionedChanges):
     async def group_keys(
         self, name: str, most: int = limits.PAGE_SIZE, *, state_updated_after: Optional[datetime] = None
     ) -> List[bytes]:
-        """The first `most` ordering keys with messages or a state, or only with a state that is so new."""
+        """Returns up to `most` ordering keys that have messages or a state.
+
+        With `state_updated_after`, returns only keys whose state was set after that time.
+        """
         request = messages_pb2.ListGroupKeysRequest(
             namespace=self._namespace,
             queue=name,
@@ -87,9 +91,9 @@ class PeekAdmin(VersionedChanges):
             request.page_token = page.next_page_token
 
     async def oldest_groups(self, name: str, most: int = 20) -> List[OrderingGroup]:
-        """The ordering groups whose first messages are the oldest, oldest first; at most 1,000.
+        """Returns up to 1,000 ordering groups, sorted by the age of their first message, oldest first.
 
-        Older nodes cannot order groups: then these are the oldest of the first 10,000.
+        Older nodes cannot sort groups. With them, the result is the oldest among the first 10,000 groups.
         """
         key = QueueKey(self._namespace, name)
         request = pb.ListGroupsRequest(
@@ -111,14 +115,14 @@ class PeekAdmin(VersionedChanges):
         return [OrderingGroup.from_wire(group) for group in groups[:most]]
 
     async def replace_message(self, name: str, sequence: int, target: str, message: MessageLike) -> None:
-        """Removes a message from a queue and sends `message` to the queue or topic `target`, both or neither.
+        """Atomically removes a message from a queue and sends `message` to the queue or topic `target`.
 
-        The old message may be ready, delayed or parked, anywhere in its ordering group; in a subscription only
-        parked. The new one joins the end of the target. Its deduplication id is dropped: the target may
-        remember it from the old one, and both would be gone.
+        The old message may be ready, delayed or parked, anywhere in its ordering group; in a subscription
+        only parked. The new message is appended to the target. Its deduplication id is dropped: the target
+        may remember it from the old one, and both would be gone.
 
         :raises Invalid: the old message is in flight or gone.
-        :raises OutcomeUnknown: it may have happened. It is safe to call again.
+        :raises OutcomeUnknown: the message may have been replaced. It is safe to retry.
         :raises Other: with the reason ``UNSUPPORTED``, below feature level 6.
         """
         uid = await self._uid_at_take_level(name, "replacing a message")
@@ -141,11 +145,12 @@ class PeekAdmin(VersionedChanges):
         return found.uid
 
 
-def _mend_older_answer(request: pb.PeekRequest, response: pb.PeekResponse) -> pb.PeekResponse:
+def _apply_ignored_options(request: pb.PeekRequest, response: pb.PeekResponse) -> pb.PeekResponse:
     """Applies the options that an older node has ignored."""
     if request.newest_first:
         raise errors.Other("a node of an older version cannot show the newest messages first", reason="UNSUPPORTED")
-    state, part = request.selection.state, request.selection.body_contains
+    state = request.selection.state
+    part = request.selection.body_contains
     kept = [one for one in response.messages if (not state or one.state == state) and part in one.message.body]
     for one in kept:
         one.body_bytes = len(one.message.body)

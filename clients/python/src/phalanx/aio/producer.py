@@ -1,4 +1,4 @@
-"""Producers."""
+"""The producer, which sends messages to one queue."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from phalanx.message import MessageLike, Sent, all_to_wire, to_wire
 
 
 class Producer:
-    """Sends messages to one queue: in order, many at a time, and without duplicates.
+    """Sends messages to one queue: pipelined, in order, and without duplicates.
 
     Created by ``client.producer``. The order of the calls to :meth:`enqueue` is the order in the queue, also
     across reconnects and leader changes. ``async with`` closes it.
@@ -25,29 +25,29 @@ class Producer:
         return await (await self.enqueue(message))
 
     async def enqueue(self, message: MessageLike) -> asyncio.Future[Sent]:
-        """Adds a message to the window, and waits while that is full.
+        """Adds a message to the send window, and waits while the window is full.
 
         The returned future resolves when the message is on disk on a majority of the replicas, when it is
-        certain that it never will be, or at the deadline. If you drop it, the message is sent all the same.
-        `OutcomeUnknown` in it means that the message may have been appended, or may still be. Every other
-        error means that it was not.
+        certain that it never will be, or at the deadline. The message is sent even if you drop the future.
+        `OutcomeUnknown` from the future means that the message may have been appended, or may still be. Every
+        other error means that it was not.
 
         :raises Unavailable: the window stayed full until the send deadline.
-        :raises Invalid: no queue accepts this message.
+        :raises Invalid: the message is invalid for any queue.
         :raises Closed: the producer was closed.
-        :raises ProducerStopped: an earlier message failed, at which this producer stops.
+        :raises ProducerStopped: an earlier message failed, and `stop_on_refusal` is set.
         """
         return await self._worker.enqueue([to_wire(message)], True)
 
     async def enqueue_batch(self, messages: Iterable[MessageLike]) -> asyncio.Future[List[Sent]]:
         """Adds a batch of 1 to 1,024 messages and up to 20 MiB.
 
-        The queue appends it as a whole or not at all. Otherwise like :meth:`enqueue`.
+        The queue appends the batch atomically. Otherwise like :meth:`enqueue`.
         """
         return await self._worker.enqueue(all_to_wire(messages), False)
 
     async def flush(self) -> None:
-        """Waits until all messages that were enqueued before are confirmed or have failed.
+        """Waits until all previously enqueued messages are confirmed or have failed.
 
         Raises the first error since the last flush that the program has not read from its future. So you can
         drop all futures and check for errors here.
@@ -60,7 +60,7 @@ class Producer:
 
     @property
     def in_window(self) -> int:
-        """Number of messages in the window: waiting and unconfirmed."""
+        """The number of messages in the window, both unsent and unconfirmed."""
         return self._worker.window.used_messages
 
     async def __aenter__(self) -> Producer:

@@ -1,4 +1,4 @@
-"""Receives with unary calls, without a stream."""
+"""The receiver, which polls with unary calls instead of a stream."""
 
 from __future__ import annotations
 
@@ -26,10 +26,10 @@ class Receiver:
     async def receive(self, max_messages: int = 1, wait: float = 0.0) -> List[Delivery]:
         """Leases up to `max_messages` (1 to 1,024) messages. Waits up to `wait` seconds for the first one.
 
-        Returns an empty list if none came. The call is retried under one request id, so a lost response is
-        delivered again.
+        Returns an empty list if none arrives. The call is retried with the same request id, so the messages
+        of a lost response are returned by the retry.
 
-        :raises OutcomeUnknown: no reply came. Messages may have been leased, and are delivered again when
+        :raises OutcomeUnknown: no response arrived. Messages may have been leased, and are redelivered when
             their leases end.
         """
         received = await self._worker.receive(max_messages, wait)
@@ -38,15 +38,15 @@ class Receiver:
     async def receive_parked(self, sequences: Sequence[int]) -> List[Delivery]:
         """Leases parked messages by their sequences.
 
-        Messages are parked when they were deferred or have used up their deliveries. Messages that are no
-        longer parked are left out. So are messages of an ordering group that has another message in flight.
-        If you return such a message, it is delivered to any consumer again.
+        Messages are parked when they were deferred or have exhausted their delivery attempts. Messages that
+        are no longer parked are skipped. So are messages of an ordering group that has another message in
+        flight. If you return such a message, it is delivered to any consumer again.
         """
         received = await self._worker.receive_parked(sequences)
         return [Delivery(delivery, lease, self._worker) for delivery, lease in received]
 
     async def close(self) -> None:
-        """Waits until all settles are answered."""
+        """Waits until all settles are complete."""
         await self._worker.close()
 
     async def __aenter__(self) -> Receiver:

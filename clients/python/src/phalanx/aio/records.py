@@ -1,4 +1,4 @@
-"""Records: small values that programs share through the cluster."""
+"""Records: small key-value entries that programs share through the cluster."""
 
 from __future__ import annotations
 
@@ -28,14 +28,16 @@ _Stream = OpenStream[pb.WatchRecordsRequest, pb.WatchRecordsResponse]
 
 
 class Records:
-    """Reads and changes the records of a namespace: values of at most 64 KiB. Created by ``client.records``."""
+    """Reads and writes the records of a namespace, with values of up to 64 KiB. Available as
+    ``client.records``.
+    """
 
     def __init__(self, core: Core, namespace: str) -> None:
         self._core = core
         self._namespace = namespace
 
     async def get(self, kind: str, key: str) -> Optional[Record]:
-        """A record; `None`: there is no such record. Linearizable."""
+        """Returns a record, or `None` if it does not exist. Linearizable."""
         request = pb.GetRecordRequest(namespace=self._namespace, kind=kind, key=key)
         response = await self._core.call(rpc.GET_RECORD, request, Idempotency.READ_ONLY)
         return Record.from_wire(response.record) if response.HasField("record") else None
@@ -43,7 +45,7 @@ class Records:
     async def put(self, kind: str, key: str, value: Union[bytes, str], *, if_version: Optional[int] = None) -> int:
         """Creates or replaces a record. Returns its new version.
 
-        :param if_version: only if the record has this version; 0: only if there is no such record.
+        :param if_version: write only if the record has this version. With 0, write only if it does not exist.
         :raises VersionMismatch: someone else changed the record.
         """
         data = value.encode() if isinstance(value, str) else value
@@ -59,7 +61,7 @@ class Records:
     async def delete(self, kind: str, key: str, *, if_version: Optional[int] = None) -> None:
         """Deletes a record. If there is no such record, does nothing.
 
-        :param if_version: only if the record has this version.
+        :param if_version: delete only if the record has this version.
         :raises VersionMismatch: someone else changed the record.
         """
 
@@ -93,9 +95,9 @@ class Records:
     async def list_page(
         self, kind: str = "", prefix: str = "", page_size: int = 100, page_token: str = ""
     ) -> RecordPage:
-        """A page of the records of a kind whose keys begin with `prefix`, by key.
+        """Returns a page of the records of a kind whose keys start with `prefix`, sorted by key.
 
-        An empty `kind` stands for all kinds; then `prefix` must be empty, too.
+        An empty `kind` matches all kinds, and requires an empty `prefix`.
         """
         request = pb.ListRecordsRequest(
             namespace=self._namespace, kind=kind, prefix=prefix, page_size=page_size, page_token=page_token
@@ -104,7 +106,7 @@ class Records:
         return RecordPage([Record.from_wire(one) for one in page.records], page.next_page_token, page.version)
 
     async def list(self, kind: str = "", prefix: str = "") -> List[Record]:
-        """All records of a kind whose keys begin with `prefix`, by key. As :meth:`list_page`."""
+        """Returns all records of a kind whose keys start with `prefix`, by key. See :meth:`list_page`."""
         page = await self.list_page(kind, prefix, limits.PAGE_SIZE)
         records = page.records
         while page.next_page_token:
@@ -113,20 +115,21 @@ class Records:
         return records
 
     def watch(self, kind: str = "", prefix: str = "", *, after: int = 0) -> RecordWatch:
-        """Returns all records of a kind whose keys begin with `prefix`, and then each change as it is made.
+        """Watches the records of a kind whose keys start with `prefix`: yields them all, and then each
+        change.
 
-        :param after: you have all changes up to this version: only later ones are returned.
+        :param after: resume after this version, so that only later changes are returned.
         """
         request = pb.WatchRecordsRequest(namespace=self._namespace, kind=kind, prefix=prefix, after_version=after)
         return RecordWatch(self._core, request)
 
 
 class RecordWatch:
-    """The records that a program watches, and their changes. Created by ``client.records.watch``; iterate over it.
+    """A stream of record changes. Created by ``client.records.watch``; iterate over it.
 
-    Lost connections and changes of leaders do not end it, and it misses no change. If a record was changed several
-    times, only the last change may come. It raises an error if the server refuses it, or if no node answers at the
-    beginning.
+    The watch survives lost connections and leader changes without missing a change, but several changes of
+    one record may be collapsed into the last. It raises an error if the server rejects it, or if no node
+    responds when it is first opened.
     """
 
     def __init__(self, core: Core, request: pb.WatchRecordsRequest) -> None:
@@ -134,11 +137,11 @@ class RecordWatch:
         #: Names the version up to which the program has, or will get, all changes.
         self._request = request
         self._stream: Optional[_Stream] = None
-        #: Whether the node of the stream has answered.
-        self._is_answered = False
+        #: Whether the node of the stream has responded.
+        self._has_response = False
         self._unread: Deque[RecordChange] = deque()
         self._backoff = Backoff()
-        #: When the first attempts end; `None`: a node has answered.
+        #: When the first attempts end. `None` means a node has responded.
         self._give_up_at: Optional[float] = time.monotonic() + core.settings.request_deadline
         self._is_over = False
 
@@ -152,7 +155,7 @@ class RecordWatch:
         return change
 
     async def next(self) -> Optional[RecordChange]:
-        """The next change; `None`: the watch was closed."""
+        """Returns the next change, or `None` if the watch was closed."""
         while not self._unread:
             if self._is_over:
                 return None
@@ -186,17 +189,18 @@ class RecordWatch:
             opened = await self._open()
             if isinstance(opened, Failure):
                 return opened
-            self._stream, self._is_answered = opened, False
+            self._stream = opened
+            self._has_response = False
         stream = self._stream
-        # A node may be waiting for an election. After its first answer it may be silent.
-        limit = None if self._is_answered else self._core.settings.stall_timeout * 2
+        # A node may be waiting for an election. After its first response it may be silent.
+        limit = None if self._has_response else self._core.settings.stall_timeout * 2
         try:
             frame = await asyncio.wait_for(stream.read(), limit)
         except asyncio.TimeoutError:
             frame = status.stalled(stream.target.address, limit or 0.0)
         if frame is None:
             frame = status.stream_ended(stream.target.address)
-        if isinstance(frame, Failure) and not self._is_answered and frame.error_class is not ErrorClass.REFUSED:
+        if isinstance(frame, Failure) and not self._has_response and frame.error_class is not ErrorClass.REFUSED:
             # Another node may reach a leader that this one does not.
             self._core.router.record_failure(stream.target)
         return frame
@@ -220,9 +224,9 @@ class RecordWatch:
         return OpenStream(target, call)
 
     def _take(self, frame: pb.WatchRecordsResponse) -> None:
-        if not self._is_answered and self._stream is not None:
+        if not self._has_response and self._stream is not None:
             self._core.router.record_success(self._stream.target)
-        self._is_answered = True
+        self._has_response = True
         self._give_up_at = None
         self._backoff.reset()
         self._request.after_version = frame.version

@@ -46,7 +46,7 @@ class Requester:
         return cls(client, queue, consumer)
 
     async def request(self, queue: str, message: MessageLike, *, deadline: float = 30.0) -> Message:
-        """Sends a request and waits for its reply. `deadline` (seconds) limits both together.
+        """Sends a request to a queue and waits for its reply. `deadline` is the total timeout, in seconds.
 
         :raises OutcomeUnknown: no reply came in time. The request may have been processed, or may still be.
         """
@@ -54,9 +54,9 @@ class Requester:
         if self._task.done():
             raise errors.Unavailable("the reply queue is gone")
         if len(self._waiting) >= limits.REQUESTS_MAX:
-            raise errors.Unavailable(f"too many requests: {limits.REQUESTS_MAX} wait for their replies")
+            raise errors.Unavailable(f"too many requests: {limits.REQUESTS_MAX} are waiting for their replies")
         if request_message.correlation_id in self._waiting:
-            raise errors.Invalid(f"another request with correlation id {request_message.correlation_id!r} waits")
+            raise errors.Invalid(f"another request with correlation id {request_message.correlation_id!r} is pending")
         reply: asyncio.Future[Message] = asyncio.get_running_loop().create_future()
         self._waiting[request_message.correlation_id] = reply
 
@@ -89,7 +89,7 @@ class Requester:
 
     @property
     def is_over(self) -> bool:
-        """Whether no more replies can arrive."""
+        """Whether the requester has ended, so that no more replies can arrive."""
         return self._task.done()
 
     async def _dispatch_replies(self) -> None:
@@ -98,7 +98,7 @@ class Requester:
                 waiting = self._waiting.get(delivery.message.correlation_id)
                 if waiting is not None and not waiting.done():
                     waiting.set_result(delivery.message)
-                # If the acknowledgement is lost, the reply is delivered again and ignored.
+                # If the acknowledgement is lost, the reply is redelivered and ignored.
                 delivery.ack_nowait()
         finally:
             for waiting in self._waiting.values():
@@ -123,10 +123,10 @@ async def serve(client: Client, queue: str, handler: Handler, limit: int, nack_d
                 try:
                     await client.send(delivery.message.reply_to, reply_of(reply, delivery.message, delivery.sequence))
                 except (errors.QueueNotFound, errors.QueueGone):
-                    _log.debug("nobody waits for the reply to %s any more", delivery.sequence)
+                    _log.debug("the requester of request %s is gone", delivery.sequence)
             await delivery.ack()
         except errors.LeaseOver as error:
-            _log.info("request %s comes again: %s", delivery.sequence, error)
+            _log.info("request %s will be redelivered: %s", delivery.sequence, error)
         except errors.Invalid:
             # No queue accepts this reply, so processing the request again would not help.
             _log.exception("request %s is rejected", delivery.sequence)

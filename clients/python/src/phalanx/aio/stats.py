@@ -1,4 +1,4 @@
-"""Numbers of many queues at once, their last hour, and the namespaces."""
+"""Queue statistics, their history over the last hour, and the list of namespaces."""
 
 from __future__ import annotations
 
@@ -14,10 +14,11 @@ from phalanx.v1 import stats_pb2 as pb
 
 
 class StatsAdmin:
-    """The part of ``client.admin`` for numbers.
+    """The methods of ``client.admin`` for statistics.
 
-    The caller gets only the queues that it may observe. While a node of an older version answers or leads a
-    shard, these calls raise :class:`phalanx.Other` with the reason ``UNSUPPORTED`` or ``UNIMPLEMENTED``.
+    The caller gets only the queues that it may observe. While a node of an older version handles the call or
+    leads a shard, these calls raise :class:`phalanx.Other` with the reason ``UNSUPPORTED`` or
+    ``UNIMPLEMENTED``.
     """
 
     _core: Core
@@ -34,13 +35,15 @@ class StatsAdmin:
         offset: int = 0,
         limit: int = 100,
     ) -> QueueStatsPage:
-        """One page of the queues and subscriptions with their numbers, which may be 2 s old.
+        """Returns a page of queues and subscriptions with their statistics, which may be up to 2 s old.
 
-        :param name: a part of the name, in any case. With ``*``, which stands for any characters: the whole name.
+        :param name: a case-insensitive substring of the name. If it contains the wildcard ``*``, it must
+            match the whole name.
         :param pattern: the pattern of a policy: words between dots, ``*`` for one word, ``#`` for any number.
-        :param order: names rise; all other orders begin with the largest or worst. Equal queues come by name.
-        :param limit: most rows of the page, at most 1,000.
-        :raises ValueError: `only` or `order` is not known.
+        :param order: the sort order: ascending for names, otherwise largest or worst first. Ties are sorted
+            by name.
+        :param limit: maximum number of rows of the page, at most 1,000.
+        :raises ValueError: `only` or `order` is unknown.
         """
         request = pb.ListQueueStatsRequest(
             namespace=self._namespace,
@@ -55,28 +58,32 @@ class StatsAdmin:
         return QueueStatsPage.from_wire(await self._core.call(rpc.LIST_QUEUE_STATS, request, Idempotency.READ_ONLY))
 
     async def queue_stats_of(self, name: str) -> QueueStats:
-        """The numbers of one queue or subscription. Linearizable.
+        """Returns the statistics of one queue or subscription. Linearizable.
 
-        :raises QueueNotFound: also for a topic or binding.
+        :raises QueueNotFound: the name does not exist, or belongs to a topic or binding.
         """
-        request, key = pb.GetQueueStatsRequest(namespace=self._namespace, name=name), QueueKey(self._namespace, name)
+        request = pb.GetQueueStatsRequest(namespace=self._namespace, name=name)
+        key = QueueKey(self._namespace, name)
         return QueueStats.from_wire(await self._core.call(rpc.GET_QUEUE_STATS, request, Idempotency.READ_ONLY, key))
 
     async def queue_history(self, name: str) -> History:
-        """The last hour of one queue or subscription.
+        """Returns the statistics of one queue or subscription over the last hour.
 
-        :raises QueueNotFound: also for a topic or binding.
+        :raises QueueNotFound: the name does not exist, or belongs to a topic or binding.
         """
-        request, key = pb.QueueHistoryRequest(namespace=self._namespace, name=name), QueueKey(self._namespace, name)
+        request = pb.QueueHistoryRequest(namespace=self._namespace, name=name)
+        key = QueueKey(self._namespace, name)
         return History.from_wire(await self._core.call(rpc.QUEUE_HISTORY, request, Idempotency.READ_ONLY, key))
 
     async def cluster_history(self) -> History:
-        """The last hour of the namespace: the sum of the queues and subscriptions that it has now."""
+        """Returns the statistics of the last hour, summed over the namespace's current queues and
+        subscriptions.
+        """
         request = pb.ClusterHistoryRequest(namespace=self._namespace)
         return History.from_wire(await self._core.call(rpc.CLUSTER_HISTORY, request, Idempotency.READ_ONLY))
 
     async def list_namespaces(self) -> List[str]:
-        """The namespaces with a queue or topic that the caller may observe, by name."""
+        """Returns the namespaces that have a queue or topic which the caller may observe, sorted by name."""
         namespaces: List[str] = []
         token = ""
         while True:
@@ -88,7 +95,11 @@ class StatsAdmin:
                 return namespaces
 
     async def books(self, name: str) -> Books:
-        """Where the messages of a queue, topic or subscription went. Linearizable. Needs feature level 10."""
+        """Returns the books of a queue, topic or subscription, which account for every message that it
+        accepted.
+
+        Linearizable. Requires feature level 10.
+        """
         request = pb.GetBooksRequest(namespace=self._namespace, name=name)
         key = QueueKey(self._namespace, name)
         return Books.from_wire(await self._core.call(rpc.GET_BOOKS, request, Idempotency.READ_ONLY, key))
@@ -96,11 +107,12 @@ class StatsAdmin:
     async def list_books(
         self, names: Sequence[str] = (), *, discarded_within: Optional[float] = None, limit: int = 100
     ) -> BooksPage:
-        """The books of the namespace, with those of internal queues and of what was deleted within the last day.
+        """Returns the books of the namespace, including internal queues and objects deleted within the last
+        day.
 
         :param names: only these names, also in the totals. At most 1,000.
-        :param discarded_within: only books with a message that was discarded within so many seconds.
-        :param limit: the most books to return, up to 1,000.
+        :param discarded_within: only books with a message that was discarded within this many seconds.
+        :param limit: the maximum number of books to return, up to 1,000.
         """
         request = pb.ListBooksRequest(
             namespace=self._namespace,

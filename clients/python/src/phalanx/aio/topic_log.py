@@ -1,4 +1,4 @@
-"""A topic as a log of records, for programs that keep their own position in it."""
+"""Offset-based access to a topic, for programs that track their own position."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from phalanx.v1 import logs_pb2 as pb
 class TopicLog:
     """Appends to a topic, and reads it by offset. Created by ``client.log(topic)``.
 
-    The offset of a message is the number of records that the topic has taken before it. The topic needs
-    retention or compaction, or it keeps nothing for readers.
+    The offset of a message is the number of records that were appended to the topic before it. The topic
+    needs retention or compaction, or it keeps nothing for readers.
     """
 
     def __init__(self, core: Core, namespace: str, topic: str) -> None:
@@ -27,19 +27,19 @@ class TopicLog:
         self._key = QueueKey(namespace, topic)
 
     async def append(self, batch: AppendBatch) -> Appended:
-        """Publishes one batch, and raises its refusal. See :meth:`append_batches`."""
+        """Publishes one batch, and raises an error if it is rejected. See :meth:`append_batches`."""
         result = (await self.append_batches([batch]))[0]
         if isinstance(result, errors.Error):
             raise result
         return result
 
     async def append_batches(self, batches: Iterable[AppendBatch]) -> List[Union[Appended, errors.Error]]:
-        """Publishes batches with one call, and returns a result or a refusal for each.
+        """Publishes batches in a single call, and returns a result or an error for each.
 
-        They are judged one by one, in order. The call is retried until its deadline, and appends nothing twice.
-        Concurrent calls have no order. Needs feature level 7.
+        Batches are accepted or rejected individually, in order. The call is retried until its deadline, and
+        appends nothing twice. Concurrent calls are not ordered. Requires feature level 7.
 
-        :raises OutcomeUnknown: no reply came, and the batches may have been appended.
+        :raises OutcomeUnknown: no response arrived, and the batches may have been appended.
         """
         sealed_for = self._core.settings.sealed_for(self._namespace, self._topic)
         wire = [batch.to_wire(sealed_for) for batch in batches]
@@ -53,15 +53,15 @@ class TopicLog:
             if not result.HasField("failure"):
                 return Appended(result.first_offset, result.first_sequence, result.repeated)
             error = status.from_stream(result.failure).error
-            # Refusals are not remembered, so the attempt that got no answer may still append the batch.
+            # Rejections are not remembered, so the attempt that got no response may still append the batch.
             return error.unknown() if unanswered and not isinstance(error, errors.Duplicate) else error
 
         return [result_of(result) for result in response.results]
 
     async def fetch(self, offset: int, *, max_bytes: int = 0, wait: float = 0.0) -> FetchPage:
-        """Reads messages from the one that holds `offset` on, or from the next one that the topic has.
+        """Reads messages starting with the one that contains `offset`, or else with the next stored one.
 
-        An offset outside of the log is no error: compare it with the page's bounds.
+        An offset outside the log is not an error: compare it with the page's bounds.
 
         :param max_bytes: default 1 MiB, at most 3 MiB. The first message is returned whatever its size.
         :param wait: seconds to wait at the end of the log, at most 20.
@@ -76,7 +76,7 @@ class TopicLog:
         return FetchPage(messages, page.next_offset, LogBounds.from_wire(page.bounds))
 
     async def wait(self, offset: int, wait: float) -> LogBounds:
-        """Waits until the log does not end at `offset`, for at most `wait` seconds and at most 20."""
+        """Waits until the end of the log differs from `offset`, for up to `wait` seconds (at most 20)."""
         wait = min(max(wait, 0.0), limits.RECEIVE_WAIT_MAX_S)
         until = time.monotonic() + wait
 
@@ -91,18 +91,20 @@ class TopicLog:
         )
 
     async def bounds(self) -> LogBounds:
-        """Where the log begins and ends. Linearizable."""
+        """Returns the first and end offsets of the log. Linearizable."""
         request = pb.FindOffsetRequest(namespace=self._namespace, topic=self._topic)
         return LogBounds.from_wire(
             (await self._core.call(rpc.FIND_OFFSET, request, Idempotency.READ_ONLY, self._key)).bounds
         )
 
     async def find_time(self, time_ms: int) -> Optional[FoundOffset]:
-        """The first message with this time or a later one: the sender's, or else when it was published."""
+        """Finds the first message at or after a time. Uses the sender's timestamp, or else the publication
+        time.
+        """
         return await self._find(pb.FindOffsetRequest(namespace=self._namespace, topic=self._topic, time_ms=time_ms))
 
     async def find_highest_time(self) -> Optional[FoundOffset]:
-        """The first message with the highest time."""
+        """Finds the first message with the highest timestamp."""
         return await self._find(pb.FindOffsetRequest(namespace=self._namespace, topic=self._topic, highest_time=True))
 
     async def _find(self, request: pb.FindOffsetRequest) -> Optional[FoundOffset]:
@@ -115,7 +117,8 @@ class TopicLog:
         )
 
     async def latest(self, *keys: Key) -> List[Optional[FetchedMessage]]:
-        """The newest message of each key of a compacted topic; `None` for a key that has none, or was deleted.
+        """Returns the newest message of each key of a compacted topic, or `None` for a missing or deleted
+        key.
 
         Linearizable for each key.
         """
@@ -125,14 +128,14 @@ class TopicLog:
             request = pb.ReadLatestRequest(namespace=self._namespace, topic=self._topic, keys=page)
             response = await self._core.call(rpc.READ_LATEST, request, Idempotency.READ_ONLY, self._key)
             if not response.results:
-                raise errors.Unavailable("the node answered for no key")
+                raise errors.Unavailable("the node returned no result for any key")
             latest += [
                 FetchedMessage.from_wire(one.message) if one.HasField("message") else None for one in response.results
             ]
         return latest
 
     async def trim(self, before: int) -> LogBounds:
-        """Lets the log begin at this offset, unless it begins later already. Needs feature level 7.
+        """Advances the start of the log to this offset, unless it is already later. Requires feature level 7.
 
         Subscriptions keep what they have not settled.
 

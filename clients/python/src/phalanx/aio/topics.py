@@ -15,7 +15,7 @@ from phalanx.v1 import admin_pb2 as pb
 
 
 class TopicAdmin(VersionedChanges):
-    """The part of ``client.admin`` for topics and subscriptions."""
+    """The methods of ``client.admin`` for topics and subscriptions."""
 
     async def create_topic(
         self,
@@ -24,7 +24,7 @@ class TopicAdmin(VersionedChanges):
         *,
         annotations: Optional[AnnotationsLike] = None,
     ) -> Topic:
-        """Creates a topic. If a topic with the same name and settings exists already, returns that one.
+        """Creates a topic. If a topic with the same name and settings already exists, returns that one.
 
         :raises AlreadyExists: the topic has other settings, or the name is that of a queue.
         """
@@ -47,7 +47,8 @@ class TopicAdmin(VersionedChanges):
 
         With `if_version`, only if the topic still has that version.
         """
-        wire, new_annotations = settings.to_wire(), annotations_to_wire(annotations)
+        wire = settings.to_wire()
+        new_annotations = annotations_to_wire(annotations)
         await calls.require_settings_level(self._core, self._namespace, wire)
         topic = await self._update(
             "topic",
@@ -76,13 +77,13 @@ class TopicAdmin(VersionedChanges):
         )
 
     async def topic_info(self, name: str) -> TopicInfo:
-        """Settings and counts of a topic. Linearizable."""
+        """Returns the settings and counts of a topic. Linearizable."""
         request = pb.GetTopicRequest(namespace=self._namespace, name=name)
         info = await self._core.call(rpc.GET_TOPIC, request, Idempotency.READ_ONLY, QueueKey(self._namespace, name))
         return TopicInfo.from_wire(info)
 
     async def list_topics(self) -> List[Topic]:
-        """All topics of the namespace, by name."""
+        """Returns all topics of the namespace, sorted by name."""
         topics: List[Topic] = []
         token = ""
         while True:
@@ -104,15 +105,15 @@ class TopicAdmin(VersionedChanges):
         topic_namespace: str = "",
         annotations: Optional[AnnotationsLike] = None,
     ) -> Subscription:
-        """Creates a subscription. If the same subscription exists already, returns that one.
+        """Creates a subscription. If the same subscription already exists, returns that one.
 
         :param start: position of the first message; if that is gone, the first one after it that the topic
             still has. Default: the next message that is published.
-        :param standalone: calls it ``/name``, and lets it outlive the topic. Other calls then take an
-            empty topic.
-            Needs feature level 9.
-        :param topic_namespace: for a standalone one, the namespace of the topic if that is another one.
-        :raises Invalid: the pattern or filter is invalid. The error has the position of the mistake.
+        :param standalone: creates a standalone subscription, which is named ``/name`` and outlives the topic.
+            Pass an empty topic to other calls for it. Requires feature level 9.
+        :param topic_namespace: for a standalone subscription, the namespace of the topic if it differs from
+            the client's.
+        :raises Invalid: the pattern or filter is invalid. The error gives the position of the mistake.
         """
         if topic_namespace and not standalone:
             raise ValueError("only a standalone subscription can have its topic in another namespace")
@@ -144,7 +145,8 @@ class TopicAdmin(VersionedChanges):
 
         A new pattern or filter applies to messages that are published from then on.
         """
-        wire, new_annotations = settings.to_wire(), annotations_to_wire(annotations)
+        wire = settings.to_wire()
+        new_annotations = annotations_to_wire(annotations)
         await calls.require_settings_level(self._core, self._namespace, wire)
         subscription = await self._update(
             "subscription",
@@ -176,15 +178,18 @@ class TopicAdmin(VersionedChanges):
         )
 
     async def get_subscription(self, topic: str, name: str) -> Subscription:
-        """One subscription. Linearizable."""
+        """Returns a subscription. Linearizable."""
         request = pb.GetSubscriptionRequest(namespace=self._namespace, topic=topic, name=name)
         response = await self._core.call(rpc.GET_SUBSCRIPTION, request, Idempotency.READ_ONLY)
         return Subscription.from_wire(response)
 
     async def list_subscriptions(self, topic: str, *, standalone: bool = False) -> List[Subscription]:
-        """The subscriptions of a topic, by name. With an empty topic: the standalone ones of the namespace.
+        """Returns the subscriptions of a topic, sorted by name.
 
-        :param standalone: the topic's standalone subscriptions instead of its others, of all namespaces.
+        With an empty topic, returns the standalone subscriptions of the namespace.
+
+        :param standalone: list the topic's standalone subscriptions, from all namespaces, instead of its
+            ordinary ones.
         """
         subscriptions: List[Subscription] = []
         token = ""
@@ -207,19 +212,20 @@ class TopicAdmin(VersionedChanges):
     async def seek_subscription(self, topic: str, name: str, place: Place) -> int:
         """Moves a subscription to another position. Returns the sequence of that position.
 
-        Everything that the subscription has is discarded, including messages in flight. The call is not
-        retried when its reply is lost, because a repetition would undo the progress made since.
+        The subscription's current backlog is discarded, including messages in flight. The call is not retried
+        when its response is lost, because a retry would undo the progress made since.
 
         :raises Invalid: messages after the position are gone, or the mark does not exist.
-        :raises OutcomeUnknown: no reply came.
+        :raises OutcomeUnknown: no response arrived.
         """
         request = pb.SeekSubscriptionRequest(namespace=self._namespace, topic=topic, name=name, place=place.to_wire())
         return (await self._core.call(rpc.SEEK_SUBSCRIPTION, request, Idempotency.NOT_IDEMPOTENT)).sequence
 
     async def mark_subscription(self, topic: str, name: str, mark: str, *, remove: bool = False) -> int:
-        """Names the current position of a subscription, or removes a mark. Returns its sequence.
+        """Sets a named mark at a subscription's current position, or removes one. Returns the mark's
+        sequence.
 
-        The call is not retried when its reply is lost.
+        The call is not retried when its response is lost.
         """
         request = pb.MarkSubscriptionRequest(
             namespace=self._namespace, topic=topic, name=name, mark=mark, remove=remove
@@ -227,7 +233,7 @@ class TopicAdmin(VersionedChanges):
         return (await self._core.call(rpc.MARK_SUBSCRIPTION, request, Idempotency.NOT_IDEMPOTENT)).sequence
 
     async def read_log(self, topic: str, from_sequence: int = 0, max_messages: int = 100) -> LogPage:
-        """Reads a page of a topic's log from a sequence on (0: the first message that the topic still has).
+        """Reads a page of a topic's log, starting at a sequence. With 0, starts at the first stored message.
 
         Reading settles nothing. Linearizable.
         """

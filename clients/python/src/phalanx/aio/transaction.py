@@ -20,7 +20,7 @@ class Transaction:
     """Settles deliveries and sends messages atomically. Nothing happens until :meth:`commit`.
 
     Created by ``client.transaction``. A worker that consumes from one queue and sends to another processes
-    each message exactly once this way, whatever crashes. All deliveries must be on one shard: create their
+    each message exactly once this way, even across crashes. All deliveries must be on one shard: create their
     queues with ``colocate_with``. Messages for queues on other shards arrive exactly once, a moment later.
     """
 
@@ -45,7 +45,7 @@ class Transaction:
         return self
 
     def reject(self, delivery: BaseDelivery) -> Transaction:
-        """Rejects the delivery: its message is dead-lettered, or dropped if there is no target for that."""
+        """Rejects the delivery: its message is dead-lettered, or dropped if there is no such target."""
         self._settle(delivery, rejected=True).rejected.append(delivery.token)
         return self
 
@@ -55,12 +55,12 @@ class Transaction:
         return self
 
     def set_group_state(self, queue: str, consumer_id: bytes, state: bytes) -> Transaction:
-        """Replaces the state of the held group. Without the hold, the whole transaction is refused."""
+        """Replaces the state of the held group. Without the hold, the whole transaction is rejected."""
         self._settle_of(queue, consumer_id).held_group_state = state
         return self
 
     def cancel_scheduled(self, queue: str, sequences: Iterable[int]) -> Transaction:
-        """Cancels messages. Unless all of them are still scheduled, the whole transaction is refused."""
+        """Cancels messages. Unless all of them are still scheduled, the whole transaction is rejected."""
         self._cancels.setdefault(queue, pb.TransactCancel(queue=queue)).sequences.extend(sequences)
         return self
 
@@ -79,11 +79,11 @@ class Transaction:
         """Commits the transaction. Returns one result for each message.
 
         The results are grouped by queue, in the order in which the queues were first named. The call is
-        retried until its deadline under one request id, so the transaction is applied at most once.
+        retried until its deadline with the same request id, so the transaction is applied at most once.
 
-        :raises OutcomeUnknown: the transaction may have been applied; if not, the messages are delivered
-            again when their leases end. Every other error means that nothing was done, and returns the
-            deliveries at once.
+        :raises OutcomeUnknown: the transaction may have been applied. If it was not, the messages are
+            redelivered when their leases end. Every other error means that nothing was done, and the
+            deliveries return to the queue immediately.
         """
         unknown = False
         answer = RELEASE
@@ -103,7 +103,7 @@ class Transaction:
     def _settle(self, delivery: BaseDelivery, rejected: bool) -> pb.TransactSettle:
         queue, consumer_id = delivery.holder
         if queue.namespace != self._namespace:
-            raise errors.Invalid(f"queue {queue.name!r} is in another namespace than the transaction")
+            raise errors.Invalid(f"queue {queue.name!r} is not in the namespace of the transaction")
         self._settled.append((delivery, rejected))
         return self._settle_of(queue.name, consumer_id)
 

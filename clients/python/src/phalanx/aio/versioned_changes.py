@@ -1,8 +1,8 @@
-"""Changes that name the object and the version that they apply to.
+"""Updates and deletions that are safe to retry.
 
-A queue may be deleted, and another one created under its name. A call that is retried can leave delayed
-copies. So each change names the uid of the object and the version of the settings that it replaces, and a
-delayed copy cannot affect anything newer.
+A retried call can leave delayed copies in the network, and a queue may be deleted and recreated under the
+same name. So each change carries the uid of the object and the version of the settings that it replaces, and
+a delayed copy cannot affect anything newer.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The client for programs with threads. It runs `phalanx.aio` on an event loop of its own."""
+"""The blocking client. It runs `phalanx.aio` on an event loop in a background thread."""
 
 from phalanx.blocking.client import Admin, Client
 from phalanx.blocking.consumer import Consumer, Delivery, Receiver

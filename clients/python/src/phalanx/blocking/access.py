@@ -1,4 +1,4 @@
-"""Questions about access, and the audit log."""
+"""Permission checks and the audit log."""
 
 from __future__ import annotations
 
@@ -11,16 +11,18 @@ from phalanx.blocking import loop
 
 
 class AccessAdmin:
-    """The part of ``client.admin`` that says who may do what, and who did what. See :class:`phalanx.aio.Admin`."""
+    """The methods of ``client.admin`` for permission checks and the audit log. See
+    :class:`phalanx.aio.Admin`.
+    """
 
     _aio: aio.Admin
 
     def check_access(self, questions: Iterable[AccessQuestion] = (), *, subject: str = "") -> AccessCheck:
-        """Says whether the caller, or `subject`, may do what the questions name, and which rule decides."""
+        """Checks permissions of the caller or of `subject`, and returns the rule that decides each."""
         return loop.run(self._aio.check_access(list(questions), subject=subject))
 
     def read_audit(
         self, name: str = "", *, subject: str = "", before: Optional[datetime] = None, limit: int = 100
     ) -> AuditPage:
-        """The newest entries of the audit log, from the memory of all nodes."""
+        """Returns the newest entries of the audit log, which the nodes keep in memory."""
         return loop.run(self._aio.read_audit(name, subject=subject, before=before, limit=limit))

@@ -12,7 +12,7 @@ from phalanx.topic_types import Place
 
 
 class BindingAdmin:
-    """The part of ``client.admin`` for bindings. See :class:`phalanx.aio.Admin`."""
+    """The methods of ``client.admin`` for bindings. See :class:`phalanx.aio.Admin`."""
 
     _aio: aio.Admin
 
@@ -29,7 +29,7 @@ class BindingAdmin:
         """Creates a binding, which forwards messages of a topic to a queue or topic, each once and in order.
 
         :param start: position of the first message. Default: the next message that is published.
-        :raises Invalid: the conditions are invalid, or messages would go round in a cycle.
+        :raises Invalid: the conditions are invalid, or messages would be forwarded in a cycle.
         """
         creating = self._aio.create_binding(topic, name, target, conditions, start=start, annotations=annotations)
         return loop.run(creating)
@@ -55,9 +55,9 @@ class BindingAdmin:
         loop.run(self._aio.delete_binding(topic, name))
 
     def binding_info(self, topic: str, name: str) -> BindingInfo:
-        """Conditions and backlog of a binding. Linearizable."""
+        """Returns the conditions and backlog of a binding. Linearizable."""
         return loop.run(self._aio.binding_info(topic, name))
 
     def list_bindings(self, topic: str) -> List[Binding]:
-        """All bindings of a topic, by name."""
+        """Returns all bindings of a topic, sorted by name."""
         return loop.run(self._aio.list_bindings(topic))

@@ -1,4 +1,4 @@
-"""The client and its administration."""
+"""The blocking client and its administration methods."""
 
 from __future__ import annotations
 
@@ -46,11 +46,11 @@ _log = logging.getLogger("phalanx")
 
 
 class Client(HoldCalls):
-    """A connection to a cluster, which is known by the addresses (``host:port``) of some of its nodes.
+    """A client of a Phalanx cluster, created from the addresses (``host:port``) of one or more of its nodes.
 
-    The parameters are those of :class:`phalanx.aio.Client`. Calls block until they are done, and any thread
-    may make them. Creating a client does no I/O; :meth:`connect` or the first call connects. Close it, or use
-    ``with``. A client cannot be used in a forked process.
+    The parameters are those of :class:`phalanx.aio.Client`. Calls block until they are done, and the client
+    is thread-safe. Creating a client does no I/O; :meth:`connect` or the first call connects. Close it, or
+    use ``with``. A client cannot be used in a forked process.
     """
 
     def __init__(
@@ -81,41 +81,43 @@ class Client(HoldCalls):
             checksums=checksums,
             calls_per_connection=calls_per_connection,
         )
-        #: The namespace of all queues and topics that this client names.
+        #: The namespace of all queues and topics that this client uses.
         self.namespace = namespace
         #: Administration of queues, topics and the cluster.
         self.admin = Admin(self._aio.admin)
-        #: Small values that programs share through the cluster.
+        #: The record store: small key-value entries that programs share through the cluster.
         self.records = Records(self._aio.records)
 
     def with_token(self, token: Callable[[], str]) -> Client:
-        """The same client for another caller, who proves who it is with a signed token.
+        """Returns a client that authenticates with a signed token, and is otherwise like this one.
 
         It shares the connections of this one. See :meth:`phalanx.aio.Client.with_token`.
         """
         return self._over(self._aio.with_token(token))
 
     def with_user(self, name: str, password: str) -> Client:
-        """The same client for another caller, who has a user name and a password. See :meth:`with_token`."""
+        """Returns a client that authenticates with a user name and password. See :meth:`with_token`."""
         return self._over(self._aio.with_user(name, password))
 
     def _over(self, client: aio.Client) -> Client:
         other = copy.copy(self)
-        other._aio, other.admin, other.records = client, Admin(client.admin), Records(client.records)
+        other._aio = client
+        other.admin = Admin(client.admin)
+        other.records = Records(client.records)
         return other
 
     def connect(self) -> Client:
-        """Waits until one of the nodes answers.
+        """Waits until one of the nodes responds.
 
-        :raises Unavailable: none did within 10 s.
+        :raises Unavailable: no node responded within 10 s.
         """
         loop.run(self._aio.connect())
         return self
 
     def close(self) -> None:
-        """Closes the client and everything that it has open.
+        """Closes the client and all its producers, consumers and connections.
 
-        Close producers and consumers first: this abandons their messages.
+        Close producers and consumers first, because this method abandons their pending messages.
         """
         loop.run(self._aio.close())
 
@@ -130,7 +132,7 @@ class Client(HoldCalls):
     def send(
         self, queue: str, message: MessageLike, *, request_id: Optional[bytes] = None, mandatory: bool = False
     ) -> Sent:
-        """Sends one message with one call. See :meth:`send_batch`."""
+        """Sends one message in a single call. See :meth:`send_batch`."""
         return loop.run(self._aio.send(queue, message, request_id=request_id, mandatory=mandatory))
 
     def send_batch(
@@ -141,22 +143,22 @@ class Client(HoldCalls):
         request_id: Optional[bytes] = None,
         mandatory: bool = False,
     ) -> List[Sent]:
-        """Sends a batch to a queue or topic with one call. Returns one result for each message.
+        """Sends a batch to a queue or topic in a single call. Returns one result for each message.
 
-        The batch is appended as a whole and in order, or not at all. The call is retried until its deadline
-        under one request id, so nothing is sent twice. For more than a few messages use a :meth:`producer`.
-        See :meth:`phalanx.aio.Client.send_batch`.
+        The batch is appended atomically and in order. The call is retried until its deadline with the same
+        request id, so nothing is sent twice. For more than a few messages use a :meth:`producer`. See
+        :meth:`phalanx.aio.Client.send_batch`.
         """
         return loop.run(self._aio.send_batch(queue, messages, request_id=request_id, mandatory=mandatory))
 
     def send_numbered(
         self, queue: str, messages: Iterable[MessageLike], *, producer_id: bytes, number: int
     ) -> List[Sent]:
-        """Sends a batch once, also across restarts. See :meth:`phalanx.aio.Client.send_numbered`."""
+        """Sends a batch idempotently, even across restarts. See :meth:`phalanx.aio.Client.send_numbered`."""
         return loop.run(self._aio.send_numbered(queue, messages, producer_id=producer_id, number=number))
 
     def cancel_scheduled(self, queue: str, sequences: Iterable[int]) -> List[int]:
-        """Removes messages that are not due yet. See :meth:`phalanx.aio.Client.cancel_scheduled`."""
+        """Cancels messages that are not due yet. See :meth:`phalanx.aio.Client.cancel_scheduled`."""
         return loop.run(self._aio.cancel_scheduled(queue, sequences))
 
     def receive_as(
@@ -178,7 +180,7 @@ class Client(HoldCalls):
         renew_on_repeat: bool = False,
         expire_deferred: bool = False,
     ) -> List[ReceivedMessage]:
-        """Receives messages as the consumer `consumer_id`, with one call. Returns them without a handle.
+        """Receives messages as the consumer `consumer_id` in a single call, and returns them as plain data.
 
         See :meth:`phalanx.aio.Client.receive_as`.
         """
@@ -220,7 +222,7 @@ class Client(HoldCalls):
         mandatory: bool = False,
         stop_on_refusal: bool = False,
     ) -> Producer:
-        """Opens a producer: pipelined, idempotent sends with back-pressure.
+        """Opens a producer, which sends pipelined, idempotent batches with back-pressure.
 
         See :meth:`phalanx.aio.Client.producer`.
         """
@@ -254,7 +256,7 @@ class Client(HoldCalls):
         keep_leases: bool = False,
         selector: str = "",
     ) -> Consumer:
-        """Attaches a consumer, which is a stream of deliveries. See :meth:`phalanx.aio.Client.consumer`."""
+        """Opens a consumer, which streams deliveries. See :meth:`phalanx.aio.Client.consumer`."""
         opening = self._aio.consumer(
             queue,
             window=window,
@@ -286,9 +288,9 @@ class Client(HoldCalls):
         name: str = "",
         open_deadline: float = limits.OPEN_DEADLINE_S,
     ) -> CreditStream:
-        """Attaches a consumer that gets messages only for the credit it gives, at first none.
+        """Opens a consumer with credit-based flow control. It starts with no credit.
 
-        For the parameters see :meth:`consumer` and :meth:`receive_as`. Needs feature level 9.
+        For the parameters see :meth:`consumer` and :meth:`receive_as`. Requires feature level 9.
         """
         opening = self._aio.credit_stream(
             queue,
@@ -315,7 +317,7 @@ class Client(HoldCalls):
         count: Optional[int] = None,
         nack_delay: float = limits.NACK_DELAY_S,
     ) -> None:
-        """Serves the requests of a queue: sends the results of `handler` as replies.
+        """Serves requests from a queue: calls `handler` for each, and sends its result as the reply.
 
         Processes one request at a time, in this thread, and returns after `count` of them. See
         :meth:`phalanx.aio.Client.serve`.
@@ -340,7 +342,7 @@ class Client(HoldCalls):
             if asked.reply_to:
                 self.send(asked.reply_to, reply_of(reply, asked, delivery.sequence))
         except (errors.QueueNotFound, errors.QueueGone):
-            _log.debug("nobody waits for the reply to %s any more", delivery.sequence)
+            _log.debug("the requester of request %s is gone", delivery.sequence)
         except errors.Invalid:
             # No queue accepts this reply, so processing the request again would not help.
             _log.exception("request %s is rejected", delivery.sequence)
@@ -349,17 +351,17 @@ class Client(HoldCalls):
         try:
             delivery.ack()
         except errors.LeaseOver as error:
-            _log.info("request %s comes again: %s", delivery.sequence, error)
+            _log.info("request %s will be redelivered: %s", delivery.sequence, error)
 
     def receiver(
         self, queue: str, *, lease: Optional[float] = None, auto_ack: bool = False, selector: str = ""
     ) -> Receiver:
-        """A receiver, which uses unary calls instead of a stream. See :meth:`phalanx.aio.Client.receiver`."""
+        """Creates a receiver, which polls with unary calls. See :meth:`phalanx.aio.Client.receiver`."""
         made = loop.on_loop(lambda: self._aio.receiver(queue, lease=lease, auto_ack=auto_ack, selector=selector))
         return Receiver(made._worker)
 
     def log(self, topic: str) -> TopicLog:
-        """A topic as a log of records: appending, and reading by offset."""
+        """Returns a handle for appending to a topic and reading it by offset."""
         return TopicLog(self._aio.log(topic))
 
     def transaction(self) -> Transaction:
@@ -368,9 +370,9 @@ class Client(HoldCalls):
 
 
 class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
-    """Administration of one namespace and of the cluster.
+    """Administers the queues and topics of one namespace, and the cluster.
 
-    Created by ``client.admin``. See :class:`phalanx.aio.Admin`.
+    Available as ``client.admin``. See :class:`phalanx.aio.Admin`.
     """
 
     def __init__(self, admin: aio.Admin) -> None:
@@ -385,7 +387,7 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
         annotations: Optional[AnnotationsLike] = None,
         owner: str = "",
     ) -> Queue:
-        """Creates a queue. If a queue with the same name and settings exists already, returns that one."""
+        """Creates a queue. If a queue with the same name and settings already exists, returns that one."""
         creating = self._aio.create_queue(
             name, settings, colocate_with=colocate_with, annotations=annotations, owner=owner
         )
@@ -410,18 +412,20 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
         loop.run(self._aio.delete_queue(name))
 
     def purge_queue(self, name: str, *, keep_in_flight: bool = False, forget_deduplication_ids: bool = False) -> int:
-        """Removes all messages of a queue. Returns how many. See :meth:`phalanx.aio.Admin.purge_queue`."""
+        """Removes all messages and returns their number. See :meth:`phalanx.aio.Admin.purge_queue`."""
         purging = self._aio.purge_queue(
             name, keep_in_flight=keep_in_flight, forget_deduplication_ids=forget_deduplication_ids
         )
         return loop.run(purging)
 
     def delete_messages(self, name: str, sequences: Iterable[int]) -> DeletedMessages:
-        """Deletes messages by their sequences, at most 16,384, also delayed and parked ones."""
+        """Deletes up to 16,384 messages by sequence, including delayed and parked ones."""
         return loop.run(self._aio.delete_messages(name, sequences))
 
     def redrive(self, name: str, sequences: Iterable[int] = ()) -> int:
-        """Makes parked messages available again: those with the given sequences, or all. Returns how many."""
+        """Makes parked messages available again: those with the given sequences, or all. Returns their
+        number.
+        """
         return loop.run(self._aio.redrive(name, sequences))
 
     def run_on_selection(
@@ -433,18 +437,18 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
     def sift(
         self, name: str, action: str = "count", which: Optional[Selection] = None, *, to: Optional[str] = None
     ) -> SelectionProgress:
-        """The old name of :meth:`run_on_selection`."""
+        """An alias of :meth:`run_on_selection`, kept for compatibility."""
         return self.run_on_selection(name, action, which, to=to)
 
     def put_schedule(self, queue: str, schedule: Schedule) -> None:
-        """Creates or replaces a schedule, which sends messages at recurring times.
+        """Creates or replaces a schedule, which sends a message each time its cron expression fires.
 
-        Each firing sends exactly one.
+        Each firing sends exactly one message.
         """
         loop.run(self._aio.put_schedule(queue, schedule))
 
     def pause_schedule(self, queue: str, name: str, paused: bool = True) -> None:
-        """Pauses or resumes a schedule. Times that passed during the pause are skipped."""
+        """Pauses or resumes a schedule. Firings that were missed during the pause are skipped."""
         loop.run(self._aio.pause_schedule(queue, name, paused))
 
     def delete_schedule(self, queue: str, name: str) -> None:
@@ -452,7 +456,7 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
         loop.run(self._aio.delete_schedule(queue, name))
 
     def schedules(self, queue: str) -> List[ScheduleInfo]:
-        """The schedules of a queue, by name. Linearizable."""
+        """Returns the schedules of a queue, sorted by name. Linearizable."""
         return loop.run(self._aio.schedules(queue))
 
     def put_policy(self, policy: Policy) -> None:
@@ -467,39 +471,41 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
         loop.run(self._aio.delete_policy(name))
 
     def policies(self) -> List[Policy]:
-        """The policies of the namespace, by name. Linearizable."""
+        """Returns the policies of the namespace, sorted by name. Linearizable."""
         return loop.run(self._aio.policies())
 
     def queue_info(self, name: str) -> QueueInfo:
-        """Settings, counts and consumers of a queue. Linearizable."""
+        """Returns the settings, counts and consumers of a queue. Linearizable."""
         return loop.run(self._aio.queue_info(name))
 
     def list_queues_page(self, page_size: int = 100, page_token: str = "") -> Tuple[List[Queue], str]:
-        """A page of the queues, by name, and the token of the next page (empty: this was the last)."""
+        """Returns a page of queues, sorted by name, and the next page token (empty on the last page)."""
         return loop.run(self._aio.list_queues_page(page_size, page_token))
 
     def list_queues(self) -> List[Queue]:
-        """All queues of the namespace, by name."""
+        """Returns all queues of the namespace, sorted by name."""
         return loop.run(self._aio.list_queues())
 
     def status(self, address: Optional[str] = None) -> ClusterStatus:
-        """Nodes, Raft groups and leaders, as the node at `address` sees them, or any node."""
+        """Returns the nodes, Raft groups and leaders, as seen by the node at `address` or by any node."""
         return loop.run(self._aio.status(address))
 
     def status_of(self, node: int) -> ClusterStatus:
-        """Like :meth:`status`, as this node sees it. Whichever node answers asks it."""
+        """Returns the cluster status as seen by the given node. The called node forwards the request."""
         return loop.run(self._aio.status_of(node))
 
     def standbys(self) -> List[StandbyNode]:
-        """The standby nodes and their lag. Members of the cluster and standbys answer."""
+        """Returns the standby nodes and their lag. Works with both cluster members and standby nodes."""
         return loop.run(self._aio.standbys())
 
     def promote(self, *, dry_run: bool = False, force: bool = False) -> Promotion:
-        """Makes a standby region a cluster of its own. See :meth:`phalanx.aio.Admin.promote`."""
+        """Promotes a standby region into an independent cluster. See :meth:`phalanx.aio.Admin.promote`."""
         return loop.run(self._aio.promote(dry_run=dry_run, force=force))
 
     def add_shards(self, total: int) -> int:
-        """Adds shards until the cluster has `total`, waits until they take queues, and returns their number."""
+        """Adds shards until the cluster has `total`, waits until they accept queues, and returns their
+        number.
+        """
         return loop.run(self._aio.add_shards(total))
 
     def move_queue(self, name: str, shard: int) -> None:
@@ -507,17 +513,17 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
         loop.run(self._aio.move_queue(name, shard))
 
     def balance_queues(self, enabled: bool, *, queue: Optional[str] = None) -> None:
-        """Allows or forbids automatic moves, in the cluster or of one queue."""
+        """Enables or disables automatic balancing for the cluster or for one queue."""
         loop.run(self._aio.balance_queues(enabled, queue=queue))
 
     def topology(self, queue: str) -> Topology:
-        """The leader of a queue's shard, and the addresses of all nodes."""
+        """Returns the leader of a queue's shard, and the addresses of all nodes."""
         return loop.run(self._aio.topology(queue))
 
     def create_access_key(self, name: str) -> AccessKey:
-        """The access key of a user: ``user:NAME``, ``cert:URI`` or ``token:SUBJECT``."""
+        """Returns the access key of a user: ``user:NAME``, ``cert:URI`` or ``token:SUBJECT``."""
         return loop.run(self._aio.create_access_key(name))
 
     def revoke_access_keys(self, name: str) -> None:
-        """Revokes the access key of a user. The next :meth:`create_access_key` gives another one."""
+        """Revokes the access key of a user. The next :meth:`create_access_key` returns a new key."""
         loop.run(self._aio.revoke_access_keys(name))

@@ -1,4 +1,4 @@
-"""Deliveries by credit, for programs with threads."""
+"""Credit-based consumption for the blocking client."""
 
 from __future__ import annotations
 
@@ -10,27 +10,29 @@ from phalanx.call_types import ReceivedMessage
 
 
 class CreditStream:
-    """Brings as many messages as it has credit for. See :class:`phalanx.aio.CreditStream`."""
+    """A consumer that receives one message per unit of credit. See :class:`phalanx.aio.CreditStream`."""
 
     def __init__(self, stream: aio.CreditStream) -> None:
         self._aio = stream
-        #: The id that holds the leases.
+        #: The consumer id that holds the leases.
         self.consumer_id = stream.consumer_id
 
     def add_credit(self, messages: int) -> None:
-        """Allows so many more deliveries."""
+        """Grants credit for more deliveries."""
         loop.run(self._aio.add_credit(messages))
 
     def next(self, timeout: Optional[float] = None) -> List[ReceivedMessage]:
-        """The messages that have arrived. Waits up to `timeout` seconds for the first; default: for ever."""
+        """Returns the buffered messages. Waits up to `timeout` seconds for the first, by default forever."""
         return loop.run(self._aio.next(timeout))
 
     def drain(self) -> List[ReceivedMessage]:
-        """Uses the credit for what is ready, and gives up the rest. Returns all messages that are left."""
+        """Spends the credit on messages that are ready, discards the rest of it, and returns all buffered
+        messages.
+        """
         return loop.run(self._aio.drain())
 
     def close(self) -> None:
-        """Ends the stream, and releases the messages that it has not returned."""
+        """Closes the stream, and releases the messages that are still buffered."""
         loop.run(self._aio.close())
 
     def __enter__(self) -> CreditStream:

@@ -1,4 +1,4 @@
-"""Holds, for programs with threads."""
+"""Holds for the blocking client."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from phalanx.hold_types import GroupHold
 
 
 class HoldCalls:
-    """The part of the client for holds."""
+    """The client's methods for holds."""
 
     _aio: aio.Client
 
@@ -23,11 +23,11 @@ class HoldCalls:
         lease: Optional[float] = None,
         wait: float = 0.0,
     ) -> Optional[GroupHold]:
-        """Gives the consumer an ordering group for itself. See :meth:`phalanx.aio.Client.hold_group`."""
+        """Locks an ordering group for a consumer. See :meth:`phalanx.aio.Client.hold_group`."""
         return loop.run(self._aio.hold_group(queue, consumer_id, group, lease=lease, wait=wait))
 
     def renew_hold(self, queue: str, consumer_id: bytes) -> GroupHold:
-        """Makes the hold and its deliveries last for its lease from now, or raises `HoldLost`."""
+        """Renews the hold and the leases of its deliveries, or raises `HoldLost`."""
         return loop.run(self._aio.renew_hold(queue, consumer_id))
 
     def get_hold(self, queue: str, consumer_id: bytes) -> GroupHold:
@@ -39,5 +39,7 @@ class HoldCalls:
         loop.run(self._aio.set_group_state(queue, consumer_id, state))
 
     def release_hold(self, queue: str, consumer_id: bytes) -> None:
-        """Ends the hold, if there is one. Its deliveries return in order, and do not count as attempts."""
+        """Releases the hold, if any. Its deliveries return to the queue in order, and do not count as
+        attempts.
+        """
         loop.run(self._aio.release_hold(queue, consumer_id))

@@ -18,7 +18,7 @@ from phalanx._core.confirmation import outcome_of
 
 Result = TypeVar("Result")
 
-#: How long the exit of the process waits for the thread to end, seconds.
+#: How long the exit of the process waits for the thread to end, in seconds.
 _JOIN_S = 5.0
 
 
@@ -69,7 +69,7 @@ def run(coroutine: Coroutine[Any, Any, Result]) -> Result:
     loop = _background.loop()
     if threading.current_thread() is _background._thread:
         coroutine.close()
-        raise RuntimeError("a blocking call from a callback of the client would wait for itself")
+        raise RuntimeError("a blocking call from a callback of the client would deadlock")
     future = asyncio.run_coroutine_threadsafe(coroutine, loop)
     try:
         return future.result()

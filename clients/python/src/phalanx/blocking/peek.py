@@ -14,7 +14,7 @@ from phalanx.peek_types import OrderingGroup, PeekPage
 
 
 class PeekAdmin:
-    """The part of ``client.admin`` for looking into queues. See :class:`phalanx.aio.Admin`."""
+    """The methods of ``client.admin`` for inspecting queues. See :class:`phalanx.aio.Admin`."""
 
     _aio: aio.Admin
 
@@ -40,17 +40,20 @@ class PeekAdmin:
         return loop.run(peeking)
 
     def group_state(self, name: str, group: Union[bytes, str]) -> GroupState:
-        """Reads the state and the holder of an ordering group. Needs feature level 9."""
+        """Reads the state and the holder of an ordering group. Requires feature level 9."""
         return loop.run(self._aio.group_state(name, group))
 
     def group_keys(
         self, name: str, most: int = limits.PAGE_SIZE, *, state_updated_after: Optional[datetime] = None
     ) -> List[bytes]:
-        """The first `most` ordering keys with messages or a state, or only with a state that is so new."""
+        """Returns up to `most` ordering keys that have messages or a state.
+
+        With `state_updated_after`, returns only keys whose state was set after that time.
+        """
         return loop.run(self._aio.group_keys(name, most, state_updated_after=state_updated_after))
 
     def oldest_groups(self, name: str, most: int = 20) -> List[OrderingGroup]:
-        """The ordering groups whose first messages are the oldest, oldest first; at most 1,000."""
+        """Returns up to 1,000 ordering groups, sorted by the age of their first message, oldest first."""
         return loop.run(self._aio.oldest_groups(name, most))
 
     def replace_message(self, name: str, sequence: int, target: str, message: MessageLike) -> None:

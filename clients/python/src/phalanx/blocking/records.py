@@ -1,4 +1,4 @@
-"""Records: small values that programs share through the cluster."""
+"""Records: small key-value entries that programs share through the cluster."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ class Records:
         self._aio = records
 
     def get(self, kind: str, key: str) -> Optional[Record]:
-        """A record; `None`: there is no such record. Linearizable."""
+        """Returns a record, or `None` if it does not exist. Linearizable."""
         return loop.run(self._aio.get(kind, key))
 
     def put(self, kind: str, key: str, value: Union[bytes, str], *, if_version: Optional[int] = None) -> int:
         """Creates or replaces a record. Returns its new version.
 
-        :param if_version: only if the record has this version; 0: only if there is no such record.
+        :param if_version: write only if the record has this version. With 0, write only if it does not exist.
         :raises VersionMismatch: someone else changed the record.
         """
         return loop.run(self._aio.put(kind, key, value, if_version=if_version))
@@ -30,21 +30,22 @@ class Records:
     def delete(self, kind: str, key: str, *, if_version: Optional[int] = None) -> None:
         """Deletes a record. If there is no such record, does nothing.
 
-        :param if_version: only if the record has this version.
+        :param if_version: delete only if the record has this version.
         :raises VersionMismatch: someone else changed the record.
         """
         loop.run(self._aio.delete(kind, key, if_version=if_version))
 
     def list_page(self, kind: str = "", prefix: str = "", page_size: int = 100, page_token: str = "") -> RecordPage:
-        """A page of the records of a kind whose keys begin with `prefix`, by key."""
+        """Returns a page of the records of a kind whose keys start with `prefix`, sorted by key."""
         return loop.run(self._aio.list_page(kind, prefix, page_size, page_token))
 
     def list(self, kind: str = "", prefix: str = "") -> List[Record]:
-        """All records of a kind whose keys begin with `prefix`, by key."""
+        """Returns all records of a kind whose keys start with `prefix`, sorted by key."""
         return loop.run(self._aio.list(kind, prefix))
 
     def watch(self, kind: str = "", prefix: str = "", *, after: int = 0) -> RecordWatch:
-        """Returns all records of a kind whose keys begin with `prefix`, and then each change as it is made.
+        """Watches the records of a kind whose keys start with `prefix`: yields them all, and then each
+        change.
 
         See :meth:`phalanx.aio.Records.watch`.
         """
@@ -52,7 +53,7 @@ class Records:
 
 
 class RecordWatch:
-    """The records that a program watches, and their changes. Iterate over it. See :class:`phalanx.aio.RecordWatch`."""
+    """A stream of record changes. Iterate over it. See :class:`phalanx.aio.RecordWatch`."""
 
     def __init__(self, watch: aio.RecordWatch) -> None:
         self._aio = watch
@@ -67,5 +68,5 @@ class RecordWatch:
         return change
 
     def close(self) -> None:
-        """Ends the watch. Another thread may do this."""
+        """Closes the watch. May be called from another thread."""
         loop.on_loop(self._aio.close)

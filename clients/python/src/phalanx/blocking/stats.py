@@ -1,4 +1,4 @@
-"""Numbers of many queues at once, their last hour, and the namespaces."""
+"""Queue statistics, their history over the last hour, and the list of namespaces."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from phalanx.stats_types import History, QueueFilter, QueueOrder, QueueStats, Qu
 
 
 class StatsAdmin:
-    """The part of ``client.admin`` for numbers. See :class:`phalanx.aio.Admin`."""
+    """The methods of ``client.admin`` for statistics. See :class:`phalanx.aio.Admin`."""
 
     _aio: aio.Admin
 
@@ -26,7 +26,7 @@ class StatsAdmin:
         offset: int = 0,
         limit: int = 100,
     ) -> QueueStatsPage:
-        """One page of the queues and subscriptions with their numbers, which may be 2 s old."""
+        """Returns a page of queues and subscriptions with their statistics, which may be up to 2 s old."""
         return loop.run(
             self._aio.queue_stats(
                 name, pattern=pattern, only=only, order=order, reverse=reverse, offset=offset, limit=limit
@@ -34,27 +34,35 @@ class StatsAdmin:
         )
 
     def queue_stats_of(self, name: str) -> QueueStats:
-        """The numbers of one queue or subscription. Linearizable."""
+        """Returns the statistics of one queue or subscription. Linearizable."""
         return loop.run(self._aio.queue_stats_of(name))
 
     def queue_history(self, name: str) -> History:
-        """The last hour of one queue or subscription."""
+        """Returns the statistics of one queue or subscription over the last hour."""
         return loop.run(self._aio.queue_history(name))
 
     def cluster_history(self) -> History:
-        """The last hour of the namespace: the sum of the queues and subscriptions that it has now."""
+        """Returns the statistics of the last hour, summed over the namespace's current queues and
+        subscriptions.
+        """
         return loop.run(self._aio.cluster_history())
 
     def list_namespaces(self) -> List[str]:
-        """The namespaces with a queue or topic that the caller may observe, by name."""
+        """Returns the namespaces that have a queue or topic which the caller may observe, sorted by name."""
         return loop.run(self._aio.list_namespaces())
 
     def books(self, name: str) -> Books:
-        """Where the messages of a queue, topic or subscription went. Linearizable. Needs feature level 10."""
+        """Returns the books of a queue, topic or subscription, which account for every message that it
+        accepted.
+
+        Linearizable. Requires feature level 10.
+        """
         return loop.run(self._aio.books(name))
 
     def list_books(
         self, names: Sequence[str] = (), *, discarded_within: Optional[float] = None, limit: int = 100
     ) -> BooksPage:
-        """The books of the namespace, with those of internal queues and of what was deleted within the last day."""
+        """Returns the books of the namespace, including internal queues and objects deleted within the last
+        day.
+        """
         return loop.run(self._aio.list_books(names, discarded_within=discarded_within, limit=limit))

@@ -11,7 +11,7 @@ from phalanx.topic_types import LogPage, Place, Subscription, SubscriptionSettin
 
 
 class TopicAdmin:
-    """The part of ``client.admin`` for topics and subscriptions. See :class:`phalanx.aio.Admin`."""
+    """The methods of ``client.admin`` for topics and subscriptions. See :class:`phalanx.aio.Admin`."""
 
     _aio: aio.Admin
 
@@ -22,7 +22,7 @@ class TopicAdmin:
         *,
         annotations: Optional[AnnotationsLike] = None,
     ) -> Topic:
-        """Creates a topic. If a topic with the same name and settings exists already, returns that one.
+        """Creates a topic. If a topic with the same name and settings already exists, returns that one.
 
         :raises AlreadyExists: the topic has other settings, or the name is that of a queue.
         """
@@ -47,11 +47,11 @@ class TopicAdmin:
         loop.run(self._aio.delete_topic(name))
 
     def topic_info(self, name: str) -> TopicInfo:
-        """Settings and counts of a topic. Linearizable."""
+        """Returns the settings and counts of a topic. Linearizable."""
         return loop.run(self._aio.topic_info(name))
 
     def list_topics(self) -> List[Topic]:
-        """All topics of the namespace, by name."""
+        """Returns all topics of the namespace, sorted by name."""
         return loop.run(self._aio.list_topics())
 
     def create_subscription(
@@ -65,15 +65,15 @@ class TopicAdmin:
         topic_namespace: str = "",
         annotations: Optional[AnnotationsLike] = None,
     ) -> Subscription:
-        """Creates a subscription. If the same subscription exists already, returns that one.
+        """Creates a subscription. If the same subscription already exists, returns that one.
 
         :param start: position of the first message; if that is gone, the first one after it that the topic
             still has. Default: the next message that is published.
-        :param standalone: calls it ``/name``, and lets it outlive the topic. Other calls then take an
-            empty topic.
-            Needs feature level 9.
-        :param topic_namespace: for a standalone one, the namespace of the topic if that is another one.
-        :raises Invalid: the pattern or filter is invalid. The error has the position of the mistake.
+        :param standalone: creates a standalone subscription, which is named ``/name`` and outlives the topic.
+            Pass an empty topic to other calls for it. Requires feature level 9.
+        :param topic_namespace: for a standalone subscription, the namespace of the topic if it differs from
+            the client's.
+        :raises Invalid: the pattern or filter is invalid. The error gives the position of the mistake.
         """
         creating = self._aio.create_subscription(
             topic,
@@ -107,32 +107,37 @@ class TopicAdmin:
         loop.run(self._aio.delete_subscription(topic, name))
 
     def get_subscription(self, topic: str, name: str) -> Subscription:
-        """One subscription. Linearizable."""
+        """Returns a subscription. Linearizable."""
         return loop.run(self._aio.get_subscription(topic, name))
 
     def list_subscriptions(self, topic: str, *, standalone: bool = False) -> List[Subscription]:
-        """The subscriptions of a topic, by name. With an empty topic: the standalone ones of the namespace.
+        """Returns the subscriptions of a topic, sorted by name.
 
-        :param standalone: the topic's standalone subscriptions instead of its others, of all namespaces.
+        With an empty topic, returns the standalone subscriptions of the namespace.
+
+        :param standalone: list the topic's standalone subscriptions, from all namespaces, instead of its
+            ordinary ones.
         """
         return loop.run(self._aio.list_subscriptions(topic, standalone=standalone))
 
     def seek_subscription(self, topic: str, name: str, place: Place) -> int:
         """Moves a subscription to another position. Returns the sequence of that position.
 
-        Everything that the subscription has is discarded, including messages in flight. The call is not
-        retried when its reply is lost, because a repetition would undo the progress made since.
+        The subscription's current backlog is discarded, including messages in flight. The call is not retried
+        when its response is lost, because a retry would undo the progress made since.
 
         :raises Invalid: messages after the position are gone, or the mark does not exist.
         """
         return loop.run(self._aio.seek_subscription(topic, name, place))
 
     def mark_subscription(self, topic: str, name: str, mark: str, *, remove: bool = False) -> int:
-        """Names the current position of a subscription, or removes a mark. Returns its sequence."""
+        """Sets a named mark at a subscription's current position, or removes one. Returns the mark's
+        sequence.
+        """
         return loop.run(self._aio.mark_subscription(topic, name, mark, remove=remove))
 
     def read_log(self, topic: str, from_sequence: int = 0, max_messages: int = 100) -> LogPage:
-        """Reads a page of a topic's log from a sequence on (0: the first message that the topic still has).
+        """Reads a page of a topic's log, starting at a sequence. With 0, starts at the first stored message.
 
         Reading settles nothing. Linearizable.
         """

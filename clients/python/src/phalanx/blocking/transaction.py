@@ -1,4 +1,4 @@
-"""Transactions, for programs with threads."""
+"""Transactions for the blocking client."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class Transaction:
         return self
 
     def reject(self, delivery: Delivery) -> Transaction:
-        """Rejects the delivery: its message is dead-lettered, or dropped if there is no target for that."""
+        """Rejects the delivery: its message is dead-lettered, or dropped if there is no such target."""
         self._aio.reject(delivery)
         return self
 
@@ -33,12 +33,12 @@ class Transaction:
         return self
 
     def set_group_state(self, queue: str, consumer_id: bytes, state: bytes) -> Transaction:
-        """Replaces the state of the held group. Without the hold, the whole transaction is refused."""
+        """Replaces the state of the held group. Without the hold, the whole transaction is rejected."""
         self._aio.set_group_state(queue, consumer_id, state)
         return self
 
     def cancel_scheduled(self, queue: str, sequences: Iterable[int]) -> Transaction:
-        """Cancels messages. Unless all of them are still scheduled, the whole transaction is refused."""
+        """Cancels messages. Unless all of them are still scheduled, the whole transaction is rejected."""
         self._aio.cancel_scheduled(queue, sequences)
         return self
 

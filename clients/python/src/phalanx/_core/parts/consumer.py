@@ -1,7 +1,7 @@
 """A consumer of all parts of a queue, which share its window.
 
 Parts that may have messages take turns. Each gets some of the free window as credit with a drain, so that it
-gives back at once what it cannot use. The window is exceeded only by a part that answers late.
+gives back at once what it cannot use. The window is exceeded only by a part that responds late.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from phalanx._core.router import QueueKey
 from phalanx._core.settle_queue import RELEASE, Action
 from phalanx.v1 import messages_pb2 as pb
 
-#: After this time, other parts get the credit that a part has not answered, seconds.
+#: How long to wait for a part's response before its credit goes to other parts, in seconds.
 _PULL_WAIT_S = 0.5
 
 
@@ -36,9 +36,9 @@ class _PartWorker(ConsumerWorker):
         super().__init__(core, part, options)
         self.probe = Probe(core, part, self.consumer_id)
         self._whole = whole
-        #: Deliveries that the present stream has carried.
+        #: Deliveries that the current stream has carried.
         self._received = 0
-        #: Credit that is still to be sent, and credit that counts against the shared window.
+        #: Credit that has not been sent yet, and credit that counts against the shared window.
         self._unsent_credit = 0
         self._lent = 0
         #: Deliveries since the pull began.
@@ -48,7 +48,7 @@ class _PartWorker(ConsumerWorker):
 
     @property
     def used(self) -> int:
-        """Its share of the window. Settles count until they are answered, unless the part cannot be reached."""
+        """The part's share of the window. Pending settles count too, unless the part is unreachable."""
         return self._lent + (len(self.in_flight) if self._is_attached else self.in_flight.count_in_use())
 
     @property
@@ -57,7 +57,7 @@ class _PartWorker(ConsumerWorker):
         return self.in_flight.body_bytes if self._is_attached else 0
 
     async def pull(self, credit: int) -> int:
-        """Asks for what is ready, and returns how many messages came."""
+        """Requests the messages that are ready, and returns how many arrived."""
         self._unsent_credit = self._lent = credit
         self._pulled = 0
         self._is_pulling = True
@@ -70,11 +70,12 @@ class _PartWorker(ConsumerWorker):
         return self._pulled
 
     def _next_credit(self) -> Optional[pb.Credit]:
-        credit, self._unsent_credit = self._unsent_credit, 0
+        credit = self._unsent_credit
+        self._unsent_credit = 0
         return pb.Credit(until=self._received + credit, drain=True) if credit else None
 
-    def _awaits_answer(self) -> bool:
-        return self._is_pulling or super()._awaits_answer()
+    def _awaits_response(self) -> bool:
+        return self._is_pulling or super()._awaits_response()
 
     def _apply_response(self, frame: pb.ConsumeResponse) -> bool:
         is_new_stream = frame.HasField("attached")
@@ -99,10 +100,12 @@ class _PartWorker(ConsumerWorker):
 
 
 class Arrivals:
-    """The deliveries of all parts that wait for the application, as far as it uses an ``InFlight``."""
+    """Buffers the deliveries of all parts, with the subset of the ``InFlight`` interface that the application
+    uses.
+    """
 
     def __init__(self) -> None:
-        #: The part of each, in the order of their arrival.
+        #: The part of each buffered delivery, in arrival order.
         self.order: Deque[ConsumerWorker] = deque()
         self.is_closing = False
         self.has_ended = False
@@ -110,7 +113,7 @@ class Arrivals:
         self.changed = Notify()
 
     def next(self) -> Optional[LeasedMessage]:
-        """Other threads may call this."""
+        """Takes the next delivery, if any. Thread-safe."""
         while True:
             try:
                 received = self.order.popleft().in_flight.next()
@@ -121,7 +124,7 @@ class Arrivals:
 
 
 class PartitionedConsumer:
-    """Has the methods of a :class:`ConsumerWorker`. An error of one part ends it."""
+    """Implements the interface of :class:`ConsumerWorker` over all parts. An error in one part ends it."""
 
     def __init__(self, core: Core, queue: QueueKey, parts: Sequence[QueueKey], options: ConsumerOptions) -> None:
         layout.refuse_options(exclusive=options.exclusive, priority=options.priority, selector=options.selector)
@@ -135,7 +138,7 @@ class PartitionedConsumer:
         options = replace(options, consumer_id=self.consumer_id)
         self._parts = [_PartWorker(core, part, options, self) for part in parts]
         #: Parts get their credit in the order in which they wait for this.
-        self._line = asyncio.Lock()
+        self._credit_lock = asyncio.Lock()
         self._pulls: List[asyncio.Future[None]] = []
         self._closing: Optional[asyncio.Future[List[Optional[BaseException]]]] = None
 
@@ -167,12 +170,12 @@ class PartitionedConsumer:
         await layout.wait_for_all(part.close() for part in self._parts)
 
     async def abort(self) -> None:
-        """Ends at once."""
+        """Stops immediately."""
         self.note_end(None)
         await layout.wait_for_all(part.abort() for part in self._parts)
 
     def note_frame(self, part: ConsumerWorker, deliveries: int) -> None:
-        """A part has processed a frame with so many deliveries."""
+        """A part has processed a frame with this many deliveries."""
         if deliveries and not self.in_flight.is_closing and not self.in_flight.has_ended:
             self.in_flight.order.extend([part] * deliveries)
             self.in_flight.changed.notify_waiters()
@@ -201,9 +204,10 @@ class PartitionedConsumer:
 
     async def _keep_pulling(self, part: _PartWorker) -> None:
         while True:
-            async with self._line:
+            async with self._credit_lock:
                 while (free := self._free_messages()) <= 0:
-                    # No frame tells of leases that end while their part cannot be reached.
+                    # No frame reports leases that expire while their part is unreachable, so check
+                    # periodically.
                     await self.room.wait(_PULL_WAIT_S)
             credit = min(free, (self._window.messages + 1) // 2, part.probe.wanted)
             got = await part.pull(credit)

@@ -37,12 +37,12 @@ class _PartStream(CreditWorker):
         self.pulled += len(frame.deliveries)
         self._whole.credit = max(self._whole.credit + before - len(self.arrived), 0)
         if not self.wants_drain:
-            # What the end of a lease has given back is for any part.
+            # Credit that an ended lease has refunded can go to any part.
             self.credit = 0
 
 
 class PartitionedCredit:
-    """Has the attributes and methods of a :class:`CreditWorker`. Each part has the whole window."""
+    """Implements the interface of :class:`CreditWorker` over all parts. Each part gets the whole window."""
 
     def __init__(self, core: Core, parts: Sequence[QueueKey], attach: pb.ConsumerAttach, open_deadline: float) -> None:
         layout.refuse_options(selector=attach.selector, held_group=attach.held_group)
@@ -54,17 +54,17 @@ class PartitionedCredit:
         self.wants_drain = False
         self._parts = [_PartStream(self, part, attach, open_deadline) for part in parts]
         #: The parts that may have messages. The others are being probed.
-        self._line = deque(layout.shuffled(self._parts))
+        self._ready_parts = deque(layout.shuffled(self._parts))
         self._probes: Dict[QueueKey, asyncio.Future[None]] = {}
         self._task: Optional[asyncio.Future[None]] = None
 
     @property
     def error(self) -> Optional[errors.Error]:
-        """Why a part has ended for good."""
+        """Why a part has ended permanently."""
         return next((part.error for part in self._parts if part.error is not None), None)
 
     def take_arrived(self) -> Sequence[pb.Delivery]:
-        """Those of each part, oldest first."""
+        """Removes and returns the buffered deliveries, oldest first within each part."""
         return [delivery for part in self._parts for delivery in part.take_arrived()]
 
     async def open(self) -> None:
@@ -73,7 +73,7 @@ class PartitionedCredit:
         self._task = asyncio.ensure_future(self._run())
 
     async def abort(self) -> None:
-        """Ends at once."""
+        """Stops immediately."""
         await layout.wait_for_all(part.abort() for part in self._parts)
         if self._task is not None:
             await self._task
@@ -81,17 +81,17 @@ class PartitionedCredit:
     async def _run(self) -> None:
         while self.error is None:
             if self.wants_drain:
-                # Each part is asked anew, because a probe may be behind.
+                # Ask every part again, because a probe result may be stale.
                 for part in layout.shuffled(self._parts):
                     if self.credit:
                         await self._pull(part, self.credit)
                 self.credit = 0
                 self.wants_drain = False
                 self.changed.notify_waiters()
-            elif self.credit and self._line:
-                part = self._line.popleft()
+            elif self.credit and self._ready_parts:
+                part = self._ready_parts.popleft()
                 if await self._pull(part, min(self.credit, part.probe.wanted)):
-                    self._line.append(part)
+                    self._ready_parts.append(part)
                 else:
                     self._probes[part.queue] = asyncio.ensure_future(self._wait_for_offer(part))
             else:
@@ -112,7 +112,7 @@ class PartitionedCredit:
 
     async def _wait_for_offer(self, part: _PartStream) -> None:
         await part.probe.wait_for_offer()
-        self._line.append(part)
+        self._ready_parts.append(part)
         self.changed.notify_waiters()
 
 

@@ -1,7 +1,7 @@
-"""Which part has a message, and how a client learns of the parts. Parts are indexes here, from 0.
+"""Maps messages to parts, and discovers the parts of a queue. Parts are zero-based indexes here.
 
-A node refuses a call by the queue's own name, so ordinary queues cost no lookup. The name of a part has their
-number in it, so a number that is out of date finds no queue.
+A node rejects a call that uses the name of a partitioned queue, so ordinary queues need no lookup. The name
+of a part includes the part count, so a stale count finds no queue.
 """
 
 from __future__ import annotations
@@ -36,13 +36,13 @@ def of_key(key: bytes, count: int) -> int:
 
 
 def of_message(message: pb.Message, count: int) -> Optional[int]:
-    """The part that a message must go to; `None`: any."""
+    """The part that a message must go to. `None` means any."""
     key = message.group or message.deduplication_id.encode()
     return of_key(key, count) if key else None
 
 
 def of_batch(messages: Iterable[pb.Message], count: int) -> Optional[int]:
-    """The same for messages that are appended together."""
+    """The part that a batch must go to, or `None` for any."""
     return only_part((of_message(message, count) for message in messages), "the messages of the batch")
 
 
@@ -80,10 +80,10 @@ def shuffled(parts: Sequence[_T]) -> List[_T]:
 
 
 def refuse_options(**options: object) -> None:
-    """Refuses the first option that is set. Each would hold within a part, and not between them."""
+    """Rejects the first option that is set. Each would hold within a part, and not between them."""
     for name, value in options.items():
         if value:
-            raise errors.Invalid(f"{name}: is not for a partitioned queue, whose parts deliver independently")
+            raise errors.Invalid(f"{name}: is not supported by a partitioned queue, whose parts are independent")
 
 
 async def look_up(core: Core, queue: QueueKey) -> Sequence[QueueKey]:

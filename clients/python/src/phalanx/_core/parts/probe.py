@@ -1,4 +1,4 @@
-"""Asks a part whether it has something for a consumer, which leases nothing."""
+"""Probes a part for available messages without leasing any."""
 
 from __future__ import annotations
 
@@ -11,9 +11,10 @@ from phalanx._core.call import Core, Idempotency
 from phalanx._core.router import QueueKey
 from phalanx.v1 import messages_pb2 as pb
 
-#: How long one probe of an idle consumer waits, seconds.
+#: How long one probe of an idle consumer waits, in seconds.
 _WAIT_S = 15.0
-#: Bounds of the pause before a part is probed that gave nothing. It may offer what the consumer cannot take.
+#: The bounds of the back-off before probing a part that delivered nothing. It may offer messages that the
+#: consumer cannot take.
 _PAUSE_MIN_S = 0.005
 _PAUSE_MAX_S = 0.25
 #: More messages may arrive between a probe and the request for them.
@@ -21,11 +22,12 @@ _WANTED_MIN = 16
 
 
 class Probe:
-    """How much a consumer asks of a part, and how soon."""
+    """Decides how many messages a consumer requests from a part, and how soon."""
 
     def __init__(self, core: Core, part: QueueKey, consumer_id: bytes) -> None:
         self.part = part
-        #: Credit that an empty part holds is missing elsewhere, so it follows what the part seems to have.
+        #: Credit held by an empty part is unavailable to the others, so the amount follows the part's
+        #: apparent backlog.
         self.wanted = _WANTED_MIN
         self._core = core
         self._consumer_id = consumer_id

@@ -1,4 +1,4 @@
-"""A producer for each part of a queue, behind the methods of one."""
+"""A producer for partitioned queues, with one worker per part."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from phalanx._core.router import QueueKey
 from phalanx._core.window import Window, WindowLimits
 from phalanx.v1 import messages_pb2 as pb
 
-#: Messages without a key stay with one part for so long, which keeps batches as large as with one queue.
+#: Unkeyed messages stick to one part for this many messages, which keeps batches as large as with one queue.
 _RUN_MESSAGES_MAX = limits.BATCH_MESSAGES_MAX
 
 
 class PartWindows:
-    """The windows of all parts, as far as other threads use a :class:`Window`."""
+    """The windows of all parts, with the subset of the :class:`Window` interface that other threads use."""
 
     def __init__(self, windows: List[Window]) -> None:
         self._windows = windows
@@ -33,11 +33,11 @@ class PartWindows:
 
     @property
     def refuses_messages(self) -> bool:
-        """Whether any part does."""
+        """Whether any part rejects new messages."""
         return any(window.refuses_messages for window in self._windows)
 
     def has_room(self, messages: int, size: int, ahead: Tuple[int, int]) -> bool:
-        """Whether they can be enqueued without a wait or a refusal, whatever their part is."""
+        """Whether they can be enqueued without a wait or a rejection, whatever their part is."""
         if messages > 1 or self._windows[0].bounds.stop_on_refusal:
             return False
         return all(window.has_room(messages, size, ahead) for window in self._windows)
@@ -49,7 +49,7 @@ class PartWindows:
 
 
 class PartitionedProducer:
-    """Has the methods of a :class:`ProducerWorker`. Each part has the whole window."""
+    """Implements the interface of :class:`ProducerWorker` over all parts. Each part gets the whole window."""
 
     def __init__(self, core: Core, parts: Sequence[QueueKey], bounds: WindowLimits) -> None:
         self._bounds = bounds
@@ -57,7 +57,7 @@ class PartitionedProducer:
             ProducerWorker(core, part, replace(bounds, sealed_for=core.settings.sealed_for(*part))) for part in parts
         ]
         self.window = PartWindows([part.window for part in self._parts])
-        #: Where messages without a key go at present, and how many have.
+        #: The part that currently gets unkeyed messages, and how many it has been given.
         self._run_index = random.randrange(len(parts))
         self._run_messages = 0
         #: With `stop_on_refusal`: the only part that may have unconfirmed messages.
@@ -69,7 +69,7 @@ class PartitionedProducer:
         await layout.open_all(self, (part.open(deadline) for part in self._parts))
 
     async def enqueue(self, messages: List[pb.Message], single: bool) -> Confirmation:
-        """With `stop_on_refusal`, first waits until no other part can refuse an earlier message."""
+        """With `stop_on_refusal`, first waits until no other part can reject an earlier message."""
         if not self._bounds.stop_on_refusal:
             return await self._choose(messages).enqueue(messages, single)
         async with self._active_lock:
@@ -94,7 +94,7 @@ class PartitionedProducer:
         await layout.wait_for_all(part.close() for part in self._parts)
 
     async def abort(self) -> None:
-        """Ends at once."""
+        """Stops immediately."""
         await layout.wait_for_all(part.abort() for part in self._parts)
 
     def _choose(self, messages: List[pb.Message]) -> ProducerWorker:
@@ -108,7 +108,7 @@ class PartitionedProducer:
             return self._parts[index]
         used = self._parts[self._run_index].window.used_messages
         if not 0 < used < self._bounds.messages or self._run_messages >= _RUN_MESSAGES_MAX:
-            # The next one in turn, unless it is slow or has no leader.
+            # Round robin, skipping parts that are slow or have no leader.
             in_turn = [(self._run_index + step + 1) % count for step in range(count)]
             self._run_index = min(in_turn, key=lambda other: self._parts[other].window.used_messages)
             self._run_messages = 0

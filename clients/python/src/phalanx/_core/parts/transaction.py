@@ -1,4 +1,4 @@
-"""Makes a transaction name parts in place of partitioned queues."""
+"""Rewrites a transaction to address the parts of partitioned queues."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ async def transact(core: Core, request: pb.TransactRequest) -> List[Sent]:
 
 
 def _queues_of(request: pb.TransactRequest) -> List[QueueKey]:
-    """The first one decides the shard."""
+    """Returns the queues of a transaction. The first one determines the shard."""
     names = [settle.queue for settle in request.settles]
     names += [cancel.queue for cancel in request.cancels]
     names += [send.queue for send in request.sends]

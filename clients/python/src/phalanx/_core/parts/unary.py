@@ -17,7 +17,7 @@ from phalanx.call_types import SettleItem, SettleOutcome, outcomes_of
 from phalanx.message import seal
 from phalanx.v1 import messages_pb2 as pb
 
-#: How long only one part is asked, seconds. In a queue with a backlog that is enough, however many it has.
+#: How long only one part is asked, in seconds. In a queue with a backlog that is enough, however many it has.
 _FIRST_PART_WAIT_S = 0.05
 #: A probe that is no longer needed gets this time to end, seconds: HTTP/2 closes a connection on which many
 #: calls are cancelled as soon as they were sent.
@@ -31,7 +31,7 @@ async def send(core: Core, queue: QueueKey, request: pb.SendRequest) -> pb.SendR
         target = queue
         if parts:
             index = layout.of_batch(request.messages, len(parts))
-            # A repetition must come to the part that remembers it.
+            # A retry must reach the part that remembers the request id.
             target = parts[layout.of_key(request.request_id, len(parts)) if index is None else index]
         request.namespace, request.queue = target
         seal(request.messages, core.settings.sealed_for(*target))
@@ -115,7 +115,7 @@ class _PartitionedReceive:
         return pb.ReceiveResponse(deliveries=deliveries, ready=sum(response.ready for response in responses))
 
     async def repeat(self) -> Optional[pb.ReceiveResponse]:
-        """What an earlier call with the same request id has leased; `None`: no part remembers it."""
+        """What an earlier call with the same request id has leased. `None` means no part remembers it."""
         answers = await layout.wait_for_all(probe.ask(0, self._request.request_id) for probe in self._probes)
         earlier = None
         for probe, answer in zip(self._probes, answers):
@@ -138,7 +138,7 @@ class _PartitionedReceive:
         self._ask(first, 0)
         failure = None
         while self._asked:
-            for answer in await self._answers(_FIRST_PART_WAIT_S if others else None):
+            for answer in await self._probe_responses(_FIRST_PART_WAIT_S if others else None):
                 probe = self._asked.pop(answer)
                 error = answer.exception()
                 if isinstance(error, errors.Error) and error.retryable:
@@ -151,7 +151,7 @@ class _PartitionedReceive:
                     self._ask(probe, left)
             while others:
                 self._ask(others.pop(), 0)
-        # A part that did not answer is not known to be empty.
+        # A part that did not respond may still have messages.
         if failure is not None:
             raise failure
         return pb.ReceiveResponse()
@@ -159,7 +159,7 @@ class _PartitionedReceive:
     def _ask(self, probe: Probe, wait: float) -> None:
         self._asked[asyncio.ensure_future(probe.ask(wait))] = probe
 
-    async def _answers(self, timeout: Optional[float]) -> Set[asyncio.Future[pb.ReceiveResponse]]:
+    async def _probe_responses(self, timeout: Optional[float]) -> Set[asyncio.Future[pb.ReceiveResponse]]:
         done, _ = await asyncio.wait(list(self._asked), timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
         return done
 
