@@ -119,8 +119,7 @@ impl NodeRuntime {
         let identity = bootstrapper.join().await?;
         let node = identity.node;
         let cluster = identity.plan.cluster;
-        let store = identity.store_id;
-        tracing::info!(node, %cluster, %store, "takes part in its cluster");
+        tracing::info!(node, %cluster, store = %identity.store_id, "takes part in its cluster");
 
         let dispatcher = Dispatcher::new();
         let effect_router = EffectRouter::new(Arc::clone(&platform.clock), Arc::clone(&dispatcher));

@@ -58,7 +58,7 @@ impl HistogramTotals {
             if count > 0 && rank <= count {
                 return Some(lower_us + ((upper_us - lower_us) * rank).div_ceil(count));
             }
-            rank = rank - count;
+            rank -= count;
             lower_us = upper_us;
         }
         (rank > 0).then_some(lower_us)

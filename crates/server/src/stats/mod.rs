@@ -158,7 +158,7 @@ async fn walk_queues<R>(
         replica.group.read(|machine| {
             for queue in machine.queue_activity(first).take(QUEUES_PER_LOCK) {
                 first = queue.numbers.uid + 1;
-                count = count + 1;
+                count += 1;
                 slice.extend((is_listed(&queue) && !is_healthy_outbox(&queue)).then(|| read(&queue)));
             }
         });

@@ -138,7 +138,7 @@ impl MessageReader {
             let (taken, length) = self.cursor.advance(data);
             data = &data[taken..];
             if let Some(length) = length.filter(|length| *length <= self.message_bytes_max) {
-                begun = begun + length;
+                begun += length;
                 largest = largest.max(length);
             }
         }
