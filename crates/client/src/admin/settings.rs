@@ -167,7 +167,8 @@ pub struct TopicSettings {
     /// How many payload bytes of the latest messages are retained. Default: 8 GiB if `retain` is set.
     pub retain_bytes: Option<u64>,
     /// Enables log compaction, which keeps the latest message of each ordering key. A message without a body
-    /// is a tombstone that deletes its key. It cannot be changed after creation.
+    /// is a tombstone that deletes its key. It cannot be turned off. An update that also sets the time for
+    /// which tombstones are kept turns it on for later messages.
     pub compact: bool,
 }
 
