@@ -1,4 +1,4 @@
-//! `AddShards` and `OpenShard`: add shards to a running cluster (ADR 0070).
+//! `AddShards` and `OpenShard`: add shards to a running cluster (ADR 0006).
 //!
 //! Invariants: shards are numbered without gaps; the founders (first members) of a shard are named once, by
 //! replica ids, which a new disk never inherits; no queue is on a shard that is not open.

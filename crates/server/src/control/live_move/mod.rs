@@ -1,4 +1,4 @@
-//! Moves a queue to another shard while it stays open for clients (ADR 0071).
+//! Moves a queue to another shard while it stays open for clients (ADR 0030).
 //!
 //! The source shard's leader runs each attempt up to the switch in the catalog. The catalog's leader does the
 //! rest, as in [`super::queue_migration`].
