@@ -26,8 +26,8 @@ use crate::runtime;
 
 /// Shortest time between two requests to one peer, unless a read waits.
 const SEND_INTERVAL: Duration = Duration::from_millis(10);
-/// The number of tasks between a group's tick and its heartbeat, each of which wakes the next. Yielding this
-/// often lets the other groups' heartbeats arrive.
+/// The number of tasks between a group's tick and its heartbeat, each of which wakes the next. Yielding once
+/// for each of them lets the other groups' heartbeats arrive.
 const TASKS_TO_HEARTBEAT: usize = 3;
 /// A stream is closed if responses are outstanding and the peer has sent nothing for this long.
 const SILENCE_MAX: Duration = Duration::from_millis(500);
@@ -45,7 +45,8 @@ type HeartbeatResult = Result<v1::AppendResponse, String>;
 /// The heartbeats that were sent and have no response yet, by tag.
 type PendingHeartbeats = BTreeMap<u64, oneshot::Sender<HeartbeatResult>>;
 
-/// Counts the linearizable reads of a node that wait for a quorum.
+/// Counts the linearizable reads of a node that wait for a quorum. Each read holds a clone of the `Arc`, so
+/// its reference count is the counter.
 #[derive(Default)]
 pub(crate) struct WaitingReads(Arc<()>);
 
@@ -246,7 +247,7 @@ mod tests {
     async fn only_a_waiting_read_cuts_the_interval_short() {
         let unused = Endpoint::from_static("http://127.0.0.1:0").connect_lazy();
         let heartbeats = HeartbeatCoalescer::new(RaftClient::new(unused.into()));
-        // The test takes the place of that task.
+        // The test takes the place of the stream's task, so that `send` opens no stream.
         heartbeats.inner.state.lock().has_stream_task = true;
         let reads = WaitingReads::default();
         let mut due = pin!(heartbeats.inner.due(Instant::now() + Duration::from_secs(3600), true));

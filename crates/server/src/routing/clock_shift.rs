@@ -39,12 +39,13 @@ pub(crate) async fn measure_ms(
     // The target read its clock somewhere within the round trip, which bounds the shift on both sides.
     let least_ms = difference_ms(other.machine_time_ms, own.machine_time_ms);
     let most_ms = difference_ms(other.machine_time_ms, asked_ms);
+    // Wall-clock time is machine time plus offset, so the shard that is ahead has the smaller offset.
     Ok(choose(own.wall_offset_ms.saturating_sub(other.wall_offset_ms), least_ms..=most_ms))
 }
 
-/// Runs `copy`, which carries wall-clock times from one shard to the other, as older versions do. If the
-/// shards disagree on wall-clock time, this first waits once for both leaders to compare their clocks, and
-/// then proceeds in any case.
+/// Runs `copy`, which carries wall-clock times from one shard to the other, as the move of a queue does below
+/// feature level 9. If the shards disagree on wall-clock time (the *time of day*), this first waits once for
+/// both leaders to compare their clocks, and then proceeds in any case.
 ///
 /// # Errors
 /// The errors of `copy`, and `UNAVAILABLE` if a clock was stepped meanwhile.

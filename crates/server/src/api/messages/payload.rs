@@ -93,7 +93,7 @@ pub fn check_large_headers<'a>(
     Ok(())
 }
 
-/// Checks a message against the header limits below feature level 10.
+/// Checks a message against the header limits below feature level 10 ([`MESSAGE_LIMITS_LEVEL`]).
 fn check_older_limits(position: usize, encoded: &Bytes) -> Result<(), Status> {
     const BYTES_MAX: usize = MessageLimits::at(0).headers_bytes;
     let has_few = |view: MessageView<'_>| view.headers().count() <= OLDER_HEADERS_MAX;
@@ -272,7 +272,8 @@ pub fn at_most(field: impl fmt::Display, what: &str, actual: usize, max: usize) 
 }
 
 /// Checks a stream's batch of encoded messages against all limits, and copies them for the state machine.
-/// `queue_path` is `namespace/queue`.
+/// `queue_path` is `namespace/queue`. A stream's batch holds at most [`BATCH_MESSAGES_MAX`] messages, and a
+/// unary send at most [`SEND_MESSAGES_MAX`].
 ///
 /// # Errors
 /// `INVALID_ARGUMENT`, with the limit and the actual value.

@@ -14,7 +14,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::GroupRegistry;
 
-/// Maximum number of buffered events for one stream, whatever its window.
+/// Maximum number of buffered events for one stream, whatever its window. 65,536 is the largest window
+/// (`WINDOW_MESSAGES_MAX`).
 pub const EVENTS_MAX: usize = 2 * 65_536 + SPARE_EVENTS;
 /// Capacity beyond two events for each message of the window: see [`event_limit`].
 const SPARE_EVENTS: usize = 64;
@@ -45,7 +46,7 @@ pub enum StreamEnd {
     Detached,
     /// The queue was deleted.
     QueueGone,
-    /// The consumer's hold on its group has ended.
+    /// The consumer's hold (its exclusive use of an ordering group) has ended.
     HoldEnded,
     /// The consumer read its events too slowly. It should attach again.
     Overflow,

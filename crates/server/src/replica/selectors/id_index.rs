@@ -46,6 +46,7 @@ impl IdIndex {
         }
     }
 
+    /// Whether the node's indexes together have reached [`ENTRIES_PER_NODE_MAX`], so that none is extended.
     pub(super) fn is_full(&self) -> bool {
         self.node_entries.load(Ordering::Relaxed) >= ENTRIES_PER_NODE_MAX
     }
@@ -68,6 +69,8 @@ impl IdIndex {
         let exceeds = |more: usize, less: usize| more > less + less / 4 + PAGE_MESSAGES_MAX;
         let len = self.entries.len();
         self.peak_live_count = self.peak_live_count.max(live_count);
+        // More entries than live messages proves that some are stale. With fewer, growth alone starts a pass
+        // only if the node has no room for further entries.
         let has_grown = exceeds(len, self.pruned_len) && (len > live_count || self.is_full());
         let is_due = has_grown || exceeds(self.peak_live_count, live_count);
         let Some(from) = self.prune_from.or(is_due.then_some((0, 0))) else { return };

@@ -62,12 +62,16 @@ impl AttachedStream<'_> {
         }
     }
 
-    /// Moves read events to the frame buffer, and updates the grant, the credit and the in-flight estimate. A
-    /// failed read ends the stream.
+    /// Moves read events to the frame buffer, and updates the grant (the memory that a gateway has reserved
+    /// for deliveries), the credit and the in-flight estimate. A failed read ends the stream.
     pub(super) fn buffer_events(&mut self, ready: Result<ReadyEvents, Status>) {
         match ready {
+            // An earlier read failed. No later delivery may follow, because the consumer treats its last
+            // token as proof that it has all earlier ones.
             Ok(_) if self.has_gap => {}
             Ok(run) => {
+                // Replies to pending commands may be about to arrive. The event loop then yields once, so
+                // that they can share a frame with these events.
                 self.may_get_outcomes = !self.pipeline.is_empty();
                 self.grants.iter_mut().for_each(|grants| grants.spend(&run.deliveries));
                 self.in_flight.delivered(&run.deliveries);
