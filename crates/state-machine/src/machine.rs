@@ -138,7 +138,7 @@ pub struct Machine {
     resident: BTreeSet<QueueUid>,
     /// Memory used by idempotency state, over all queues: see [`Self::id_memory_bytes`].
     id_memory_bytes: u64,
-    /// Sum of the digests of all queues, tombstones and migrations.
+    /// Sum of the digests of all queues, tombstones and migrations. [`Self::digest`] adds the other state.
     digest_sum: u64,
     /// Memory of purged and dropped queues. Each entry frees a bounded part, so that no entry stalls the
     /// shard.
@@ -155,8 +155,8 @@ pub struct Machine {
     restored_unconfirmed: bool,
     /// The change log of the queues that this replica is copying to another shard. Local.
     journal: Option<Box<Journal>>,
-    /// What a standby needs of other shards: see [`Self::dependencies`]. No command reads this, so it is not
-    /// in the digest.
+    /// How far a standby (an asynchronous copy of the cluster) must have copied each other shard's log: see
+    /// [`Self::dependencies`]. No command reads this, so it is not in the digest.
     dependencies: BTreeMap<RaftGroupId, u64>,
 }
 
@@ -329,7 +329,8 @@ impl Machine {
     }
 
     /// Runs the due timers of one queue or topic. Decrements `budget` for each timer, and `forget` for each
-    /// expired id that is evicted. `shift_ms` is 0, except when a live move replays its journal.
+    /// expired id that is evicted. `shift_ms` is 0, except when this shard replays the journal of a queue
+    /// that is moving here. It is then this shard's machine time minus that of the source shard.
     fn sweep_queue(
         &mut self,
         uid: QueueUid,
@@ -421,5 +422,6 @@ fn queue_gone() -> Reply {
 }
 
 fn tombstone_hash(uid: QueueUid) -> u64 {
+    // The constant distinguishes tombstones from other kinds of item in the digest.
     digest::words(21, &[uid])
 }

@@ -69,7 +69,7 @@ impl DeletedBooks {
     }
 
     /// Whether these restored books are here already under another uid. That happens when a backup is
-    /// restored into the cluster that made it.
+    /// restored into the cluster that made it. A restore adds `uids_above` to each uid of the backup.
     fn has_original(&self, books: &QueueBooks, uids_above: QueueUid) -> bool {
         if books.name == DELETED_SUM_NAME {
             return self.sums.contains(&sum_key(books, books.uid.saturating_sub(uids_above)));
@@ -92,8 +92,9 @@ impl Machine {
         }
     }
 
-    /// Restores the books of a deleted queue from a backup. They bypass the staging machine, because a
-    /// restore that brings no queue to this shard is never opened.
+    /// Restores the books of a deleted queue from a backup. Restored queues wait in a staging machine until
+    /// the catalog's first command for one of them (see `restore`). The books bypass it, because that command
+    /// never comes if the restore brings no queue to this shard.
     pub(super) fn restore_deleted_books(
         &mut self,
         row: &RestoredRow,
@@ -121,6 +122,7 @@ impl Machine {
 
     fn keep_deleted(&mut self, mut books: QueueBooks) {
         let wall_ms = self.apply_time().wall_ms();
+        // Routine discards of internal queues must not look like lost messages.
         books.relabel_housekeeping();
         self.put_deleted(books);
         if let Some(uid) = self.deleted_books.surplus(wall_ms)
@@ -175,6 +177,7 @@ fn decode(key: &Bytes, value: &Bytes) -> Result<QueueBooks, LoadError> {
 }
 
 fn hash(books: &QueueBooks) -> u64 {
+    // The constant distinguishes deleted books from other kinds of item in the digest.
     digest::words(853, &[digest::bytes(&books.encode_to_vec())])
 }
 
@@ -182,6 +185,7 @@ fn eviction_key(books: &QueueBooks) -> (bool, TimestampMs, QueueUid) {
     (books.ends.iter().any(|end| end.reason().is_discard()), books.deleted_ms, books.uid)
 }
 
+/// The key in `DeletedBooks::sums`. Its first part is the day, since [`DELETED_BOOKS_KEPT_MS`] is one day.
 fn sum_key(books: &QueueBooks, uid: QueueUid) -> (u64, String, QueueUid) {
     (books.deleted_ms / DELETED_BOOKS_KEPT_MS, books.namespace.clone(), uid)
 }

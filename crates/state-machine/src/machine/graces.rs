@@ -13,16 +13,18 @@ use crate::reply::Reply;
 
 impl Machine {
     /// The commands that renew the grace periods which end before `before_ms`. Scans every consumer of the
-    /// shard.
+    /// shard. A renewal is a [`Detach`], because detaching such a consumer again renews its grace period.
     #[must_use]
     pub fn grace_renewals(&self, before_ms: TimestampMs) -> Vec<Detach> {
         let graces = self.queues.values().flat_map(|queue| queue.renewable_graces());
         graces.filter(|(end_ms, _)| *end_ms < before_ms).map(|(_, renewal)| renewal).collect()
     }
 
-    /// The processes that have a [`Claim`] in a queue, except the process of `consumer`. Empty if `consumer`
-    /// has no order to preserve: it has had a delivery already, or competes with a consumer of its own
-    /// process.
+    /// The node processes that may keep a queue's messages from `consumer` (see [`Claim`]), except its own.
+    /// If one of them has crashed, `consumer` could get later messages before those leased to that process.
+    ///
+    /// Empty if `consumer` has no order to preserve: it has had a delivery already, or competes with a
+    /// consumer of its own process.
     #[must_use]
     pub fn other_processes(&self, uid: QueueUid, consumer: Id128) -> Vec<NodeProcess> {
         self.queue(uid).map(|queue| queue.other_processes(consumer, self.level)).unwrap_or_default()
@@ -49,7 +51,8 @@ impl Machine {
     }
 
     /// Extends the grace periods that ran out while there was no leader, or are about to. Must run before the
-    /// first sweep of a term, which would end them.
+    /// first sweep of a term, which would end them. `last_entry_ms` is the machine time of the previous
+    /// entry. A queue is skipped if its first grace period had ended by then, before the leader was lost.
     pub(super) fn keep_graces_since(&mut self, last_entry_ms: TimestampMs, effects: &mut Effects) {
         let until_ms = self.now_ms.saturating_add(NEW_TERM_GRACE_MS);
         let mut uids = Vec::new();

@@ -9,8 +9,8 @@ use crate::ids::QueueUid;
 use crate::queue::{SPARSE_DIVISOR, SearchStep};
 use crate::rows::{PageMessage, PageRow};
 
-/// The cursor of an incremental search. It reports the pages in which messages were settled, and that have
-/// not changed since the previous search. Later searches do not report them again unless they change.
+/// The cursor of an incremental search. It reports the pages that contain settled messages, once no further
+/// message was settled between two searches. Later searches do not report them again unless they change.
 #[derive(Debug, Default)]
 pub struct SparsePageSearch {
     /// Whether the search has finished the queues and reached the topics.
@@ -45,6 +45,7 @@ impl SparsePageSearch {
             }
             self.step.budget = self.step.budget.saturating_sub(1);
         }
+        // After the queues, continue with the topics. After the topics, the search is done.
         self.is_done = std::mem::replace(&mut self.is_at_topics, true);
         self.uid = 0;
         self.chunk = 0;
@@ -69,6 +70,8 @@ impl StoredPage {
     #[must_use]
     pub fn is_sparse(&self, row: &Bytes) -> bool {
         let Ok(page) = PageRow::decode(row.clone()) else { return false };
+        // `is_settled` marks the placeholder that an earlier rewrite left, which cannot shrink further. The
+        // waste is in the messages that are still stored in full, but are not live.
         let is_needless = |message: &&PageMessage| {
             let sequence = page.first.saturating_add(message.offset.into());
             !message.is_settled && self.live.binary_search_by_key(&sequence, |live| live.sequence).is_err()
