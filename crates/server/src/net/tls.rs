@@ -284,7 +284,7 @@ impl Tls {
         };
         if let Some(silent) = self.failed_handshakes.admit() {
             tracing::info!(
-                ?listener_kind,
+                door = ?listener_kind,
                 ?address,
                 why,
                 silent,
