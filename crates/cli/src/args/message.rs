@@ -231,8 +231,8 @@ pub struct ConsumeArgs {
     /// Exit with status 0 after this many messages have been acknowledged.
     #[arg(long, short = 'n', value_name = "N")]
     pub count: Option<u64>,
-    /// Keep waiting for messages when the queue is empty. By default the command exits then, unless --count
-    /// is given.
+    /// Keep waiting when no message is ready. By default the command exits then, even if delayed messages or
+    /// retries are pending, unless --count is given.
     #[arg(long)]
     pub follow: bool,
     /// Run this command with `sh -c` for each message, one at a time, with the body on standard input. Exit
