@@ -32,8 +32,8 @@ class TypedProperties(pika.BasicProperties):
 
 
 class VirtualHost:
-    def __init__(self, ports, target, folder):
-        self.name = f"shop-{secrets.token_hex(4)}"
+    def __init__(self, ports, target, folder, name=None):
+        self.name = name or f"shop-{secrets.token_hex(4)}"
         self.api = f"http://127.0.0.1:{ports[1]}"
         wait_until("RabbitMQ is ready", self._create)
         self.url = f"amqp://guest:guest@127.0.0.1:{ports[0]}/{self.name}"
@@ -80,10 +80,31 @@ def drain(url, queue):
         return [(one.exchange, one.routing_key, raw.wire, body) for _, (one, raw, body) in deliveries]
 
 
+def make_certificate(folder):
+    """A self-signed certificate for 127.0.0.1."""
+    key = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout key.pem"
+    command = f"openssl req -x509 {key} -subj /CN=rabbit -addext subjectAltName=IP:127.0.0.1 -out ca.pem"
+    subprocess.run(command.split(), cwd=folder, check=True, capture_output=True)
+    return folder / "ca.pem"
+
+
 @pytest.fixture(scope="module")
-def ports(tmp_path_factory):
-    api_port, *ports = free_ports(4)
+def certificate(tmp_path_factory):
+    return make_certificate(tmp_path_factory.mktemp("tls"))
+
+
+@pytest.fixture(scope="module")
+def ports(tmp_path_factory, certificate):
+    """Those of AMQP and of the management API, and then the same with TLS."""
+    api_port, tls_port, tls_api_port, *ports = free_ports(6)
     settings = ["management.tcp.ip = 127.0.0.1", f"management.tcp.port = {api_port}"]
+    settings += ["management.ssl.ip = 127.0.0.1", f"management.ssl.port = {tls_api_port}"]
+    settings += [f"listeners.ssl.default = 127.0.0.1:{tls_port}", "ssl_options.verify = verify_none"]
+    for section in ["ssl_options", "management.ssl"]:
+        settings += [
+            f"{section}.certfile = {certificate}",
+            f"{section}.keyfile = {certificate.parent}/key.pem",
+        ]
     flags = "+S 1 +sbwt none +sbwtdcpu none +sbwtdio none -rabbit quorum_tick_interval 500"
     home = tmp_path_factory.mktemp("rabbitmq")
     prefix = install.original("rabbitmq")
@@ -94,7 +115,7 @@ def ports(tmp_path_factory):
                 return True
 
         wait_until("RabbitMQ accepts clients", accepts, timeout_s=600)
-        yield ports[0], api_port
+        yield ports[0], api_port, tls_port, tls_api_port
 
 
 @pytest.fixture
@@ -272,3 +293,120 @@ def test_a_high_priority_stays_ahead_of_a_later_lower_one(host):
     with channel_to(host.target_url) as channel:
         channel.basic_publish("", "urgent", b"later", pika.BasicProperties(priority=35))
         assert channel.basic_get("urgent", auto_ack=True)[2] == b"moved"
+
+
+def test_a_rehearsal_copies_a_sample_and_leaves_all_messages_in_order(host):
+    host.send("orders", range(50))
+    host.send("fleeting", range(3), auto_delete=True)
+    rows = host.migration.run("--yes", "--rehearse", "--sample=20")["queues"]
+    assert [(row["sampled"], row["copied"], row["in_phalanx"]) for row in rows] == [(3, 3, 3), (20, 20, 20)]
+    with channel_to(host.url) as channel:
+        assert channel.queue_declare("fleeting", passive=True).method.message_count == 3
+        flags = [channel.basic_get("orders")[0].redelivered for _ in range(21)]
+    assert flags == [True] * 20 + [False]
+    originals = drain(host.url, "orders")
+    assert [int(body) for *_, body in originals] == list(range(50))
+    assert drain(host.target_url, "orders") == originals[:20]
+
+
+def test_a_migration_does_not_start_while_the_copies_of_a_rehearsal_remain(host):
+    host.send("orders", range(5))
+    host.migration.run("--yes", "--rehearse")
+    host.migration.run("--yes", status=1)
+    assert "would arrive twice" in host.migration.log
+    with channel_to(host.target_url) as channel:
+        channel.queue_purge("orders")
+    host.migration.run("--yes")
+    host.send("orders", [5])
+    host.migration.run("--yes")
+    assert host.arrived("orders") == list(range(6))
+
+
+def test_a_rehearsal_adds_nothing_to_a_queue_that_is_in_use(host):
+    host.send("started", [])
+    host.migration.run("--yes")
+    for name in ["filled", "started"]:
+        host.send(name, [1])
+    with channel_to(host.target_url) as channel:
+        channel.confirm_delivery()
+        channel.queue_declare("filled", durable=True)
+        channel.basic_publish("", "filled", b"0")
+    filled, started = host.migration.run("--yes", "--rehearse", status=1)["problems"]
+    assert "is not empty" in filled and "already started" in started
+    assert (host.arrived("filled"), host.arrived("started")) == ([0], [])
+
+
+def test_a_rehearsal_reads_quorum_queues_and_consumed_queues_only_on_request(host):
+    host.send("consumed", range(3))
+    host.send("quorum", range(100), arguments=QUORUM)
+    with channel_to(host.url) as channel:
+        channel.basic_qos(prefetch_count=1)
+        channel.basic_consume("consumed", lambda *_: None)
+        for word in ["--dry-run", "--yes"]:
+            consumed, quorum = host.migration.run(word, "--rehearse", status=1)["problems"]
+            assert "out of order" in consumed and "delivery limit" in quorum
+        rows = host.migration.run("--yes", "--rehearse", "--risk-redelivery", "--sample=60")["queues"]
+    assert [row["copied"] for row in rows] == [2, 60]
+    with channel_to(host.url) as channel:
+        deliveries = [channel.basic_get("quorum", auto_ack=True) for _ in range(100)]
+    counts = {int(body): (one.headers or {}).get("x-delivery-count", 0) for _, one, body in deliveries}
+    assert list(counts.items()) == [(number, int(number < 60)) for number in range(100)]
+
+
+def test_a_rehearsal_names_a_message_that_cannot_be_migrated(host):
+    host.send("orders", [1])
+    with channel_to(host.url) as channel:
+        channel.confirm_delivery()
+        channel.basic_publish("", "orders", b"2", pika.BasicProperties(headers={"a": "x" * 70_000}))
+    [problem] = host.migration.run("--yes", "--rehearse", status=1)["problems"]
+    assert "63 KiB" in problem
+    assert (host.arrived("orders"), len(drain(host.url, "orders"))) == ([1], 2)
+
+
+def test_a_virtual_host_named_default_arrives_under_another_name(ports, target, tmp_path):
+    host = VirtualHost(ports, target, tmp_path, "default")
+    host.send("renamed", range(3))
+    with channel_to(host.url) as channel:
+        channel.queue_bind("renamed", "amq.topic", "new.*")
+    for word in ["--dry-run", "--yes"]:
+        assert "--rename-vhost default=NAME" in host.migration.run(word, status=1)["problems"][0]
+    host.migration.run("--yes", "--rename-vhost", "default=legacy")
+    host.target_url = target["AMQP_URL"].replace("%2F", "legacy")
+    with channel_to(host.target_url) as channel:
+        channel.confirm_delivery()
+        channel.basic_publish("amq.topic", "new.order", b"3", mandatory=True)
+    assert host.arrived("renamed") == list(range(4))
+
+
+def test_a_virtual_host_keeps_its_name_once_its_messages_have_moved(host):
+    host.send("orders", range(100))
+    host.migration.kill(IN_JOURNAL)
+    host.migration.run("--yes", f"--rename-vhost={host.name}=other", status=1)
+    assert f"continue with --rename-vhost {host.name}={host.name}" in host.migration.log
+    host.migration.run("--yes")
+    assert host.arrived("orders") == list(range(100))
+
+
+def test_a_renaming_may_neither_merge_virtual_hosts_nor_name_an_unknown_one(host):
+    all_hosts = ["--dry-run", "--from", host.url.removesuffix(host.name)]
+    host.send("orders", [])
+    for renaming, text in [
+        (f"{host.name}=/", "would merge"),
+        ("misspelt=new", "not a migrated virtual host"),
+    ]:
+        host.migration.run(*all_hosts, "--rename-vhost", renaming, status=1)
+        assert text in host.migration.log
+
+
+def test_messages_move_over_tls_and_a_wrong_ca_names_its_option(host, ports, certificate, tmp_path):
+    host.send("orders", range(3))
+    amqps = ["--from", f"amqps://guest:guest@127.0.0.1:{ports[2]}/{host.name}"]
+    https = ["--management", f"https://127.0.0.1:{ports[3]}"]
+    wrong_ca = ["--from-ca", make_certificate(tmp_path)]
+    for words in [[*amqps, *https], [*amqps, *https, *wrong_ca], [*amqps, *wrong_ca], [*https, *wrong_ca]]:
+        host.migration.run("--dry-run", *words, status=1)
+        assert "with --from-ca" in host.migration.log and "plugin" not in host.migration.log
+    host.migration.run("--dry-run", *amqps, "--from-ca", tmp_path / "missing.pem", status=1)
+    assert "missing.pem: cannot load" in host.migration.log
+    host.migration.run("--yes", *amqps, *https, "--from-ca", certificate)
+    assert host.arrived("orders") == list(range(3))

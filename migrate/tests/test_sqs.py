@@ -173,3 +173,39 @@ def test_a_numbered_batch_is_stored_once_whichever_client_repeats_it(target):
             native.admin.create_queue("numbered")
             native.send_numbered("numbered", [str(number)], producer_id=producer_id, number=number)
             assert list(stored(native, "numbered")) == list(range(1, number + 1))
+
+
+def test_a_rehearsal_copies_a_sample_and_releases_it_at_once(source, target, migration):
+    url = source.create_queue(QueueName="trial")["QueueUrl"]
+    for number in range(15):
+        source.send_message(QueueUrl=url, MessageBody=str(number))
+    rehearsing = migration("trial", visibility_s=600)
+    [row] = rehearsing.run("--yes", "--rehearse", "--sample=12")["queues"]
+    assert (row["copied"], row["in_phalanx"]) == (12, 12)
+    received = [one for _ in range(2) for one in source.receive_message(QueueUrl=url, **ALL)["Messages"]]
+    assert sorted(one["Attributes"]["ApproximateReceiveCount"] for one in received) == ["1"] * 3 + ["2"] * 12
+    rehearsing.run("--yes", status=1)
+    assert "would arrive twice" in rehearsing.log
+
+
+def test_a_rehearsal_reads_a_queue_with_a_redrive_policy_only_on_request(source, migration):
+    source.create_queue(QueueName="frail-dead")
+    redrive = {"deadLetterTargetArn": "arn:aws:sqs:us-east-1:123456789012:frail-dead", "maxReceiveCount": 9}
+    url = source.create_queue(QueueName="frail", Attributes={"RedrivePolicy": json.dumps(redrive)})[
+        "QueueUrl"
+    ]
+    source.send_message(QueueUrl=url, MessageBody="1")
+    [problem] = migration("frail*").run("--yes", "--rehearse", status=1)["problems"]
+    assert "frail: not rehearsed" in problem
+    assert total(migration("frail*").run("--yes", "--rehearse", "--risk-redelivery")["queues"], "copied") == 1
+    [message] = source.receive_message(QueueUrl=url, **ALL)["Messages"]
+    assert message["Attributes"]["ApproximateReceiveCount"] == "2"
+
+
+def test_a_rehearsal_finds_the_message_of_a_batch_that_phalanx_rejects(source, migration):
+    url = source.create_queue(QueueName="mixed")["QueueUrl"]
+    huge = {"MessageAttributes": {"huge": {"DataType": "String", "StringValue": "x" * 100_000}}}
+    for options in [{}, huge, {}]:
+        source.send_message(QueueUrl=url, MessageBody="1", **options)
+    [row] = migration("mixed", visibility_s=60).run("--yes", "--rehearse", status=1)["queues"]
+    assert (row["sampled"], row["copied"], row["rejected"]) == (3, 2, 1)

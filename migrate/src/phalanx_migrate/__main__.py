@@ -1,4 +1,4 @@
-"""Plan, confirmation, transfer and comparison."""
+"""The entry point: shows the plan, asks for confirmation, runs the transfer, and compares both sides."""
 
 from __future__ import annotations
 
@@ -13,10 +13,13 @@ from .runner import Runner
 
 def main() -> int:
     options = arguments.parse()
+    if options.system == "install":
+        note("phalanx migrate: nothing to do: pip has installed the libraries together with this program")
+        return 0
     try:
         return _migrate(options)
     except KeyboardInterrupt:
-        note("phalanx migrate: interrupted; repeat the command to continue")
+        note("phalanx migrate: interrupted; run the same command again to resume")
     except Exception as error:
         note(f"phalanx migrate: {explain(error)}")
     return 1
@@ -26,19 +29,25 @@ def _migrate(options: argparse.Namespace) -> int:
     is_json = options.output == "json"
     migration = _open(options)
     plan = migration.plan()
-    show("plan", plan, "cannot be taken", is_json)
+    show("plan", plan, "cannot be migrated", is_json)
     if options.dry_run:
         return 1 if plan.problems else 0
     if not options.yes and not _is_confirmed():
-        note("phalanx migrate: nothing was changed; --yes starts without asking")
+        note("phalanx migrate: nothing was changed; use --yes to start without confirmation")
         return 1
     failures = Runner(migration, options.workers, options.follow).run()
     note("comparing both sides ...")
     comparison = migration.finish()
     comparison.problems += failures
-    show("comparison", comparison, "differs", is_json)
-    note("NOT complete: mend what differs, and repeat the command" if comparison.problems else "complete")
+    show("comparison", comparison, "problem", is_json)
+    note(_verdict(options.rehearse, bool(comparison.problems)))
     return 1 if comparison.problems else 0
+
+
+def _verdict(is_rehearsal: bool, has_problems: bool) -> str:
+    if is_rehearsal:
+        return f"rehearsal {'NOT complete: see the problems above' if has_problems else 'complete'}"
+    return "NOT complete: fix the problems above, and run the command again" if has_problems else "complete"
 
 
 def _open(options: argparse.Namespace) -> Migration:

@@ -1,4 +1,7 @@
-"""What survives a kill: one SQLite database for each pair of source and target, synced at each commit."""
+"""The journal, from which an interrupted migration resumes.
+
+Each pair of source and target has one SQLite database, which is synced to disk at each commit.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +31,7 @@ class Journal:
         path = self.directory / "journal.sqlite"
         if not is_dry_run:
             self._claim()
-            # It holds the bodies of messages.
+            # Only the owner may read the journal, because it contains message bodies.
             path.touch(mode=0o600)
         self._mutex = threading.RLock()
         location = path if path.exists() else ":memory:"

@@ -1,4 +1,4 @@
-"""What each source provides: a plan, jobs that do it, and a comparison."""
+"""The interfaces that each source implements: a plan, the jobs that carry it out, and a comparison."""
 
 from __future__ import annotations
 
@@ -7,12 +7,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
-#: A line of a table. `None` is a number that is not known.
+#: A row of a report's table. `None` stands for an unknown number.
 Row = dict[str, "str | int | None"]
 
 
 class MigrationError(Exception):
-    """Something that the operator must mend: trying again does not help."""
+    """An error that the operator must fix. It is not retried."""
 
 
 @dataclass
@@ -21,7 +21,7 @@ class Report:
 
     tables: dict[str, list[Row]] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
-    #: What is not taken, or differs. Any of these makes the exit status 1.
+    #: What cannot be migrated, or differs between both sides. Any problem makes the exit status 1.
     problems: list[str] = field(default_factory=list)
 
     def add(self, table: str, **row: str | int | None) -> None:
@@ -47,7 +47,7 @@ class Job(Protocol):
         """With `is_finishing`, the job is done once it has caught up with its source."""
 
     def reset(self) -> None:
-        """Lets go of the source. A later step continues from the journal, as after a kill."""
+        """Releases the source. The next step resumes from the journal, as after a crash."""
 
 
 class Migration(Protocol):
@@ -55,7 +55,7 @@ class Migration(Protocol):
         """Reads both sides, and changes neither."""
 
     def prepare(self) -> Sequence[Job]:
-        """Creates what the source has now. Returns the jobs that no earlier call has returned."""
+        """Creates the source's current queues or topics in Phalanx. Returns only the jobs that are new."""
 
     def finish(self) -> Report:
         """Compares both sides, after all jobs have ended."""

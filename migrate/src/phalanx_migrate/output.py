@@ -1,4 +1,4 @@
-"""Reports go to standard output, and everything else to standard error."""
+"""Prints reports to standard output, and progress and errors to standard error."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def explain(error: BaseException) -> str:
 
 
 def printable(text: str) -> str:
-    """Names come from the source's users, and must not steer the terminal."""
+    """Escapes control characters: the source's users choose names, and must not control the terminal."""
     return "".join(letter if letter.isprintable() else ascii(letter)[1:-1] for letter in text)
 
 

@@ -14,12 +14,12 @@ from .output import cell, explain, note
 TICK_S = 0.05
 IDLE_PAUSE_S = 0.25
 RETRY_PAUSE_S_MAX = 30
-#: Unless it follows the source, a job ends after so many failures in a row.
+#: Without `--follow`, a job is abandoned after this many consecutive failures.
 FAILURES_MAX = 5
 PROGRESS_INTERVAL_S = 2
 #: How often a followed source is searched for new queues and topics.
 DISCOVERY_INTERVAL_S = 30
-#: With very many of them, the search takes at most this part of the time.
+#: With very many queues or topics, discovery takes at most this fraction of the time.
 DISCOVERY_SHARE = 0.1
 SIGNALS = (signal.SIGINT, signal.SIGTERM)
 
@@ -48,7 +48,7 @@ class Runner:
         self._shown_line = ""
 
     def run(self) -> list[str]:
-        """Returns why jobs have failed."""
+        """Runs all jobs to their end. Returns an error message for each job that has failed."""
         self._discover()
         handlers = {number: signal.signal(number, self._on_signal) for number in SIGNALS}
         workers = [threading.Thread(target=self._work, args=[index]) for index in range(self._worker_count)]
@@ -81,7 +81,7 @@ class Runner:
             try:
                 self._discover()
             except Exception as error:
-                note(f"cannot look for changes at the source: {explain(error)}")
+                note(f"cannot check the source for changes: {explain(error)}")
             self._is_finishing = is_last
         note("catching up; Ctrl-C stops at once")
 
@@ -101,7 +101,7 @@ class Runner:
         counts = [entry.job.left_count for entry in self._jobs]
         left = None if None in counts else sum(count or 0 for count in counts)
         rate = (confirmed - self._shown_count) / elapsed_s
-        line = f"{confirmed:,} confirmed, {cell(left)} left, {rate:,.0f} a second"
+        line = f"{confirmed:,} confirmed, {cell(left)} left, {rate:,.0f} per second"
         if line != self._shown_line:
             note(line)
         self._shown_s += elapsed_s
@@ -131,7 +131,7 @@ class Runner:
             if is_exhausted or isinstance(error, MigrationError):
                 self._failures.append(text)
                 entry.is_done = True
-            note(f"{text}; {'giving up' if entry.is_done else 'trying again'}")
+            note(f"{text}; {'giving up' if entry.is_done else 'retrying'}")
             entry.due_s = time.monotonic() + min(2 ** (entry.failure_count - 1), RETRY_PAUSE_S_MAX)
             return
         entry.failure_count = 0

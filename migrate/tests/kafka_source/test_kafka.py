@@ -248,7 +248,7 @@ def test_old_records_never_follow_those_of_a_producer_that_has_switched(old, new
     migration("early").run("--yes")
     old.send("early", [{"value": "2"}])
     new.send("early", [{"value": "3"}])
-    assert "somebody else" in migration("early").run("--yes", status=1)["problems"][0]
+    assert "another client" in migration("early").run("--yes", status=1)["problems"][0]
     assert [record[0] for record in new.read("early")] == [b"1", b"3"]
 
 
@@ -281,3 +281,14 @@ def test_a_journal_serves_one_run_of_one_migration(tmp_path):
         Journal(running.directory, ["kafka", "a"], SCHEMA, is_dry_run=False)
     with pytest.raises(MigrationError, match="another source"):
         Journal(running.directory, ["kafka", "b"], SCHEMA, is_dry_run=True)
+
+
+def test_a_rehearsal_leaves_the_source_as_it_was_and_the_migration_continues_it(old, new, migration):
+    old.fill("trial", range(3))
+    old.commit("trial", "trial", 1)
+    migration("trial").run("--yes", "--rehearse")
+    assert new.read("trial") == old.read("trial")
+    assert [record[0] for record in old.read("trial", group="trial")] == [b"1", b"2"]
+    old.send("trial", [{"value": "3"}])
+    migration("trial").run("--yes")
+    assert [int(record[0]) for record in new.read("trial")] == list(range(4))

@@ -180,4 +180,4 @@ def test_the_comparison_finds_an_offset_that_the_copy_has_misread(old, in_proces
     wrong = {"misread": {("misread", 0): admin.Commit(1)}}
     monkeypatch.setattr(groups, "read", lambda _, group: dict(wrong.get(group.name, {})))
     problems = in_process("--only", "misread", status=1)["problems"]
-    assert problems == ["group misread: it is further at the source, and would read records again"]
+    assert problems == ["group misread: it is ahead at the source, and would read records again"]

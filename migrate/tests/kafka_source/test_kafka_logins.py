@@ -118,7 +118,9 @@ def test_a_login_that_only_librdkafka_has_copies_but_is_not_complete(
     old.commit("exotic", "exotic", 1)
     monkeypatch.setattr(sasl, "SCRAM_HASHES", {})
     report = in_process("--only", "exotic", *source_options(LOGINS["scram-256"]), status=1)
-    assert any("only librdkafka can log in with SCRAM-SHA-256" in problem for problem in report["problems"])
+    assert any(
+        "only librdkafka can authenticate with SCRAM-SHA-256" in problem for problem in report["problems"]
+    )
     assert report["topics"][0]["equal"] == 2
     assert [record[0] for record in new.read("exotic", group="exotic")] == [b"1"]
 

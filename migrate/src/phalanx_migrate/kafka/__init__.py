@@ -1,1 +1,1 @@
-"""From Kafka: topics, records and offsets of groups, all through the gateway."""
+"""Migration from Kafka: topics, records and group offsets, all written through the gateway."""

@@ -1,4 +1,4 @@
-"""One side of the copy: Kafka, or the gateway of Phalanx."""
+"""The clients for one side of the copy: the source Kafka, or the Kafka gateway of Phalanx."""
 
 from __future__ import annotations
 
@@ -26,9 +26,9 @@ from .wire.errors import failure
 from .wire.messages import METADATA
 
 CONNECT_TIMEOUT_S = 15
-#: For one attempt. librdkafka waits so long for a dead leader, even if there is a new one.
+#: The timeout of one attempt. librdkafka waits this long for a dead leader, even if there is a new one.
 OFFSETS_TIMEOUT_S = 15
-#: The most that the gateway takes.
+#: The largest record batch that the gateway accepts.
 BATCH_BYTES_MAX = 16 << 20
 
 
@@ -40,13 +40,13 @@ class Cluster:
             self.admin = AdminClient(self._config)
             metadata = self.admin.list_topics(timeout=CONNECT_TIMEOUT_S)
         except KafkaException as error:
-            raise MigrationError(f"cannot use {servers}: {reason(error)}") from None
+            raise MigrationError(f"cannot connect to {servers}: {reason(error)}") from None
         self.id: str = metadata.cluster_id or servers
         codec = self._config.get("compression.codec", self._config.get("compression.type", "")).lower()
         self.codec = codec if codec in CODECS else "lz4"
         self.wire = Client([(broker.host, broker.port) for broker in metadata.brokers.values()], self._config)
         self.share_state = ShareState(self.wire)
-        #: Why `wire` cannot be used, as with a login that only librdkafka has. Empty if it can.
+        #: Why `wire` cannot be used, such as a SASL mechanism that only librdkafka has; else empty.
         self.wire_failure = ""
         try:
             self.wire.require(METADATA)
@@ -77,7 +77,7 @@ class Cluster:
         return self._offsets(partitions, OffsetSpec.latest(), level)
 
     def consumer(self) -> Any:
-        """It is assigned its partitions, and neither joins its group nor commits."""
+        """A consumer for manually assigned partitions, which neither joins its group nor commits."""
         fixed = {
             "enable.auto.commit": False,
             "enable.partition.eof": True,
@@ -121,7 +121,7 @@ def record_of(message: Any) -> Record:
 
 
 def result(futures: dict[Any, Any]) -> Any:
-    """Of an administrative call for one object."""
+    """Waits for the result of an admin request for a single object."""
     [future] = futures.values()
     return future.result()
 

@@ -1,4 +1,4 @@
-"""Compares a topic with its copy, record by record, through another client than the one that copied it."""
+"""Compares a topic with its copy, record by record, through a different client from the copier's."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def compare_topic(source: Cluster, target: Cluster, journal: Journal, topic: Top
     except KafkaException as error:
         if code_of(error) != UNSUPPORTED:
             raise
-        report.notes.append(f"{topic.name}: compared through the client that copied it: {reason(error)}")
+        report.notes.append(f"{topic.name}: compared through the same client that copied it: {reason(error)}")
         counts.clear()
         for key, offsets in maps.items():
             originals = _read_with_librdkafka(source, key, starts[key], offsets.position.source)
@@ -76,7 +76,7 @@ def _read_with_librdkafka(source: Cluster, partition: Partition, start: int, end
         while True:
             message = consumer.poll(TIMEOUT_S)
             if message is None:
-                raise failure(KafkaError._TIMED_OUT, f"no record came for {TIMEOUT_S} s")
+                raise failure(KafkaError._TIMED_OUT, f"no record arrived for {TIMEOUT_S} s")
             if message.error() and message.error().code() != KafkaError._PARTITION_EOF:
                 raise KafkaException(message.error())
             if message.error() or message.offset() >= end:

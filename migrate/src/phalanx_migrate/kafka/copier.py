@@ -1,4 +1,4 @@
-"""Copies the records of all partitions. It must be their only writer."""
+"""Copies the records of all partitions. The copier must be their only writer in Phalanx."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Copier:
         self._on_refresh = on_refresh
         #: Another thread replaces it when it finds new partitions.
         self.partitions: frozenset[Partition] = frozenset()
-        #: Partitions that are given up, and why.
+        #: The abandoned partitions, each with the reason.
         self.failures: dict[Partition, str] = {}
         self.confirmed_count = 0
         self.left_count: int | None = None
@@ -105,7 +105,7 @@ class Copier:
             try:
                 self._on_refresh()
             except KafkaException as error:
-                note(f"cannot copy the offsets of groups now: {explain(error)}")
+                note(f"cannot copy group offsets, will retry: {explain(error)}")
         self._refreshed_s = time.monotonic()
 
     def _gather(self) -> tuple[dict[Partition, list[Record]], dict[Partition, int]]:
@@ -136,7 +136,7 @@ class Copier:
         return records, ends
 
     def _copy(self, records: dict[Partition, list[Record]]) -> bool:
-        """Returns false if a partition was given up."""
+        """Returns false if a partition was abandoned."""
         for batches in itertools.zip_longest(*map(split, records.values())):
             request = {partition: batch for partition, batch in zip(records, batches) if batch}
             if not self._writer.write(request):

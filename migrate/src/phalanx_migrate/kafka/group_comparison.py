@@ -1,4 +1,4 @@
-"""Compares the groups of both sides. It reads them anew, and uses nothing that the copy has found."""
+"""Compares the groups of both sides. It reads them again, and relies on nothing that the copy has read."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class GroupComparison:
             try:
                 commits = groups.read(self._source, group)
                 for key, offset in logged.get(group.name, {}).items():
-                    # The log was read first, so a group that still runs may be further by now.
+                    # The log was read first, so a group that still runs may have advanced since.
                     commit = commits.get(key, Commit(-1))
                     if offset > commit.offset:
                         commits[key] = commit._replace(offset=offset)
@@ -73,7 +73,7 @@ class GroupComparison:
             return "not copied"
         leads = [copies[key].offset - commit.offset for key, commit in wanted.items()]
         if any(lead < 0 for lead in leads):
-            self._problem(group, "it is further at the source, and would read records again")
+            self._problem(group, "it is ahead at the source, and would read records again")
             return "behind"
         if any(leads):
             return "further in Phalanx"
@@ -103,7 +103,7 @@ class GroupComparison:
             elif commit.offset < end and key in copies and copies[key].offset < offsets.position.target:
                 effect = "records that it has finished beyond its start offset are delivered again"
                 if commit.lag < 0:
-                    self._problem(group, f"{label(key)}: {effect}, and the source does not tell how many")
+                    self._problem(group, f"{label(key)}: {effect}, and the source does not report how many")
                 elif (count := end - commit.offset - commit.lag) > 0:
                     self._problem(group, f"{label(key)}: {effect}: up to {count:,}")
 

@@ -126,7 +126,7 @@ def _read_all(source: Cluster, scope: Scope, report: Report) -> Iterator[tuple[G
         if group.type == "streams":
             report.notes.append(f"{subject}: start it with group.protocol=classic and an empty state.dir")
         if group.type == "share":
-            report.notes.append(f"{subject}: its delivery counts start anew")
+            report.notes.append(f"{subject}: its delivery counts restart in Phalanx")
         yield group, commits
 
 

@@ -1,4 +1,4 @@
-"""Finds topics and groups in what the brokers store, because their listings omit without an error."""
+"""Finds topics and groups in the brokers' storage, because Kafka's listings can silently omit some."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ OFFSET_LOGS = {"__consumer_offsets": "classic", "__share_group_state": "share"}
 OFFSET_KEY_TYPES = (0, 1)
 #: How the value of a committed offset begins, in every version.
 OFFSET_VALUE = {"version": INT16, "offset": INT64}
-#: Hosted services keep their storage to themselves.
+#: The errors of hosted services, which do not expose their storage.
 NOT_OFFERED = (UNSUPPORTED, KafkaError.TOPIC_AUTHORIZATION_FAILED)
 
 

@@ -1,4 +1,4 @@
-"""Which topics of Kafka are copied, and whether both sides agree."""
+"""Plans, prepares and verifies a migration from Kafka."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class KafkaMigration:
         self._source = Cluster(options.source, options.from_config)
         self._target = Cluster(options.to, options.to_config)
         if self._target.wire_failure:
-            raise MigrationError(f"cannot use {options.to}: {self._target.wire_failure}")
+            raise MigrationError(f"cannot connect to {options.to}: {self._target.wire_failure}")
         if self._source.id == self._target.id:
             raise MigrationError("--from and --to are the same cluster")
         identity = ["kafka", self._source.id, self._target.id]
@@ -91,7 +91,7 @@ class KafkaMigration:
         report.problems += [f"{label(key)}: {why}" for key, why in self._copier.failures.items()]
         for topic in self._survey(report):
             if topic.name not in self._opened or not self._copier.partitions.issuperset(topic.partitions):
-                report.problems.append(f"{topic.name}: it is new, or has new partitions")
+                report.problems.append(f"{topic.name}: it was created, or got partitions, after the copy")
                 continue
             try:
                 comparison.compare_topic(self._source, self._target, self._journal, topic, report)
@@ -141,8 +141,8 @@ class KafkaMigration:
 
     def _check_existing(self, name: str, count: int, existing_count: int) -> None:
         if existing_count > count:
-            raise MigrationError(f"it has {existing_count} partitions in Phalanx, so keys would go to others")
+            raise MigrationError(f"it has {existing_count} partitions in Phalanx, so keys would be rerouted")
         partitions = [(name, number) for number in range(existing_count)]
         is_known = self._journal.get(f"topic {name}")
         if not is_known and any(self._target.ends(partitions, with_open_transactions=True).values()):
-            raise MigrationError("it has records in Phalanx that this journal does not know: see --state")
+            raise MigrationError("it has records in Phalanx that are not in this journal: check --state")

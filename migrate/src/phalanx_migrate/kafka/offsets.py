@@ -1,4 +1,4 @@
-"""Which offset of the source became which in Phalanx.
+"""Maps the source's offsets to those of the copies in Phalanx.
 
 Retention, compaction and transactions leave gaps at the source, and the copy has none. The journal has a row
 for each run of consecutive offsets. It is written before the records are, and the end of the partition in
@@ -27,14 +27,14 @@ class Position:
     #: The next offset to read, and the next to write.
     source: int
     target: int = 0
-    #: Both after the batch whose outcome is not known.
+    #: The values of `source` and `target` after the batch whose outcome is unknown.
     pending: list[int] | None = None
     #: Offsets that the source deleted before they were read.
     missed_count: int = 0
 
 
 class OffsetMap:
-    """Changes belong in a transaction of the journal. After a failure, load the map anew."""
+    """Changes belong in a transaction of the journal. After a failure, reload the map."""
 
     def __init__(self, journal: Journal, partition: Partition, start: int = 0) -> None:
         self._journal = journal
@@ -58,7 +58,7 @@ class OffsetMap:
         return bytes(rows[0][0]) if rows else b""
 
     def settle(self, target_end: int) -> bool:
-        """Decides the pending batch. Returns false if neither outcome explains `target_end`."""
+        """Resolves the pending batch. Returns false if neither outcome explains `target_end`."""
         position = self.position
         if position.pending is None:
             return True

@@ -1,4 +1,4 @@
-"""Where a share group really stands.
+"""Determines the actual position of a share group.
 
 Kafka stores a share group's start offset with each acknowledgement, before it moves that offset. So
 `DescribeShareGroupOffsets` lags behind, even for a group that has finished everything. The share

@@ -1,4 +1,4 @@
-"""Topics and their settings."""
+"""Reads the source's topics and their settings, and creates or configures them in Phalanx."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from .cluster import BATCH_BYTES_MAX, Cluster, reason, result
 ALWAYS_COPIED = ("cleanup.policy", "retention.ms", "retention.bytes", "max.message.bytes")
 AHEAD_MAX = "message.timestamp.after.max.ms"
 NO_LIMIT = str(2**63 - 1)
-#: The source's values would refuse or restamp old records, so they are set at the end.
+#: The source's values would reject or restamp old records, so they are set at the end.
 DURING_COPY = {
     "max.message.bytes": str(BATCH_BYTES_MAX),
     "message.timestamp.type": "CreateTime",
@@ -30,7 +30,7 @@ class Topic:
     source_id: str
     partition_count: int
     settings: dict[str, str]
-    #: Settings that Phalanx does not take, with its reasons.
+    #: Settings that Phalanx rejects, each with the reason.
     refused: dict[str, str]
 
     @property
@@ -39,7 +39,7 @@ class Topic:
 
 
 def read(source: Cluster, target: Cluster, name: str, partition_count: int, exists: bool) -> Topic:
-    """Asks Phalanx what it would refuse, and changes nothing."""
+    """Reads a topic, and asks Phalanx which of its settings it would reject. Changes nothing."""
     entries = source.settings(name)
     settings = {
         key: entry.value
@@ -80,7 +80,7 @@ def open_for_copy(target: Cluster, topic: Topic, existing_count: int) -> None:
     configure(target, topic.name, settings)
     if existing_count < topic.partition_count:
         result(target.admin.create_partitions([NewPartitions(topic.name, topic.partition_count)]))
-        # Until it lists the topics again, librdkafka refuses calls for the new partitions by itself.
+        # Until it lists the topics again, librdkafka rejects requests for the new partitions locally.
         target.topics()
 
 

@@ -25,8 +25,8 @@ BATCH_BYTES = 1_000_000
 #: What the lengths and other numbers of a record, or of a header, take at most.
 OVERHEAD_BYTES = 36
 SEQUENCE_MODULUS = 2**31
-FOREIGN_WRITER = "its end in Phalanx is not that of the copy: somebody else has written to it, or deleted it"
-#: Phalanx would refuse these records again.
+FOREIGN_WRITER = "its end offset in Phalanx is unexpected: another client has written or deleted records"
+#: Phalanx would reject these records again.
 REFUSALS = (
     KafkaError.MSG_SIZE_TOO_LARGE,
     KafkaError.RECORD_LIST_TOO_LARGE,
@@ -39,7 +39,7 @@ STORED = (KafkaError.NO_ERROR, KafkaError.DUPLICATE_SEQUENCE_NUMBER)
 
 
 class Writer:
-    """After an exception, or after a partition was given up, make a new one and call `recover`."""
+    """After an exception, or after a partition was abandoned, make a new one and call `recover`."""
 
     def __init__(
         self,
@@ -56,7 +56,7 @@ class Writer:
         self._sequences: Counter[Partition] = Counter()
 
     def recover(self) -> None:
-        """Decides the batches whose outcome is not known."""
+        """Resolves the batches whose outcome is unknown, and retries those that were not stored."""
         pending = {key: one.pending_batch() for key, one in self._maps.items() if one.position.pending}
         if not all(pending.values()):
             # An earlier release wrote this journal. It used transactions, and kept no batches.
@@ -72,7 +72,7 @@ class Writer:
         self._send(unsent)
 
     def write(self, records: dict[Partition, list[Record]]) -> bool:
-        """Appends one batch to each partition. Returns false if one of them was given up."""
+        """Appends one batch to each partition. Returns false if one of them was abandoned."""
         for key, end in self._target.ends(records, with_open_transactions=True).items():
             if end != self._maps[key].position.target:
                 self._give_up(key, FOREIGN_WRITER)
@@ -98,7 +98,7 @@ class Writer:
                     failures[key] = FOREIGN_WRITER
                 elif codes[key] in REFUSALS:
                     place = f"at or after offset {offsets.position.source}"
-                    failures[key] = f"Phalanx refuses a record {place}: {reason(failure(codes[key]))}"
+                    failures[key] = f"Phalanx rejects a record {place}: {reason(failure(codes[key]))}"
         for key, why in failures.items():
             self._give_up(key, why)
         for code in codes.values():

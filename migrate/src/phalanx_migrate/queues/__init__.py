@@ -1,1 +1,1 @@
-"""Moving messages from a queue to a queue. It knows neither RabbitMQ nor SQS."""
+"""Transfers messages from a source queue to Phalanx. Nothing here is specific to RabbitMQ or SQS."""

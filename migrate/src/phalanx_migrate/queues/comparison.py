@@ -1,4 +1,4 @@
-"""Compares three witnesses of a queue: the source, the journal, and the counters of Phalanx."""
+"""Verifies a moved queue by comparing the counts of the source, the journal and Phalanx."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ def compare(mover: QueueMover, report: Report, total: int | None = 0) -> None:
     problems = list(mover.refusals.values())
     left = _left_at_source(mover, total, problems)
     if unsent := len(mover.outbox.unsent()):
-        problems.append(f"{unsent:,} messages of the journal are not confirmed")
+        problems.append(f"{unsent:,} messages in the journal are not yet confirmed by Phalanx")
     changes: dict[str, int] = {}
     held = None
     try:
@@ -27,7 +27,7 @@ def compare(mover: QueueMover, report: Report, total: int | None = 0) -> None:
     except Exception as error:
         problems.append(f"Phalanx cannot be read: {explain(error)}")
     if changes and changes["sent"] < progress.confirmed_count:
-        problems.append(f"Phalanx counts {changes['sent']:,} of {progress.confirmed_count:,} messages")
+        problems.append(f"Phalanx got {changes['sent']:,} of {progress.confirmed_count:,} messages")
     if changes.get("dropped"):
         problems.append(f"Phalanx has dropped {changes['dropped']:,} messages at the queue's length limit")
     if changes.get("vanished", 0) > 0:
@@ -54,7 +54,7 @@ def _left_at_source(mover: QueueMover, total: int | None, problems: list[str]) -
         problems.append(f"the source cannot be read: {explain(error)}")
         return None
     if total is None:
-        problems.append("the source does not tell how many messages it has")
+        problems.append("the source does not report its message count")
         return None
     hidden = max(backlog.hidden, total - backlog.ready)
     if left := backlog.ready + hidden:

@@ -1,7 +1,7 @@
-"""Moves one queue: take, write to the journal, send, and only then remove from the source.
+"""Moves one queue: receives a batch, journals it, sends it, and only then removes it from the source.
 
-Nothing is taken while the journal has unsent messages. That keeps the order, and a target that is down or
-full does not use up the deliveries that the source allows a message.
+Nothing is received while the journal has unsent messages. This preserves the order, and keeps a target that
+is down or full from using up the source's delivery limit.
 """
 
 from __future__ import annotations
@@ -14,10 +14,11 @@ from ..journal import Journal
 from ..model import MigrationError, Step
 from ..output import note
 from . import target
-from .outbox import BATCH_BYTES, TAKE_COUNT_MAX, Outbox, Progress, size_of
+from .outbox import BATCH_BYTES, TAKE_COUNT_MAX, Outbox, Progress, queue_key, size_of
+from .rehearsal import end_rehearsal
 from .source import Backlog, Delivery, SourceQueue
 
-#: Messages that are passed over before a queue is given up.
+#: A queue is abandoned after Phalanx has rejected this many of its messages.
 REFUSED_COUNT_MAX = 100
 #: How long a queue remembers an idle producer.
 PRODUCER_MEMORY_S = 7 * 24 * 3600
@@ -38,15 +39,16 @@ class QueueMover:
         self.client = client
         self.queue = queue
         info = client.admin.queue_info(queue)
+        end_rehearsal(journal, client, info)
         initial = Progress(info.queue.uid, counters(info))
-        self.outbox = Outbox(journal, f"queue {client.namespace!r} {queue!r}", initial)
+        self.outbox = Outbox(journal, queue_key(client.namespace, queue), initial)
         self.confirmed_count = self.outbox.progress.confirmed_count
         self.left_count = left
-        #: Why nothing moves now.
+        #: Why the transfer is waiting; empty if it is not.
         self.obstacle = ""
-        #: Why messages were passed over, by fingerprint.
+        #: The reason for each skipped message, by fingerprint.
         self.refusals: dict[bytes, str] = {}
-        #: Receipts of what is not removed from the source yet, by the id in the journal.
+        #: Receipts of the messages that are not yet removed from the source, by journal id.
         self._receipts: dict[int, str] = {}
         self._batch_count_max = TAKE_COUNT_MAX
         self._body_budget = target.BodyBudget(client)
@@ -61,7 +63,7 @@ class QueueMover:
             self._goal_count = self.confirmed_count + self.left_count + len(unsent)
         if not self._flush(unsent):
             return self._wait("the queue in Phalanx is full", is_finishing)
-        # It may also be the consumer of a killed run, whose messages must come back first.
+        # The consumer may be that of a killed run, whose messages must be requeued first.
         if backlog.consumers:
             return self._wait("the queue has consumers at the source", is_finishing)
         if not self.left_count and is_finishing:
@@ -74,7 +76,7 @@ class QueueMover:
             return self._wait("the queue in Phalanx is full", is_finishing)
         if not self._move(count_max, backlog):
             return self._wait("", is_finishing)
-        # A source whose producers go on is never empty.
+        # A source with active producers may never become empty.
         is_past_goal = self._goal_count is not None and self.confirmed_count > self._goal_count
         return Step.DONE if is_past_goal and backlog.ready < count_max and not backlog.hidden else Step.BUSY
 
@@ -98,7 +100,7 @@ class QueueMover:
             if delivery.fingerprint in self.refusals:
                 continue
             if delivery.defect:
-                self._pass_over(delivery.fingerprint, delivery.message, delivery.defect)
+                self._skip(delivery.fingerprint, delivery.message, delivery.defect)
             else:
                 deliveries.append(delivery)
         if deliveries:
@@ -107,11 +109,11 @@ class QueueMover:
             self._receipts.update(zip(self.outbox.add(deliveries), (one.receipt for one in deliveries)))
             self._flush(self.outbox.unsent())
         if len(self.refusals) >= REFUSED_COUNT_MAX:
-            raise MigrationError(f"Phalanx has refused {len(self.refusals)} messages")
+            raise MigrationError(f"Phalanx has rejected {len(self.refusals)} messages")
         return bool(deliveries) or len(self.refusals) > refused_count
 
     def _flush(self, unsent: dict[int, phalanx.Message]) -> bool:
-        """Sends what the queue has room for, and removes it from the source. Returns whether that was all."""
+        """Sends the messages that fit, and removes them from the source. Returns whether all were sent."""
         while unsent and self._send_batch(unsent):
             self._idle_since_s = None
         if confirmed := [row_id for row_id in self._receipts if row_id not in unsent]:
@@ -120,13 +122,13 @@ class QueueMover:
         return not unsent
 
     def _send_batch(self, unsent: dict[int, phalanx.Message]) -> bool:
-        """Takes what it has settled out of `unsent`. Returns false if the queue is full."""
+        """Sends one batch, and deletes settled messages from `unsent`. Returns false if the queue is full."""
         info = self._info()
-        is_repeat = self.outbox.progress.pending_count > 0
-        if is_repeat and time.time() - self.outbox.progress.pending_since_s > PRODUCER_MEMORY_S:
+        is_retry = self.outbox.progress.pending_count > 0
+        if is_retry and time.time() - self.outbox.progress.pending_since_s > PRODUCER_MEMORY_S:
             self.outbox.replace_producer(may_be_stored=True)
             return True
-        if not is_repeat:
+        if not is_retry:
             if not (count := self._fitting_count(info, list(unsent.values()))):
                 return False
             self.outbox.begin_batch(count)
@@ -143,14 +145,14 @@ class QueueMover:
             self.outbox.end_batch([])
             return False
         except (phalanx.ProducerForgotten, phalanx.SequenceGap):
-            self.outbox.replace_producer(may_be_stored=is_repeat)
+            self.outbox.replace_producer(may_be_stored=is_retry)
         except phalanx.Invalid as error:
             self.outbox.replace_producer(may_be_stored=False)
-            # A batch is refused as a whole. Halving it finds the cause.
+            # A batch is rejected as a whole, so it is halved until the invalid message is found.
             self._batch_count_max = max(len(ids) // 2, 1)
             if len(ids) == 1:
                 self._receipts.pop(ids[0], None)
-                self._pass_over(self.outbox.forget(ids[0]), unsent.pop(ids[0]), str(error))
+                self._skip(self.outbox.forget(ids[0]), unsent.pop(ids[0]), str(error))
         else:
             self.outbox.end_batch(ids)
             self.confirmed_count = self.outbox.progress.confirmed_count
@@ -159,7 +161,7 @@ class QueueMover:
         return True
 
     def _fitting_count(self, info: phalanx.QueueInfo, messages: list[phalanx.Message]) -> int:
-        """A queue that drops its oldest messages would confirm more than it keeps."""
+        """How many of the messages fit. A `drop-head` queue would confirm more than it keeps."""
         count_max, free_bytes = target.room(info)
         free_for_bodies = self._body_budget.free_bytes(info, len(messages[0].body))
         messages = messages[: min(count_max, self._batch_count_max)]
@@ -171,7 +173,7 @@ class QueueMover:
                 return count
         return len(messages)
 
-    def _pass_over(self, fingerprint: bytes, message: phalanx.Message, reason: str) -> None:
+    def _skip(self, fingerprint: bytes, message: phalanx.Message, reason: str) -> None:
         path = self.outbox.save_refused(fingerprint, message)
         self.refusals[fingerprint] = f"a message stays at the source, with a copy in {path}: {reason}"
         note(f"{self.name}: {self.refusals[fingerprint]}")
@@ -179,7 +181,7 @@ class QueueMover:
     def _info(self) -> phalanx.QueueInfo:
         info = target.find_queue(self.client, self.queue)
         if info is None or info.queue.uid != self.outbox.progress.queue_uid:
-            raise MigrationError("the queue in Phalanx was deleted; to begin anew, give another --state")
+            raise MigrationError("the queue in Phalanx was deleted; to start over, use another --state")
         return info
 
 

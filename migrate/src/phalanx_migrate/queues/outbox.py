@@ -1,7 +1,7 @@
 """The journal of one queue.
 
-A message is written here before it is sent, with the producer id and number of its batch. So a restarted run
-repeats exactly that batch, and Phalanx stores it once. Its fingerprint stays, to recognise a redelivery.
+A message is written here before it is sent, with the producer id and number of its batch. A restarted run
+retries exactly that batch, and Phalanx stores it once. The fingerprint is kept to recognise a redelivery.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ CREATE INDEX IF NOT EXISTS taken_by_fingerprint ON taken (fingerprint, is_remove
 CREATE TABLE IF NOT EXISTS unsent (id INTEGER PRIMARY KEY, queue TEXT, fields TEXT, body BLOB);
 CREATE INDEX IF NOT EXISTS unsent_by_queue ON unsent (queue);
 """
-#: Fingerprints that are kept after the removal, in case the source forgets it.
+#: How many fingerprints of removed messages are kept, in case the source loses their acknowledgements.
 REMOVED_COUNT_MAX = 50_000
 TAKE_COUNT_FIRST = 16
 TAKE_COUNT_MAX = 1000
@@ -42,7 +42,7 @@ class Progress:
     baseline: dict[str, int]
     producer_id: str = ""
     batch_number: int = 1
-    #: Messages in the batch of that number, if it may have been sent, and since when.
+    #: The size of batch `batch_number` if it may have been sent, and the time of its first attempt.
     pending_count: int = 0
     pending_since_s: float = 0
     #: Stored, because a quorum queue keeps the order of returned messages only if all are taken together.
@@ -102,7 +102,7 @@ class Outbox:
             database.execute("DELETE FROM taken WHERE id < ? AND is_removed", [max(ids) - REMOVED_COUNT_MAX])
 
     def forget(self, row_id: int) -> bytes:
-        """Drops a message that Phalanx refuses. Returns its fingerprint."""
+        """Drops a message that Phalanx has rejected. Returns its fingerprint."""
         with self._journal.transaction() as database:
             [fingerprint] = database.execute(
                 "SELECT fingerprint FROM taken WHERE id = ?", [row_id]
@@ -112,7 +112,7 @@ class Outbox:
         return bytes(fingerprint)
 
     def save_refused(self, fingerprint: bytes, message: phalanx.Message) -> Path:
-        """Each run costs the message a delivery, so the source may drop it in the end."""
+        """Saves a rejected message to a file. Each run redelivers it, so the source may drop it one day."""
         folder = self._journal.directory / "refused"
         folder.mkdir(mode=0o700, exist_ok=True)
         path = folder / f"{fingerprint.hex()}.json"
@@ -132,7 +132,7 @@ class Outbox:
 
     @contextlib.contextmanager
     def _change(self) -> Iterator[tuple[sqlite3.Connection, Progress]]:
-        """Memory follows the disk only after the commit."""
+        """A transaction on a copy of the progress, which replaces `self.progress` after the commit."""
         progress = replace(self.progress)
         with self._journal.transaction() as database:
             yield database, progress
@@ -140,8 +140,18 @@ class Outbox:
         self.progress = progress
 
 
+def queue_key(namespace: str, queue: str) -> str:
+    """The journal's key for the progress of a queue in Phalanx."""
+    return f"queue {namespace!r} {queue!r}"
+
+
+def has_queues_in(journal: Journal, namespace: str) -> bool:
+    """Whether the journal has progress for any queue of this namespace."""
+    return bool(journal.query("SELECT 1 FROM state WHERE instr(key, ?) = 1 LIMIT 1", f"queue {namespace!r} "))
+
+
 def size_of(message: phalanx.Message) -> int:
-    """At least what a queue counts for the message, bytes."""
+    """An upper bound for the bytes that a queue counts for the message."""
     texts = [message.content_type, message.correlation_id, message.reply_to, message.routing_key]
     texts += [message.traceparent, *message.headers]
     values = [message.body, message.group, *message.headers.values(), *(text.encode() for text in texts)]
@@ -156,20 +166,20 @@ def _recognise(
     matched: dict[bytes, int],
     newest: int,
 ) -> int | None:
-    """The id of the message that `delivery` repeats. In doubt none: a duplicate is better than a loss."""
+    """The journal id of a redelivered message. `None` if in doubt: a duplicate is better than a loss."""
     fingerprint = delivery.fingerprint
     find = "SELECT id FROM taken WHERE fingerprint = ?"
     if delivery.identity is Identity.UNIQUE:
         row = database.execute(find, [fingerprint]).fetchone()
     elif not delivery.is_redelivered:
-        # Returned messages come first. So any earlier twin has left the source.
+        # Requeued messages are delivered first, so any earlier identical message has left the source.
         mark = (
             "UPDATE taken SET is_removed = 1 WHERE fingerprint = ? AND is_removed = 0 AND id > ? AND id <= ?"
         )
         database.execute(mark, [fingerprint, matched.get(fingerprint, 0), newest])
         return None
     else:
-        # Each of several twins is matched once.
+        # Each of several identical messages is matched only once.
         held = f"{find} AND is_removed = 0 AND id > ? AND id <= ? ORDER BY id LIMIT 1"
         row = database.execute(held, [fingerprint, matched.get(fingerprint, 0), newest]).fetchone()
         if row is None or delivery.identity is Identity.NONE:

@@ -1,4 +1,4 @@
-"""A queue of another system."""
+"""The interface to a queue of the source system, and the messages that it delivers."""
 
 from __future__ import annotations
 
@@ -8,6 +8,9 @@ from dataclasses import dataclass
 from typing import Protocol
 
 import phalanx
+
+#: A rehearsal stops reading a queue after this many bytes of bodies, because it keeps the sample in memory.
+SAMPLE_BYTES = 64 << 20
 
 
 class Identity(enum.Enum):
@@ -30,7 +33,7 @@ class Delivery:
     fingerprint: bytes
     identity: Identity
     is_redelivered: bool
-    #: Why the gateway could not deliver it intact; empty if it can.
+    #: Why the gateway could not deliver the message intact; empty if it can.
     defect: str = ""
 
 
@@ -43,17 +46,20 @@ class Backlog:
 
 
 class SourceQueue(Protocol):
-    #: How long the source may withhold what a killed run had taken, seconds.
+    #: How long the source may hide the messages that a killed run had received, seconds.
     patience_s: float
 
     def backlog(self) -> Backlog:
-        """What the source has now."""
+        """The current counts of the queue."""
 
     def take(self, count_max: int, backlog: Backlog) -> list[Delivery]:
-        """The next messages, in order."""
+        """Receives the next messages, in order."""
+
+    def sample(self, count_max: int) -> list[Delivery]:
+        """Receives the first messages, and releases them before it returns."""
 
     def remove(self, receipts: Sequence[str]) -> None:
-        """Returns when the source has accepted the removal."""
+        """Acknowledges or deletes messages, and returns when the source has accepted that."""
 
     def release(self) -> None:
-        """Gives back what was taken and not removed."""
+        """Requeues the messages that were received and not removed."""

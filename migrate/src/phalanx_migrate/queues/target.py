@@ -1,4 +1,4 @@
-"""The cluster, as `phalanx migrate` describes it in the environment."""
+"""Connects to Phalanx with the variables that `phalanx migrate` sets, and measures free room in queues."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def find_queue(client: phalanx.Client, name: str) -> phalanx.QueueInfo | None:
 
 @contextlib.contextmanager
 def probe(client: phalanx.Client) -> Iterator[str]:
-    """A queue with a random name: an address at which it appears leads to this namespace."""
+    """Creates a temporary queue with a random name, to test whether an endpoint serves this namespace."""
     name = f"phalanx-migrate-probe-{secrets.token_hex(8)}"
     settings = phalanx.QueueSettings(expires=PROBE_EXPIRES_S, bytes_max=1 << 20)
     client.admin.create_queue(name, settings)
@@ -58,7 +58,7 @@ def probe(client: phalanx.Client) -> Iterator[str]:
 
 
 def room(info: phalanx.QueueInfo) -> tuple[int, int]:
-    """The messages and bytes that a queue takes without refusing or dropping any."""
+    """The messages and bytes that a queue can accept without rejecting or dropping any."""
     count = size = sys.maxsize
     for settings in [info.queue.settings, *(policy.settings for policy in info.queue.policies)]:
         count = min(count, (settings.length_max or sys.maxsize) - depth(info))
@@ -68,20 +68,20 @@ def room(info: phalanx.QueueInfo) -> tuple[int, int]:
 
 
 class BodyBudget:
-    """What is free under a queue's limit for the bodies of ready messages.
+    """Tracks the free bytes under a queue's limit for the bodies of ready messages.
 
     The queue's own sum includes headers. Near the limit, only reading the messages tells what counts.
     """
 
     def __init__(self, client: phalanx.Client) -> None:
         self._client = client
-        #: At least the bytes of all bodies, as long as the queue has this count of sends.
+        #: An upper bound for the bytes of all bodies, valid while the queue's count is `_sent_total`.
         self._used_bytes = 0
         self._sent_total = -1
         self._depth = 0
 
     def free_bytes(self, info: phalanx.QueueInfo, next_bytes: int) -> int:
-        """Never too much, and exact if it is less than `next_bytes`."""
+        """A lower bound for the free bytes, which is exact if it is less than `next_bytes`."""
         layers = [info.queue.settings, *(policy.settings for policy in info.queue.policies)]
         limit = min(0 if one.ready_bytes_max_zero else one.ready_bytes_max or sys.maxsize for one in layers)
         is_current = info.sent_total == self._sent_total
@@ -112,7 +112,7 @@ def depth(info: phalanx.QueueInfo) -> int:
 
 
 def stored_name(header: str) -> str:
-    """A sender's header must not pass for one of a gateway's own."""
+    """Escapes a header name, so that a sender's header is not mistaken for a gateway's own."""
     return ESCAPE_PREFIX + header if header.startswith(RESERVED_PREFIXES) else header
 
 

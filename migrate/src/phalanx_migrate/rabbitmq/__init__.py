@@ -1,1 +1,1 @@
-"""From RabbitMQ: definitions by its management API, and messages by AMQP 0-9-1."""
+"""Migration from RabbitMQ: definitions through the management API, and messages through AMQP 0-9-1."""

@@ -18,6 +18,11 @@ from ..output import explain
 from .properties import RawProperties
 
 API_TIMEOUT_S = 60
+API_HINT = "this requires the management plugin and a user with the administrator tag; see --management"
+#: OpenSSL's X509_V_ERR_HOSTNAME_MISMATCH and X509_V_ERR_IP_ADDRESS_MISMATCH.
+NAME_MISMATCH_CODES = (62, 64)
+#: OpenSSL's X509_V_ERR_CERT_NOT_YET_VALID and X509_V_ERR_CERT_HAS_EXPIRED.
+VALIDITY_CODES = (9, 10)
 
 
 class Broker:
@@ -25,25 +30,23 @@ class Broker:
         self._url = options.source if "://" in options.source else f"amqp://{options.source}"
         amqp = urlsplit(self._url)
         if amqp.scheme not in ("amqp", "amqps") or not amqp.hostname:
-            raise MigrationError("--from needs a URL such as amqp://USER:PASSWORD@HOST")
+            raise MigrationError("--from requires a URL such as amqp://USER:PASSWORD@HOST")
         self._is_tls = amqp.scheme == "amqps"
-        if (options.from_ca or options.from_certificate) and not self._is_tls:
-            raise MigrationError("--from-ca and --from-certificate need an amqps:// URL")
-        #: Empty: all virtual hosts.
+        #: The virtual host to migrate; empty for all of them.
         self.vhost: str = unquote(amqp.path[1:])
         host = f"[{amqp.hostname}]" if ":" in amqp.hostname else amqp.hostname
         scheme, port = ("https", 15671) if self._is_tls else ("http", 15672)
         address = options.management or f"{host}:{port}"
         api = urlsplit(address if "://" in address else f"{scheme}://{address}")
+        if (options.from_ca or options.from_certificate) and not self._is_tls and api.scheme != "https":
+            raise MigrationError("--from-ca and --from-certificate require an amqps:// or https:// URL")
         path = api.path.rstrip("/").removesuffix("/api")
         self._api_url = f"{api.scheme}://{api.netloc.rpartition('@')[2]}{path}/api"
         login = api if api.password else amqp
         secret = unquote(f"{login.username}:{login.password}") if login.password else "guest:guest"
         self._authorization = "Basic " + base64.b64encode(secret.encode()).decode()
-        self._tls = ssl.create_default_context(cafile=options.from_ca)
-        if options.from_certificate:
-            self._tls.load_cert_chain(options.from_certificate)
-        self._is_external = bool(options.from_certificate) and not amqp.password
+        self._tls = _tls_context(options.from_ca, options.from_certificate)
+        self._is_external = self._is_tls and bool(options.from_certificate) and not amqp.password
         self._channels: dict[tuple[threading.Thread, str], Any] = {}
         pika.spec.props[pika.BasicProperties.INDEX] = RawProperties
 
@@ -54,7 +57,7 @@ class Broker:
             with urllib.request.urlopen(request, timeout=API_TIMEOUT_S, context=self._tls) as response:
                 return json.load(response)
         except (OSError, ValueError) as error:
-            hint = "it takes the management plugin and a user with the tag administrator; see --management"
+            hint = _tls_hint(getattr(error, "reason", None)) or _tls_hint(error) or API_HINT
             raise MigrationError(f"cannot read {request.full_url}: {error} ({hint})") from None
 
     def channel(self, vhost: str) -> Any:
@@ -95,6 +98,37 @@ class Broker:
             parameters.credentials = pika.credentials.ExternalCredentials()
         try:
             return pika.BlockingConnection(parameters)
-        except pika.exceptions.AMQPError as error:
-            place = f"virtual host {vhost} at {parameters.host}:{parameters.port}"
-            raise ConnectionError(f"cannot open {place}: {explain(error)}") from None
+        except (pika.exceptions.AMQPError, ssl.SSLError) as error:
+            text = f"cannot open virtual host {vhost} at {parameters.host}:{parameters.port}"
+            if hint := _tls_hint(error):
+                raise MigrationError(f"{text}: {error} ({hint})") from None
+            raise ConnectionError(f"{text}: {explain(error)}") from None
+
+
+def _tls_context(ca: str | None, certificate: str | None) -> ssl.SSLContext:
+    try:
+        context = ssl.create_default_context(cafile=ca)
+    except OSError as error:
+        raise MigrationError(f"--from-ca {ca}: cannot load a PEM certificate: {error}") from None
+    try:
+        if certificate:
+            context.load_cert_chain(certificate)
+    except OSError as error:
+        problem = f"cannot load a PEM certificate and its key: {error}"
+        raise MigrationError(f"--from-certificate {certificate}: {problem}") from None
+    return context
+
+
+def _tls_hint(error: object) -> str:
+    """What to do about a failed TLS handshake; empty for other errors."""
+    if isinstance(error, ssl.SSLCertVerificationError):
+        if error.verify_code in NAME_MISMATCH_CODES:
+            return "use a host name that RabbitMQ's certificate lists"
+        if error.verify_code in VALIDITY_CODES:
+            return "check the dates of RabbitMQ's certificate, and this machine's clock"
+        return "pass the certificate of the CA that signed RabbitMQ's certificate with --from-ca"
+    if isinstance(error, ssl.SSLError) and error.reason == "WRONG_VERSION_NUMBER":
+        return "this port does not use TLS: check --from and --management"
+    if isinstance(error, ssl.SSLError) and "ALERT" in str(error.reason):
+        return "RabbitMQ has rejected the TLS handshake: it may require a valid --from-certificate"
+    return ""

@@ -1,4 +1,4 @@
-"""Definitions: reading them, and `phalanx import rabbitmq`, in earnest or on a cluster made for the trial."""
+"""Reads RabbitMQ's definitions, and imports them into the target or, for the plan, into a temporary node."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from typing import Any
 from ..arguments import select
 from ..model import MigrationError, Report
 from .broker import Broker
+from .vhosts import VhostNames
 
 Json = dict[str, Any]
 NAME_MEMBERS = ("vhost", "component", "name", "user")
@@ -28,7 +29,7 @@ def list_queues(broker: Broker, options: argparse.Namespace) -> list[Json]:
 
 
 def read(broker: Broker, queues: list[Json]) -> dict[str, list[Json]]:
-    """The definitions, with these queues only."""
+    """Reads the definitions, limited to these queues and their bindings."""
     document = {key: value for key, value in broker.get("definitions").items() if isinstance(value, list)}
     names = {(queue["vhost"], queue["name"]) for queue in queues}
     # Not from the export, which leaves out what is not durable.
@@ -52,7 +53,7 @@ def read(broker: Broker, queues: list[Json]) -> dict[str, list[Json]]:
 
 
 def restore_void_arguments(document: Json, report: Report) -> None:
-    """The API writes void as the text `undefined`. Void matches that text, too, so no message is lost."""
+    """The API lists void as the string `undefined`. Void also matches that string, so no message is lost."""
     for binding in document["bindings"]:
         for name, value in dict(binding["arguments"]).items():
             if value == "undefined":
@@ -62,7 +63,7 @@ def restore_void_arguments(document: Json, report: Report) -> None:
 
 
 def apply(document: Json, environment: Mapping[str, str] = os.environ) -> Json:
-    """Returns the report of the import."""
+    """Runs `phalanx import rabbitmq`, and returns its report."""
     timeout_s = os.environ.get("PHALANX_MIGRATE_TIMEOUT_S", "15")
     command = [_binary(), "import", "rabbitmq", "--output=json", f"--timeout={timeout_s}s"]
     # In its own session, so that the Ctrl-C that ends `--follow` does not reach it.
@@ -79,10 +80,10 @@ def apply(document: Json, environment: Mapping[str, str] = os.environ) -> Json:
     return dict(json.loads(result.stdout))
 
 
-def rehearse(document: Json) -> Json:
-    """Only the import knows what it refuses, so the plan runs it on a temporary node."""
+def validate(document: Json) -> Json:
+    """Imports into a temporary node, because only the import knows which definitions it rejects."""
     environment = {name: value for name, value in os.environ.items() if not name.startswith("PHALANX_")}
-    # That node has no login. It gets the form of each hash, and not its content.
+    # That node has no authentication, so it gets a dummy of the same length for each password hash.
     users = [
         {**user, "password_hash": re.sub("[^=]", "A", user.get("password_hash") or "")}
         for user in document.get("users", [])
@@ -93,7 +94,7 @@ def rehearse(document: Json) -> Json:
         assert node.stdout, "it is a pipe"
         servers = re.search(r"PHALANX_SERVERS=(\S+)", node.stdout.read())
         if not servers:
-            raise MigrationError(f"cannot start a node to try the definitions: {node.communicate()[1]}")
+            raise MigrationError(f"cannot start a node to check the definitions: {node.communicate()[1]}")
         outcome = apply({**document, "users": users}, {**environment, "PHALANX_SERVERS": servers[1]})
         node.communicate()
     return outcome
@@ -107,16 +108,19 @@ def describe(outcome: Json, report: Report) -> None:
     report.problems += map(line, outcome["failed"])
 
 
-def imported(outcome: Json, queues: list[Json]) -> list[Json]:
+def imported(outcome: Json, queues: list[Json], names: VhostNames) -> list[Json]:
+    """The queues that the import has accepted. Its report has the new names of the virtual hosts."""
     failed = {problem["item"] for problem in outcome["failed"] if problem["section"] == "queues"}
     quoted = json.JSONEncoder(ensure_ascii=False).encode
     return [
-        one for one in queues if f"name {quoted(one['name'])}, vhost {quoted(one['vhost'])}" not in failed
+        queue
+        for queue in queues
+        if f"name {quoted(queue['name'])}, vhost {quoted(names.of(queue['vhost']))}" not in failed
     ]
 
 
 def labels(document: Json) -> set[str]:
-    """What tells each item from the others."""
+    """A unique label for each definition."""
     return {
         f"{section} {json.dumps(_pick(item, BINDING_MEMBERS if section == 'bindings' else NAME_MEMBERS))}"
         for section, items in document.items()

@@ -1,7 +1,7 @@
-"""A delivery of RabbitMQ in the form that the gateway stores (gateways/amqp091/src/message).
+"""Converts a RabbitMQ delivery to the form that the gateway stores (gateways/amqp091/src/message).
 
 Publishing through the gateway would replace the exchange and the routing key, route by `CC` a second time,
-and refuse another user's `user_id`.
+and reject another user's `user_id`.
 """
 
 from __future__ import annotations
@@ -84,7 +84,7 @@ def to_delivery(queue: QueueTraits, method: Any, encoded: bytes, body: bytes) ->
 
 
 def _add_route(method: Any, headers: dict[str, bytes]) -> str:
-    """Returns the routing key as text. pika leaves one that is not UTF-8 as bytes."""
+    """Returns the routing key as a string. pika leaves one that is not UTF-8 as bytes."""
     key: str | bytes = method.routing_key
     if isinstance(key, bytes):
         headers["amqp-exchange"] = method.exchange.encode() + b"\xff" + key
@@ -95,7 +95,7 @@ def _add_route(method: Any, headers: dict[str, bytes]) -> str:
 
 
 def _add_history(fields: list[codec.Field], headers: dict[str, bytes]) -> None:
-    """With these, a dead letter that is sent back gets its old exchange and routing key."""
+    """Adds the headers that give a dead letter its original exchange and routing key when it is sent back."""
     deaths = next((value for name, kind, value in fields if (name, kind) == ("x-death", "A")), b"")
     last = {name: value for name, _, value in codec.first_table(deaths)}
     queue = _short_text(last.get("queue", b""))
@@ -109,7 +109,7 @@ def _add_history(fields: list[codec.Field], headers: dict[str, bytes]) -> None:
 
 
 def _add_readable(fields: list[codec.Field], headers: dict[str, bytes]) -> None:
-    """Copies headers as text, for filters and other protocols."""
+    """Copies headers as strings, for filters and other protocols."""
     room = PROPERTIES_BYTES_MAX - sum(map(len, headers.values()))
     for name, kind, value in fields[:READABLE_HEADERS_MAX]:
         text = _as_text(kind, value)
@@ -120,7 +120,7 @@ def _add_readable(fields: list[codec.Field], headers: dict[str, bytes]) -> None:
 
 
 def _as_text(kind: str, value: bytes) -> bytes | None:
-    """Not for fractions: if one digit differed from the gateway's text, it would deliver a string."""
+    """`None` for fractions: if one digit differed from the gateway's format, it would deliver a string."""
     if kind in "Sx":
         return value
     if kind == "t":

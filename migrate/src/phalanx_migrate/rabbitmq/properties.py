@@ -1,6 +1,6 @@
-"""The properties of a message, as the bytes that RabbitMQ sent.
+"""Encodes and decodes AMQP message properties, preserving the bytes that RabbitMQ sent.
 
-pika's decoding forgets the types of headers: it reads integers of all widths alike.
+pika's decoder loses the types of headers: it reads integers of all widths alike.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ NAMES = (
 ).split()
 FIXED_PROPERTY_BYTES = {"delivery_mode": 1, "priority": 1, "timestamp": 8}
 FIXED_FIELD_BYTES = dict(V=0, t=1, b=1, B=1, s=2, u=2, I=4, i=4, f=4, D=5, l=8, L=8, d=8, T=8)
-#: Of tables and arrays, as in the gateway.
+#: The deepest nesting of tables and arrays that the gateway accepts.
 DEPTH_MAX = 64
 
 #: The name of a header, the letter of its type, and its value without a length.

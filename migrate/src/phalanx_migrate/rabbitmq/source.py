@@ -1,4 +1,4 @@
-"""A queue of RabbitMQ. Each batch has its own consumer, so nothing is prefetched that the journal lacks."""
+"""Reads a RabbitMQ queue. Each batch has its own consumer, so only journaled messages are prefetched."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from typing import Any
 import pika
 
 from ..model import MigrationError
-from ..queues.source import Backlog, Delivery
+from ..queues.source import SAMPLE_BYTES, Backlog, Delivery
 from .broker import Broker
 from .message import QueueTraits, to_delivery
 
-#: A batch ends early after this silence, as when the counted messages have expired.
+#: A batch ends early if nothing arrives for this long, for example because the messages have expired.
 SILENCE_S_MAX = 10
-#: A quorum queue whose leader is slow may be reported as empty, so such an answer is checked.
+#: A quorum queue whose leader is slow may be reported as empty, so a slow response is retried.
 SLOW_COUNT_S = 0.2
 COUNT_ATTEMPTS_MAX = 5
 
@@ -48,7 +48,7 @@ class RabbitQueue:
             return []
         self._channel = self._channel or self._broker.channel(self._traits.vhost).connection.channel()
         try:
-            # An auto-delete queue would go with its last consumer, and take its messages along.
+            # Cancelling the last consumer would delete an auto-delete queue with its messages.
             received = self._get(count) if self._traits.is_auto_delete else self._consume(count)
         except pika.exceptions.ChannelClosedByBroker as error:
             if error.reply_code == 403:
@@ -57,8 +57,28 @@ class RabbitQueue:
         self._held.update(method.delivery_tag for method, _, _ in received)
         return [to_delivery(self._traits, method, raw.encoded, body) for method, raw, body in received]
 
+    def sample(self, count_max: int) -> list[Delivery]:
+        # With basic.get, no consumer is registered: an auto-delete queue survives, and a single active
+        # consumer keeps its place.
+        self._channel = self._broker.channel(self._traits.vhost).connection.channel()
+        deliveries: list[Delivery] = []
+        size = 0
+        try:
+            while len(deliveries) < count_max and size < SAMPLE_BYTES:
+                method, raw, body = self._channel.basic_get(self._traits.name)
+                if method is None:
+                    break
+                deliveries.append(to_delivery(self._traits, method, raw.encoded, body))
+                size += len(body)
+            if deliveries:
+                # Closing the channel would requeue them too, but a quorum queue would shuffle them.
+                self._channel.basic_nack(int(deliveries[-1].receipt), multiple=True, requeue=True)
+        finally:
+            self.release()
+        return deliveries
+
     def remove(self, receipts: Sequence[str]) -> None:
-        # First, or the acks would make room for more deliveries.
+        # Cancel first, or the acks would make room for more deliveries.
         self._cancel()
         tags = sorted(map(int, receipts))
         self._held.difference_update(tags)

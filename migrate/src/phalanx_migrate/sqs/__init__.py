@@ -1,1 +1,1 @@
-"""From Amazon SQS: queues through the gateway, and messages through the native API."""
+"""Migration from Amazon SQS: queues are created through the gateway, messages sent through the native API."""

@@ -1,4 +1,4 @@
-"""The attributes and tags of queues."""
+"""Reads, compares and applies the attributes and tags of SQS queues."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import json
 from dataclasses import dataclass
 from typing import Any
 
-#: They name other queues, so they are set when all exist.
+#: These attributes refer to other queues, so they are set after all queues exist.
 REDRIVE = ("RedrivePolicy", "RedriveAllowPolicy")
 SETTABLE = (
     *"VisibilityTimeout DelaySeconds MessageRetentionPeriod MaximumMessageSize Policy".split(),

@@ -1,6 +1,6 @@
-"""A message of SQS in the form that the gateway stores (gateways/sqs/src/message).
+"""Converts an SQS message to the form that the gateway stores (gateways/sqs/src/message).
 
-Sent through the gateway, a message of a standard queue could not be repeated safely, and one of a FIFO queue
+Sent through the gateway, a message for a standard queue could not be retried safely, and one for a FIFO queue
 would wait for the queue's delay again.
 """
 
@@ -28,7 +28,7 @@ def to_delivery(received: dict[str, Any], is_fifo: bool) -> Delivery:
         "sqs-types": json.dumps(types, separators=(",", ":")) if types else "",
         "sqs-trace": system.get("AWSTraceHeader"),
         "sqs-tenant": "" if is_fifo else group,
-        # Only shown. Messages that SQS accepted hours apart may share it, and now arrive within seconds.
+        # Not used to deduplicate: messages sent hours apart may share the id, and arrive here together.
         "sqs-deduplication-id": system.get("MessageDeduplicationId"),
     }
     headers.update({name: value.encode() for name, value in private.items() if value})

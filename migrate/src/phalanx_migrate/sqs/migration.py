@@ -1,4 +1,4 @@
-"""Which queues of SQS move, and what the operator must know about them."""
+"""Plans, prepares and verifies a migration from SQS."""
 
 from __future__ import annotations
 
@@ -13,15 +13,20 @@ from botocore.exceptions import ClientError
 from ..arguments import require_matches, select
 from ..journal import Journal
 from ..model import Job, MigrationError, Report
-from ..queues import outbox, target
+from ..queues import outbox, rehearsal, target
 from ..queues.comparison import compare
 from ..queues.mover import QueueMover
+from ..queues.rehearsal import QueueRehearsal
 from . import definitions
 from .definitions import Definition
 from .source import SqsQueue
 
-#: With fewer receives allowed, the plan warns of what a kill does.
+#: With a lower `maxReceiveCount`, the plan warns that a crash can dead-letter messages.
 RECEIVE_COUNT_MIN = 5
+REHEARSAL_EFFECT = (
+    "this rehearsal creates the queues in Phalanx and copies a sample of each. The sampled messages stay in "
+    "SQS, but are hidden while they are read, and their receive count rises by one"
+)
 
 
 class SqsMigration:
@@ -39,7 +44,7 @@ class SqsMigration:
         source = [self._source.meta.endpoint_url.rstrip("/"), session.region_name]
         identity = ["sqs", *source, self._client.admin.status().cluster_id.hex(), self._client.namespace]
         self._journal = Journal(options.state, identity, outbox.SCHEMA, options.dry_run)
-        self._movers: dict[str, QueueMover] = {}
+        self._movers: dict[str, QueueMover | QueueRehearsal] = {}
         self._applied: dict[str, Definition] = {}
         self._refusals: dict[str, str] = {}
 
@@ -57,12 +62,17 @@ class SqsMigration:
             report.add("queues", queue=name, messages=backlog.ready, hidden=backlog.hidden, action=action)
             dead_letters = queue.redrive.get("deadLetterTargetArn", "").rpartition(":")[2]
             if dead_letters and dead_letters not in queues and dead_letters not in existing:
-                report.problems.append(
-                    f"{name}: its dead-letter queue {dead_letters} is not among the queues"
-                )
+                report.problems.append(f"{name}: its dead-letter queue {dead_letters} is not selected")
             report.notes += [f"{name}: {text}" for text in _warnings(queue)]
+            info = target.find_queue(self._client, name) if name in existing else None
+            if self._options.rehearse:
+                problems = rehearsal.plan_queue(self._journal, self._client, info, self._skip_reason(queue))
+                report.problems += [f"{name}: {problem}" for problem in problems]
+            else:
+                rehearsal.require_no_copies(self._journal, self._client, info)
         report.notes.append("each message gets a new MessageId, SentTimestamp, SenderId and retention period")
-        report.notes.append(f"messages are removed from SQS; the journal is in {self._journal.directory}")
+        effect = REHEARSAL_EFFECT if self._options.rehearse else "messages are removed from SQS"
+        report.notes.append(f"{effect}; the journal is in {self._journal.directory}")
         return report
 
     def prepare(self) -> Sequence[Job]:
@@ -91,11 +101,16 @@ class SqsMigration:
         urls = definitions.list_urls(self._gateway)
         for name, queue in self._survey().items():
             if name not in self._movers:
-                report.problems.append(f"{name}: not moved: {self._refusals.get(name, 'it is new')}")
+                report.problems.append(
+                    f"{name}: not moved: {self._refusals.get(name, 'it was just created')}"
+                )
             elif name in urls and (changes := queue.differences(definitions.read(self._gateway, urls[name]))):
-                report.problems.append(f"{name}: Phalanx has another {', '.join(changes)}")
+                report.problems.append(f"{name}: these differ in Phalanx: {', '.join(changes)}")
         for mover in self._movers.values():
-            compare(mover, report)
+            if isinstance(mover, QueueRehearsal):
+                mover.describe(report)
+            else:
+                compare(mover, report)
         return report
 
     def _survey(self) -> dict[str, Definition]:
@@ -107,25 +122,36 @@ class SqsMigration:
     def _check_endpoints(self) -> None:
         with target.probe(self._client) as name:
             if self._source.list_queues(QueueNamePrefix=name).get("QueueUrls"):
-                raise MigrationError("the source is this cluster of Phalanx itself: is AWS_ENDPOINT_URL set?")
+                raise MigrationError("the source is Phalanx itself: is AWS_ENDPOINT_URL set?")
             if not self._gateway.list_queues(QueueNamePrefix=name).get("QueueUrls"):
                 place = f"the namespace {self._client.namespace} of this cluster"
-                raise MigrationError(f"--to does not lead to {place}: check --context and --namespace")
+                raise MigrationError(f"--to does not serve {place}: check --context and --namespace")
 
     def _queue(self, queue: Definition) -> SqsQueue:
         return SqsQueue(self._source, queue.url, self._options.visibility_timeout)
 
-    def _mover(self, name: str) -> QueueMover:
+    def _skip_reason(self, queue: Definition) -> str:
+        """Why a rehearsal must not read the queue; empty if it may."""
+        if queue.redrive and not self._options.risk_redelivery:
+            return "a further receive could move a message to its dead-letter queue (see --risk-redelivery)"
+        return ""
+
+    def _mover(self, name: str) -> QueueMover | QueueRehearsal:
         source = self._queue(self._applied[name])
+        if self._options.rehearse:
+            reason = self._skip_reason(self._applied[name])
+            return QueueRehearsal(
+                name, source, self._client, name, self._journal, self._options.sample, reason
+            )
         return QueueMover(name, source, self._client, name, self._journal, source.backlog().ready)
 
 
 def _warnings(queue: Definition) -> list[str]:
     warnings = []
     if "Policy" in queue.attributes:
-        warnings.append("its Policy is kept, but only the access rules of Phalanx allow and deny")
+        warnings.append("its Policy is stored but not enforced: Phalanx applies only its own access rules")
     if "KmsMasterKeyId" in queue.attributes or queue.attributes.get("SqsManagedSseEnabled") == "true":
-        warnings.append("Phalanx does not encrypt what it stores")
+        warnings.append("Phalanx does not encrypt messages at rest")
     if int(queue.redrive.get("maxReceiveCount", RECEIVE_COUNT_MIN)) < RECEIVE_COUNT_MIN:
-        warnings.append("a kill counts as a receive, and can send a batch to its dead-letter queue")
+        warnings.append("a crash counts as a receive, and can move a batch to the dead-letter queue")
     return warnings

@@ -1,4 +1,4 @@
-"""Groups of every type, their offsets, and settings."""
+"""Admin requests for groups of every type, their offsets, and the settings of groups and topics."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class Commit(NamedTuple):
     #: Negative if a share group has the partition, but the broker has stored no start offset yet.
     offset: int
     metadata: str = ""
-    #: Offsets that a share group has yet to finish (KIP-1226). Negative if the broker does not tell.
+    #: Offsets that a share group has yet to finish (KIP-1226). Negative if the broker does not report it.
     lag: int = -1
     #: Set only for share groups.
     topic_id: bytes = b""
@@ -94,7 +94,7 @@ def configured_groups(client: Client) -> list[str]:
 
 
 def group_settings(client: Client, group: str) -> dict[str, str]:
-    """Only those that were set for this group."""
+    """The settings that were set explicitly for this group."""
     try:
         entries = _settings(client, GROUP, group)
     except KafkaException as error:
@@ -112,7 +112,7 @@ def configure_group(client: Client, group: str, settings: dict[str, str], valida
 
 
 def topic_settings(client: Client, topic: str, with_defaults: Collection[str]) -> dict[str, str]:
-    """Those that were set for the topic or its brokers, and those in `with_defaults`."""
+    """The settings that were set for the topic or its brokers, and those named in `with_defaults`."""
     return {
         one["name"]: one["value"]
         for one in _settings(client, TOPIC, topic)

@@ -25,13 +25,13 @@ class Client:
     def __init__(self, brokers: list[Address], config: dict[str, str]) -> None:
         """`config` has librdkafka's properties. Connections are opened when they are needed."""
         self._config = config
-        #: The first is asked what any broker can answer. One that fails goes to the end.
+        #: Requests for any broker go to the first. A broker that fails moves to the end.
         self._brokers = brokers
         self._connections: dict[Address, Connection] = {}
         self._leaders: dict[Partition, Address] = {}
 
     def require(self, api: Api) -> None:
-        """Fails unless this client can log in, and the brokers serve the request."""
+        """Fails unless this client can authenticate, and the brokers serve the request."""
 
         def attempt() -> None:
             with self._connection(self._brokers[0]) as connection:

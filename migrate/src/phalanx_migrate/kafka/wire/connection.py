@@ -34,11 +34,11 @@ class Connection:
         first, last = self._versions.get(api.key, (0, -1))
         version = min(last, api.versions[1])
         if version < max(first, api.versions[0]):
-            raise failure(UNSUPPORTED, f"the broker does not serve version {api.versions[0]} of {api.name}")
+            raise failure(UNSUPPORTED, f"the broker does not support version {api.versions[0]} of {api.name}")
         return version
 
     def call(self, api: Api, **fields: Any) -> Any:
-        """Does not look at the errors in the response."""
+        """Sends a request, and returns the response without checking its error codes."""
         version = self.version(api)
         is_flexible = api.flexible_since is not None and version >= api.flexible_since
         self._correlation_id = (self._correlation_id + 1) % 2**31
@@ -51,7 +51,7 @@ class Connection:
             raise ValueError(f"a response has {length:,} bytes")
         decoder = Decoder(self._receive(length), version, is_flexible)
         if decoder.read({"correlation_id": INT32})["correlation_id"] != self._correlation_id:
-            raise ValueError("a response belongs to another request")
+            raise ValueError("a response has the wrong correlation id")
         return decoder.read(api.response)
 
     def close(self) -> None:

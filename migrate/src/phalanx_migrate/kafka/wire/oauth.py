@@ -1,4 +1,4 @@
-"""Tokens for OAUTHBEARER, from the properties `sasl.oauthbearer.*`."""
+"""Obtains tokens for SASL OAUTHBEARER, as configured by the properties `sasl.oauthbearer.*`."""
 
 from __future__ import annotations
 

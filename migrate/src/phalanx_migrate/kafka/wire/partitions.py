@@ -1,4 +1,4 @@
-"""Reads and appends records."""
+"""Fetches records from partitions, and produces batches to them."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def read(client: Client, partition: Partition, start: int = 0, end: int | None =
     advanced_s = time.monotonic()
     while position < end:
         if time.monotonic() - advanced_s > TIMEOUT_S:
-            raise failure(KafkaError._TIMED_OUT, f"no record came for {TIMEOUT_S} s")
+            raise failure(KafkaError._TIMED_OUT, f"no record arrived for {TIMEOUT_S} s")
         try:
             response = _fetch(client, partition, position)
         except KafkaException as error:

@@ -1,4 +1,4 @@
-"""Logins, as librdkafka's properties describe them."""
+"""SASL authentication, configured by librdkafka's properties."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def authenticate(config: dict[str, str], exchange: Exchange) -> None:
         if rejection := exchange("\x01".join(["n,,", f"auth=Bearer {token}", *extensions, "\x01"]).encode()):
             raise failure(KafkaError._AUTHENTICATION, rejection.decode(errors="replace"))
     else:
-        raise failure(UNSUPPORTED, f"only librdkafka can log in with {name}")
+        raise failure(UNSUPPORTED, f"only librdkafka can authenticate with {name}")
 
 
 def _scram(digest: str, user: str, password: str, exchange: Exchange) -> None:

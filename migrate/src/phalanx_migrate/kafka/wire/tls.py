@@ -1,4 +1,4 @@
-"""TLS, as librdkafka's properties describe it."""
+"""Builds a TLS context from librdkafka's properties."""
 
 from __future__ import annotations
 

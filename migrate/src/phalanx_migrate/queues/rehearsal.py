@@ -1,0 +1,142 @@
+"""`--rehearse`: copies a sample of a queue to Phalanx, and leaves every message at the source.
+
+Neither RabbitMQ nor SQS can browse a queue, so the sample is received and then released. The source counts
+that as a delivery. Therefore a sample is read at most once in a run, and is released before it is sent.
+
+The copies are not in the journal, so a later migration would add the same messages again. The journal only
+records which queues were used, and the migration does not start until those are empty.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+
+import phalanx
+
+from ..journal import Journal
+from ..model import MigrationError, Report, Step
+from ..output import explain
+from . import target
+from .outbox import BATCH_BYTES, TAKE_COUNT_MAX, queue_key, size_of
+from .source import Delivery, SourceQueue
+
+
+class QueueRehearsal:
+    def __init__(
+        self,
+        name: str,
+        source: SourceQueue,
+        client: phalanx.Client,
+        queue: str,
+        journal: Journal,
+        count_max: int,
+        skip_reason: str,
+    ) -> None:
+        """The source is not read if there is a `skip_reason`."""
+        self.name = name
+        self._source = source
+        self._client = client
+        self._queue = queue
+        self.confirmed_count = 0
+        self.left_count: int | None = 0
+        self._sampled_count = 0
+        #: The number of messages that Phalanx cannot accept, by reason.
+        self._rejections: Counter[str] = Counter()
+        info = client.admin.queue_info(queue)
+        self._count_max = min(count_max, target.room(info)[0])
+        obstacle = _obstacle(journal, client, info)
+        self._skip_reason = obstacle or skip_reason
+        if not obstacle:
+            # Also for a queue that is skipped, because it may receive the dead letters of another one.
+            journal.put(_key(client, queue), info.queue.uid)
+
+    def step(self, is_finishing: bool) -> Step:
+        if self._skip_reason:
+            return Step.DONE
+        try:
+            deliveries = self._source.sample(self._count_max)
+            self._sampled_count = len(deliveries)
+            self._copy(deliveries)
+        except phalanx.QueueFull:
+            raise MigrationError("the queue in Phalanx is full: use a smaller --sample") from None
+        except Exception as error:
+            # The runner retries other errors, and each attempt would cost the sample another delivery.
+            raise MigrationError(explain(error)) from None
+        return Step.DONE
+
+    def reset(self) -> None:
+        self._source.release()
+
+    def describe(self, report: Report) -> None:
+        problems = [f"messages that cannot be migrated: {n:,}: {why}" for why, n in self._rejections.items()]
+        if self._skip_reason:
+            problems.append(f"not rehearsed: {self._skip_reason}")
+        report.problems += [f"{self.name}: {problem}" for problem in problems]
+        info = target.find_queue(self._client, self._queue)
+        report.add(
+            "queues",
+            queue=self.name,
+            sampled=self._sampled_count,
+            copied=self.confirmed_count,
+            rejected=self._rejections.total(),
+            in_phalanx=target.depth(info) if info else None,
+        )
+
+    def _copy(self, deliveries: list[Delivery]) -> None:
+        self._rejections.update(one.defect for one in deliveries if one.defect)
+        self._send([one.message for one in deliveries if not one.defect])
+
+    def _send(self, messages: list[phalanx.Message]) -> None:
+        """Halves a batch that is too large, and one that is rejected, to find the invalid message."""
+        if not messages:
+            return
+        fits = len(messages) <= TAKE_COUNT_MAX and sum(map(size_of, messages)) <= BATCH_BYTES
+        if fits or len(messages) == 1:
+            try:
+                self._client.send_batch(self._queue, messages)
+                self.confirmed_count += len(messages)
+                return
+            except phalanx.Invalid as error:
+                if len(messages) == 1:
+                    self._rejections[str(error)] += 1
+                    return
+        middle = len(messages) // 2
+        self._send(messages[:middle])
+        self._send(messages[middle:])
+
+
+def plan_queue(
+    journal: Journal, client: phalanx.Client, info: phalanx.QueueInfo | None, skip_reason: str
+) -> list[str]:
+    """The problems that a rehearsal will have with a queue. `info` is `None` if Phalanx lacks the queue."""
+    reason = _obstacle(journal, client, info) or skip_reason
+    return [f"not rehearsed: {reason}"] if reason else []
+
+
+def _obstacle(journal: Journal, client: phalanx.Client, info: phalanx.QueueInfo | None) -> str:
+    """Why copies in this queue could mix with real messages; empty if they cannot."""
+    if info and journal.get(queue_key(client.namespace, info.queue.name)):
+        return "its migration has already started"
+    if info and target.depth(info):
+        return "the queue in Phalanx is not empty"
+    return ""
+
+
+def require_no_copies(journal: Journal, client: phalanx.Client, info: phalanx.QueueInfo | None) -> None:
+    """Fails if the queue may still hold the copies of a rehearsal."""
+    if info and target.depth(info) and journal.get(_key(client, info.queue.name)) == info.queue.uid:
+        raise MigrationError(
+            f"the queue {info.queue.name} in the namespace {client.namespace} was used for a rehearsal and "
+            "is not empty, so its messages would arrive twice: consume or purge the copies first"
+        )
+
+
+def end_rehearsal(journal: Journal, client: phalanx.Client, info: phalanx.QueueInfo) -> None:
+    """Called before a migration fills the queue: from then on, its messages are not copies."""
+    require_no_copies(journal, client, info)
+    if journal.get(_key(client, info.queue.name)) is not None:
+        journal.put(_key(client, info.queue.name), None)
+
+
+def _key(client: phalanx.Client, queue: str) -> str:
+    return f"rehearsed {queue_key(client.namespace, queue)}"
