@@ -1,9 +1,10 @@
-"""What the packages share: the binary, completions, manual pages and licences."""
+"""What the packages share: the binary, `phalanx migrate`, completions, manual pages and licences."""
 
 import gzip
 from dataclasses import dataclass
 from pathlib import Path
 
+from . import migrate
 from .tools import ROOT, copy, files_below, run, write
 from .version import Version
 
@@ -41,5 +42,6 @@ def collect(binary: Path, version: Version, prefix: Path, gzip_level: int) -> Pa
     for page in files_below(prefix / "share/man"):
         write(page.with_name(f"{page.name}.gz"), gzip.compress(page.read_bytes(), mtime=0))
         page.unlink()
+    migrate.place(prefix)
     run(ROOT / "deploy/package/notices", payload.licences)
     return payload

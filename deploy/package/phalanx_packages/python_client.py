@@ -7,10 +7,14 @@ from pathlib import Path
 from .payload import Payload
 from .tools import ROOT, run, write
 
+CLIENT = "clients/python"
 
-def build(payload: Payload, work: Path, folder: str = "clients/python") -> Path:
-    source = work / "source"
-    shutil.copytree(ROOT / folder, source, ignore=shutil.ignore_patterns(".*", "__pycache__"))
+
+def build(payload: Payload, work: Path, folder: str = CLIENT) -> Path:
+    # The wheel of `migrate` bundles the client, which it finds by a relative path.
+    for name in {folder, CLIENT}:
+        shutil.copytree(ROOT / name, work / name, ignore=shutil.ignore_patterns(".*", "__pycache__"))
+    source = work / folder
     # With the release's number, pip would never replace this build by a later one.
     project = (source / "pyproject.toml").read_text()
     versioned = project.replace(f'\nversion = "{payload.version.number}"', f'\nversion = "{payload.version}"')

@@ -1,4 +1,4 @@
-//! `phalanx migrate`: becomes the separate program that has the clients of other systems (docs/adr/0067).
+//! `phalanx migrate`: executes the separate program that has the other systems' clients (docs/adr/0067).
 
 use std::env;
 use std::ffi::OsString;
@@ -14,8 +14,9 @@ use crate::context::ClusterConnection;
 use crate::terminal::output::{Failure, Outcome};
 
 const PROGRAM: &str = "phalanx-migrate";
-const HOW_TO_INSTALL: &str = "install it with `pip install phalanx_client-*.whl phalanx_migrate-*.whl` from \
-    a release, or with `pip install ./clients/python ./migrate` in a checkout";
+const HOW_TO_INSTALL: &str = "install it with `pipx install ./phalanx_migrate-*.whl` from a release, or \
+    with `pipx install ./migrate` in a checkout. In a virtual environment, `pip install` works too \
+    (docs/start/install.md#the-migration-tool)";
 
 /// Runs `phalanx migrate WORDS`. Returns only if the program cannot be started.
 pub fn run(words: &[OsString]) -> Outcome {
@@ -24,7 +25,7 @@ pub fn run(words: &[OsString]) -> Outcome {
     let before = env::args_os().take(env::args_os().len() - words.len());
     let common = Cli::try_parse_from(before.chain(shared)).unwrap_or_else(|error| error.exit()).common;
 
-    let binary = env::current_exe().map_err(|error| Failure::new(format!("cannot find myself: {error}")))?;
+    let binary = env::current_exe().map_err(|error| Failure::new(format!("cannot find phalanx: {error}")))?;
     let beside = binary.with_file_name(PROGRAM);
     let mut command = Command::new(if beside.is_file() { beside } else { PROGRAM.into() });
     command.args(own).env("PHALANX_BINARY", &binary);
@@ -37,15 +38,16 @@ pub fn run(words: &[OsString]) -> Outcome {
     // Not a child process: signals, and a kill, must reach the program.
     let error = command.exec();
     Err(Failure::new(match error.kind() {
-        ErrorKind::NotFound => format!("{PROGRAM} is neither beside phalanx nor on PATH: {HOW_TO_INSTALL}"),
+        ErrorKind::NotFound => format!("{PROGRAM} is not next to phalanx or on PATH: {HOW_TO_INSTALL}"),
         _ => format!("cannot start {PROGRAM}: {error}"),
     }))
 }
 
-/// The options that all commands share, each of which has a value, and the other words.
+/// Splits the arguments into the global options, each of which takes a value, and all other arguments.
 fn split_shared_options(words: &[OsString]) -> (Vec<OsString>, Vec<OsString>) {
     let cli = Cli::command();
-    let (mut shared, mut own) = (Vec::new(), Vec::new());
+    let mut shared = Vec::new();
+    let mut own = Vec::new();
     let mut words = words.iter();
     while let Some(word) = words.next() {
         let text = word.to_string_lossy();
@@ -64,7 +66,8 @@ fn split_shared_options(words: &[OsString]) -> (Vec<OsString>, Vec<OsString>) {
     (shared, own)
 }
 
-/// The program reads its token file before each call. A child keeps that fresh until the program ends.
+/// Passes the token of `phalanx login` as a file, which the program reads before each request. A child
+/// process refreshes the token until the program exits.
 fn use_saved_login(connection: &mut ClusterConnection, binary: &Path) -> Outcome {
     let Some(folder) = &connection.saved_login else { return Ok(()) };
     if connection.login.names_caller() || folder.fresh_token()?.is_none() {
