@@ -18,6 +18,8 @@ SHORT_MESSAGE_COUNT = 300
 #: moto reads a whole queue for each receive.
 QUEUE_MESSAGES = 500
 ALL = {"AttributeNames": ["All"], "MessageAttributeNames": ["All"], "MaxNumberOfMessages": 10}
+#: SQS allows this attribute name, which is one byte longer than a header name may be in Phalanx.
+REJECTED = {"MessageAttributes": {"x" * 256: {"DataType": "String", "StringValue": "1"}}}
 
 
 def client(url):
@@ -148,8 +150,7 @@ def test_attributes_tags_and_redrive_arrive(source, gateway, migration):
 @pytest.mark.slow
 def test_refused_and_delayed_messages_stay_at_the_source(source, migration):
     url = source.create_queue(QueueName="odd")["QueueUrl"]
-    huge = {"MessageAttributes": {"huge": {"DataType": "String", "StringValue": "x" * 100_000}}}
-    for options in [{}, huge, {"DelaySeconds": 900}, {}]:
+    for options in [{}, REJECTED, {"DelaySeconds": 900}, {}]:
         source.send_message(QueueUrl=url, MessageBody="1", **options)
     report = migration("odd").run("--yes", status=1)
     assert "stays at the source" in report["problems"][0]
@@ -204,8 +205,7 @@ def test_a_rehearsal_reads_a_queue_with_a_redrive_policy_only_on_request(source,
 
 def test_a_rehearsal_finds_the_message_of_a_batch_that_phalanx_rejects(source, migration):
     url = source.create_queue(QueueName="mixed")["QueueUrl"]
-    huge = {"MessageAttributes": {"huge": {"DataType": "String", "StringValue": "x" * 100_000}}}
-    for options in [{}, huge, {}]:
+    for options in [{}, REJECTED, {}]:
         source.send_message(QueueUrl=url, MessageBody="1", **options)
     [row] = migration("mixed", visibility_s=60).run("--yes", "--rehearse", status=1)["queues"]
     assert (row["sampled"], row["copied"], row["rejected"]) == (3, 2, 1)

@@ -20,6 +20,9 @@ from . import target
 from .outbox import BATCH_BYTES, TAKE_COUNT_MAX, queue_key, size_of
 from .source import Delivery, SourceQueue
 
+#: The journal marks a rehearsed queue with its uid, and with this value once its migration has started.
+MIGRATING = "migrating"
+
 
 class QueueRehearsal:
     def __init__(
@@ -115,7 +118,11 @@ def plan_queue(
 
 def _obstacle(journal: Journal, client: phalanx.Client, info: phalanx.QueueInfo | None) -> str:
     """Why copies in this queue could mix with real messages; empty if they cannot."""
-    if info and journal.get(queue_key(client.namespace, info.queue.name)):
+    # A journal of release 0.2 has no marks, and has progress only for queues of which a message has moved.
+    if info and (
+        journal.get(_key(client, info.queue.name)) == MIGRATING
+        or journal.get(queue_key(client.namespace, info.queue.name))
+    ):
         return "its migration has already started"
     if info and target.depth(info):
         return "the queue in Phalanx is not empty"
@@ -134,9 +141,9 @@ def require_no_copies(journal: Journal, client: phalanx.Client, info: phalanx.Qu
 def end_rehearsal(journal: Journal, client: phalanx.Client, info: phalanx.QueueInfo) -> None:
     """Called before a migration fills the queue: from then on, its messages are not copies."""
     require_no_copies(journal, client, info)
-    if journal.get(_key(client, info.queue.name)) is not None:
-        journal.put(_key(client, info.queue.name), None)
+    if journal.get(_key(client, info.queue.name)) != MIGRATING:
+        journal.put(_key(client, info.queue.name), MIGRATING)
 
 
 def _key(client: phalanx.Client, queue: str) -> str:
-    return f"rehearsed {queue_key(client.namespace, queue)}"
+    return f"use of {queue_key(client.namespace, queue)}"
