@@ -27,6 +27,7 @@ mod entity;
 mod errors;
 #[doc(hidden)]
 pub mod fuzzing;
+mod health;
 mod inspect;
 mod jms;
 mod listener;

@@ -13,7 +13,7 @@ use phalanx_gateway_amqp10_kit::port::{self, CONNECTIONS_MAX, Claim, Endpoint};
 
 use crate::address::path_of;
 use crate::connection::Budgets;
-use crate::{State, admin, auth, errors, rest};
+use crate::{State, admin, auth, errors, health, rest};
 
 /// The SDK for Python sends no heartbeat while its program works.
 const IDLE_TIMEOUT_MS: u32 = 240_000;
@@ -80,6 +80,9 @@ async fn respond(
     head: Vec<u8>,
     response_memory: MemoryPool,
 ) -> Response<ResponseBody> {
+    if let Some(set_up) = state.dev_set_up.as_ref().filter(|_| health::is_check(&request)) {
+        return health::response(set_up.is_cancelled());
+    }
     let route = Box::pin(rest::Route::of(&state, &request)).await;
     let (api, response) = match route {
         Ok(Some(route)) => {

@@ -29,6 +29,8 @@ pub(crate) struct State {
     pub(crate) message_ids: MessageIdCache,
     pub(crate) metrics: GatewayMetrics,
     pub(crate) shutdown: CancellationToken,
+    /// Only in `phalanx dev`: cancelled when it has applied its files and run its init commands.
+    pub(crate) dev_set_up: Option<Arc<CancellationToken>>,
     /// For messages on their way to receivers.
     pub(crate) memory: MemoryPool,
     pub(crate) transaction_memory: MemoryPool,
@@ -58,6 +60,7 @@ impl State {
     pub(crate) fn new(settings: Settings, context: &GatewayContext) -> Self {
         let callers = &context.callers;
         let metrics = GatewayMetrics::new(&context.metrics);
+        let dev_listener = context.listeners.first().filter(|_| context.node.is_dev);
         Self {
             settings,
             node: context.node.clone(),
@@ -75,6 +78,7 @@ impl State {
             rule_locks: crate::rules::RuleLocks::default(),
             message_ids: MessageIdCache::new(&callers.own(), context.cluster_id.to_u128() as u64),
             shutdown: context.shutdown.clone(),
+            dev_set_up: dev_listener.map(|(_, listener)| listener.shared.get()),
             memory: context.node.memory.pool("delivery", Some(&metrics.delivery_bytes)),
             transaction_memory: context.node.memory.pool("transactions", None),
             metrics,

@@ -8,6 +8,7 @@ use phalanx_gateway::config::{
 };
 use phalanx_gateway::push::AllowedHosts;
 use serde::{Deserialize, Serialize};
+use tokio_util::sync::CancellationToken;
 
 /// The account of the namespace `default`.
 pub const DEFAULT_ACCOUNT: &str = "000000000000";
@@ -39,6 +40,9 @@ pub struct Settings {
     /// In `phalanx dev`, programs keep the region and the account that they have in AWS.
     #[serde(skip)]
     pub is_dev: bool,
+    /// Cancelled when `phalanx dev` has applied its files and run its init commands.
+    #[serde(skip)]
+    pub dev_set_up: CancellationToken,
     /// Whether clients connect with TLS.
     #[serde(skip)]
     pub is_tls: bool,
@@ -61,6 +65,7 @@ impl Default for Settings {
             http_hosts: String::new(),
             allowed_hosts: AllowedHosts::default(),
             is_dev: false,
+            dev_set_up: CancellationToken::new(),
             is_tls: false,
             id_salt: 0,
             memory: MemoryShare::default(),

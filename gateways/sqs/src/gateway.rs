@@ -17,6 +17,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::actions::peek;
 use crate::auth::sender::{self, SenderKeyCache};
 use crate::auth::{self, Identity};
 use crate::call::{Answer, Call};
@@ -26,10 +27,10 @@ use crate::metrics::SqsMetrics;
 use crate::queue::cache::QueueCache;
 use crate::region::LocationCache;
 use crate::wire::errors::{ACCESS_DENIED, ApiError, QUEUE_DOES_NOT_EXIST, UNKNOWN_OPERATION};
-use crate::wire::request::{Protocol, read_request};
+use crate::wire::request::{Protocol, read_request, read_with_default};
 use crate::wire::xml::Dialect;
 use crate::wire::{Input, json, without_empty, xml};
-use crate::{actions, limits, move_runner, sns};
+use crate::{actions, limits, localstack, move_runner, other_services, sns};
 
 /// The same in all attempts of an SDK's call.
 const INVOCATION_ID: &str = "amz-sdk-invocation-id";
@@ -131,7 +132,15 @@ impl SqsGateway {
         {
             return self.certificate(file).await;
         }
-        let (protocol, read) = read_request(&head, &body);
+        let settings = &self.0.settings;
+        if settings.is_dev
+            && let Some(response) = localstack::health(&head, settings.dev_set_up.is_cancelled())
+        {
+            return response;
+        }
+        let is_peek = self.is_peek(&head);
+        let (protocol, read) =
+            if is_peek { read_with_default(&head, &body, peek::ACTION) } else { read_request(&head, &body) };
         let (action, result) = match read {
             Ok((action, input)) => {
                 let result = self.run(protocol, &action, input, &head, &body).await;
@@ -143,7 +152,16 @@ impl SqsGateway {
             tracing::debug!(action, %error, "a call failed");
         }
         self.0.metrics.count_call(&action, result.as_ref().err(), started_at.elapsed());
-        respond(protocol, &action, result, &request_id)
+        match result {
+            Ok(answer) if is_peek && peek::wants_json(&head, protocol) => peek::json_response(answer.value),
+            Ok(answer) => respond(protocol, &action, Ok(answer), &request_id),
+            Err(error) => other_services::explain(&head, protocol, &error)
+                .unwrap_or_else(|| respond(protocol, &action, Err(error), &request_id)),
+        }
+    }
+
+    fn is_peek(&self, head: &Parts) -> bool {
+        self.0.settings.is_dev && head.uri.path().starts_with(peek::PATH)
     }
 
     /// Anybody may have the certificate that verifies notifications.
@@ -205,6 +223,7 @@ impl SqsGateway {
         };
         auth::account::warn_if_ambiguous(&call, action);
         match protocol {
+            _ if self.is_peek(head) => Box::pin(peek::peek(&call, action, input)).await,
             Protocol::Json | Protocol::Query(Dialect::Sqs) => actions::run(&call, action, input).await,
             Protocol::Query(Dialect::Sns) => {
                 sns::run(&call, action, input).await.map_err(|error| sns::errors::translate(action, error))

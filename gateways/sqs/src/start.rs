@@ -12,6 +12,7 @@ use phalanx_gateway::objects::{Kind, Owner, Stored};
 use phalanx_gateway::push::AllowedHosts;
 use phalanx_gateway::upgrade::{LevelStep, UpgradePreview};
 use phalanx_gateway::{Environment, Gateway, GatewayContext, ListenerSpec, Transport};
+use tokio_util::sync::CancellationToken;
 
 use crate::config::HTTP_HOSTS_KEY;
 use crate::objects::{self, SqsCatalog};
@@ -65,6 +66,7 @@ impl Gateway for SqsGateway {
         settings.is_tls = listener.is_tls;
         settings.memory = context.node.memory.clone();
         settings.is_dev = context.node.is_dev;
+        settings.dev_set_up = CancellationToken::clone(&listener.shared.get());
         // The default of `dev` would let other machines call what listens only on this one's loopback.
         let mut node = context.node;
         node.is_dev &= listener.address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());

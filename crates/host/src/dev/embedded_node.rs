@@ -24,7 +24,7 @@ use crate::{Config, Error, logging};
 const STOP_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// A node whose clients wait until [`Self::admit_clients`], so that a health check which passes means that
-/// the set-up is complete.
+/// the files are applied.
 pub struct EmbeddedNode {
     node: RunningNode,
     clients_admitted: CancellationToken,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _, stream};
@@ -106,6 +107,14 @@ impl DevGateways {
                 admitted.clone().cancelled_owned().map(|()| clients).flatten_stream().boxed();
         }
         admitted
+    }
+
+    /// The tokens to cancel when the set-up is complete. A gateway with a health path finds its token in the
+    /// [`PortState`](phalanx_gateway::PortState) of its listener, and reports status 503 until then.
+    #[must_use]
+    pub fn set_up_signals(&self) -> Vec<Arc<CancellationToken>> {
+        let listeners = self.opened.iter().flat_map(|gateway| &gateway.listeners);
+        listeners.map(|open| open.listener.shared.get()).collect()
     }
 
     pub(super) async fn start(

@@ -5,6 +5,7 @@ mod batch;
 mod identity;
 mod listing;
 mod move_tasks;
+pub(crate) mod peek;
 mod permissions;
 mod queues;
 mod receive;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use phalanx_client::limits::QUEUE_IN_FLIGHT_MAX;
-use phalanx_client::{Id, ReceiveOptions, ReceivedMessage, SettleItem};
+use phalanx_client::{Id, Message, ReceiveOptions, ReceivedMessage, SettleItem};
 use phalanx_gateway::Reservation;
 use phalanx_gateway::message_ids::Origin;
 use phalanx_gateway::metrics::GaugeGuard;
@@ -243,16 +243,7 @@ async fn show(
     };
     let address = &receive.address;
     let message = &received.message;
-    let envelope = sns::notification::in_envelope(call, address, message, origin, &id).await?;
-    let (text, all_attributes) = match envelope {
-        Some(envelope) => (envelope, Attributes::new()),
-        None => {
-            let mut all_attributes = attributes::from_headers(message);
-            let text = body::show(&message.body, &mut all_attributes);
-            attributes::add_properties(message, &mut all_attributes);
-            (text, all_attributes)
-        }
-    };
+    let (text, all_attributes) = text_and_attributes(call, address, message, origin.sent_ms, &id).await?;
     let attributes = attributes::make_valid(attributes::select(all_attributes, &wanted.attributes));
     let context = system_attributes::MessageContext {
         is_fifo: name::is_fifo(&address.name),
@@ -276,6 +267,23 @@ async fn show(
         "MD5OfMessageAttributes": md5::of_attributes(&attributes),
         "MessageAttributes": shown,
     }))
+}
+
+/// The body and the message attributes that a receiver sees. A notification of SNS may be in its envelope.
+pub(super) async fn text_and_attributes(
+    call: &Call,
+    address: &QueueAddress,
+    message: &Message,
+    sent_ms: u64,
+    id: &str,
+) -> Result<(String, Attributes), ApiError> {
+    if let Some(envelope) = sns::notification::in_envelope(call, address, message, sent_ms, id).await? {
+        return Ok((envelope, Attributes::new()));
+    }
+    let mut all_attributes = attributes::from_headers(message);
+    let text = body::show(&message.body, &mut all_attributes);
+    attributes::add_properties(message, &mut all_attributes);
+    Ok((text, all_attributes))
 }
 
 #[cfg(test)]

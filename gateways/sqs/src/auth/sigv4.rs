@@ -42,6 +42,10 @@ impl Signature {
         &self.scope[1]
     }
 
+    pub(crate) fn service(&self) -> &str {
+        &self.scope[2]
+    }
+
     /// The signature of a request; `None` if it has none.
     ///
     /// # Errors

@@ -7,7 +7,6 @@ use std::borrow::Cow;
 
 use chrono::DateTime;
 use phalanx_client::Message;
-use phalanx_gateway::message_ids::Origin;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -58,7 +57,7 @@ pub(crate) async fn in_envelope(
     call: &Call,
     address: &QueueAddress,
     message: &Message,
-    origin: Origin,
+    sent_ms: u64,
     message_id: &str,
 ) -> Result<Option<String>, ApiError> {
     let Some(topic) = headers::text(message, headers::TOPIC) else { return Ok(None) };
@@ -68,7 +67,7 @@ pub(crate) async fn in_envelope(
             // In a dead-letter queue a message looks as in the queue that it comes from.
             let queue = headers::text(message, headers::DEAD_LETTER_QUEUE).unwrap_or(&address.name);
             let form = call.state.sns.binding_forms.find(call, address, topic, queue).await?;
-            Form { published_ms: origin.sent_ms, ..form }
+            Form { published_ms: sent_ms, ..form }
         }
     };
     if form.is_raw {

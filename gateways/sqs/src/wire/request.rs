@@ -22,6 +22,15 @@ pub(crate) enum Protocol {
 
 /// Protocol, action and parameters of a request.
 pub(crate) fn read_request(head: &Parts, body: &[u8]) -> (Protocol, Result<(String, Input), ApiError>) {
+    read_with_default(head, body, "")
+}
+
+/// Like [`read_request`], with the action of a Query request that names none. Empty: that is an error.
+pub(crate) fn read_with_default(
+    head: &Parts,
+    body: &[u8],
+    default_action: &str,
+) -> (Protocol, Result<(String, Input), ApiError>) {
     // Amazon::SQS::Simple for Perl sends a form, with a target of its own.
     let is_of_form = |target: &&HeaderValue| target.as_bytes().starts_with(b"AmazonSQSv");
     if let Some(target) = head.headers.get(TARGET).filter(|target| !is_of_form(target)) {
@@ -49,6 +58,7 @@ pub(crate) fn read_request(head: &Parts, body: &[u8]) -> (Protocol, Result<(Stri
             Ok((action, input))
         }
         Ok(Some(action)) => Err(unknown_action(&action)),
+        Ok(None) if !default_action.is_empty() => Ok((default_action.to_owned(), input)),
         Ok(None) => Err(UNKNOWN_OPERATION.with("The request names no action.")),
         Err(error) => Err(SERIALIZATION.with(error.message)),
     };
