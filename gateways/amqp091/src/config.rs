@@ -29,6 +29,9 @@ pub struct Settings {
     /// Makes the ids of messages differ between clusters.
     #[serde(skip)]
     pub id_salt: u64,
+    /// Whether this is `phalanx dev`, which checks no password and so accepts weak ones.
+    #[serde(skip)]
+    pub is_dev: bool,
     /// Where the gateway takes its pools.
     #[serde(skip)]
     pub memory: MemoryShare,
@@ -71,6 +74,7 @@ impl Default for Settings {
             version: "3.13.7".to_owned(),
             cluster_name: "phalanx".to_owned(),
             id_salt: 0,
+            is_dev: false,
             memory: MemoryShare::default(),
             node_id: 1,
             console: None,

@@ -42,5 +42,5 @@ mod users;
 pub use config::Settings;
 pub use error::{ReplyCode, ReplyError};
 pub use gateway::AmqpGateway;
-pub use management::{ImportProblem, ImportReport, import_definitions};
+pub use management::{ImportProblem, ImportReport, import_definitions, import_dev_definitions};
 pub use users::permission_allows;

@@ -66,6 +66,7 @@ impl Gateway for AmqpGateway {
         let management = context.take_listener(MANAGEMENT.key);
         settings.id_salt = context.cluster_id.to_u128() as u64;
         settings.node_id = context.node.id;
+        settings.is_dev = context.node.is_dev;
         settings.memory = context.node.memory;
         settings.console = context.node.console;
         settings.node_name = node_name(context.node.id);

@@ -8,63 +8,77 @@ use clap::{Args, ValueEnum};
 /// Digits of an AWS account.
 const ACCOUNT_DIGITS: usize = 12;
 
+const CLUSTER: &str = "Cluster";
+const NETWORK: &str = "Network";
+const GATEWAYS: &str = "Gateways";
+const SET_UP: &str = "Set-up before the cluster is ready";
+const TEST_RUNNERS: &str = "For scripts and test runners";
+
 /// Arguments of `dev`.
 #[derive(Debug, Args)]
 pub struct DevArgs {
-    /// 1 for tests, or 3 to try failures [default: 3, or as many as --data has].
-    #[arg(long, value_parser = parse_nodes)]
+    /// Number of nodes: 1 for tests, or 3 to try out failures [default: 3, or the number that --data was
+    /// created with].
+    #[arg(long, help_heading = CLUSTER, value_parser = parse_nodes)]
     pub nodes: Option<usize>,
-    /// Keep the data in this directory, for the next start. Default: a temporary directory, removed at the
-    /// end.
-    #[arg(long, value_name = "DIR")]
+    /// Keep the data in this directory for the next start [default: a temporary directory, removed on exit].
+    #[arg(long, help_heading = CLUSTER, value_name = "DIR")]
     pub data: Option<PathBuf>,
-    /// Client port of the first node. The other nodes use the ports after it. 0: free ports for nodes,
-    /// gateways and console [default: 7420, or free ports if that is taken].
-    #[arg(long, value_parser = clap::value_parser!(u16).range(0..=65_000))]
+    /// Client port of the first node; the other nodes use the ports after it. With 0, the nodes, gateways and
+    /// console all take free ports [default: 7420, or free ports if that is taken].
+    #[arg(long, help_heading = NETWORK, value_parser = clap::value_parser!(u16).range(0..=65_000))]
     pub port: Option<u16>,
-    /// Interface on which clients are served: 0.0.0.0 in a container. There is no login and no TLS.
-    #[arg(long, alias = "ip", value_name = "IP", default_value = "127.0.0.1", value_parser = parse_ip)]
+    /// IP address to listen on, such as 0.0.0.0 in a container. There is no authentication and no TLS.
+    #[arg(long, help_heading = NETWORK, alias = "ip", value_name = "IP")]
+    #[arg(default_value = "127.0.0.1", value_parser = parse_ip)]
     pub listen: IpAddr,
-    /// Host that clients are told to connect to, such as the name of a container [default: that of --listen,
-    /// or loopback for 0.0.0.0].
-    #[arg(long, value_name = "HOST", value_parser = parse_host)]
+    /// Host that clients are told to connect to, such as the name of the container [default: the address of
+    /// --listen, or loopback if that is 0.0.0.0].
+    #[arg(long, help_heading = NETWORK, value_name = "HOST", value_parser = parse_host)]
     pub advertise: Option<String>,
-    /// Gateways to serve, comma-separated: all, none, or names such as sqs, amqp or kafka=19092. It is an
-    /// error if the port of a named one is taken.
-    #[arg(long, alias = "gateway", value_name = "NAME[=PORT]", value_delimiter = ',', default_value = "all")]
+    /// Gateways to serve, comma-separated: all, none, or names such as sqs, amqp or kafka=19092. The start
+    /// fails if the port of a named gateway is taken.
+    #[arg(long, help_heading = GATEWAYS, alias = "gateway", value_name = "NAME[=PORT]")]
+    #[arg(value_delimiter = ',', default_value = "all")]
     pub gateways: Vec<String>,
-    /// Create all that this file declares first, as `phalanx apply` does. May be repeated.
-    #[arg(long, value_name = "FILE")]
-    pub apply: Vec<PathBuf>,
-    /// Import this file first, as `phalanx import rabbitmq` does.
-    #[arg(long, value_name = "FILE")]
-    pub rabbitmq_definitions: Option<PathBuf>,
-    /// Create the entities of this Config.json of the Azure Service Bus emulator first.
-    #[arg(long, value_name = "FILE")]
-    pub servicebus_config: Option<PathBuf>,
-    /// Import this file first, as `phalanx import ibm-mq` does.
-    #[arg(long, value_name = "FILE")]
-    pub mqsc: Option<PathBuf>,
-    /// Start with the objects and settings of another system's developer image. Only on loopback.
-    #[arg(long, value_name = "NAME")]
-    pub preset: Option<Preset>,
-    /// AWS region in the printed variables. Each client gets ARNs of the region that it uses [default:
-    /// AWS_REGION, AWS_DEFAULT_REGION, or us-east-1].
-    #[arg(long)]
+    /// Set a gateway's configuration key, such as gateway.kafka.partitions=3. May be repeated.
+    #[arg(long, help_heading = GATEWAYS, value_name = "KEY=VALUE", value_parser = parse_setting)]
+    pub set: Vec<(String, String)>,
+    /// AWS region in the printed variables. ARNs have the region that each client uses [default: AWS_REGION,
+    /// AWS_DEFAULT_REGION, or us-east-1].
+    #[arg(long, help_heading = GATEWAYS)]
     pub region: Option<String>,
     /// AWS account in the URLs and ARNs of new queues and topics [default: the client's access key if that is
     /// 12 digits, or 000000000000].
-    #[arg(long, value_parser = parse_account)]
+    #[arg(long, help_heading = GATEWAYS, value_parser = parse_account)]
     pub account: Option<String>,
-    /// Set a key of a gateway, such as gateway.kafka.partitions=3. May be repeated.
-    #[arg(long, value_name = "KEY=VALUE", value_parser = parse_setting)]
-    pub set: Vec<(String, String)>,
-    /// When ready, print `export` lines for clients and close standard output. `--output json` does the same
-    /// with one line of JSON.
-    #[arg(long)]
+    /// Create the queues, topics and other objects that this file declares, as `phalanx apply` does. May be
+    /// repeated.
+    #[arg(long, help_heading = SET_UP, value_name = "FILE")]
+    pub apply: Vec<PathBuf>,
+    /// Import RabbitMQ's definitions.json, as `phalanx import rabbitmq` does.
+    #[arg(long, help_heading = SET_UP, value_name = "FILE")]
+    pub rabbitmq_definitions: Option<PathBuf>,
+    /// Create the entities in a Config.json of the Azure Service Bus emulator.
+    #[arg(long, help_heading = SET_UP, value_name = "FILE")]
+    pub servicebus_config: Option<PathBuf>,
+    /// Import an MQSC script of IBM MQ, as `phalanx import ibm-mq` does.
+    #[arg(long, help_heading = SET_UP, value_name = "FILE")]
+    pub mqsc: Option<PathBuf>,
+    /// Start with the objects and settings of another system's developer image. --listen must be a loopback
+    /// address.
+    #[arg(long, help_heading = SET_UP, value_name = "NAME")]
+    pub preset: Option<Preset>,
+    /// Run this shell command after the files are applied, with the variables of --env set. The start fails
+    /// if the command fails. May be repeated.
+    #[arg(long, help_heading = SET_UP, value_name = "COMMAND")]
+    pub init: Vec<String>,
+    /// When the cluster is ready, print `export` lines with its addresses, and close standard output.
+    /// `--output json` does the same with one line of JSON.
+    #[arg(long, help_heading = TEST_RUNNERS)]
     pub env: bool,
     /// Stop when standard input closes, so that the cluster does not outlive the program that started it.
-    #[arg(long)]
+    #[arg(long, help_heading = TEST_RUNNERS)]
     pub until_stdin_closes: bool,
 }
 

@@ -136,7 +136,7 @@ impl<'a> Call<'a> {
     }
 
     pub(super) fn users(&self) -> Users {
-        Users::new(self.admin(), self.gateway.topology())
+        Users::new(self.admin(), self.gateway.topology()).in_dev(self.gateway.settings().is_dev)
     }
 
     /// Whether the caller may observe, or manage, the whole cluster.

@@ -43,7 +43,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::AmqpGateway;
 use call::Call;
-pub use definitions::{ImportProblem, ImportReport, import_definitions};
+pub use definitions::{ImportProblem, ImportReport, import_definitions, import_dev_definitions};
 use rates::Rates;
 use reply::{ApiError, Reply, Result};
 

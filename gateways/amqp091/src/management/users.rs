@@ -29,6 +29,8 @@ pub(super) struct User {
 pub(super) struct Users {
     pub(super) admin: Admin,
     pub(super) records: UserRecords,
+    /// `phalanx dev` checks no password, so it accepts short ones, and the hash of `guest`.
+    is_dev: bool,
 }
 
 pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
@@ -79,7 +81,11 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
 
 impl Users {
     pub(super) fn new(admin: Admin, topology: &Topology) -> Self {
-        Self { admin, records: topology.user_records() }
+        Self { admin, records: topology.user_records(), is_dev: false }
+    }
+
+    pub(super) fn in_dev(self, is_dev: bool) -> Self {
+        Self { is_dev, ..self }
     }
 
     pub(super) async fn list(&self) -> Result<UserList> {
@@ -114,8 +120,15 @@ impl Users {
             (Access { name: format!("{PREFIX}{name}"), ..Access::default() }, UserRecord::default())
         };
         let plain = password(fields)?;
-        // An ordinary password would free an imported user from RabbitMQ's checks.
-        let hash = plain.filter(|_| before.password.is_some()).map(new_hash).transpose()?.or(hash);
+        let hash = match plain {
+            // The cluster would reject it, but accepts the password that is derived from its hash.
+            Some(short) if self.is_dev && short.len() < *PASSWORD_BYTES.start() => {
+                Some(PasswordHash::of(short, rand::random()))
+            }
+            // An ordinary password would free an imported user from RabbitMQ's checks.
+            Some(plain) if before.password.is_some() => Some(new_hash(plain)?),
+            _ => hash,
+        };
         let (derivation, derived) =
             hash.map(|hash| hash.take_over(before.password.as_ref(), rand::random())).unzip();
         let record =
@@ -141,7 +154,7 @@ impl Users {
         let (Some(hash), None) = (hash, password(fields)?) else { return Ok(None) };
         let refusal = |why: &str| ApiError::bad_request(hash_refusal(name, why));
         // Most exports have this administrator, with the password that everybody knows.
-        if name == "guest" {
+        if name == "guest" && !self.is_dev {
             return Err(refusal("RabbitMQ lets 'guest' in only on loopback, and Phalanx has no such limit"));
         }
         if !self.records.are_kept().await? {

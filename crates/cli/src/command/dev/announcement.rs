@@ -55,6 +55,11 @@ impl Announcement {
         self.servers.first().cloned().unwrap_or_default()
     }
 
+    /// The variables with which clients find the cluster.
+    pub fn environment(&self) -> &BTreeMap<&'static str, String> {
+        &self.environment
+    }
+
     /// Adds what is known afterwards.
     pub fn complete(&mut self, console_address: &str, nodes: &[Node]) {
         self.console = format!("http://{console_address}/");

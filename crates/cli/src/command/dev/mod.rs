@@ -1,6 +1,7 @@
 //! `phalanx dev`: a cluster with all gateways on this machine, for people and for test suites.
 
 mod announcement;
+mod init;
 mod layout;
 mod nodes;
 mod setup;
@@ -49,6 +50,7 @@ pub async fn run(args: DevArgs, common: &CommonArgs) -> Outcome {
     let binder = Binder::of_process()?;
     let mut gateways = DevGateways::open(&binder, gateway_options(&args, selection, &layout)).await?;
     let clients_admitted = gateways.hold_clients();
+    let set_up_signals = gateways.set_up_signals();
     let mut announcement = Announcement::new(&data, &layout, &gateways);
     let mut nodes = Nodes::start(layout).await?;
     let services = Services::default();
@@ -57,8 +59,15 @@ pub async fn run(args: DevArgs, common: &CommonArgs) -> Outcome {
         setup.apply_before_gateways(&connection.client).await?;
         let console = connection.serve(&services, &binder, gateways, announcement.first_server()).await?;
         setup.apply_resources(&connection.client).await?;
+        // Init commands are ordinary clients. Without any, the first health check must pass.
+        let signal_set_up = || set_up_signals.iter().for_each(|signal| signal.cancel());
+        if args.init.is_empty() {
+            signal_set_up();
+        }
         clients_admitted.cancel();
         nodes.admit_clients();
+        init::run(&args.init, announcement.environment()).await?;
+        signal_set_up();
         announcement.complete(&console, nodes.all());
         announcement.print(&args, common.output)?;
         Err(nodes.watch().await)

@@ -72,7 +72,7 @@ impl Nodes {
         Ok(connection)
     }
 
-    /// Tells a single node that the set-up is complete.
+    /// Tells a single node that the files are applied, so that it serves clients.
     pub fn admit_clients(&self) {
         if let Some(node) = &self.embedded {
             node.admit_clients();

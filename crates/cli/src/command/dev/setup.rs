@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use phalanx_client::Client;
-use phalanx_gateway_amqp091::import_definitions;
+use phalanx_gateway_amqp091::import_dev_definitions;
 use phalanx_gateway_ibmmq::Definitions;
 use phalanx_gateway_servicebus::EmulatorConfig;
 
@@ -92,7 +92,7 @@ fn failure(path: &Path, why: &str) -> Failure {
 }
 
 async fn import_rabbitmq(client: &Client, document: &[u8]) -> Result<(), String> {
-    let report = import_definitions(client.clone(), document, None).await?;
+    let report = import_dev_definitions(client.clone(), document).await?;
     for problem in &report.warnings {
         note(&format!("incomplete: {problem}"));
     }

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use futures::{StreamExt as _, stream};
 use http::StatusCode;
 use parking_lot::Mutex;
-use phalanx_client::{Admin, Client};
+use phalanx_client::Client;
 use phalanx_gateway::{Caller, Callers, OpenDirectory};
 use serde::Serialize;
 
@@ -83,13 +83,25 @@ pub fn import_definitions<'a>(
     virtual_host: Option<&'a str>,
 ) -> BoxFuture<'a, Result<ImportReport, String>> {
     // Boxed, so that the topology is not compiled again in the command line (docs/adr/0026).
-    Box::pin(import_document(client, document, virtual_host))
+    Box::pin(import_document(client, document, virtual_host, false))
+}
+
+/// Like [`import_definitions`] for `phalanx dev`, which checks no password and so accepts weak ones.
+///
+/// # Errors
+/// The document is not a file of definitions, or the cluster did not respond.
+pub fn import_dev_definitions(
+    client: Client,
+    document: &[u8],
+) -> BoxFuture<'_, Result<ImportReport, String>> {
+    Box::pin(import_document(client, document, None, true))
 }
 
 async fn import_document(
     client: Client,
     document: &[u8],
     virtual_host: Option<&str>,
+    is_dev: bool,
 ) -> Result<ImportReport, String> {
     let (admin, caller) = (client.admin(), Caller::default());
     // The cluster checks the rights of the client.
@@ -104,7 +116,8 @@ async fn import_document(
         {
             topology.put_host(&caller, host, HostSettings::default()).await?;
         }
-        Import::new(&topology, &caller, admin, host).run(document).await
+        let users = Users::new(admin, &topology).in_dev(is_dev);
+        Import::new(&topology, &caller, users, host).run(document).await
     };
     let report = import.await;
     topology.stop().await;
@@ -127,10 +140,10 @@ impl<'a> Import<'a> {
     pub(super) fn new(
         topology: &'a Topology,
         caller: &'a Caller,
-        admin: Admin,
+        users: Users,
         host: Option<&'a str>,
     ) -> Self {
-        let access = AccessImport::new(Users::new(admin, topology)).into();
+        let access = AccessImport::new(users).into();
         Self { topology, caller, host, sessions: Mutex::default(), access }
     }
 

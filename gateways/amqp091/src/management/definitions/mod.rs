@@ -11,7 +11,7 @@ use super::call::Call;
 use super::reply::{ApiError, Reply, Result};
 use super::{bindings, exchanges, hosts, parameters, permissions, policies, queues, users};
 use crate::topology::{Destination, Session};
-pub use import::{ImportProblem, ImportReport, import_definitions};
+pub use import::{ImportProblem, ImportReport, import_definitions, import_dev_definitions};
 
 /// JSON values in the definitions of an administrator: about 12,000 queues or bindings.
 const JSON_VALUES_MAX: usize = 100_000;
@@ -28,7 +28,7 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
             let import = import::Import::new(
                 call.gateway.topology(),
                 &call.caller,
-                call.admin(),
+                call.users(),
                 path.first().copied(),
             );
             let is_administrator = call.has_cluster_right(AccessAction::Manage);
