@@ -1,7 +1,9 @@
 //! `phalanx dev` as a test suite uses it. Real clients try its gateways in `clients/python/tests/fixture`.
 
+mod emulators;
 mod ending;
 mod footprints;
+mod image;
 mod objects;
 mod starting;
 
