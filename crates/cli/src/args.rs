@@ -201,7 +201,7 @@ pub enum Command {
     /// Import the definitions of RabbitMQ or IBM MQ.
     #[command(subcommand)]
     Import(ImportCommand),
-    /// Migrate from a running RabbitMQ, Kafka or SQS, including its messages. Requires phalanx-migrate.
+    /// Migrate from a running RabbitMQ, Kafka or SQS, including its messages. Requires Python.
     Migrate {
         /// `rabbitmq`, `kafka` or `sqs`, followed by its options: see `phalanx migrate rabbitmq --help`.
         #[arg(value_name = "SOURCE", trailing_var_arg = true, allow_hyphen_values = true)]
