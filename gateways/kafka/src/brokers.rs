@@ -1,8 +1,8 @@
-//! Which gateways there are, and which of them coordinates.
+//! Broker discovery and the election of the coordinator.
 //!
-//! Each gateway stands in one [`Election`] under the name `ID HOST PORT`, and the winner is the coordinator.
-//! One with an external listener adds a second `HOST PORT`.
-//! Gateways may disagree for a moment, so the coordinator fences its writes.
+//! Each gateway is a candidate in one [`Election`] under the name `ID HOST PORT`, and the winner is the
+//! coordinator. A gateway with an external listener appends a second `HOST PORT`. Gateways may briefly
+//! disagree on the winner, so the coordinator fences its writes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,16 +17,16 @@ use crate::config::Settings;
 
 /// The queue of the election. Gateways of all versions must agree on it.
 const QUEUE: &str = "~gateway.kafka.brokers";
-/// Brokers whose addresses are kept after they have left.
+/// Maximum number of departed brokers whose addresses are remembered.
 const DEPARTED_MAX: usize = 256;
-/// Longest wait of a request for the first view.
+/// How long a request waits for the first view of the brokers.
 const WAIT_MAX: Duration = Duration::from_secs(3);
-/// A gateway that has no view so long after its start serves what it can by itself.
+/// A gateway that still has no view this long after its start serves what it can alone.
 const START_MAX: Duration = Duration::from_secs(15);
-/// How much later than another a gateway learns of a new coordinator.
+/// How much later than another gateway a gateway may learn of a new coordinator.
 const VIEW_LAG_MAX: Duration = Duration::from_millis(1500);
 
-/// Where a client is, as the listener that it has connected to tells.
+/// The network that a client is in, judged by the listener that it connected to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Network {
     Internal,
@@ -43,15 +43,15 @@ pub(crate) struct Broker {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct BrokerView {
-    /// By id. This gateway is among them until it has retired.
+    /// The live brokers, sorted by id. Includes this gateway until it has retired.
     pub(crate) brokers: Vec<Broker>,
     pub(crate) coordinator: Option<Broker>,
-    /// Brokers that have been silent for some seconds at most. They lead nothing, but stay in the list:
-    /// librdkafka can hang if a broker that it uses is missing from even one response.
+    /// Brokers that have been unresponsive for at most a few seconds. They lead no partitions, but stay in
+    /// the metadata: librdkafka can hang if a broker that it uses is missing from even one response.
     absent: Vec<Broker>,
     /// Brokers that have left the list, the latest first.
     departed: Vec<Broker>,
-    /// The election has been read, so these are all brokers.
+    /// Whether the election has been read, so that the view has all brokers.
     is_complete: bool,
     /// How often a broker has left the list.
     departure_count: u64,
@@ -66,13 +66,14 @@ pub(crate) struct Brokers {
 }
 
 impl BrokerView {
-    /// The brokers that clients are told of.
+    /// The brokers that `Metadata` lists.
     pub(crate) fn listed(&self) -> impl Iterator<Item = &Broker> {
         self.brokers.iter().chain(&self.absent)
     }
 
-    /// The view in which a broker leads nothing, if another one can serve all its clients. A client that
-    /// still needed it when it stops would dial its vanished address, and wait for 30 s.
+    /// This view with `retired` leading no partitions, provided that another broker can serve all its
+    /// clients. A client that still needed the broker when it stops would dial a vanished address and wait
+    /// for 30 s.
     fn without(mut self, retired: &Broker) -> Self {
         let can_succeed =
             |one: &Broker| one != retired && (one.external.is_some() || retired.external.is_none());
@@ -83,7 +84,7 @@ impl BrokerView {
         self
     }
 
-    /// The brokers that lead nothing because they are silent or stopping.
+    /// The brokers that lead no partitions because they are unresponsive or stopping.
     pub(crate) fn fenced(&self) -> impl Iterator<Item = &Broker> {
         self.absent.iter().chain(&self.departed)
     }
@@ -117,14 +118,15 @@ impl Brokers {
         }
     }
 
-    /// Waits a little if the gateway has just started and knows no others yet.
+    /// The current view for clients in `network`. Waits briefly if no coordinator is known yet, as after a
+    /// start.
     pub(crate) async fn view(&self, network: Network) -> Arc<BrokerView> {
         let _ = timeout(WAIT_MAX, self.view.subscribe().wait_for(|view| view.coordinator.is_some())).await;
         let view = Arc::clone(&self.view.borrow());
         if network == Network::Internal {
             return view;
         }
-        // A broker that these clients cannot reach is left out: the others serve its partitions, too.
+        // Omit brokers that external clients cannot reach. The others serve their partitions too.
         let from_outside = |broker: &Broker| {
             broker.external.clone().map(|(host, port)| Broker { id: broker.id, host, port, external: None })
         };
@@ -146,12 +148,13 @@ impl Brokers {
         self.view.borrow().coordinator.as_ref() == Some(&self.this)
     }
 
-    /// The same as the cluster says it now.
+    /// Like [`Self::is_coordinator`], but asks the cluster instead of the cached view.
     pub(crate) async fn is_confirmed_coordinator(&self) -> Result<bool, Error> {
         Ok(self.is_alone || self.election.is_winner(&name_of(&self.this)).await?)
     }
 
-    /// Waits as long as another gateway may have seen this one win before it does so itself.
+    /// Waits until this gateway sees itself as the coordinator, or for [`VIEW_LAG_MAX`]. Another gateway may
+    /// see it win the election before it does.
     pub(crate) async fn await_late_win(&self) {
         let _ = timeout(VIEW_LAG_MAX, self.until_coordinator_is(true)).await;
     }
@@ -221,7 +224,7 @@ fn name_of(Broker { id, host, port, external }: &Broker) -> String {
     format!("{id} {host} {port}{external}")
 }
 
-/// Later versions may add words.
+/// Parses a candidate's name. Ignores further words, which later versions may add.
 fn parse_name(name: &str) -> Option<Broker> {
     let mut words = name.split(' ');
     Some(Broker {

@@ -1,4 +1,4 @@
-//! `[gateway.kafka]`, and what the gateway learns from its node.
+//! The `[gateway.kafka]` section of the configuration, and the settings that the gateway takes from its node.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -17,81 +17,82 @@ use crate::limits::{BATCH_BYTES_MAX, MIB, RETENTION_MS};
 use crate::topics::configs::TopicConfigs;
 use crate::topics::defaults::TopicDefaults;
 
-/// Longest advertised host, or both together, bytes. They are part of the name of a consumer.
+/// Maximum bytes of the advertised host, or of both hosts together. They are part of the gateway's name in
+/// the election, which is a consumer name.
 const HOST_BYTES_MAX: usize = 235;
-/// What a second address takes in that name beside its host, bytes.
+/// Bytes that the external address takes in the election name, in addition to its host.
 const EXTERNAL_OVERHEAD_BYTES: usize = 7;
-/// Most `partitions`.
+/// Maximum of `partitions`.
 const PARTITIONS_MAX: i128 = 10_000;
-/// Longest `initial_rebalance_delay_ms`.
+/// Maximum of `initial_rebalance_delay_ms`.
 const INITIAL_REBALANCE_DELAY_MS_MAX: i128 = 300_000;
-/// Of `consumer_session_timeout_ms`.
+/// The range of `consumer_session_timeout_ms`.
 const SESSION_TIMEOUT_MS: RangeInclusive<i128> = 100..=1_800_000;
-/// Least `consumer_heartbeat_interval_ms`.
+/// Minimum of `consumer_heartbeat_interval_ms`.
 const HEARTBEAT_INTERVAL_MS_MIN: i128 = 50;
 /// The range of `idle_timeout_ms`: a second to a year.
 const IDLE_TIMEOUT_MS: RangeInclusive<i128> = 1_000..=365 * 86_400_000;
-/// Most `connections`.
+/// Maximum of `connections`.
 const CONNECTIONS_MAX: i128 = 1_000_000;
-/// Most `transactional_ids`.
+/// Maximum of `transactional_ids`.
 const TRANSACTIONAL_IDS_MAX: i128 = 100_000;
-/// Least `memory_bytes`: room for two of the largest requests.
+/// Minimum of `memory_bytes`: room for two of the largest requests.
 const MEMORY_BYTES_MIN: i128 = 64 << 20;
 
-/// Settings of the gateway. Those that serde skips are no keys: they are set at the start.
+/// Settings of the gateway. Fields that serde skips are not configuration keys: they are set at startup.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct Settings {
-    /// The address of the listener. Empty: off.
+    /// The address of the listener. Empty disables it.
     pub listen: String,
-    /// Where clients reach this very gateway. Empty: at `listen`.
+    /// The address that this gateway advertises to clients. If empty, `listen` is advertised.
     pub advertise: String,
-    /// The address of a second listener, for clients in another network. Empty: off.
+    /// The address of a second listener, for clients in another network. Empty disables it.
     pub external_listen: String,
-    /// Where those reach this very gateway. Empty: at `external_listen`.
+    /// The address advertised to clients of the second listener. If empty, `external_listen` is advertised.
     pub external_advertise: String,
-    /// The host and the port that they are told.
+    /// The host and port advertised to clients of the second listener.
     #[serde(skip)]
     pub(crate) external: Option<(String, u16)>,
-    /// The id of the broker that this gateway is for clients: that of its node.
+    /// The broker id of this gateway, which is the id of its node.
     #[serde(skip)]
     pub broker_id: i32,
-    /// The host at which clients reach this very gateway.
+    /// The advertised host of this gateway.
     #[serde(skip)]
     pub host: String,
-    /// The port at which they do.
+    /// The advertised port of this gateway.
     #[serde(skip)]
     pub port: u16,
-    /// The cluster has no other gateway for Kafka, so this one does not look for any.
+    /// Whether this is the cluster's only Kafka gateway, so that it does not look for others.
     #[serde(skip)]
     pub is_alone: bool,
-    /// The id of the cluster that clients are told.
+    /// The cluster id reported to clients.
     #[serde(skip)]
     pub cluster_id: String,
     /// The namespace of all topics.
     pub namespace: String,
-    /// With access rules, whether a client that does not log in acts as `user:ANONYMOUS`.
+    /// Whether an unauthenticated client acts as `user:ANONYMOUS` when access control is enabled.
     #[serde(rename = "allow_anonymous")]
     pub allows_anonymous: bool,
-    /// Whether a topic is created when a client asks for it.
+    /// Whether a missing topic is created automatically when a client requests its metadata.
     #[serde(rename = "auto_create_topics")]
     pub creates_topics: bool,
-    /// Partitions of a topic whose creator names no number.
+    /// The default number of partitions of a new topic.
     pub partitions: i32,
-    /// `retention.ms` of a topic whose creator names none; -1: no limit.
+    /// The default `retention.ms` of a new topic. -1 means no limit.
     pub retention_ms: i64,
-    /// Its `retention.bytes`; -1: no limit.
+    /// The default `retention.bytes` of a new topic. -1 means no limit.
     pub retention_bytes: i64,
-    /// Its `max.message.bytes`.
+    /// The default `max.message.bytes` of a new topic.
     #[serde(rename = "message_bytes")]
     pub message_bytes_max: usize,
-    /// Its other settings.
+    /// The defaults of the other topic configs.
     #[serde(flatten)]
     pub(crate) topic_defaults: TopicDefaults,
     /// How much longer than `retention.ms` a record stays.
     pub retention_check_interval_ms: u64,
-    /// Whether clients of Kafka may delete topics.
+    /// Whether Kafka clients may delete topics.
     #[serde(rename = "delete_topics")]
     pub deletes_topics: bool,
     /// A connection without requests is closed after this time.
@@ -99,13 +100,13 @@ pub struct Settings {
     pub idle_timeout: Duration,
     /// How long the offsets of a group without members are kept.
     pub offsets_retention_ms: u64,
-    /// How long a group without members waits for further ones after the first has joined.
+    /// How long an empty group delays its first rebalance, to wait for more members.
     #[serde(rename = "initial_rebalance_delay_ms", with = "milliseconds")]
     pub initial_rebalance_delay: Duration,
     /// A member of the consumer protocol is removed after this time without a heartbeat.
     #[serde(rename = "consumer_session_timeout_ms", with = "milliseconds")]
     pub consumer_session_timeout: Duration,
-    /// How often it is told to send one.
+    /// The heartbeat interval that members of the consumer protocol are told to use.
     #[serde(rename = "consumer_heartbeat_interval_ms", with = "milliseconds")]
     pub consumer_heartbeat_interval: Duration,
     /// The assignors that members of the consumer protocol may ask for. The first is the default.
@@ -113,31 +114,31 @@ pub struct Settings {
     pub(crate) consumer_assignors: Vec<String>,
     /// In which directions a group may change its protocol while it has members.
     pub(crate) consumer_migration_policy: MigrationPolicy,
-    /// The other numbers that concern groups.
+    /// The other numeric settings of groups.
     #[serde(flatten)]
     pub(crate) groups: GroupSettings,
-    /// What the name of a share group's dead-letter topic must begin with.
+    /// The prefix that the name of a share group's dead-letter topic must have.
     pub dead_letter_topic_prefix: String,
-    /// Whether such a topic is created for its first dead letter.
+    /// Whether a missing dead-letter topic is created for its first dead letter.
     #[serde(rename = "auto_create_dead_letter_topics")]
     pub creates_dead_letter_topics: bool,
-    /// Transactional ids that are kept. Beyond it, the one that is idle longest goes.
+    /// Maximum number of transactional ids. Beyond it, the id that has been idle longest is evicted.
     #[serde(rename = "transactional_ids")]
     pub transactional_ids_max: usize,
     /// A transactional id is forgotten after this time without a transaction.
     pub transactional_id_expiration_ms: u64,
     /// The longest `transaction.timeout.ms` that a producer may ask for.
     pub transaction_max_timeout_ms: i32,
-    /// Open connections. Further ones are closed at once.
+    /// Maximum number of open connections. Further connections are closed immediately.
     #[serde(rename = "connections")]
     pub connections_max: usize,
-    /// Requests that are not answered yet, bytes. Beyond it, connections are not read. Responses to fetches
-    /// and opened batches may each take half as much again.
+    /// Memory for requests in flight, in bytes. When it is used up, connections are not read. Fetch responses
+    /// and decompressed batches may each use another half of this amount.
     pub memory_bytes: usize,
-    /// The largest request that the nodes take, bytes.
+    /// The largest request that the nodes accept, in bytes.
     #[serde(skip)]
     pub request_bytes_max: usize,
-    /// Where the gateway takes its pools.
+    /// The share of the node's memory from which the gateway takes its pools.
     #[serde(skip)]
     pub memory: MemoryShare,
 }
@@ -187,17 +188,17 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// Batches, or rows of the coordinator, share a call up to this many bytes.
+    /// Maximum bytes of batches, or of coordinator rows, that are combined into one call to the node.
     pub(crate) fn call_bytes_max(&self) -> usize {
         (self.request_bytes_max / 2).min(4 * MIB)
     }
 
-    /// The messages of one batch go in one call up to this many bytes.
+    /// Maximum bytes of one batch's messages that are sent in a single call to the node.
     pub(crate) fn batch_bytes_max(&self) -> usize {
         (self.request_bytes_max - self.request_bytes_max / 8).min(BATCH_BYTES_MAX)
     }
 
-    /// The settings of a new topic.
+    /// Adds the gateway's defaults to the configs of a new topic.
     pub(crate) fn with_defaults(&self, mut configs: TopicConfigs) -> TopicConfigs {
         configs.inherit("retention.ms", self.retention_ms.to_string());
         configs.inherit("retention.bytes", self.retention_bytes.to_string());
@@ -206,8 +207,8 @@ impl Settings {
         configs
     }
 
-    /// The host and the port that clients are told: `advertise`, or else `listen`. If that names all
-    /// interfaces, the host is the one that the node's own clients are told.
+    /// The advertised host and port: `advertise`, or else `listen`. A wildcard host is replaced by the host
+    /// that the node advertises to its native clients.
     pub(crate) fn advertised(&self, network: Network, node: &NodeSettings) -> Option<(String, u16)> {
         let (listen, advertise) = match network {
             Network::Internal => (&self.listen, &self.advertise),

@@ -1,4 +1,4 @@
-//! Errors of the cluster as Kafka's clients understand them.
+//! Maps the cluster's errors to Kafka's error codes, and those to the errors of the console and the CLI.
 
 use phalanx_client::Error;
 use phalanx_gateway::objects::ObjectError;
@@ -6,12 +6,12 @@ use phalanx_kafka_records::BatchError;
 
 use crate::codec::ErrorCode;
 
-/// Why something was not done: a code for the client, and a text for its user.
+/// Why a request was rejected: an error code for the client, and a message for its user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Refusal {
-    /// What the client acts on.
+    /// The error code that the client acts on.
     pub(crate) code: ErrorCode,
-    /// Only some responses have room for it.
+    /// The error message. Only some responses have a field for it.
     pub(crate) message: Option<String>,
 }
 
@@ -20,7 +20,7 @@ impl Refusal {
         Self { code, message: Some(message.into()) }
     }
 
-    /// The code and the text of an outcome.
+    /// Splits an outcome into the error code and the error message of a response.
     pub(crate) fn split<T>(outcome: Result<T, Self>) -> (ErrorCode, Option<String>) {
         outcome.err().map_or((ErrorCode::None, None), |refusal| (refusal.code, refusal.message))
     }
@@ -43,7 +43,7 @@ impl From<BatchError> for Refusal {
     }
 }
 
-/// For calls about topics and partitions.
+/// The mapping for requests about topics and partitions.
 impl From<Error> for Refusal {
     fn from(error: Error) -> Self {
         let code = match &error {
@@ -99,7 +99,7 @@ impl From<ErrorCode> for ObjectError {
     }
 }
 
-/// For deletions: what is not there needs none.
+/// Treats a missing queue or topic as success, as a deletion should.
 pub(crate) fn ok_if_missing(outcome: Result<(), Error>) -> Result<(), Error> {
     outcome.or_else(|error| if error.is_queue_missing() { Ok(()) } else { Err(error) })
 }

@@ -1,4 +1,4 @@
-//! The gateway: what its connections share.
+//! The gateway, and the state that its connections share.
 
 use std::fmt;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ pub struct KafkaGateway(Arc<GatewayState>);
 pub(crate) struct GatewayState {
     pub(crate) settings: Settings,
     pub(crate) callers: Callers,
-    /// Calls in the gateway's own name.
+    /// The client that calls the node under the gateway's own identity.
     pub(crate) own: Client,
     pub(crate) level: Arc<FeatureLevel>,
     pub(crate) brokers: Brokers,
@@ -53,11 +53,11 @@ pub(crate) struct GatewayState {
     pub(crate) conversions: Semaphore,
     pub(crate) request_memory: MemoryPool,
     pub(crate) response_memory: MemoryPool,
-    /// For batches on their way to a partition that stores each record as a message.
+    /// Memory for decompressed batches on their way to a partition that stores each record as a message.
     pub(crate) opened_memory: MemoryPool,
-    /// For the dead letters of share groups.
+    /// Memory for moving the dead letters of share groups.
     pub(crate) move_memory: RelayMemory,
-    /// By the ids of share groups.
+    /// Failures to write dead letters, by share group id.
     pub(crate) dead_letter_failures: RelayFailures,
     pub(crate) metrics: KafkaMetrics,
     pub(crate) shutdown: CancellationToken,
@@ -101,19 +101,19 @@ impl KafkaGateway {
         }))
     }
 
-    /// Answers the console and the command line while the gateway serves.
+    /// The source of Kafka topics and groups for the console and the command line, while the gateway serves.
     #[must_use]
     pub fn objects(&self) -> Arc<dyn ObjectSource> {
         Arc::new(KafkaObjects::new(Arc::clone(&self.0)))
     }
 
-    /// Serves until the shutdown. Then it answers the produce requests that it has read, and closes all
-    /// connections.
+    /// Serves clients until shutdown. Then it responds to the produce requests that it has read, and closes
+    /// all connections.
     pub async fn serve(self, incoming: IncomingClients) {
         self.serve_and_retire(incoming, CancellationToken::new()).await;
     }
 
-    /// As [`Self::serve`]. Once `retiring` is cancelled, it sends its clients to other gateways.
+    /// Like [`Self::serve`], but redirects its clients to other gateways once `retiring` is cancelled.
     pub async fn serve_and_retire(self, incoming: IncomingClients, retiring: CancellationToken) {
         self.serve_all(vec![(Network::Internal, incoming)], retiring).await;
     }

@@ -1,4 +1,4 @@
-//! The records of a stored batch, for operators.
+//! Unpacks the records of a stored batch, so that operators can inspect them.
 
 use phalanx_client::Message;
 use phalanx_gateway::inspect::{
@@ -8,7 +8,7 @@ use phalanx_kafka_records::{has_empty_value, to_message, unpack_records};
 
 pub(crate) struct Inspector;
 
-/// A record has no properties but its offset, time and key, which every log of records has.
+/// Records have no Kafka-specific properties: every log of records has offsets, timestamps and keys.
 impl MessageInspector for Inspector {
     fn names(&self) -> &'static [&'static str] {
         &[]

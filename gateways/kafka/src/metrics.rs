@@ -1,4 +1,4 @@
-//! What the gateway counts.
+//! The gateway's metrics.
 
 use phalanx_gateway::metrics::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Metrics};
 
@@ -18,8 +18,8 @@ pub(crate) struct KafkaMetrics {
     requests: IntCounterVec,
 }
 
-/// Named as `kafka_exporter` names them, so that its dashboards and alerts work. Clients choose the values of
-/// the labels, so the coordinator limits their number and replaces all of them each time.
+/// Consumer lag metrics, named as in `kafka_exporter` so that its dashboards and alerts work. Clients choose
+/// the label values, so the coordinator limits the number of series, and replaces them all with each sample.
 pub(crate) struct LagMetrics {
     pub(crate) members: IntGaugeVec,
     pub(crate) committed: IntGaugeVec,

@@ -1,4 +1,4 @@
-//! How a node or `phalanx dev` configures and starts this gateway, and shows its objects to people.
+//! The `Gateway` implementation: how a node or `phalanx dev` configures and starts this gateway.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::objects::{GROUP, TOPIC};
 use crate::topics::TOPIC_ID_ANNOTATION;
 use crate::{KafkaGateway, Settings};
 
-/// Of the election, the journal and the staging topics.
+/// The name prefix of the gateway's internal queues and topics, such as the election, the journal and stages.
 const INTERNAL_PREFIX: &str = "~gateway.kafka.";
 const LISTENER: ListenerSpec = ListenerSpec {
     key: "gateway.kafka.listen",
@@ -55,7 +55,7 @@ impl Gateway for KafkaGateway {
             let Some(listener) = context.take_listener(spec.key) else { continue };
             let (host, mut port) =
                 settings.advertised(network, &context.node).expect("the listener's address was checked");
-            // Port 0 has asked for any free one.
+            // With port 0, advertise the port that the listener was given.
             if port == 0 {
                 port = split_address(&listener.address).map_or(0, |(_, port)| port);
             }
@@ -75,7 +75,7 @@ impl Gateway for KafkaGateway {
         settings.memory = node.memory.clone();
         if node.is_dev {
             settings.is_alone = true;
-            // A developer's group mostly has one member, which should not wait for others.
+            // In development a group usually has one member, which should not wait for others.
             settings.initial_rebalance_delay = Duration::ZERO;
         } else {
             settings.broker_id = node.id as i32;

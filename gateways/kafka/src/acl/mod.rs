@@ -1,7 +1,7 @@
-//! Kafka's ACLs as access rules of the cluster, and back (ADR 0055). Pure.
+//! Translates between Kafka's ACLs and the cluster's access rules (ADR 0055). Does no I/O.
 //!
-//! Nothing but the rules is stored. An ACL is refused if its rules would allow or deny more of Kafka's calls
-//! than it says, or would read back as another ACL.
+//! Only the access rules are stored. An ACL is rejected if its rules would allow or deny more Kafka requests
+//! than the ACL does, or would be read back as a different ACL.
 
 pub(crate) mod operations;
 
@@ -11,25 +11,27 @@ use phalanx_client::{AccessAction, AccessNames, AccessRule};
 use crate::codec::messages::{Acl, AclFilter};
 use crate::topics::check_name;
 
-/// Access rules name a group, and a transactional id, like a queue that begins with this.
+/// Access rules name a consumer group like a queue whose name is this prefix plus the group id. The next
+/// prefix does the same for transactional ids.
 pub(crate) const GROUP_PREFIX: &str = "~kafka.group.";
 pub(crate) const TRANSACTION_PREFIX: &str = "~kafka.transaction.";
-/// With this, a rule names topics alone. From feature level 10 on.
+/// A rule with this prefix covers only Kafka topics. Needs feature level 10.
 const TOPIC_PREFIX: &str = "~kafka.topic.";
 
-/// What `All` denies, and what goes when it is deleted: also actions that only other protocols use.
+/// The actions that a denial of `All` denies, and that deleting an `All` ACL removes. They include actions
+/// that only other protocols use.
 const ALL_ACTIONS: [AccessAction; 5] = [Send, Receive, Browse, Manage, Observe];
 
 const WILDCARD: &str = "*";
-/// The access entry whose rules hold for every caller.
+/// The access entry whose rules apply to every caller.
 const COMMON_ROLE: &str = "role:*";
-/// In a filter, for each of the four numbers.
+/// The filter value that matches any resource type, pattern type, operation or permission type.
 const ANY: i8 = 1;
-// Patterns.
+// Pattern types.
 const MATCH: i8 = 2;
 const LITERAL: i8 = 3;
 const PREFIXED: i8 = 4;
-// Permissions.
+// Permission types.
 const DENY: i8 = 2;
 const ALLOW: i8 = 3;
 // Operations.
@@ -49,7 +51,7 @@ pub(crate) struct ResourceKind {
     prefix: &'static str,
     /// The operations that each action allows.
     actions: &'static [(AccessAction, &'static [i8])],
-    /// What to do instead of another operation.
+    /// The error message for an operation that this resource type does not have.
     advice: &'static str,
 }
 
@@ -87,7 +89,8 @@ impl ResourceKind {
             .collect()
     }
 
-    /// The pattern and the name with which these names of a rule cover resources of this kind.
+    /// The pattern type and resource name of the ACL that a rule's `names` stand for. `None` if they cover no
+    /// resource of this type.
     fn pattern_of<'a>(&self, names: &'a AccessNames) -> Option<(i8, &'a str)> {
         let is_topic = self.code == TOPIC.code;
         let (AccessNames::Exactly(written) | AccessNames::Beginning(written)) = names;
@@ -115,7 +118,7 @@ impl ResourceKind {
             }
             _ if is_topic && check_name(name).is_err() => Err("the name is not valid"),
             LITERAL if name == WILDCARD => Ok(vec![AccessNames::Beginning(self.prefix.to_owned())]),
-            // Its partitions, and itself in case another program has created it.
+            // The rules cover the topic's partitions, and the plain name in case it is a native topic.
             LITERAL if is_topic => {
                 Ok(vec![AccessNames::Beginning(format!("{name}~")), AccessNames::Exactly(full)])
             }
@@ -125,7 +128,7 @@ impl ResourceKind {
     }
 }
 
-/// The access entry that an ACL belongs to, and its rules there.
+/// Translates an ACL into the name of the access entry that it belongs to, and the rules for that entry.
 pub(crate) fn to_rules(acl: &Acl, namespace: &str) -> Result<(String, Vec<AccessRule>), &'static str> {
     check_form(acl)?;
     if acl.host != WILDCARD {
@@ -150,7 +153,7 @@ pub(crate) fn needs_level(acl: &Acl) -> bool {
     operations::of(acl).is_some() || acl.kind == TOPIC.code && acl.name == WILDCARD
 }
 
-/// Refuses what Kafka refuses, too.
+/// Rejects the malformed ACLs that Kafka rejects too.
 pub(crate) fn check_form(acl: &Acl) -> Result<(), &'static str> {
     if acl.name.is_empty() || acl.kind == operations::CLUSTER && acl.name != operations::CLUSTER_NAME {
         Err("the name is not valid")
@@ -188,7 +191,7 @@ fn actions_and_names(acl: &Acl) -> Result<(Vec<AccessAction>, Vec<AccessNames>),
     Ok((actions, kind.names_of(acl.pattern, &acl.name)?))
 }
 
-/// What a rule of this access entry means for Kafka's clients.
+/// The ACLs that one rule of an access entry amounts to for Kafka clients.
 pub(crate) fn from_rule(entry: &str, rule: &AccessRule, namespace: &str) -> Vec<Acl> {
     let mut acls = Vec::new();
     if rule.namespace.as_ref().is_some_and(|only| only != namespace) {
@@ -220,8 +223,8 @@ pub(crate) fn from_rule(entry: &str, rule: &AccessRule, namespace: &str) -> Vec<
     acls
 }
 
-/// The same for a cluster whose rules hold only for stored names, below feature level 10. There, a denial of
-/// a topic's exact name leaves its partitions open.
+/// Like [`from_rule`], for a cluster below feature level 10, whose rules apply only to stored names. In such
+/// a cluster, denying a topic's exact name leaves its partitions accessible.
 pub(crate) fn from_stored_names(entry: &str, rule: &AccessRule, namespace: &str) -> Vec<Acl> {
     let mut acls = from_rule(entry, rule, namespace);
     let (AccessNames::Exactly(written) | AccessNames::Beginning(written)) = &rule.names;
@@ -231,8 +234,10 @@ pub(crate) fn from_stored_names(entry: &str, rule: &AccessRule, namespace: &str)
     acls
 }
 
-/// The ACL of a rule that may name a group by its bare id, as `receive clerks` does. `rules` are all rules of
-/// the entry: `All` on a topic denies `receive` too, and is about no group.
+/// The group ACL of a rule that may name a group by its bare id, as `receive clerks` does.
+///
+/// `rules` are all rules of the entry. They are needed because denying `All` on a topic also denies
+/// `receive`, and such a rule is not about a group.
 pub(crate) fn from_group_id(
     entry: &str,
     rules: &[AccessRule],
@@ -255,7 +260,7 @@ pub(crate) fn from_group_id(
     from_rule(entry, &AccessRule { actions: vec![Receive], names, ..rule.clone() }, namespace).pop()
 }
 
-/// The actions that go with an ACL, of which `own` is a rule.
+/// The actions to remove when `acl` is deleted. `own` is one of the rules that the ACL translates to.
 pub(crate) fn deleted_actions<'a>(acl: &Acl, own: &'a AccessRule) -> &'a [AccessAction] {
     if acl.operation == ALL { &ALL_ACTIONS } else { &own.actions }
 }
@@ -374,7 +379,8 @@ mod tests {
                 }
             }
         }
-        // Principals, then operations and names of each kind, and of those with rules of their own.
+        // 4 principals, times operations and names: for each resource type, then for the operations that have
+        // their own rules.
         assert_eq!(accepted_count, 4 * (4 * 3 + 4 * 4 + 3 * 4 + 7 * 4));
     }
 }

@@ -1,5 +1,7 @@
-//! Operations of Kafka that are only a part of an action. `manage` on a topic would also allow deleting it,
-//! so `Create` is a rule about a name of its own, `@kafka-acl.topic.create.NAME`. These names are stored.
+//! Kafka operations that are narrower than any access action.
+//!
+//! `manage` on a topic would also allow deleting it, so `Create` becomes a rule for a synthetic name,
+//! `@kafka-acl.topic.create.NAME`. These names are stored, and must not change.
 
 use phalanx_client::AccessAction::{Manage, Observe};
 use phalanx_client::{AccessAction, AccessNames};
@@ -11,18 +13,18 @@ use super::{
 use crate::codec::ErrorCode;
 use crate::codec::messages::Acl;
 
-/// It does not begin with `~`. An operator's rule for `~*` or `~kafka*` is meant for groups and reply queues,
-/// and would otherwise allow or deny creating and deleting every topic.
+/// The prefix of the synthetic names. It does not begin with `~`: an operator's rule for `~*` or `~kafka*` is
+/// meant for groups and reply queues, and would otherwise allow or deny creating and deleting every topic.
 const PREFIX: &str = "@kafka-acl.";
-/// The kind of resource.
+/// Kafka's resource type `CLUSTER`.
 pub(crate) const CLUSTER: i8 = 4;
-/// The only resource of that kind.
+/// The name of the only resource of type `CLUSTER`.
 pub(crate) const CLUSTER_NAME: &str = "kafka-cluster";
 
 pub(crate) struct Operation {
     pub(crate) kind: i8,
     pub(crate) code: i8,
-    /// What a rule about its name has.
+    /// The action in the rule for this operation's synthetic name.
     pub(crate) action: AccessAction,
     infix: &'static str,
 }
@@ -38,7 +40,7 @@ pub(crate) const CREATE_ANY_TOPIC: Operation = new(CLUSTER, CREATE, "cluster.cre
 pub(crate) const DESCRIBE_CLUSTER: Operation = new(CLUSTER, DESCRIBE, "cluster.describe.");
 pub(crate) const READ_BROKER_CONFIGS: Operation = new(CLUSTER, DESCRIBE_CONFIGS, "cluster.describe-configs.");
 pub(crate) const ALTER_BROKER_CONFIGS: Operation = new(CLUSTER, ALTER_CONFIGS, "cluster.alter-configs.");
-/// As in Kafka since 2.8, whoever may write to a topic does not need it.
+/// As in Kafka since 2.8, a principal that may write to a topic does not need this operation.
 const WRITE_IDEMPOTENTLY: Operation = new(CLUSTER, IDEMPOTENT_WRITE, "cluster.idempotent-write.");
 
 pub(crate) const ALL: &[Operation] = &[
@@ -62,7 +64,7 @@ impl Operation {
         format!("{PREFIX}{}{resource}", self.infix)
     }
 
-    /// The name on which `manage` is another ACL that includes this one.
+    /// The synthetic name of a broader operation that implies this one, if there is any.
     pub(crate) fn including_name(&self, resource: &str) -> Option<String> {
         match self.code {
             CREATE => Some(CREATE_ANY_TOPIC.rule_name(CLUSTER_NAME)),
@@ -98,7 +100,8 @@ impl Operation {
     }
 }
 
-/// `None`: the ACL is an action on its resource itself, or has no rule at all.
+/// The operation of an ACL that needs a synthetic name. `None` if the ACL maps to an action on the resource
+/// itself, or to no rule at all.
 pub(crate) fn of(acl: &Acl) -> Option<&'static Operation> {
     find(acl.kind, acl.operation)
 }

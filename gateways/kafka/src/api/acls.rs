@@ -1,6 +1,7 @@
-//! `DescribeAcls`, `CreateAcls` and `DeleteAcls`, and the operations that other calls report as authorized.
+//! `DescribeAcls`, `CreateAcls` and `DeleteAcls`, and the authorized operations that other responses report.
 //!
-//! Rules are read and written in the caller's name, so the node asks for the right `cluster`, and audits.
+//! Rules are read and written on behalf of the caller, so the node checks the `cluster` permission and writes
+//! the audit log.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,9 +19,10 @@ use crate::error::Refusal;
 use crate::feature_level::OPERATION_ACLS_LEVEL;
 use crate::topics::KafkaTopic;
 
-/// Attempts of a change while others change the same entry. Terraform makes ten calls at a time.
+/// Maximum attempts to change an access entry that others change concurrently. Terraform sends ten requests
+/// at a time.
 const ATTEMPTS_MAX: usize = 32;
-/// Stands for operations that were not asked for.
+/// Kafka's value for authorized operations that the client did not request.
 const NOT_ASKED: i32 = i32::MIN;
 
 pub(crate) async fn describe(session: &Session, filter: AclFilter) -> DescribeAclsResponse {
@@ -44,8 +46,8 @@ pub(crate) async fn describe(session: &Session, filter: AclFilter) -> DescribeAc
     DescribeAclsResponse { error, message, resources: resources.collect(), ..Default::default() }
 }
 
-/// An ACL that Kafka refuses fails alone, as it does there. The others are stored together or not at all: a
-/// grant without the denial that came with it would allow too much.
+/// `CreateAcls`. An ACL that Kafka would reject fails individually, as in Kafka. The others are stored all or
+/// nothing: a grant without the denial that came with it would allow too much.
 pub(crate) async fn create(session: &Session, request: CreateAclsRequest) -> CreateAclsResponse {
     let admitted = entries(session).await.map(drop);
     let stored = if admitted.is_ok() { create_all(session, &request.acls).await } else { Ok(()) };
@@ -85,7 +87,7 @@ async fn create_all(session: &Session, acls: &[Acl]) -> Result<(), Refusal> {
         };
         match change(session, &name, add).await {
             Ok(before) => added.push((missing_in(&before), before)),
-            // The entry may have been stored, and the client sends the request again.
+            // The entry may have been stored, and the client retries the request.
             Err(refusal) if refusal.code == ErrorCode::RequestTimedOut => return Err(refusal),
             Err(refusal) => return take_back(session, added).await.and(Err(refusal)),
         }
@@ -93,7 +95,7 @@ async fn create_all(session: &Session, acls: &[Acl]) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Removes the rules that were added to each of these entries.
+/// Rolls back a failed `CreateAcls`: removes the rules that were added to each of these entries.
 async fn take_back(session: &Session, added: Vec<(Vec<AccessRule>, Access)>) -> Result<(), Refusal> {
     for (rules, before) in added.into_iter().rev() {
         let remove = |entry: &mut Access| {
@@ -101,7 +103,7 @@ async fn take_back(session: &Session, added: Vec<(Vec<AccessRule>, Access)>) -> 
             Ok(())
         };
         let changed = change(session, &before.name, remove).await?;
-        // Even an empty entry gives its caller the rules of `User:*`.
+        // Delete an entry that the request created: even an empty one grants the rules of `User:*`.
         if before.version == 0 && changed == (Access { version: changed.version, rules, ..before }) {
             session.client.admin().delete_access(&changed.name).await.map_err(refusal)?;
         }
@@ -187,13 +189,14 @@ fn by_group_ids(session: &Session, entry: &Access) -> Vec<Acl> {
         let acl = acl::from_group_id(&entry.name, &entry.rules, rule, namespace)?;
         let name = format!("{GROUP_PREFIX}{}", acl.name);
         let group = Resource::Name { namespace, name: &name };
-        // An allowance is about the queue of that name, if there is one.
+        // An allow rule refers to the queue of that name, if there is one.
         (rule.deny || directory.allows(&entry.name, AccessAction::Receive, group, None)).then_some(acl)
     };
     entry.rules.iter().filter_map(acl_of).collect()
 }
 
-/// Returns the entry as it was before. `edit` may run several times.
+/// Applies `edit` to an access entry, and returns the entry as it was before. Retries on a version conflict,
+/// so `edit` may run several times.
 async fn change(
     session: &Session,
     name: &str,
@@ -236,7 +239,7 @@ fn invalid(why: &str) -> Refusal {
     Refusal::new(ErrorCode::InvalidRequest, why)
 }
 
-/// The caller may describe this topic.
+/// The authorized operations of a topic, as a bit field. The caller must be allowed to describe the topic.
 pub(super) async fn topic_operations(session: &Session, topic: &KafkaTopic, is_asked: bool) -> i32 {
     if !is_asked {
         return NOT_ASKED;
@@ -247,7 +250,8 @@ pub(super) async fn topic_operations(session: &Session, topic: &KafkaTopic, is_a
     bits(&of_actions) | bits(&[DESCRIBE]) | administration(session, TOPIC.code, &topic.name, &[log]).await
 }
 
-/// Asks no node, so it can name an operation on settings that one rule allows and another denies.
+/// The authorized operations of a group, as a bit field. Does not ask a node, so the result can include a
+/// config operation that one rule allows and another denies.
 pub(crate) fn group_operations(session: &Session, group: &str, is_asked: bool) -> i32 {
     if !is_asked {
         return NOT_ASKED;
@@ -272,7 +276,7 @@ pub(super) async fn cluster_operations(session: &Session, is_asked: bool) -> i32
     }
 }
 
-/// The bits of those [`operations`] on a resource that the caller may do.
+/// The bit field of the administrative [`operations`] that the caller may perform on a resource.
 async fn administration(session: &Session, kind: i8, resource: &str, names: &[String]) -> i32 {
     let mut allowed = Vec::new();
     for operation in operations::ALL {

@@ -1,4 +1,6 @@
-//! The replicas that a client asks for. They are checked as in Kafka, but the cluster places them itself.
+//! Validates the replication factors and replica assignments that clients request.
+//!
+//! They are validated as in Kafka, but the cluster places replicas itself.
 
 use phalanx_gateway::LogLimit;
 
@@ -8,10 +10,11 @@ use crate::codec::messages::NewTopic;
 use crate::connection::Session;
 use crate::error::Refusal;
 
-/// So many may be asked for in any cluster, so that the settings of production work on a developer's node.
+/// A replication factor up to this is accepted in any cluster, so that production settings work on a
+/// developer's single node.
 pub(super) const USUAL_REPLICAS: usize = 3;
 
-/// A node that does not know its cluster yet knows only of itself.
+/// The cluster's replication factor, or 1 while this node does not know its cluster yet.
 pub(super) async fn replication_factor(session: &Session) -> usize {
     session.gateway.health.current().await.replication_factor().unwrap_or(1)
 }
@@ -40,7 +43,7 @@ pub(super) async fn check_new_topic(session: &Session, topic: &NewTopic) -> Resu
     check_lists(session, &topic.name, &lists).await
 }
 
-/// `lists` has the brokers of each new partition.
+/// Validates a manual replica assignment. `lists` has the broker ids of each new partition.
 pub(super) async fn check_lists(session: &Session, topic: &str, lists: &[&[i32]]) -> Result<(), Refusal> {
     static LOG_LIMIT: LogLimit = LogLimit::new();
     let Some(first) = lists.first() else { return Ok(()) };

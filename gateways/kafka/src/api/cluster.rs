@@ -1,4 +1,4 @@
-//! `DescribeCluster`, and the log directories of brokers.
+//! `DescribeCluster`, `DescribeLogDirs` and `AlterReplicaLogDirs`.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::topics::KafkaTopic;
 
 /// The only log directory of each broker. Clients are not told the real one.
 pub(super) const LOG_DIR: &str = "/phalanx";
-// Types of endpoints.
+// Endpoint types.
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 /// Kafka's value for a figure that a broker does not know.
@@ -56,7 +56,7 @@ fn brokers(Layout { view, health, .. }: &Layout, with_fenced: bool) -> Vec<Descr
     if with_fenced {
         let members = view.fenced().filter(|broker| health.node(broker.id).is_some());
         brokers.extend(members.map(|broker| describe(broker, true)));
-        // A gateway has no address of a node that was down before its own start.
+        // The gateway has no address for a node that went down before the gateway started.
         for id in health.nodes.iter().filter(|node| !node.reachable).map(|node| node.node as i32) {
             if brokers.iter().all(|broker| broker.id != id) {
                 let rack = health.rack_of(id);
@@ -97,11 +97,11 @@ async fn log_dir(session: &Session, wanted: Option<Vec<TopicPartitions>>) -> Res
     for (topic, indexes) in &visible_partitions(session, wanted).await? {
         let read = |index| async move {
             let shard = layout.shard(topic, index);
-            // Only the leader tells a size.
+            // Only the shard's leader reports sizes.
             if !shard.replicas.contains(&broker) || shard.is_unavailable {
                 return None;
             }
-            // A replica knows how far it is behind in its shard, but not in one partition.
+            // A replica knows its lag for the whole shard, but not for one partition.
             let lag = if shard.in_sync.contains(&broker) { 0 } else { UNKNOWN };
             match admin.topic_info(&topic.log_name(index)).await {
                 Ok(info) => {
@@ -119,7 +119,7 @@ async fn log_dir(session: &Session, wanted: Option<Vec<TopicPartitions>>) -> Res
     Ok(dir)
 }
 
-/// Those of these partitions that exist, and that the caller may see. `None` stands for all.
+/// The requested partitions that exist and that the caller may describe. `None` requests all.
 pub(super) async fn visible_partitions(
     session: &Session,
     wanted: Option<Vec<TopicPartitions>>,

@@ -1,4 +1,4 @@
-//! `ListConfigResources`, and the resources whose settings clients cannot change.
+//! `ListConfigResources`, and the resource types whose configs clients cannot change.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use crate::codec::messages::*;
 use crate::connection::Session;
 use crate::error::Refusal;
 
-// Kinds of resources.
+// Config resource types.
 pub(super) const TOPIC: i8 = 2;
 pub(super) const BROKER: i8 = 4;
 const BROKER_LOGGER: i8 = 8;
@@ -57,14 +57,15 @@ pub(super) async fn check_reads_broker(session: &Session, name: &str) -> Result<
     check_is_own(session, name)
 }
 
-/// No broker has a dynamic setting, so deleting one succeeds. Tools clear throttles in that way.
+/// Handles a change of broker configs. Brokers have no dynamic configs, so only deletions succeed. Tools
+/// clear replication throttles by deleting them.
 pub(super) async fn alter_broker(session: &Session, name: &str, only_deletes: bool) -> Result<(), Refusal> {
     session.check_cluster_operation(&ALTER_BROKER_CONFIGS).await?;
     check_is_own(session, name)?;
     if only_deletes { Ok(()) } else { Err(decline(BROKER)) }
 }
 
-/// Says what to use instead of the settings of such a resource.
+/// The error for a resource type whose configs cannot be used. Its message says what to use instead.
 pub(super) fn decline(kind: i8) -> Refusal {
     let advice = match kind {
         BROKER => {
@@ -79,7 +80,8 @@ pub(super) fn decline(kind: i8) -> Refusal {
     Refusal::new(ErrorCode::InvalidRequest, advice)
 }
 
-/// A broker knows only its own settings. An empty name stands for all brokers.
+/// Checks that `name` is this broker's id, since a broker knows only its own configs. An empty name stands
+/// for the cluster-wide defaults.
 fn check_is_own(session: &Session, name: &str) -> Result<(), Refusal> {
     let id = session.gateway.settings.broker_id;
     if name.is_empty() || name.parse() == Ok(id) {

@@ -20,16 +20,16 @@ use crate::topics::configs::TopicConfigs;
 use crate::topics::known::{self, KNOWN, ValueType};
 
 const IN_SYNC: &str = "min.insync.replicas";
-// Where a value comes from.
+// Config sources.
 const FROM_TOPIC: i8 = 1;
 const FROM_BROKER: i8 = 4;
 const FROM_DEFAULT: i8 = 5;
-// Operations on a setting.
+// Config operations of `IncrementalAlterConfigs`.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
-/// Most resources of one request: the answer for each has some kilobytes.
+/// Maximum resources in one request. The result for each takes a few kilobytes.
 const RESOURCES_MAX: usize = 10_000;
 
 pub(crate) async fn describe(session: &Session, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
@@ -47,7 +47,7 @@ pub(crate) async fn describe(session: &Session, request: DescribeConfigsRequest)
             }
             BROKER => {
                 let allowed = config_resources::check_reads_broker(session, &name).await;
-                // Without a name: what was changed for all brokers while they ran, which is nothing.
+                // An empty name requests the dynamic cluster-wide defaults, and there are none.
                 if allowed.is_ok() && !name.is_empty() {
                     configs = describe_broker(&session.gateway.settings, factor);
                 }
@@ -73,7 +73,7 @@ pub(crate) async fn describe(session: &Session, request: DescribeConfigsRequest)
     response
 }
 
-/// `factor` is the cluster's replication factor.
+/// Describes the configs of a topic. `factor` is the cluster's replication factor.
 pub(super) fn describe_topic(configs: &TopicConfigs, factor: usize) -> impl Iterator<Item = DescribedConfig> {
     let shown =
         KNOWN.iter().filter(|(name, ..)| !name.starts_with("internal.") || configs.given(name).is_some());
@@ -155,7 +155,7 @@ fn describe_broker(settings: &Settings, factor: usize) -> Vec<DescribedConfig> {
     values.into_iter().chain(of_groups).map(describe).chain(of_topics).collect()
 }
 
-/// The type that Kafka gives this setting of a broker.
+/// The type that Kafka reports for this broker config.
 fn type_of(name: &str, value: &str) -> ValueType {
     match name {
         "advertised.listeners" | "log.dirs" => ValueType::List(&[]),
@@ -232,7 +232,8 @@ pub(crate) async fn change(
     response
 }
 
-/// `values` has the name of each setting, and whether it has the value that it needs.
+/// Rejects a duplicate resource, a duplicate config or a missing value. `values` has the name of each config,
+/// and whether it has a value if it needs one.
 fn check_form<'a>(
     is_named_twice: bool,
     values: impl Iterator<Item = (&'a String, bool)> + Clone,
@@ -283,7 +284,7 @@ async fn alter(
 ) -> Result<(), Refusal> {
     let topic = session.topic_for(&ALTER_TOPIC_CONFIGS, name, 0, Some("kafka/AlterConfigs")).await?;
     let edited = edit(&topic.configs)?;
-    // Tools clear throttles on each topic that they have looked at, also on one of another program.
+    // Tools clear throttles on every topic that they have looked at, including native topics.
     if topic.is_native && edited == topic.configs {
         return Ok(());
     }
@@ -304,7 +305,8 @@ pub(super) fn configs_from(values: &[ConfigValue]) -> Result<TopicConfigs, Refus
     Ok(configs)
 }
 
-/// Kafka and version 0.1 take these settings, so they are kept although the cluster does not follow them.
+/// Logs a warning for topic configs that are stored but have no effect. They are accepted because Kafka and
+/// version 0.1 accept them.
 pub(crate) async fn warn_of_unmet(session: &Session, topic: &str, configs: &TopicConfigs) {
     static IN_SYNC_LOG: LogLimit = LogLimit::new();
     static TIERS_LOG: LogLimit = LogLimit::new();
@@ -323,7 +325,7 @@ pub(crate) async fn warn_of_unmet(session: &Session, topic: &str, configs: &Topi
     }
 }
 
-/// Checks that the caller may manage all partitions of a topic, and at least so many.
+/// Checks that the caller may manage all partitions of a topic, and at least the first `partitions`.
 pub(crate) async fn check_manages(
     session: &Session,
     name: &str,

@@ -18,7 +18,7 @@ use crate::coordinator::consumers::{Heartbeat, JOIN_EPOCH, PAUSE_EPOCH, TopicsBy
 use crate::error::Refusal;
 use crate::feature_level::{CONSUMER_PROTOCOL_LEVEL, MIXED_GROUPS_LEVEL};
 
-/// What the key of a member's row has in addition to the ids of the group and the member, bytes.
+/// Bytes in the key of a member's journal row, in addition to the group id and the member id.
 const KEY_OVERHEAD_BYTES: usize = 14;
 
 pub(crate) async fn heartbeat(
@@ -26,7 +26,7 @@ pub(crate) async fn heartbeat(
     header: &RequestHeader,
     mut request: ConsumerHeartbeatRequest,
 ) -> ConsumerHeartbeatResponse {
-    // From version 1 on, members make their own ids.
+    // From version 1 on, members generate their own ids.
     if header.version == 0 && request.epoch == JOIN_EPOCH && request.member.is_empty() {
         request.member = format!("{:032x}", rand::random::<u128>());
     }
@@ -39,10 +39,10 @@ pub(crate) async fn heartbeat(
             return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
         }
         let timing = session.gateway.group_configs.get(&request.group).consumer;
-        // The two ids share a key, so each has half of it.
+        // The two ids share one key, so each may take half of its length.
         let key_bytes = request.group.len() + request.member.len() + KEY_OVERHEAD_BYTES;
         session.check_id_bytes(key_bytes.div_ceil(2), ErrorCode::InvalidRequest).await?;
-        // While the catalog does not answer, the member goes on with the topics that it has.
+        // If the catalog does not respond in time, the member keeps its current topics.
         let deadline = Instant::now() + timing.heartbeat_interval / 2;
         let mut topics = None;
         if request.epoch >= JOIN_EPOCH {
@@ -69,7 +69,8 @@ pub(crate) async fn heartbeat(
     })
 }
 
-/// The topics of the classic group that this request converts, if it does.
+/// The topics of the classic group that this heartbeat upgrades to the consumer protocol. `None` if it
+/// upgrades no group.
 async fn classic_topics(
     session: &Session,
     coordinator: &Coordinator,
@@ -99,7 +100,7 @@ fn check(request: &ConsumerHeartbeatRequest, settings: &Settings) -> Result<(), 
     }
     if let Some(name) = request.assignor.as_ref().filter(|name| !settings.consumer_assignors.contains(name)) {
         let known = settings.consumer_assignors.join(", ");
-        // These are Kafka's words. The name is cut, since clients cannot decode a very long message.
+        // This is Kafka's message. The name is truncated, since clients cannot decode a very long string.
         let message = format!("ServerAssignor {name:.255} is not supported. Supported assignors: {known}.");
         return Err(Refusal::new(ErrorCode::UnsupportedAssignor, message));
     }

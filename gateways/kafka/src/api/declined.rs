@@ -1,5 +1,7 @@
-//! Requests for what is administered in another way here. They are announced so that tools can show what to
-//! use instead. Their error is the one that a client raises by itself for a request that is not announced.
+//! Admin requests for features that Phalanx administers in another way.
+//!
+//! They are advertised so that tools can show what to use instead. They fail with `UNSUPPORTED_VERSION`, the
+//! error that a client raises locally for an API that is not advertised.
 
 use std::collections::BTreeSet;
 
@@ -40,7 +42,8 @@ pub(crate) fn alter_scram_users(request: AlterScramUsersRequest) -> AlterScramUs
     AlterScramUsersResponse { results: users.into_iter().map(decline).collect(), throttle_ms: 0 }
 }
 
-/// Responses about tokens have no room for a text, so they have the error of a Kafka without tokens.
+/// Delegation token responses have no error message, so they carry the error code of a Kafka cluster that has
+/// tokens disabled.
 pub(crate) fn create_token() -> CreateDelegationTokenResponse {
     CreateDelegationTokenResponse { error: DelegationTokenAuthDisabled, ..Default::default() }
 }
@@ -53,7 +56,8 @@ pub(crate) fn describe_tokens() -> DescribeDelegationTokenResponse {
     DescribeDelegationTokenResponse { error: DelegationTokenAuthDisabled, ..Default::default() }
 }
 
-/// `kafka-cluster` hides the text of the usual error, and exits with success.
+/// Fails with `INVALID_REQUEST`, because `kafka-cluster` hides the message of `UNSUPPORTED_VERSION` and exits
+/// with success.
 pub(crate) fn unregister() -> DeclinedResponse {
     DeclinedResponse { error: InvalidRequest, message: Some(BROKERS.to_owned()), throttle_ms: 0 }
 }

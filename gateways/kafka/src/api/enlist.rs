@@ -1,8 +1,8 @@
-//! Makes sure that the coordinator knows the partitions of a transactional `Produce`. Otherwise no marker
-//! would come, and their readers would wait for ever.
+//! Verifies that the coordinator knows the partitions of a transactional `Produce`. Otherwise no transaction
+//! marker would be written to them, and their `read_committed` consumers would wait forever.
 //!
-//! A connection reuses the coordinator's answer for partitions that it has asked about. That is safe however
-//! old the answer is: these partitions get the transaction's marker, and then refuse its number.
+//! A connection caches the coordinator's response for partitions that it has verified. A stale entry is safe:
+//! these partitions get the transaction's marker, and then reject batches with its transaction number.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -23,11 +23,11 @@ use crate::error::Refusal;
 use crate::feature_level::MARKERS_LEVEL;
 use crate::gateway::GatewayState;
 
-/// How long an answer of the coordinator is reused.
+/// How long a response of the coordinator is cached.
 const ANSWER_AGE_MAX: Duration = Duration::from_secs(1);
 const FENCED: &str = "the producer was replaced, or its transaction timed out";
 
-/// What the coordinator last said of a connection's transaction. Clones share it.
+/// The coordinator's latest response about a connection's transaction. Clones share the cache.
 #[derive(Clone, Default)]
 pub(crate) struct EnlistmentCache(Arc<Mutex<Option<Enlistment>>>);
 
@@ -35,7 +35,8 @@ struct Enlistment {
     id: String,
     stamp: ProducerStamp,
     number: u64,
-    /// Partitions that are in the transaction's stored row, whose limit so bounds them.
+    /// The logs of the verified partitions. They are all in the transaction's journal row, whose size limit
+    /// therefore bounds this set.
     logs: HashSet<String>,
     answered_at: Instant,
 }
@@ -44,9 +45,9 @@ struct Enlistment {
 pub(super) struct RequestTransaction {
     pub(super) id: String,
     pub(super) stamp: ProducerStamp,
-    /// 0: it is staged.
+    /// The transaction number, or 0 for a staged transaction.
     pub(super) number: u64,
-    /// The partitions that it may write to.
+    /// The logs of the partitions that the transaction may write to.
     pub(super) logs: HashSet<String>,
     cache: EnlistmentCache,
     /// Set if `number` is from the cache.
@@ -63,7 +64,8 @@ impl Enlistment {
 }
 
 impl RequestTransaction {
-    /// After a refusal the coordinator is asked again, and a fenced producer learns that at once.
+    /// If any partition failed, drops the cache entry. If the entry was used, also asks the coordinator
+    /// again, so that a fenced producer learns of it in this response.
     pub(super) async fn conclude(self, response: &mut ProduceResponse) {
         if response.topics.iter().flat_map(|topic| &topic.partitions).all(|one| one.error == ErrorCode::None)
         {
@@ -130,7 +132,7 @@ pub(super) async fn enlist(
     session.check_transactional_id(id)?;
     // This version comes without `AddPartitionsToTxn`, and each transaction has its own epoch (KIP-890).
     let adds = version >= 12;
-    // Otherwise only an unanswered request suggests that the transaction is still the same.
+    // In older versions, only a request in flight suggests that the transaction is still the same.
     let mut may_reuse = adds || session.lanes.has_requests_in_flight();
     let mut first_stamp = None;
     let mut logs = HashSet::new();
@@ -144,7 +146,7 @@ pub(super) async fn enlist(
                 && let Some(stamp) = batch.producer().filter(|stamp| stamp.is_transactional)
             {
                 first_stamp.get_or_insert(stamp);
-                // A partition that was created again has lost the marker, and would take a first batch.
+                // A recreated partition has lost the marker, and would accept a batch with sequence number 0.
                 may_reuse &= stamp.sequence != 0;
                 logs.insert(log);
                 row.is_native = topic.is_native;
@@ -185,7 +187,7 @@ fn refusal(error: ErrorCode, version: i16) -> Refusal {
         ErrorCode::InvalidProducerEpoch => FENCED,
         ErrorCode::InvalidProducerIdMapping => "the transactional id has expired, or has another producer",
         ErrorCode::PolicyViolation => "the transaction has too many partitions",
-        // Producers retry this code, and not those about coordinators.
+        // Producers retry on this error code, but not on coordinator errors.
         _ => {
             return Refusal::new(
                 ErrorCode::NotEnoughReplicas,

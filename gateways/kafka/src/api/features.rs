@@ -1,4 +1,5 @@
-//! Kafka's features (KIP-584) in `ApiVersions`, and `UpdateFeatures`. They follow from the feature level.
+//! Kafka's feature flags (KIP-584) in `ApiVersions`, and `UpdateFeatures`. The flags are derived from the
+//! cluster's feature level.
 
 use phalanx_client::AccessAction;
 
@@ -11,17 +12,18 @@ use crate::gateway::GatewayState;
 
 /// The level of `transaction.version`. With 2, producers use the transactions of KIP-890.
 const TRANSACTION_VERSION: i16 = 2;
-/// The newest release of which each announced request has all versions. UIs show it, and choose by it.
+/// The newest Kafka release for which all versions of each advertised API are supported. UIs display it, and
+/// choose their requests by it.
 pub(super) const RELEASE: &str = "3.9-IV0";
 /// The level of `metadata.version` that stands for [`RELEASE`].
 const METADATA_VERSION: i16 = 21;
 
 struct Feature {
     name: &'static str,
-    /// Its version below `level`; 0: it is off.
+    /// The feature's version while the cluster is below `level`. 0 means disabled.
     lowest: i16,
     highest: i16,
-    /// The feature level of the cluster from which on it has its highest version.
+    /// The cluster's feature level at which the feature reaches its highest version.
     level: u32,
 }
 
@@ -53,7 +55,7 @@ pub(crate) async fn announce(gateway: &GatewayState, version: i16, response: &mu
     }
 }
 
-/// Succeeds only if nothing has to change.
+/// `UpdateFeatures`. Succeeds only if every feature already has the requested level.
 pub(crate) async fn update(session: &Session, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
     let checked = async {
         if !session.allows_for_cluster(AccessAction::Cluster) {
@@ -77,7 +79,7 @@ pub(crate) async fn update(session: &Session, request: UpdateFeaturesRequest) ->
     UpdateFeaturesResponse { throttle_ms: 0, error, message, results }
 }
 
-/// As in Kafka, a feature that is off is left out.
+/// The finalized features at a feature level. As in Kafka, disabled features are omitted.
 fn finalized(level: u32) -> Vec<FinalizedFeature> {
     let finalize = |feature: &Feature| {
         let version = if level >= feature.level { feature.highest } else { feature.lowest };

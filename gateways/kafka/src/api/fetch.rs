@@ -1,7 +1,8 @@
-//! `Fetch`. A fetch that waits holds no records and makes no call: it watches the ends of its partitions.
+//! `Fetch`. A waiting fetch holds no records and makes no calls to the node: it watches the log end offsets
+//! of its partitions.
 //!
-//! With `read_committed` a partition ends at its first open transaction, and the consumer leaves out the
-//! aborted ones that the response names.
+//! With `read_committed`, a partition ends at its last stable offset, and the consumer skips the aborted
+//! transactions that the response lists.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -24,48 +25,49 @@ use crate::error::Refusal;
 use crate::limits::{BATCH_BYTES_MAX, FETCH_BYTES_MAX, FETCH_WAIT_MAX};
 use crate::topics::KafkaTopic;
 
-/// Partitions that are read at a time. Each brings at least one batch, whatever room is left.
+/// Maximum partitions that are read concurrently. Each read returns at least one batch, however little room
+/// is left in the response.
 const READS_MAX: usize = 8;
-/// A smaller batch is copied into the response, so that it does not keep a large buffer in memory, bytes.
+/// Batches below this size are copied into the response, so that they do not keep a large buffer in memory.
 const SHARED_BYTES_MIN: usize = 4096;
-/// Most partitions of a full response whose ends are read. Each takes a call.
+/// Maximum partitions whose end offsets are read once the response is full. Each costs a call to the node.
 const END_READS_MAX: usize = 64;
-/// Longest read of a partition, and the time after which a fetch begins no further ones. Partitions without a
-/// leader must not hold up the others for long.
+/// Timeout for reading one partition, and the time after which a fetch starts no more reads. Leaderless
+/// partitions must not delay the others for long.
 const READ_WAIT_MAX: Duration = Duration::from_secs(3);
-/// A fetch that has found fewer bytes than it wants reads them again no sooner than this.
+/// Minimum delay before a fetch that found fewer than `min_bytes` reads its partitions again.
 const REREAD_PAUSE: Duration = Duration::from_millis(100);
 
 /// A partition that the caller may read.
 struct Reader {
-    /// Of its topic and of itself in the response.
+    /// The indexes of the topic and of the partition in the response.
     position: (usize, usize),
     topic: Arc<KafkaTopic>,
     log: String,
     offset: u64,
     bytes_max: usize,
     bounds: Option<LogBounds>,
-    /// `None`: record batches.
+    /// The legacy message format to down-convert to. `None` for record batches.
     format: Option<MessageFormat>,
     is_committed: bool,
     pause: Option<ReadPause>,
 }
 
-/// What was read of a partition, in the consumer's format.
+/// The records read from one partition, in the consumer's format.
 struct Page {
     records: ByteParts,
     aborted: Vec<AbortedTransaction>,
     bounds: LogBounds,
     has_more: bool,
-    /// There are records, but the node wants to be asked again later.
+    /// There are records, but the node has throttled the read. It must be retried later.
     is_throttled: bool,
 }
 
-/// What reading the partitions once has brought.
+/// The result of one pass over the partitions of a fetch.
 #[derive(Default)]
 struct Round {
     bytes: usize,
-    /// There is an error, or more than fits: waiting would not help.
+    /// Waiting would not help: there is an error, or there are more records than fit.
     is_final: bool,
     /// Records were read that did not fit.
     is_full: bool,
@@ -74,7 +76,7 @@ struct Round {
     memory: Option<Reservation>,
 }
 
-/// The reservation is for the records in the response.
+/// `Fetch`. Returns the response, and the memory reservation for its records.
 pub(crate) async fn fetch(
     session: &mut Session,
     version: i16,
@@ -105,7 +107,8 @@ async fn fetch_in_session(
     Ok((response, memory))
 }
 
-/// Answers for all partitions of the request. Without `ranks` from a session, they take turns at being first.
+/// Reads all partitions of the request, in the order of the fetch session's `ranks`. Without a session, the
+/// order rotates with each fetch.
 async fn fetch_partitions(
     session: &mut Session,
     version: i16,
@@ -146,7 +149,7 @@ async fn fetch_partitions(
             session.gateway.metrics.fetched_bytes.inc_by(round.bytes as u64);
             session.refused_bytes = round.refused_bytes;
             session.throttled_reads = throttled_reads(&readers);
-            // A followed end lags a moment, which only a client that is willing to wait cannot notice.
+            // A watched end offset is slightly stale. Only a client that is willing to wait cannot notice.
             if round.bytes > 0 && request.wait_ms > 0 && request.bytes_min > 0 {
                 follow_idle(session, &readers);
             }
@@ -177,7 +180,8 @@ async fn fetch_partitions(
     }
 }
 
-/// A consumer with one busy partition never waits. Its idle ones must not take a call in each fetch.
+/// Starts watching the end offsets of idle partitions. A consumer with one busy partition never waits, and
+/// its idle partitions would otherwise cost a call in every fetch.
 fn follow_idle(session: &Session, readers: &[Reader]) {
     for reader in readers {
         if let Some(seen) = reader.bounds.filter(|bounds| reader.is_at_end(*bounds)) {
@@ -190,14 +194,15 @@ fn throttled_reads(readers: &[Reader]) -> ThrottledReads {
     readers.iter().filter_map(|reader| reader.pause.map(|pause| (reader.log.clone(), pause))).collect()
 }
 
-/// The partitions that begin behind the offset that was asked for.
+/// The partitions whose log start offset is past the fetch offset.
 fn overtaken(readers: &[Reader], response: &mut FetchResponse) -> Vec<(String, i32)> {
     let behind =
         readers.iter().filter(|one| one.bounds.is_some_and(|bounds| one.offset < bounds.first_offset));
     behind.map(|reader| (reader.topic.name.clone(), reader.slot(response).index)).collect()
 }
 
-/// The response without records, the partitions to read, and whether others were refused.
+/// Looks up and authorizes the requested partitions. Returns the response without records, the partitions to
+/// read, and whether any partition has an error.
 async fn resolve(
     session: &Session,
     version: i16,
@@ -269,7 +274,7 @@ async fn read_all(
         return Round::default();
     }
     let bytes_max = bytes_max.min(behind.iter().map(|reader| reader.bytes_max).sum());
-    // A small batch may grow to the largest size without its compression, so these are read one at a time.
+    // Down-conversion decompresses, so a small batch may grow to the maximum size. Read one at a time.
     let converts = behind[0].format.is_some();
     let _slot = if converts { session.gateway.conversions.acquire().await.ok() } else { None };
     let bytes_min = if converts { bytes_max + BATCH_BYTES_MAX } else { needed_bytes };
@@ -278,13 +283,13 @@ async fn read_all(
     let (mut round, mut end_reads, until) = (Round::default(), 0, Instant::now() + READ_WAIT_MAX);
     for wave in behind.chunks_mut(if converts { 1 } else { READS_MAX }) {
         if end_reads >= END_READS_MAX || Instant::now() >= until {
-            // The other partitions have no records and the end -1, which clients take as unknown.
+            // The remaining partitions get no records and high watermark -1, which clients treat as unknown.
             round.is_final = true;
             break;
         }
         if round.is_full || round.bytes >= bytes_max {
             end_reads += wave.len();
-            // There is no room for their records, but clients work out their lag from the ends.
+            // There is no room for more records, but clients compute their lag from the end offsets.
             let ends = join_all(wave.iter().map(|reader| reader.read_bounds(session))).await;
             for (reader, bounds) in wave.iter_mut().zip(ends) {
                 match bounds {
@@ -304,7 +309,7 @@ async fn read_all(
     Round { refused_bytes: memory.refused_bytes(), memory: Some(memory.into_reservation()), ..round }
 }
 
-/// Returns when a partition has more than it had when it was read, or cannot be read.
+/// Waits until a partition has grown since it was read, or can no longer be read.
 async fn wait_for_records(session: &Session, readers: &[Reader]) {
     let waits = readers.iter().filter(|reader| reader.pause.is_none()).filter_map(|reader| {
         let seen = reader.bounds?;
@@ -325,8 +330,10 @@ async fn in_time<T>(read: impl Future<Output = Result<T, Error>>) -> Result<T, E
     }
 }
 
-/// The aborted transactions of a page. A consumer leaves out a producer's records until it meets the marker,
-/// so the page is cut where compaction or damage has removed one: each response starts afresh.
+/// The aborted transactions of a page.
+///
+/// A consumer skips a producer's records until it sees the abort marker. Where compaction or damage has
+/// removed a marker, the page is truncated, because the consumer resets that state with each response.
 fn find_aborted(page: &mut FetchPage) -> Vec<AbortedTransaction> {
     let mut aborted = Vec::new();
     let mut unmarked: HashMap<u64, u64> = HashMap::new();
@@ -362,7 +369,7 @@ impl Reader {
         (self.end_of(bounds)..=bounds.end_offset).contains(&self.offset)
     }
 
-    /// The offset before which this consumer may read.
+    /// The offset before which this consumer may read: the last stable offset or the log end offset.
     fn end_of(&self, bounds: LogBounds) -> u64 {
         if self.is_committed { bounds.stable_offset } else { bounds.end_offset }
     }
@@ -382,7 +389,7 @@ impl Reader {
         let mut own = Vec::new();
         let shared =
             append_page_shared(page, self.offset, self.topic.is_compacted, SHARED_BYTES_MIN, &mut own);
-        // Only its length is counted.
+        // The memory accounting counts only the length, not the capacity.
         own.shrink_to_fit();
         let mut records = ByteParts::spliced(own, shared);
         if let Some(format) = self.format {
@@ -390,7 +397,7 @@ impl Reader {
             let batches = std::mem::take(&mut records).to_bytes();
             let converted = session.gateway.opener.spawn(move || writer.convert(batches)).await;
             records = converted.map_err(|refusal| refusal.code)?.into();
-            // Without its compression, a batch must not hold more memory than a stored one can.
+            // A decompressed batch must not hold more memory than a stored batch can.
             if records.len() > BATCH_BYTES_MAX {
                 return Err(ErrorCode::MessageTooLarge);
             }
@@ -414,7 +421,7 @@ impl Reader {
                     // A conversion may use only a part of the page, so the node could not follow this
                     // reader's progress, and must not throttle it.
                     let mut page = log.fetch(offset, bytes_max).await?;
-                    // These formats have no markers.
+                    // Legacy message formats have no transaction markers.
                     page.messages
                         .retain(|one| one.transaction.is_none_or(|transaction| transaction.marker.is_none()));
                     page
@@ -455,7 +462,7 @@ impl Reader {
         };
         self.pause = is_throttled.then(|| ReadPause::new(bounds));
         round.is_final |= has_more;
-        // The first batch comes however large it is, or the consumer would stand still for ever (KIP-74).
+        // The first batch is returned whatever its size, or the consumer could never advance (KIP-74).
         if round.bytes == 0 || round.bytes + records.len() <= bytes_max {
             round.bytes += records.len();
             self.slot(response).records = records;

@@ -1,12 +1,12 @@
-//! The memory of a response with records.
+//! Memory accounting for the records of a fetch response.
 //!
-//! Each partition brings its first batch however large that is, so a fetch cannot know beforehand what it
-//! needs. It claims each page as that arrives, and drops a page for which there is no memory.
+//! Each partition returns its first batch whatever its size, so a fetch cannot know in advance how much
+//! memory it needs. It claims memory for each page as the page arrives, and drops the page if there is none.
 
 use parking_lot::Mutex;
 use phalanx_gateway::{MemoryPool, Reservation};
 
-/// What a fetch asks for when the pool cannot give all that its client allows, bytes.
+/// Bytes that a fetch waits for when the pool cannot supply all that the client allows.
 const SCARCE_BYTES_MAX: usize = 64 * 1024;
 
 pub(crate) struct FetchMemory(Mutex<Claims>);
@@ -18,8 +18,8 @@ struct Claims {
 }
 
 impl FetchMemory {
-    /// Waits for `bytes_min`, and takes `bytes_max` if the pool has that much. So a consumer of small batches
-    /// does not wait behind those that hold large ones.
+    /// Waits for `bytes_min`, then grows the reservation to `bytes_max` if the pool has that much free. A
+    /// consumer of small batches therefore does not wait behind consumers that hold large ones.
     pub(crate) async fn reserve(pool: &MemoryPool, bytes_min: usize, bytes_max: usize) -> Self {
         let mut reservation = pool.reserve(bytes_min.max(bytes_max.min(SCARCE_BYTES_MAX))).await;
         let _ = reservation.try_grow_to(bytes_max);
@@ -30,7 +30,7 @@ impl FetchMemory {
         self.0.lock().reservation.bytes()
     }
 
-    /// Whether a page of this size may be kept.
+    /// Claims memory for a page. Returns `false` if there is none, and the page must be dropped.
     pub(crate) fn claim(&self, bytes: usize) -> bool {
         let claims = &mut *self.0.lock();
         let has_room = claims.reservation.try_grow_to(claims.claimed_bytes + bytes);
@@ -42,7 +42,8 @@ impl FetchMemory {
         has_room
     }
 
-    /// What a refused page would have needed together with those before it, or 0.
+    /// The bytes that the last dropped page would have needed, including the pages before it. 0 if no page
+    /// was dropped.
     pub(crate) fn refused_bytes(&self) -> usize {
         self.0.lock().refused_bytes
     }

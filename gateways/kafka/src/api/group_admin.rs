@@ -1,4 +1,4 @@
-//! What tools call about groups: `DescribeGroups`, `ListGroups` and `DeleteGroups`.
+//! Group administration: `DescribeGroups`, `ListGroups` and `DeleteGroups`.
 
 use std::collections::BTreeSet;
 
@@ -38,7 +38,7 @@ pub(crate) async fn describe(
     DescribeGroupsResponse { groups, ..Default::default() }
 }
 
-/// Clients ask each broker, and add the answers up.
+/// `ListGroups`. Clients ask every broker and merge the results, so only the coordinator lists any.
 pub(crate) async fn list(session: &Session, request: ListGroupsRequest) -> ListGroupsResponse {
     let mut groups = match session.gateway.coordinator().await {
         Ok(coordinator) => [coordinator.list(), coordinator.list_share_groups()].concat(),

@@ -10,13 +10,13 @@ use crate::feature_level::GROUP_CONFIGS_LEVEL;
 use crate::group_configs::GivenConfigs;
 use crate::group_configs::known::{self, Known};
 
-/// The kind of the resource.
+/// Kafka's config resource type `GROUP`.
 pub(super) const GROUP: i8 = 32;
-// Where a value comes from.
+// Config sources.
 const FROM_BROKER: i8 = 4;
 const FROM_DEFAULT: i8 = 5;
 const FROM_GROUP: i8 = 8;
-// Operations on a setting.
+// Config operations of `IncrementalAlterConfigs`.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
@@ -99,7 +99,7 @@ fn apply(changes: &[ConfigChange], given: &mut GivenConfigs) -> Result<(), Refus
         match (*operation, value) {
             (DELETE, _) => given.remove(name),
             (SET, Some(value)) => given.insert(name.clone(), value.clone()),
-            // Kafka appends to no setting of a group, and subtracts from none.
+            // Kafka supports `APPEND` and `SUBTRACT` for no group config.
             _ => {
                 let message = format!("this operation is not possible on {name}");
                 return Err(Refusal::new(ErrorCode::InvalidConfig, message));

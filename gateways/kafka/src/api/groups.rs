@@ -1,4 +1,4 @@
-//! What the members of a group call: `JoinGroup`, `SyncGroup`, `Heartbeat` and `LeaveGroup`.
+//! The classic group protocol: `JoinGroup`, `SyncGroup`, `Heartbeat` and `LeaveGroup`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,10 +13,10 @@ use crate::codec::{ErrorCode, RequestHeader};
 use crate::connection::Session;
 use crate::coordinator::{Coordinator, Join, Joiner, MemberClaim};
 
-/// Longest wait of a heartbeat for the catalog. After it, the member goes on with the topics that it has.
+/// How long a heartbeat waits for the catalog. After the timeout, the member keeps its current topics.
 const LOOKUP_WAIT_MAX: Duration = Duration::from_millis(500);
 
-/// The coordinator, for a caller that may be a member of this group.
+/// Checks that the caller may be a member of this group, and returns the coordinator.
 pub(super) async fn coordinator_for(session: &Session, group: &str) -> Result<Arc<Coordinator>, ErrorCode> {
     session.check_group(AccessAction::Receive, group, Some("kafka/group.read"))?;
     session.check_id_bytes(group.len(), ErrorCode::InvalidGroupId).await?;
@@ -26,13 +26,13 @@ pub(super) async fn coordinator_for(session: &Session, group: &str) -> Result<Ar
     session.gateway.coordinator().await
 }
 
-/// The group with the empty id can have offsets, but no members.
+/// Like [`coordinator_for`], but rejects the empty group id, which can have offsets but no members.
 async fn coordinator_for_member(session: &Session, group: &str) -> Result<Arc<Coordinator>, ErrorCode> {
     if group.is_empty() { Err(ErrorCode::InvalidGroupId) } else { coordinator_for(session, group).await }
 }
 
-/// The group counts what it keeps, so the `memory` of the request is given back before the others are waited
-/// for: they may need it to join.
+/// `JoinGroup`. The request's `memory` is released before waiting for the other members, which may need it to
+/// join. The group accounts for what it keeps of the request.
 pub(crate) async fn join(
     session: &Session,
     header: &RequestHeader,
@@ -42,7 +42,7 @@ pub(crate) async fn join(
     let (group, member) = (request.group.clone(), request.member.clone());
     let joined = async {
         let coordinator = coordinator_for_member(session, &group).await?;
-        // A client gives its reason for the log of the broker (KIP-800).
+        // The reason is meant for the broker's log (KIP-800).
         tracing::debug!(group, member, reason = request.reason, "a member joins its group");
         let joiner = Joiner {
             client_id: header.client_id.clone(),

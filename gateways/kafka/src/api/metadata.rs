@@ -1,4 +1,4 @@
-//! `Metadata` and `FindCoordinator`: where clients are to connect.
+//! `Metadata` and `FindCoordinator`, which tell clients where to connect.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,8 +16,8 @@ use crate::health::Layout;
 use crate::topics::configs::TopicConfigs;
 use crate::topics::{KafkaTopic, is_reserved, partition_names};
 
-/// `None`: the topics or the brokers cannot be listed. The response has no room for that error, and a short
-/// list would tell clients that the others are gone.
+/// `Metadata`. Returns `None` if the topics or the brokers cannot be listed. The response has no field for
+/// that error, and an incomplete list would tell clients that the others are gone.
 pub(crate) async fn metadata(
     session: &Session,
     version: i16,
@@ -109,7 +109,7 @@ async fn find_or_create(
 async fn create(session: &Session, name: &str) -> Result<Arc<KafkaTopic>, Refusal> {
     let (topics, settings) = (&session.gateway.topics, &session.gateway.settings);
     let logs = partition_names(name, settings.partitions);
-    // Clients ask again and again for a topic that is missing, so only a creation is audited.
+    // Clients request a missing topic repeatedly, so only an actual creation is audited.
     session.check_operation(&operations::CREATE_TOPIC, name, &logs, None).await?;
     topics.check_collision(name).await?;
     session.check_operation(&operations::CREATE_TOPIC, name, &logs, Some("kafka/CreateTopics")).await?;
@@ -161,7 +161,7 @@ pub(crate) async fn find_coordinator(
                 Ok(())
             }
             1 => Err(ErrorCode::TransactionalIdAuthorizationFailed),
-            // The state of a share group in one partition, as `group:topic id:partition`.
+            // The key of a share partition is `group:topic id:partition`.
             2 if version >= 6 => match key.rsplitn(3, ':').nth(2) {
                 Some(group) => session.check_group(AccessAction::Observe, group, None),
                 None => Err(ErrorCode::InvalidRequest),

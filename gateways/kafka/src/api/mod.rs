@@ -1,4 +1,5 @@
-//! The calls. Each function takes a request and returns its response: errors are fields of that.
+//! The request handlers. Each takes a request and returns its response, with any errors as error codes in the
+//! response.
 
 pub(crate) mod acls;
 mod assignments;
@@ -34,7 +35,7 @@ use futures::{StreamExt as _, stream};
 use crate::codec::ErrorCode;
 use crate::limits::CALLS_PER_REQUEST_MAX;
 
-/// Runs a few of these at a time, and returns their results in order.
+/// Runs futures with bounded concurrency, and returns their results in order.
 pub(crate) fn in_order<F: Future>(
     steps: impl IntoIterator<Item = F>,
 ) -> impl Future<Output = Vec<F::Output>> {

@@ -18,7 +18,7 @@ use crate::feature_level::OFFSET_DETAILS_LEVEL;
 use crate::limits::COMMIT_ID_BYTES_MAX;
 use crate::topics::KafkaTopic;
 
-/// A topic that a request names, or why the caller cannot have it.
+/// A topic that a request names, or the error of looking it up for the caller.
 type FoundTopic = Result<Arc<KafkaTopic>, Refusal>;
 
 pub(crate) async fn commit(
@@ -47,8 +47,8 @@ pub(crate) async fn commit(
     };
     let outcome = committed.await;
     if outcome == Err(ErrorCode::NotCoordinator) {
-        // Other gateways may still send the client here, and librdkafka would use up its six attempts before
-        // they agree. Only the refusal waits: a commit that waited could overwrite a later one.
+        // Other gateways may still direct the client here, and librdkafka would use up its six attempts
+        // before they agree. Only the error is delayed: a delayed commit could overwrite a later one.
         session.gateway.brokers.await_late_win().await;
     }
     set_error(&mut topics, outcome);
@@ -61,7 +61,7 @@ pub(crate) async fn commit(
     }
 }
 
-/// The offsets that may be committed, and the answer for all.
+/// Validates the offsets of a commit. Returns the rows to store, and a result for every partition.
 pub(super) async fn check_offsets(
     session: &Session,
     group: &str,
@@ -75,7 +75,7 @@ pub(super) async fn check_offsets(
     check_found(session, group, topics, found, retention_ms).await
 }
 
-/// The same for topics with ids. The answers are in their order, and have no names.
+/// Like [`check_offsets`], for topics given by id. The results are in request order and have no names.
 pub(super) async fn check_offsets_by_id(
     session: &Session,
     group: &str,
@@ -137,13 +137,13 @@ async fn check_found(
     (rows, answers)
 }
 
-/// Gives the outcome to all partitions that have no error of their own.
+/// Sets the error code of `outcome` on all partitions that have no error of their own.
 pub(super) fn set_error(topics: &mut [TopicErrors], outcome: Result<(), ErrorCode>) {
     let partitions = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
     partitions.filter(|one| one.error == ErrorCode::None).for_each(|one| one.error = code_of(outcome));
 }
 
-/// Clients do not expect errors about leaders from a coordinator.
+/// Maps a topic lookup error to a code that clients expect from a coordinator, which excludes leader errors.
 pub(super) fn topic_error(refusal: Refusal) -> ErrorCode {
     match refusal.code {
         ErrorCode::UnknownTopicOrPartition | ErrorCode::InvalidTopic => ErrorCode::UnknownTopicOrPartition,
@@ -166,7 +166,7 @@ pub(crate) async fn fetch(
         match fetch_group(session, &only, requires_stable).await {
             Ok(topics) => response.topics = topics,
             Err(error) => {
-                // Versions 0 and 1 have room for an error only in the partitions.
+                // Versions 0 and 1 have error codes only per partition.
                 let refuse = |TopicPartitions { name, partitions }| {
                     let partitions = partitions.into_iter().map(|index| PartitionOffset {
                         index,
@@ -192,14 +192,15 @@ pub(crate) async fn fetch(
 
 /// A topic whose offsets are fetched.
 struct AskedTopic {
-    /// Empty if the request has the id.
+    /// Empty if the request gives the topic id.
     name: String,
     id: Uuid,
     found: FoundTopic,
     indexes: BTreeSet<i32>,
 }
 
-/// A request without topics asks for all that are `committed`. Each partition comes once.
+/// The topics and partitions of an `OffsetFetch`, without duplicates. A request without topics asks for all
+/// partitions in `committed`.
 async fn asked_topics(
     session: &Session,
     request: &OffsetFetchGroup,
@@ -255,7 +256,7 @@ async fn fetch_group(
         let answer = |index| {
             let key = (name.clone(), index);
             let none = PartitionOffset { index, error, ..Default::default() };
-            // What was committed for an earlier topic of this name says nothing about this one.
+            // Ignore an offset that was committed for a deleted topic of the same name.
             match committed.get(&key).filter(|row| Some(row.topic_id) == topic_id) {
                 _ if requires_stable && topic_id.is_some() && pending.contains(&key) => {
                     Some(PartitionOffset { error: ErrorCode::UnstableOffsetCommit, ..none })

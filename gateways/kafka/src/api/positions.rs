@@ -1,4 +1,4 @@
-//! `ListOffsets` and `DeleteRecords`: positions in a partition.
+//! `ListOffsets` and `DeleteRecords`.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::coordinator::Barrier;
 use crate::error::Refusal;
 use crate::topics::KafkaTopic;
 
-// What stands for a position in place of a time.
+// Special timestamps of `ListOffsets`.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const HIGHEST_TIME: i64 = -3;
@@ -46,7 +46,8 @@ pub(crate) async fn list_offsets(session: &Session, request: ListOffsetsRequest)
     response
 }
 
-/// The offset and the time of its record. -1: there is none.
+/// Resolves a `ListOffsets` timestamp to an offset and the timestamp of its record. Each is -1 if there is
+/// none.
 pub(crate) async fn find(
     session: &Session,
     barrier: &Barrier<'_>,
@@ -55,7 +56,7 @@ pub(crate) async fn find(
     time_ms: i64,
 ) -> Result<(i64, i64), Refusal> {
     let (topic, name) = session.log_of(topic, partition, AccessAction::Observe)?;
-    // The caller learns only a position, so it needs no right to read a batch.
+    // The caller learns only an offset, so it needs no permission to read the batch.
     let log = session.gateway.own.log(&name).uncommitted();
     let end = async || {
         let bounds = log.bounds().await?;
@@ -69,7 +70,7 @@ pub(crate) async fn find(
         EARLIEST | EARLIEST_LOCAL => return Ok((log.bounds().await?.first_offset as i64, -1)),
         LATEST_TIERED | EARLIEST_PENDING_UPLOAD => None,
         HIGHEST_TIME | 0.. => {
-            // A search by time must not miss a staged commit that is still on its way.
+            // A search by timestamp must not miss a staged commit that is still in progress.
             barrier.wait_for_commits(&topic, partition).await?;
             search(session, &log, u64::try_from(time_ms).ok()).await?
         }
@@ -81,10 +82,11 @@ pub(crate) async fn find(
     }
 }
 
-/// The first record with at least this time, or without one the first with the highest time.
+/// Finds the first record whose timestamp is at least `wanted_ms`. With `None`, finds the first record with
+/// the highest timestamp.
 ///
-/// The cluster finds a batch by the highest time that it ever had. That record may have been deleted, and
-/// then the search goes on behind the batch.
+/// The cluster indexes a batch by the highest timestamp that it ever had. That record may have been deleted,
+/// in which case the search continues after the batch.
 async fn search(
     session: &Session,
     log: &TopicLog,
@@ -100,7 +102,7 @@ async fn search(
         };
         let Some(found) = found else { return Ok(best) };
         if found.offset < from {
-            // An older node cannot search on. From here a consumer skips nothing.
+            // An older node cannot continue a search. A consumer that starts at `from` skips nothing.
             return Ok(best.or(Some((from as i64, -1))));
         }
         let record = find_in_batch(session, log, found, wanted_ms).await?;
@@ -112,7 +114,7 @@ async fn search(
     }
 }
 
-/// As [`search`], among those records of one message that are not deleted.
+/// Like [`search`], within the undeleted records of one stored message.
 async fn find_in_batch(
     session: &Session,
     log: &TopicLog,

@@ -1,4 +1,4 @@
-//! `Produce`. Whatever `acks` says, a batch is answered when it is on disk on a majority.
+//! `Produce`. Regardless of `acks`, a batch is acknowledged once it is on disk on a majority of replicas.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -20,17 +20,17 @@ use crate::limits::BATCH_BYTES_MAX;
 use crate::partitions::{CheckedBatch, Destination, Stored};
 use crate::topics::KafkaTopic;
 
-/// The offsets of staged records are not known before they are committed. Most clients count up from what
-/// they are told, so -1 would give the second record the offset 0.
+/// The base offset reported for staged records, whose offsets are unknown until they are committed. Most
+/// clients count up from the base offset, so -1 would give the second record the offset 0.
 const UNKNOWN_OFFSET: i64 = -(1 << 40);
 
-/// Most records that the refusal of a batch names.
+/// Maximum record errors reported for one rejected batch.
 pub(super) const INVALID_RECORDS_MAX: usize = 1024;
 
 /// Why a batch was not stored.
 pub(super) struct BatchRefusal {
     pub(super) refusal: Refusal,
-    /// The positions of the records that are to blame (KIP-467). Producers may send the others again.
+    /// The batch indexes of the invalid records (KIP-467). Producers may retry the other records.
     pub(super) invalid_records: Vec<i32>,
 }
 
@@ -40,18 +40,18 @@ impl<Cause: Into<Refusal>> From<Cause> for BatchRefusal {
     }
 }
 
-/// A batch that waits for its outcome.
+/// A batch that is queued for appending.
 struct Enqueued {
     outcome: oneshot::Receiver<Result<Stored, Refusal>>,
     append_time_ms: i64,
-    /// What is answered instead of the offset, if that is not known.
+    /// The base offset to report if the real one is unknown.
     unknown_offset: i64,
 }
 
 /// The batches of a request for one topic, each with the index of its partition.
 type EnqueuedPartitions = Vec<(i32, Result<Enqueued, BatchRefusal>)>;
 
-/// Checks the batches and puts them in line. The future that it returns waits until they are stored.
+/// Validates the batches and queues them for appending. The returned future waits until they are stored.
 pub(crate) async fn begin(
     session: &Session,
     version: i16,
@@ -61,8 +61,8 @@ pub(crate) async fn begin(
     let bytes = record_bytes(&request);
     let transaction = match &request.transactional_id {
         Some(id) => {
-            // The gateway appends these in its own name. It waits first, so that the coordinator's answer is
-            // fresh.
+            // The gateway appends transactional batches under its own identity, so it applies the caller's
+            // quota here. It throttles first, so that the coordinator's response is fresh.
             Box::pin(session.gateway.callers.throttle(&session.caller, bytes)).await;
             Box::pin(enlist(session, version, id, &request.topics)).await
         }
@@ -109,7 +109,7 @@ async fn response_to(pending: Vec<(String, EnqueuedPartitions)>) -> ProduceRespo
         for (index, enqueued) in enqueued {
             partitions.push(match stored(enqueued).await {
                 Ok(produced) => ProducedPartition { index, ..produced },
-                // Java repeats a batch of an unknown producer for ever unless it is told a start.
+                // After `UNKNOWN_PRODUCER_ID`, Java retries forever unless it gets a log start offset.
                 Err(BatchRefusal { refusal, invalid_records }) => ProducedPartition {
                     index,
                     error: refusal.code,
@@ -186,10 +186,10 @@ async fn enqueue(
             return Err(ErrorCode::InvalidProducerIdMapping.into());
         }
         if !transaction.logs.contains(&log) {
-            // The partition, or the right to write to it, is newer than the coordinator's answer.
+            // The partition, or the permission to write to it, is newer than the coordinator's response.
             return Err(ErrorCode::NotEnoughReplicas.into());
         }
-        // Nodes let only those who manage a topic hold up its readers.
+        // A transaction blocks readers, which nodes allow only to callers that manage the topic.
         client = &gateway.own;
         checked.transaction = transaction.number;
         if transaction.number == 0 {
@@ -212,7 +212,8 @@ fn sequence_of(stamp: ProducerStamp) -> ProducerSequence {
     ProducerSequence::new(stamp.id as u64, stamp.epoch as u32, stamp.sequence as u32)
 }
 
-/// The request has memory only for the compressed form, and could wait for ever for more of its own pool.
+/// Up-converts a legacy message set to a record batch. The memory comes from the response pool: the request
+/// has reserved only its compressed size, and could deadlock waiting for more of its own pool.
 async fn convert(session: &Session, message_set: Bytes) -> Result<(RecordBatch, Arc<Reservation>), Refusal> {
     session.lanes.flush();
     let mut memory = session.gateway.response_memory.reserve(BATCH_BYTES_MAX).await;

@@ -18,7 +18,7 @@ const METADATA_TOPIC: &str = "__cluster_metadata";
 pub(crate) async fn describe(session: &Session, request: DescribeQuorumRequest) -> DescribeQuorumResponse {
     let read = async {
         session.check_cluster_operation(&DESCRIBE_CLUSTER).await?;
-        // Lags are differences between nodes, so all are asked now.
+        // Lag is a difference between nodes, so query all of them now instead of using cached reports.
         Ok(ClusterView::take(&session.gateway.own.admin()).await?)
     };
     let view = match read.await {
@@ -45,7 +45,7 @@ pub(crate) async fn describe(session: &Session, request: DescribeQuorumRequest) 
     response
 }
 
-/// `None`: the catalog has no leader.
+/// Describes the catalog's Raft group. `None` if it has no leader.
 fn quorum(view: &ClusterView) -> Option<Quorum> {
     let row_of = |node| view.reports.get(&node)?.status.groups.iter().find(|row| row.group == CATALOG);
     let leader = view.groups().into_iter().find(|group| group.group == CATALOG)?.leader_node?;
@@ -59,7 +59,7 @@ fn quorum(view: &ClusterView) -> Option<Quorum> {
         QuorumReplica {
             id: node.node as i32,
             directory_id: node.disk.map_or(0, |disk| disk.to_u128()),
-            // A follower may have answered later than the leader.
+            // A follower may have responded later than the leader, and so report a higher index.
             log_end_offset: row_of(node.node).map_or(-1, |row| row.last_index.min(led.last_index) as i64 + 1),
             last_fetch_ms,
             last_caught_up_ms: if is_behind { -1 } else { last_fetch_ms },

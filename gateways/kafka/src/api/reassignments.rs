@@ -1,7 +1,7 @@
-//! Moves of replicas and leaders.
+//! `ElectLeaders`, `AlterPartitionReassignments` and `ListPartitionReassignments`.
 //!
-//! The cluster places both itself, and its moves are listed. A request for what is so already succeeds, and
-//! any other is refused.
+//! The cluster places replicas and leaders itself, and its moves are listed as reassignments. A request for
+//! the current placement succeeds, and any other is rejected.
 
 use phalanx_client::AccessAction;
 
@@ -13,7 +13,7 @@ use crate::connection::Session;
 use crate::error::Refusal;
 use crate::health::Layout;
 
-// Types of elections.
+// Election types.
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
 

@@ -1,5 +1,7 @@
-//! The limits that a topic's settings put on each record. A batch is opened a second time only if its summary
-//! leaves a doubt, which it does not with the default settings.
+//! Enforces the per-record limits of a topic's configs.
+//!
+//! A batch is decompressed a second time only if its summary is inconclusive, which never happens with the
+//! default configs.
 
 use std::ops::RangeInclusive;
 use std::time::SystemTime;
@@ -64,7 +66,7 @@ async fn check_times(
     })
 }
 
-/// A record counts as it is encoded, without the length in front of it.
+/// The encoded size of the largest record in a batch, without its length prefix.
 fn largest_record_bytes(batch: &RecordBatch) -> usize {
     let varint = |value: i64| (((value << 1) ^ (value >> 63)) as u64 | 1).ilog2() as usize / 7 + 1;
     let field = |bytes: Option<&Bytes>| bytes.map_or(1, |bytes| varint(bytes.len() as i64) + bytes.len());

@@ -12,7 +12,7 @@ use crate::limits::{SUBSCRIBED_PARTITIONS_MAX, SUBSCRIBED_TOPICS_MAX};
 use crate::topics::KafkaTopic;
 use crate::topics::pattern::compile;
 
-/// Whether each node could coordinate a group with members of both protocols.
+/// Whether every node is able to coordinate a group that mixes classic and consumer protocol members.
 pub(super) async fn can_mix(session: &Session) -> Result<bool, ErrorCode> {
     session
         .gateway
@@ -22,7 +22,8 @@ pub(super) async fn can_mix(session: &Session) -> Result<bool, ErrorCode> {
         .map_err(|_| ErrorCode::CoordinatorLoadInProgress)
 }
 
-/// For a classic member, which learns from the metadata that it may not see a topic.
+/// Looks up the topics of a classic member. Topics that it may not describe count as missing: the member
+/// learns of the denial from `Metadata`.
 pub(super) async fn look_up_visible(
     session: &Session,
     names: BTreeSet<String>,
@@ -30,7 +31,7 @@ pub(super) async fn look_up_visible(
     look_up(session, names, |topic| session.may_see(topic)).await.map_err(|refusal| refusal.code)
 }
 
-/// A topic that is not wanted counts as missing.
+/// Looks up the id and partition count of each topic. A topic that fails `is_wanted` counts as missing.
 pub(super) async fn look_up(
     session: &Session,
     names: BTreeSet<String>,
@@ -53,7 +54,8 @@ pub(super) async fn look_up(
     if partitions > SUBSCRIBED_PARTITIONS_MAX { Err(too_large()) } else { Ok(topics) }
 }
 
-/// The topics that a subscription means for this caller now. `None`: they cannot be read.
+/// Resolves a subscription's names and regular expression to the caller's current topics. `None` if the
+/// topics cannot be read.
 pub(super) async fn resolve(
     session: &Session,
     names: &[String],

@@ -1,5 +1,5 @@
-//! The partitions of a connection that the node has throttled, because their consumer is far behind and
-//! writers go first. They are left out of fetches for a moment, while the other partitions are served.
+//! The partitions of a connection whose reads the node has throttled, because the consumer is far behind and
+//! producers have priority. Fetches skip them briefly, and keep serving the other partitions.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use phalanx_client::LogBounds;
 use tokio::time::Instant;
 
-/// The time after which the node is asked again. Each question takes a call for each partition.
+/// Delay before a throttled read is retried. Each retry costs one call per partition.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// Longest wait of a fetch with a throttled partition. Java's consumer leaves the partitions whose records it
 /// is processing out of a fetch, and cannot ask for them before it has the response.

@@ -37,7 +37,7 @@ pub(crate) async fn create_one(
 ) -> Result<CreatedTopic, Refusal> {
     let (gateway, name) = (&session.gateway, &topic.name);
     check_name(name)?;
-    // The cluster places replicas itself, so of assignments only their number counts.
+    // The cluster places replicas itself, so only the number of assignments matters.
     let partitions = match topic.partitions {
         -1 if topic.assignments.is_empty() => gateway.settings.partitions,
         -1 => topic.assignments.len() as i32,
@@ -46,7 +46,7 @@ pub(crate) async fn create_one(
     check_count(partitions)?;
     let logs = partition_names(name, partitions);
     session.check_operation(&CREATE_TOPIC, name, &logs, Some("kafka/CreateTopics")).await?;
-    // Programs create their topics at each start, and go on only after this error.
+    // Applications create their topics at every start, and tolerate only this error.
     if gateway.topics.read(name).await.is_ok() {
         return Err(Refusal::new(ErrorCode::TopicAlreadyExists, format!("Topic '{name}' already exists.")));
     }
@@ -54,7 +54,7 @@ pub(crate) async fn create_one(
         let message = "this is the name of an internal topic of Kafka, which Phalanx does not have";
         return Err(Refusal::new(ErrorCode::InvalidRequest, message));
     }
-    // `apply` must take each export, and earlier releases allowed names that collide.
+    // `apply` must accept every export, and earlier releases allowed colliding names.
     if session.listing.is_some() {
         gateway.topics.check_collision(name).await?;
     }
@@ -155,7 +155,7 @@ pub(crate) async fn create_partitions(
     response
 }
 
-/// Each topic once, with a refusal if the request names it more often.
+/// Removes duplicate topics from a request, and pairs each one that was named twice with an error.
 fn distinct<T, K: Ord>(topics: Vec<T>, key: fn(&T) -> K) -> Vec<(T, Result<(), Refusal>)> {
     let twice = repeated(topics.iter().map(key));
     let check = |topic| {

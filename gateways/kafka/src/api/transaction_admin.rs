@@ -1,5 +1,5 @@
-//! What `kafka-transactions.sh` asks: `ListTransactions`, `DescribeTransactions`, `DescribeProducers`, and
-//! `WriteTxnMarkers` to abort.
+//! The requests of `kafka-transactions.sh`: `ListTransactions`, `DescribeTransactions`, `DescribeProducers`,
+//! and `WriteTxnMarkers` for aborting.
 
 use std::collections::HashSet;
 use std::time::SystemTime;
@@ -18,14 +18,14 @@ use crate::error::Refusal;
 use crate::feature_level::MARKERS_LEVEL;
 use crate::topics::pattern::compile;
 
-/// A response lists no further partitions once it has so many producers.
+/// Once a `DescribeProducers` response has this many producers, the remaining partitions get an error.
 const PRODUCERS_MAX: usize = 1_000_000;
 
 fn may_describe(session: &Session, transactional_id: &str) -> bool {
     session.allows(AccessAction::Observe, &format!("{TRANSACTION_PREFIX}{transactional_id}"), None)
 }
 
-/// Clients ask each broker, and only the coordinator has any.
+/// `ListTransactions`. Clients ask every broker, and only the coordinator lists any.
 pub(crate) async fn list(session: &Session, request: ListTransactionsRequest) -> ListTransactionsResponse {
     let ListTransactionsRequest { states, producer_ids, duration_ms, pattern } = request;
     let states: HashSet<String> = states.into_iter().collect();
@@ -135,14 +135,14 @@ pub(crate) async fn describe_producers(
     response
 }
 
-/// `None`: it is no client of Kafka.
+/// Converts a producer of a log to Kafka's form. `None` if it is not a Kafka producer.
 fn to_active(producer: LogProducer) -> Option<ActiveProducer> {
     Some(ActiveProducer {
         producer_id: producer.id.try_into().ok()?,
         epoch: producer.epoch as i32,
         last_sequence: producer.next_number.map_or(-1, |next| (next as i32).wrapping_sub(1) & i32::MAX),
         last_time_ms: unix_ms(producer.active) as i64,
-        // Coordinators have no epochs here: the numbers of transactions fence their markers.
+        // There are no coordinator epochs here: transaction numbers fence the markers.
         coordinator_epoch: -1,
         transaction_start_offset: if producer.transaction == 0 {
             -1
@@ -152,8 +152,8 @@ fn to_active(producer: LogProducer) -> Option<ActiveProducer> {
     })
 }
 
-/// Unlike in Kafka, a transaction that the coordinator knows is aborted in all its partitions, so that its
-/// producer cannot commit the rest.
+/// `WriteTxnMarkers`, for aborts only. Unlike in Kafka, a transaction that the coordinator knows is aborted
+/// in all its partitions, so that its producer cannot commit the rest.
 pub(crate) async fn abort(session: &Session, request: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
     let callers = &session.gateway.callers;
     let is_allowed =

@@ -1,4 +1,4 @@
-//! `InitProducerId`, and the calls of a transaction.
+//! `InitProducerId`, `AddPartitionsToTxn`, `AddOffsetsToTxn`, `TxnOffsetCommit` and `EndTxn`.
 
 use std::sync::Arc;
 
@@ -13,12 +13,13 @@ use crate::coordinator::transactions::Ending;
 use crate::coordinator::{Coordinator, MemberClaim, ProducerClaim, TransactionTopicRow, new_producer_id};
 use crate::feature_level::MARKERS_LEVEL;
 
-/// Newer versions of the coordinator's calls have a code of their own for an outdated epoch (KIP-588).
+/// Maps `INVALID_PRODUCER_EPOCH` to `PRODUCER_FENCED` for request versions that know that code (KIP-588).
 fn tell_fenced(error: ErrorCode, is_understood: bool) -> ErrorCode {
     if is_understood && error == ErrorCode::InvalidProducerEpoch { ErrorCode::ProducerFenced } else { error }
 }
 
-/// Newer versions let a producer abort and go on after a write that its transaction did not cover (KIP-890).
+/// Maps `INVALID_TXN_STATE` to `TRANSACTION_ABORTABLE` for request versions that know that code (KIP-890). It
+/// lets a producer abort and continue after a write that its transaction did not cover.
 pub(super) fn tell_abortable(error: ErrorCode, is_understood: bool) -> ErrorCode {
     if is_understood && error == ErrorCode::InvalidTxnState { ErrorCode::TransactionAbortable } else { error }
 }
@@ -100,7 +101,7 @@ async fn add_to_one(session: &Session, version: i16, request: TxnPartitions) -> 
     TxnErrors { transactional_id: request.transactional_id, topics }
 }
 
-/// Gives an error to the partitions that the open transaction does not have.
+/// Sets an error on each partition that is not part of the open transaction.
 async fn verify(
     session: &Session,
     version: i16,
@@ -196,7 +197,7 @@ pub(crate) async fn commit_offsets(
     TxnOffsetCommitResponse { topics, ..Default::default() }
 }
 
-/// `None`: the request is a late one for an earlier transaction.
+/// `EndTxn`. Returns `None` if the request is a delayed one for an earlier transaction.
 pub(crate) async fn end(session: &Session, version: i16, request: EndTxnRequest) -> Option<TxnResponse> {
     let claim = ProducerClaim {
         id: &request.transactional_id,

@@ -1,4 +1,4 @@
-//! Bytes that stay where they are until the socket takes them.
+//! A byte sequence in several buffers, which is written to the socket without copying.
 
 use std::collections::VecDeque;
 
@@ -9,7 +9,7 @@ use bytes::{Buf as _, Bytes};
 pub struct ByteParts(VecDeque<Bytes>);
 
 impl ByteParts {
-    /// The bytes of `own`, with each of `shared` inserted at its position there. Positions must not fall.
+    /// The bytes of `own`, with each part of `shared` inserted at its position. Positions must not decrease.
     pub(crate) fn spliced(own: Vec<u8>, shared: Vec<(usize, Bytes)>) -> Self {
         let own = Bytes::from(own);
         let mut parts = VecDeque::with_capacity(2 * shared.len() + 1);
@@ -35,7 +35,7 @@ impl ByteParts {
         self.0.is_empty()
     }
 
-    /// A copy in one buffer of its own.
+    /// Copies all parts into one new buffer.
     #[must_use]
     pub fn to_bytes(&self) -> Bytes {
         let mut joined = Vec::with_capacity(self.len());

@@ -1,10 +1,10 @@
-//! Kafka's error codes, as far as the gateway answers with them.
+//! The Kafka error codes that the gateway returns.
 
 use super::{DecodeError, Decoder, Encoder, Wire};
 
 macro_rules! error_codes {
     ($($name:ident = $code:literal,)*) => {
-        /// What a response says of a call, a topic or a partition. Clients decide by it whether they repeat.
+        /// The error code of a response, a topic or a partition. Clients use it to decide whether to retry.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         #[allow(missing_docs, reason = "Kafka's names")]
         pub enum ErrorCode { $($name = $code),* }

@@ -1,7 +1,7 @@
-//! Kafka's requests and responses as bytes. Pure.
+//! Encodes and decodes Kafka's requests and responses. Does no I/O.
 //!
-//! Only the versions in [`ApiKey`] are known. Messages can be written and read, so tests use them as a
-//! client.
+//! Only the versions in [`ApiKey`] are supported. Every message can be both encoded and decoded, so tests use
+//! the codec as a client.
 
 mod api_key;
 mod byte_parts;

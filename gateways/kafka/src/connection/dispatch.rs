@@ -1,4 +1,4 @@
-//! Which function answers a call.
+//! Dispatches each request to its handler by API key.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::codec::{ApiKey, ErrorCode, RequestHeader, Wire, encode_response};
 use crate::gateway::GatewayState;
 use crate::share::api as share;
 
-/// Returns when the batches are in line for their partitions.
+/// Handles `Produce`. Returns once the batches are queued for their partitions, with the pending response.
 pub(super) async fn produce(
     session: &Session,
     header: RequestHeader,
@@ -32,7 +32,7 @@ pub(super) async fn produce(
         if is_answered {
             return response;
         }
-        // A closed connection is the only way to tell such a producer of an error.
+        // With `acks=0`, closing the connection is the only way to signal an error.
         let mut partitions = produced.topics.iter().flat_map(|topic| &topic.partitions);
         Response { is_last: partitions.any(|one| one.error != ErrorCode::None), ..Response::default() }
     }))
@@ -47,7 +47,7 @@ pub(super) async fn answer(
     memory: Option<Arc<Reservation>>,
 ) -> Result<Response, CloseReason> {
     let (gateway, version) = (Arc::clone(&session.gateway), header.version);
-    // Boxed, so that a connection does not take the memory of the largest call while it is idle.
+    // Boxed, so that an idle connection does not hold the memory of the largest handler's future.
     macro_rules! call {
         ($function:path $(, $argument:expr)*) => {
             respond(&gateway, header, &Box::pin($function(session, $($argument,)* header.body(body)?)).await)
@@ -157,7 +157,7 @@ async fn api_versions(
     let mut response =
         ApiVersionsResponse { apis: ApiKey::ALL.iter().map(range).collect(), ..Default::default() };
     if !header.key.versions().contains(&header.version) {
-        // A client begins with its highest version, and asks again after this answer in version 0.
+        // A client starts with its highest version, and retries after this response in version 0.
         response.error = ErrorCode::UnsupportedVersion;
         return Ok(respond(&session.gateway, &RequestHeader { version: 0, ..header.clone() }, &response));
     }

@@ -1,4 +1,4 @@
-//! What operators see of a connection.
+//! The details of a connection that operators see: its client id, its group and the partitions that it reads.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -7,9 +7,10 @@ use phalanx_gateway::objects::Stored;
 use phalanx_gateway::{ConnectionGuard, ConsumerGuard};
 use tokio::time::Instant;
 
-/// Fetches may come by the thousand, so only one in this time is noted.
+/// Fetches can be very frequent, so only one in this interval is recorded.
 const NOTE_INTERVAL: Duration = Duration::from_secs(1);
-/// Clients leave a partition out of their fetches while its buffer is full.
+/// How long a partition stays listed after its last fetch. Clients omit a partition from their fetches while
+/// its buffer is full.
 const FETCHED_AGE_MAX: Duration = Duration::from_secs(30);
 
 pub(crate) struct Listing {

@@ -1,4 +1,4 @@
-//! Logs in by SASL, or by the certificate of the connection. A client may log in again (KIP-368).
+//! Authenticates a connection by SASL or by its TLS certificate. A client may re-authenticate (KIP-368).
 
 use bytes::Bytes;
 use phalanx_gateway::sasl::{self, Exchange, Step};
@@ -11,23 +11,23 @@ use crate::codec::messages::{
 };
 use crate::codec::{ApiKey, ErrorCode};
 
-/// Kafka's name for a client that has not logged in.
+/// Kafka's principal for an unauthenticated client.
 const ANONYMOUS: &str = "user:ANONYMOUS";
 
 pub(super) struct Login {
     is_needed: bool,
     step: SaslStep,
-    /// A login by SASL has succeeded.
+    /// Whether a SASL authentication has succeeded.
     has_caller: bool,
-    /// After version 0 of the handshake, tokens come without the header of a request.
+    /// Whether SASL tokens arrive without a request header, as they do after version 0 of the handshake.
     has_bare_tokens: bool,
 }
 
-/// What the client is to send next.
+/// The SASL message that the client must send next.
 enum SaslStep {
     Handshake,
     Token(Exchange),
-    /// A login has failed.
+    /// Authentication has failed.
     Nothing,
 }
 
@@ -105,11 +105,11 @@ impl Login {
         match self.advance(session, exchange, &request.token).await {
             Ok(token) => {
                 let expires_at = session.caller.expires_at.filter(|_| !self.is_needed);
-                // 0 says that it does not expire.
+                // 0 means that the session does not expire.
                 let lifetime_ms = expires_at.map_or(0, |at| (at - Instant::now()).as_millis().max(1) as i64);
                 Ok(SaslAuthenticateResponse { token: token.into(), lifetime_ms, ..Default::default() })
             }
-            // Clients give up after a refusal, but connect again after this.
+            // Clients give up after an authentication error, but reconnect after a closed connection.
             Err(LoginError::Unavailable(_)) => {
                 Err(CloseReason::Rule("logins cannot be checked at the moment"))
             }
@@ -134,7 +134,7 @@ impl Login {
         }
     }
 
-    /// Returns the server's next token.
+    /// Advances the SASL exchange with the client's token, and returns the server's next token.
     async fn advance(
         &mut self,
         session: &mut Session,

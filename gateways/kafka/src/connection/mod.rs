@@ -1,9 +1,10 @@
-//! One connection. Responses go out in the order of the requests.
+//! Serves one client connection. Responses are sent in request order.
 //!
-//! Produce requests overlap, since clients send many without waiting. Any other request begins when all
-//! before it are answered, and holds up those behind it, as in Kafka. When the caller's login ends, the
-//! connection answers the requests that it has read, except those that wait, and closes. It does the same
-//! when an operator closes it.
+//! `Produce` requests are pipelined, since clients send many without waiting. Any other request starts once
+//! all earlier requests have completed, and blocks the later ones, as in Kafka.
+//!
+//! When the caller's login ends or an operator closes the connection, the gateway responds to the requests
+//! that it has read, except long polls and waits for a rebalance, and then closes the socket.
 
 mod dispatch;
 mod listing;
@@ -36,13 +37,13 @@ use crate::limits::{
     LOGIN_BYTES_MAX, PRODUCE_BYTES_MAX, REQUEST_BYTES_MAX, REQUESTS_IN_FLIGHT_MAX, TRANSFER_MAX,
 };
 
-/// Requests up to this size take nothing of the pool, so heartbeats pass while producers wait for memory.
+/// Requests up to this size reserve no memory, so heartbeats get through while producers wait for memory.
 const SMALL_REQUEST_BYTES: usize = 4096;
-/// What a request other than `Produce` takes once it is decoded, for each of its bytes, about.
+/// Approximate bytes of memory per byte on the wire, once a request other than `Produce` is decoded.
 const DECODED_FACTOR: usize = 8;
-/// A batch is in memory as it came, and in its call to the node.
+/// Copies of a produced batch in memory: one in the request, and one in the call to the node.
 const PRODUCE_COPIES: usize = 2;
-/// No further response joins a write of this size, bytes.
+/// Ready responses are coalesced into one write until it has this many bytes.
 const JOINED_BYTES_MAX: usize = 64 * 1024;
 
 /// Why the gateway closes a connection.
@@ -68,7 +69,7 @@ struct Response {
 
 type PendingResponse = BoxFuture<'static, Response>;
 
-/// `number` rises with each connection of the gateway.
+/// Serves a connection until it closes. `number` increases with each connection of the gateway.
 pub(crate) async fn serve(gateway: Arc<GatewayState>, network: Network, accepted: Accepted, number: u64) {
     let _open = GaugeGuard::new(&gateway.metrics.connections);
     let address = accepted.peer.address;
@@ -114,7 +115,7 @@ async fn read_requests<'a>(
     }
 }
 
-/// Reads a request, and answers it or begins to.
+/// Reads the next request and handles it. The response to a `Produce` is still pending on return.
 async fn next_response<'a>(
     session: &mut Session,
     login: &mut Login,
@@ -141,7 +142,7 @@ async fn next_response<'a>(
     let slots = in_flight.acquire_many(REQUESTS_IN_FLIGHT_MAX as u32).await.map_err(closed)?;
     let login_ended = session.ended();
     let answer = pin!(dispatch::answer(session, login, &header, body, memory));
-    // Other requests take little time, and a change must not be left half done.
+    // Only these requests are cancelled. Others are short, and a change must not be left half done.
     let may_wait =
         matches!(header.key, ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::JoinGroup | ApiKey::SyncGroup);
     let response = if may_wait { until_login_ends(login_ended, answer).await? } else { answer.await? };
@@ -159,7 +160,7 @@ async fn until_login_ends<T>(
     }
 }
 
-/// Waits for memory before it reads what the length announces.
+/// Reads one request frame. Reserves memory for the announced length before it reads the body.
 async fn read_frame(
     input: &mut (impl AsyncRead + Unpin),
     gateway: &GatewayState,
@@ -213,7 +214,8 @@ async fn write_responses(
         }
         let Some((response, mut slots)) = next.take() else { break };
         let mut response = response.await;
-        // The requests of a round end together. One write wakes the producer once, and it replaces them all.
+        // The requests of an append round complete together. One write wakes the producer once, and the
+        // producer then replaces them all.
         while !response.is_last
             && response.frame.len() < JOINED_BYTES_MAX
             && let Ok((mut following, slot)) = pending.try_recv()
@@ -226,7 +228,7 @@ async fn write_responses(
             response.is_last = ready.is_last;
             slots.merge(slot);
         }
-        // Only fetches have reserved memory before. The metadata of many topics can be large, too.
+        // Only fetches have reserved memory already. The metadata of many topics can be large, too.
         let mut memory = response.memory.unwrap_or_else(|| pool.empty_reservation());
         memory.resize(response.frame.len());
         if !response.frame.is_empty() {

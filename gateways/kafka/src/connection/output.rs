@@ -1,4 +1,5 @@
-//! Writes a response from the buffers that its batches were stored in or read into.
+//! Writes a response with vectored I/O, directly from the buffers that its batches were stored in or read
+//! into.
 
 use std::io::{self, IoSlice};
 use std::time::Duration;
@@ -8,10 +9,10 @@ use tokio::time::timeout;
 
 use crate::codec::ByteParts;
 
-/// Parts that one write offers to the socket.
+/// Maximum buffers in one vectored write.
 const WRITE_PARTS_MAX: usize = 256;
 /// How long a client may keep shared buffers in memory. A batch may be a small part of its buffer, and only
-/// the batch is counted. So a slower client gets the rest from a copy.
+/// the batch is accounted for. A slower client therefore gets the rest of the response from a copy.
 const SHARING_MAX: Duration = Duration::from_millis(250);
 
 pub(super) async fn write_frame(
@@ -26,7 +27,7 @@ pub(super) async fn write_frame(
     output.write_all(&rest).await
 }
 
-/// If this is cancelled, `frame` has what was not written.
+/// Writes the whole frame. If the future is cancelled, `frame` holds the unwritten rest.
 async fn write_parts(output: &mut (impl AsyncWrite + Unpin), frame: &mut ByteParts) -> io::Result<()> {
     while !frame.is_empty() {
         let written = output.write_vectored(&first_parts(frame)).await?;

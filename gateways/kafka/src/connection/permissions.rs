@@ -1,6 +1,7 @@
-//! Whether a caller may do one of Kafka's [operations](crate::acl::operations) of administration.
+//! Authorizes Kafka's administrative [operations](crate::acl::operations).
 //!
-//! `manage` on the resource allows it, and so does a rule about the operation. A denial of either wins.
+//! An operation is allowed by `manage` on the resource, or by a rule for the operation itself. A denial of
+//! either takes precedence.
 
 use std::sync::Arc;
 
@@ -16,7 +17,7 @@ use crate::error::Refusal;
 use crate::feature_level::OPERATION_ACLS_LEVEL;
 use crate::topics::{KafkaTopic, partition_names};
 
-/// Most questions about access that a node takes in one call.
+/// Maximum access checks that a node accepts in one call.
 const QUESTIONS_MAX: usize = 1000;
 
 type Found = Result<Arc<KafkaTopic>, Refusal>;
@@ -26,7 +27,7 @@ impl Session {
         self.gateway.callers.allows(&self.caller, action, Resource::Cluster, None)
     }
 
-    /// As [`Self::may_see`]. In Kafka, `Delete` and `Alter` also include `Describe`.
+    /// Like [`Self::may_see`], but `Delete` and `Alter` also imply `Describe`, as in Kafka.
     pub(crate) async fn may_describe(&self, topic: &KafkaTopic) -> bool {
         let has = |operation: Operation| self.allows(Manage, &operation.rule_name(&topic.name), None);
         self.may_see(topic)
@@ -34,7 +35,7 @@ impl Session {
                 && Box::pin(self.is_any_denied(Observe, &[topic.log_name(0)])).await == Ok(false)
     }
 
-    /// As [`Self::if_visible`], by [`Self::may_describe`].
+    /// Like [`Self::if_visible`], but decides by [`Self::may_describe`].
     pub(crate) async fn if_describable(&self, name: &str, found: Found) -> Found {
         match found {
             Ok(topic) if self.may_describe(&topic).await => Ok(topic),
@@ -42,7 +43,8 @@ impl Session {
         }
     }
 
-    /// A topic as it is now, if the caller may do this to all its partitions, and at least to so many.
+    /// Reads a topic, bypassing the cache, and checks that the caller may perform `operation` on all its
+    /// partitions, and at least on the first `partitions`.
     pub(crate) async fn topic_for(
         &self,
         operation: &Operation,
@@ -75,7 +77,8 @@ impl Session {
         self.check_operation(operation, CLUSTER_NAME, &[], None).await
     }
 
-    /// `names` stand for the resource in rules. With a `request`, the audit log records the decision.
+    /// Checks that the caller may perform `operation` on `resource`, which access rules know by `names`. With
+    /// a `request`, the audit log records the decision.
     pub(crate) async fn check_operation(
         &self,
         operation: &Operation,
@@ -98,7 +101,7 @@ impl Session {
         Err(Refusal::new(operation.denial(), format!("access rules do not allow this for {resource}")))
     }
 
-    /// The name by which the caller has the operation, unless another rule denies it.
+    /// The rule name that grants the operation to the caller. Another rule may still deny it.
     async fn granting_name(&self, operation: &Operation, resource: &str, names: &[String]) -> Option<String> {
         let has_all = |action| names.iter().all(|name| self.allows(action, name, None));
         if !names.is_empty() && has_all(Manage) {
@@ -106,7 +109,7 @@ impl Session {
         }
         let own = operation.rule_name(resource);
         let only_reads = operation.action == Observe;
-        // Until an ACL can give the right to read settings, it comes with seeing the resource.
+        // Below the feature level that has ACLs for reading configs, describing a resource implies it.
         let is_ungated =
             async { matches!(self.gateway.level.has_reached(OPERATION_ACLS_LEVEL).await, Ok(false)) };
         if self.allows(operation.action, &own, None)
@@ -118,7 +121,8 @@ impl Session {
         operation.including_name(resource).filter(|name| self.allows(Manage, name, None))
     }
 
-    /// Reading settings is a part of `manage`, but a rule for `*` also covers the name of that operation.
+    /// Whether a rule denies `manage` on any of `names`. This needs its own check: reading configs is part of
+    /// `manage`, but a rule for `*` also covers the synthetic name of that operation.
     async fn is_managing_denied(&self, names: &[String]) -> bool {
         let namespace = &self.gateway.settings.namespace;
         let is_denied = names.iter().any(|name| {
@@ -127,7 +131,8 @@ impl Session {
         is_denied && !matches!(self.gateway.level.has_reached(OPERATION_ACLS_LEVEL).await, Ok(false))
     }
 
-    /// Denying other actions can take `observe` away, so the node is asked for the deciding rule.
+    /// Whether a deny rule decides `action` on any of `names`. Denying other actions can remove `observe`, so
+    /// the node is asked for the deciding rule.
     async fn is_any_denied(&self, action: AccessAction, names: &[String]) -> Result<bool, ErrorCode> {
         let question = |name| AccessQuestion::new(action, &self.gateway.settings.namespace, name);
         let questions: Vec<_> =

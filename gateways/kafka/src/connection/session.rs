@@ -1,7 +1,7 @@
-//! Who calls on a connection, and what they may do.
+//! The caller of a connection, and its permission checks.
 //!
-//! Partitions are written and read in the caller's name, so the node checks those calls as any other. For
-//! what the gateway does in its own name, it asks the same rules first.
+//! Partitions are written and read on behalf of the caller, so the node authorizes those calls like any
+//! other. Before the gateway acts under its own identity, it checks the same access rules itself.
 
 use std::sync::Arc;
 
@@ -26,24 +26,25 @@ pub(crate) struct Session {
     pub(crate) gateway: Arc<GatewayState>,
     pub(crate) network: Network,
     pub(crate) peer: Peer,
-    /// Later connections of this gateway have higher numbers.
+    /// The sequence number of the connection. Later connections of this gateway have higher numbers.
     pub(crate) number: u64,
     pub(crate) caller: Caller,
-    /// Calls in the caller's name.
+    /// The client that calls the node on behalf of the caller.
     pub(crate) client: Client,
     pub(crate) lanes: AppendLanes,
     pub(crate) enlistment: EnlistmentCache,
-    /// Fetches so far. Partitions take turns at being the first by it.
+    /// The number of fetches so far, which rotates the partition that is read first.
     pub(crate) fetch_count: usize,
     /// The memory that the last fetch lacked for a page, or 0. The next one waits for that much, so that
     /// partitions with small batches cannot starve it.
     pub(crate) refused_bytes: usize,
     pub(crate) throttled_reads: ThrottledReads,
-    /// The client reports -1 for all records of a batch whose offset is -1.
+    /// Whether the client reports -1 for every record of a batch whose base offset is -1.
     pub(crate) knows_unknown_offset: bool,
-    /// How many brokers had left when the client last had reason to ask. `None`: it finds out by itself.
+    /// The count of departed brokers when the client was last made to refresh its metadata. `None` for
+    /// clients that notice a departure on their own.
     pub(super) known_departures: Option<u64>,
-    /// `None`: the session has no connection.
+    /// `None` if the session has no connection.
     pub(crate) listing: Option<Listing>,
 }
 
@@ -69,7 +70,8 @@ impl Session {
         }
     }
 
-    /// For a question of the console or the command line, which passes the same checks as a client's call.
+    /// A session for a request of the console or the command line, which passes the same checks as a
+    /// client's.
     pub(crate) fn of_operator(gateway: Arc<GatewayState>, caller: &Caller) -> Self {
         let mut session = Self::new(gateway, Network::Internal, Peer::default(), 0);
         session.act_for(caller.clone());
@@ -96,15 +98,17 @@ impl Session {
         self.caller = caller;
     }
 
-    /// True once after a broker has left. If that one is frozen, its connections stay open. Unless librdkafka
-    /// is made to ask for metadata, it waits there until its session is over, joins as a new member, and
-    /// waits another session for its former self.
+    /// Returns `true` once after a broker has left, so that the client can be made to refresh its metadata.
+    ///
+    /// The connections to a frozen broker stay open. Without a refresh, librdkafka waits on them until its
+    /// group session times out, joins as a new member, and waits another session timeout for its old member
+    /// to expire.
     pub(crate) fn take_departure(&mut self) -> bool {
         let Some(known) = &mut self.known_departures else { return false };
         std::mem::replace(known, self.gateway.brokers.departure_count()) != *known
     }
 
-    /// As Kafka shows it for the member of a group.
+    /// The client's host, formatted as Kafka shows it for a group member.
     pub(crate) fn client_host(&self) -> String {
         self.peer.address.map_or_else(String::new, |address| format!("/{}", address.ip()))
     }
@@ -117,7 +121,8 @@ impl Session {
         self.gateway.callers.record_failed_login(None, self.login_origin());
     }
 
-    /// With an `operation`, the audit log records the decision.
+    /// Whether the caller may perform `action` on `name`. With an `operation`, the audit log records the
+    /// decision.
     pub(crate) fn allows(&self, action: AccessAction, name: &str, operation: Option<&'static str>) -> bool {
         let resource = Resource::Name { namespace: &self.gateway.settings.namespace, name };
         self.gateway.callers.allows(&self.caller, action, resource, operation)
@@ -127,12 +132,12 @@ impl Session {
         self.allows(AccessAction::Observe, &topic.log_name(0), None)
     }
 
-    /// A topic that the caller may see. Others do not learn whether it exists.
+    /// Looks up a topic that the caller may describe. Other callers do not learn whether it exists.
     pub(crate) async fn topic(&self, name: &str) -> Result<Arc<KafkaTopic>, Refusal> {
         self.if_visible(name, self.gateway.topics.get(name).await)
     }
 
-    /// The same for each of these ids.
+    /// Like [`Self::topic`], for each of these topic ids.
     pub(crate) async fn topics_by_id(&self, ids: &[Uuid]) -> Vec<Result<Arc<KafkaTopic>, Refusal>> {
         let mut topics = Vec::with_capacity(ids.len());
         for (id, name) in ids.iter().zip(self.gateway.topics.names_of(ids).await) {
@@ -148,7 +153,7 @@ impl Session {
             found = Box::pin(self.gateway.topics.read(name)).await;
         }
         match found {
-            // Anybody can work out half an id from a name, so only the whole id may be told apart.
+            // Half of an id can be derived from the name, so only a full match may reveal the topic.
             Ok(topic) if topic.uuid == id => self.if_visible(name, Ok(topic)),
             Err(refusal) if refusal.code != ErrorCode::UnknownTopicOrPartition => Err(refusal),
             _ => Err(ErrorCode::UnknownTopicId.into()),
@@ -170,7 +175,8 @@ impl Session {
         if is_visible { topic } else { Err(self.deny_topic(AccessAction::Observe, name)) }
     }
 
-    /// Records a denial, which the node would not learn of: the request ends before any call.
+    /// Records a denial in the audit log, and returns its error. The node would not learn of the denial,
+    /// because the request ends before any call.
     fn deny_topic(&self, action: AccessAction, name: &str) -> Refusal {
         let operation = match action {
             AccessAction::Send => "kafka/topic.write",
@@ -183,7 +189,7 @@ impl Session {
         ErrorCode::TopicAuthorizationFailed.into()
     }
 
-    /// The log of a partition to which the caller may do this.
+    /// The topic and the log name of a partition, if it exists and the caller may perform `action` on it.
     pub(crate) fn log_of(
         &self,
         topic: &Result<Arc<KafkaTopic>, Refusal>,
@@ -201,7 +207,8 @@ impl Session {
         }
     }
 
-    /// As [`Self::log_of`], to produce or fetch, which a broker that is about to stop leaves to others.
+    /// Like [`Self::log_of`], for `Produce` and `Fetch`, which a broker that is about to stop redirects to
+    /// others.
     pub(crate) fn led_log_of(
         &self,
         topic: &Result<Arc<KafkaTopic>, Refusal>,
@@ -245,7 +252,7 @@ impl Session {
         }
     }
 
-    /// Checks that each node could coordinate an id of this length. If not, the client gets `error`.
+    /// Checks that every node is able to coordinate an id of this length, and fails with `error` otherwise.
     pub(crate) async fn check_id_bytes(&self, bytes: usize, error: ErrorCode) -> Result<(), ErrorCode> {
         if bytes <= SHORT_ID_BYTES_MAX {
             return Ok(());
@@ -254,7 +261,7 @@ impl Session {
         is_possible.map_err(|_| ErrorCode::CoordinatorLoadInProgress)?.then_some(()).ok_or(error)
     }
 
-    /// Waits for what a member of a group waits for, as long as the caller may be a member.
+    /// Awaits `wait` for a group member, and fails as soon as the caller loses the permission to be a member.
     pub(crate) async fn while_member<T>(
         &self,
         group: &str,

@@ -1,10 +1,11 @@
-//! Makes the end of a partition a barrier against staged transactions (ADR 0054). Those with markers need
-//! none.
+//! Delays a partition's end offset until staged transactions have finished (ADR 0054). Transactions with
+//! markers need no such barrier.
 //!
 //! A transaction is *closing* once it has offsets of a group, or is committing. From then on it can commit
-//! although its member has lost its partitions. Their next owner restores its state up to the end of a
-//! changelog, so it is told that end only after the outcome. Any gateway finds these transactions in the
-//! journal. A topic can have its ends wait for all open transactions, also those of the program that asks.
+//! even though its member has lost its partitions. Their next owner restores its state up to the end offset
+//! of a changelog, so it gets that offset only after the outcome. Any gateway can find these transactions in
+//! the journal. A topic config makes end offsets wait for all open transactions, including those of the
+//! application that asks.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -24,16 +25,17 @@ use crate::feature_level::MARKERS_LEVEL;
 use crate::gateway::GatewayState;
 use crate::topics::KafkaTopic;
 
-/// Longest wait of a request. Then its client is told to ask again.
+/// How long a request waits for transactions. After the timeout, its client is told to retry.
 const WAIT_MAX: Duration = Duration::from_secs(3);
-/// Pause between two looks at a transaction.
+/// The interval at which a transaction's row is polled.
 const POLL: Duration = Duration::from_millis(20);
 
-/// Which transactions count.
+/// Selects the transactions to wait for.
 type Selection = fn(&TransactionRow) -> bool;
 type Rows = Vec<Arc<TransactionRow>>;
 
-/// What this gateway has read of the journal. It reads on only when a client asks for an end.
+/// The open staged transactions that this gateway has read from the journal. The journal is read only when a
+/// client asks for an end offset.
 #[derive(Default)]
 pub(crate) struct StagedTransactions {
     /// The cluster has been upgraded, and the last staged transaction has ended.
@@ -44,19 +46,21 @@ pub(crate) struct StagedTransactions {
 
 #[derive(Default)]
 struct JournalReader {
-    /// Changes with the coordinator, and so after a restore, when offsets mean something else.
+    /// The journal's owner row. It changes with the coordinator, and therefore after a restore, which changes
+    /// the meaning of offsets.
     owner: Bytes,
     next_offset: u64,
-    /// By their keys.
+    /// The open staged transactions, by row key.
     pending: HashMap<Bytes, Arc<TransactionRow>>,
     /// The number of the last read that has reached the end.
     finished_read: u64,
 }
 
-/// The waits of one request.
+/// Waits for staged transactions on behalf of one request, with one deadline for all its partitions.
 pub(crate) struct Barrier<'a> {
     gateway: &'a GatewayState,
-    /// For `read_committed`, whose end in Kafka is before open transactions.
+    /// Wait only for committing transactions. Set for `read_committed`, whose end offset in Kafka lies before
+    /// open transactions.
     pub(crate) only_commits: bool,
     deadline: Instant,
     open: OnceCell<Option<Rows>>,
@@ -67,12 +71,13 @@ impl<'a> Barrier<'a> {
         Self { gateway, only_commits, deadline: Instant::now() + WAIT_MAX, open: OnceCell::new() }
     }
 
-    /// Returns when the transactions have ended that the end of this partition must cover.
+    /// Waits for the transactions that the end offset of this partition must cover.
     pub(crate) async fn wait(&self, topic: &KafkaTopic, partition: i32) -> Result<(), ErrorCode> {
         self.wait_for(topic, partition, is_closing).await
     }
 
-    /// The same for calls that no restore of state relies on, and that a closing transaction may make itself.
+    /// Like [`Self::wait`], but by default only for committing transactions. For requests that no state
+    /// restore relies on, and that the producer of a closing transaction may send itself.
     pub(crate) async fn wait_for_commits(&self, topic: &KafkaTopic, partition: i32) -> Result<(), ErrorCode> {
         self.wait_for(topic, partition, is_committing).await
     }
@@ -89,7 +94,7 @@ impl<'a> Barrier<'a> {
         let journal = self.gateway.own.log(TOPIC);
         let read = || async { self.gateway.staged.read(self.gateway, &journal).await.ok() };
         for row in self.open.get_or_init(read).await.as_ref().ok_or(ErrorCode::LeaderNotAvailable)? {
-            // Changelogs are compacted.
+            // If the row does not list its partitions, assume all compacted topics, as changelogs are.
             let is_concerned = row.has_partition(&topic.name, partition).unwrap_or(topic.is_compacted);
             if is_concerned && is_awaited(row) {
                 let ended = timeout_at(self.deadline, until_ended(&journal, row, is_awaited)).await;
@@ -148,7 +153,7 @@ impl JournalReader {
             }
             page.messages.iter().for_each(|fetched| self.note(&fetched.message));
             self.next_offset = page.next_offset;
-            // A row that is written again meanwhile moves behind the end.
+            // A row that is rewritten meanwhile moves past the end that was read before.
             end = end.max(page.bounds.end_offset);
         }
         Ok(())
@@ -174,7 +179,8 @@ async fn until_ended(journal: &TopicLog, row: &TransactionRow, is_awaited: Selec
     }
 }
 
-/// The offsets of a transaction may be large, and one tells that it has any.
+/// Decodes the row of a staged transaction, if `selection` matches it. Keeps only the first of its offsets:
+/// they may be large, and one is enough to show that it has any.
 fn selected_row(message: &Message, selection: Selection) -> Option<TransactionRow> {
     let row = Row::decode(message.body.clone()).ok()?.transaction.filter(TransactionRow::is_staged)?;
     selection(&row).then(|| TransactionRow { offsets: Vec::from_iter(row.offsets.first().cloned()), ..row })

@@ -1,4 +1,4 @@
-//! Who may commit offsets for a group.
+//! Validates the member and generation of an offset commit.
 
 use tokio::time::Instant;
 
@@ -8,7 +8,7 @@ use super::rows::OffsetRow;
 use crate::codec::ErrorCode;
 
 impl CoordinatorState {
-    /// Checks a consumer or a tool that commits.
+    /// Validates an `OffsetCommit` from a consumer or a tool.
     pub(super) fn check_commit(
         &mut self,
         id: &str,
@@ -16,14 +16,14 @@ impl CoordinatorState {
         rows: &[OffsetRow],
     ) -> Result<(), ErrorCode> {
         self.check_member(id, claim, rows)?;
-        // Members commit before they join again, but not between joining and learning their partitions.
+        // Members may commit before they rejoin, but not between `JoinGroup` and `SyncGroup`.
         match self.groups.get(id) {
             Some(Group { phase: GroupPhase::Syncing { .. }, .. }) => Err(ErrorCode::RebalanceInProgress),
             _ => Ok(()),
         }
     }
 
-    /// Checks the member that a producer commits for. Old clients do not say which member that is.
+    /// Validates the member of a `TxnOffsetCommit`. Old clients do not identify the member.
     pub(super) fn check_transaction(
         &mut self,
         id: &str,

@@ -1,6 +1,7 @@
-//! The subscriptions and assignments that classic consumers embed in `JoinGroup` and `SyncGroup`. Pure.
+//! The embedded consumer protocol: the subscriptions and assignments that classic consumers put into
+//! `JoinGroup` and `SyncGroup`.
 //!
-//! Both begin with a version, and later versions only add fields at the end.
+//! Both begin with a version, and later versions only append fields.
 
 use std::collections::BTreeSet;
 
@@ -8,17 +9,17 @@ use bytes::{Buf as _, BufMut as _, Bytes};
 
 /// The newest version of an assignment. All have the same fields.
 const ASSIGNMENT_VERSION_MAX: i16 = 3;
-/// Most elements of one array. An element takes far more memory than bytes.
+/// Maximum elements of one array. A decoded element takes far more memory than its bytes on the wire.
 const ELEMENTS_MAX: i32 = 100_000;
 
-/// Partitions by the names of their topics.
+/// Partition indexes by topic name.
 pub(super) type NamedPartitions = Vec<(String, Vec<i32>)>;
 
 #[derive(Default)]
 pub(super) struct Subscription {
     pub(super) version: i16,
     pub(super) topics: BTreeSet<String>,
-    /// What a cooperative member goes on reading while it joins.
+    /// The partitions that a cooperative member keeps reading while it rejoins.
     pub(super) owned: NamedPartitions,
     pub(super) rack: Option<String>,
 }
@@ -26,26 +27,26 @@ pub(super) struct Subscription {
 #[derive(Default)]
 pub(super) struct ClassicAssignment {
     pub(super) partitions: NamedPartitions,
-    /// The leader's assignor tells the member more than its partitions, as that of Kafka Streams does.
+    /// Whether the leader's assignor added user data, as the assignor of Kafka Streams does.
     pub(super) has_user_data: bool,
 }
 
 impl Subscription {
-    /// `None`: it is something else.
+    /// Decodes a subscription. `None` if the bytes are not one.
     pub(super) fn read(mut rest: &[u8]) -> Option<Self> {
         let version = rest.try_get_i16().ok().filter(|version| *version >= 0)?;
         let mut subscription = Self { version, topics: array(&mut rest, string)?, ..Self::default() };
-        // Some clients name a version, and leave its fields out.
+        // Some clients declare a version but omit its fields, so failures are ignored.
         subscription.read_later_fields(&mut rest);
         Some(subscription)
     }
 
-    /// Version 0, without user data.
+    /// Encodes a subscription in version 0, without user data.
     pub(super) fn write(topics: &[String]) -> Bytes {
         write(0, topics.iter().map(|name| (name, None)))
     }
 
-    /// The topics that it subscribes to, or owns partitions of.
+    /// The topics that the member subscribes to, or owns partitions of.
     pub(super) fn into_names(self) -> impl Iterator<Item = String> {
         self.topics.into_iter().chain(self.owned.into_iter().map(|(name, _)| name))
     }
@@ -65,7 +66,7 @@ impl Subscription {
 }
 
 impl ClassicAssignment {
-    /// `None`: it is something else.
+    /// Decodes an assignment. `None` if the bytes are not one.
     pub(super) fn read(mut rest: &[u8]) -> Option<Self> {
         if rest.is_empty() {
             return Some(Self::default());
@@ -75,7 +76,7 @@ impl ClassicAssignment {
         Some(Self { partitions, has_user_data: rest.try_get_i32().is_ok_and(|bytes| bytes > 0) })
     }
 
-    /// For a member whose subscription has this version.
+    /// Encodes an assignment for a member whose subscription has this version.
     pub(super) fn write(version: i16, partitions: &NamedPartitions) -> Bytes {
         write(
             version.min(ASSIGNMENT_VERSION_MAX),

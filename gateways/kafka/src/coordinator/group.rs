@@ -1,4 +1,4 @@
-//! One consumer group: its members and its offsets. Time is an argument.
+//! One consumer group: its members and its committed offsets. The current time is passed in.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -15,30 +15,30 @@ use crate::codec::ErrorCode;
 use crate::codec::messages::{DescribedGroup, DescribedMember, JoinGroupResponse, SyncGroupResponse};
 
 pub(crate) struct Group {
-    /// Without the members.
+    /// The group's journal row, with an empty `members` field.
     pub(super) row: GroupRow,
     pub(super) phase: GroupPhase,
     pub(super) members: BTreeMap<String, Member>,
-    /// Has all members instead, the classic ones too, while the coordinator assigns the partitions.
+    /// Replaces `members` while the group uses the consumer protocol. It then holds the classic members too.
     pub(super) consumers: Consumers,
-    /// Ids that new members were told to come back with, and until when they may.
+    /// The pending member ids that new members were told to rejoin with (KIP-394), and when each expires.
     pub(super) offered_ids: HashMap<String, Instant>,
     pub(super) offsets: BTreeMap<(String, i32), OffsetRow>,
-    /// The journal does not have the members as they are.
+    /// Whether the group's journal row is stale.
     pub(super) is_changed: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum GroupPhase {
     Empty,
-    /// Waits for all members to join, and for further ones until `not_before`.
+    /// Kafka's `PreparingRebalance`. Waits for all members to rejoin, and for new ones until `not_before`.
     Joining {
         not_before: Instant,
         deadline: Instant,
-        /// The group had no members before.
+        /// Whether the group was empty before this rebalance.
         is_initial: bool,
     },
-    /// Waits for the leader's assignments.
+    /// Kafka's `CompletingRebalance`. Waits for the leader's assignments.
     Syncing {
         deadline: Instant,
     },
@@ -48,16 +48,16 @@ pub(super) enum GroupPhase {
 pub(super) struct Member {
     pub(super) row: MemberRow,
     pub(super) heard_at: Instant,
-    /// It comes from the journal, and has not called this coordinator yet.
+    /// Whether the member was restored from the journal, and has not contacted this coordinator yet.
     pub(super) is_restored: bool,
-    /// Until when it must have asked for its assignment. Otherwise nobody would read its partitions.
+    /// The deadline for the member's `SyncGroup`. Without one, nobody might ever read its partitions.
     pub(super) sync_due: Option<Instant>,
-    /// Calls that wait for the other members. A member does not time out while it has one.
+    /// The member's requests that wait for other members. A member does not time out while it has one.
     pub(super) held_join: Option<oneshot::Sender<JoinGroupResponse>>,
     pub(super) held_sync: Option<oneshot::Sender<SyncGroupResponse>>,
 }
 
-/// Who a call says that it comes from.
+/// The member id, instance id and generation that a request claims.
 #[derive(Clone, Copy)]
 pub(crate) struct MemberClaim<'a> {
     pub(crate) member: &'a str,
@@ -66,7 +66,8 @@ pub(crate) struct MemberClaim<'a> {
 }
 
 impl MemberClaim<'_> {
-    /// Tools, and consumers that choose their partitions themselves, commit like this.
+    /// Whether the request claims no membership, as the commits of tools and of consumers with manually
+    /// assigned partitions do.
     pub(super) fn is_outsider(&self) -> bool {
         self.generation < 0 && self.member.is_empty() && self.instance.is_none()
     }
@@ -104,7 +105,8 @@ impl Group {
         Self { row, phase: GroupPhase::Empty, members, consumers, offered_ids, offsets, is_changed: false }
     }
 
-    /// Members go on without a rebalance. Each has a whole session timeout to find this coordinator.
+    /// Restores the group from its row. Members continue without a rebalance, and each has a full session
+    /// timeout to find this coordinator.
     pub(super) fn restore(&mut self, mut row: GroupRow, now: Instant) {
         let members = std::mem::take(&mut row.members).into_iter();
         self.members = members
@@ -124,7 +126,7 @@ impl Group {
         }
     }
 
-    /// The id that a static member has now.
+    /// The current member id of a static member.
     pub(super) fn id_of_instance(&self, instance: Option<&str>) -> Option<String> {
         let instance = instance?;
         let member = self.members.values().find(|member| member.row.instance.as_deref() == Some(instance))?;
@@ -134,15 +136,15 @@ impl Group {
     pub(super) fn member(&mut self, id: &str, instance: Option<&str>) -> Result<&mut Member, ErrorCode> {
         let is_known = self.members.get(id).is_some_and(|member| member.row.instance.as_deref() == instance);
         if !is_known && let Some(holder) = self.id_of_instance(instance) {
-            // The journal lacks an id that was given out during a rebalance, so the caller may be the newer
-            // one.
+            // The journal lacks ids that were issued during a rebalance, so the caller may be the newer
+            // incarnation.
             let is_in_doubt = self.members[&holder].is_restored;
             return Err(if is_in_doubt { ErrorCode::UnknownMemberId } else { ErrorCode::FencedInstanceId });
         }
         self.members.get_mut(id).filter(|_| is_known || instance.is_none()).ok_or(ErrorCode::UnknownMemberId)
     }
 
-    /// Checks that a call comes from a member of this generation, which counts as a sign of life.
+    /// Checks that a request comes from a member of this generation, and restarts that member's session.
     pub(super) fn hear(&mut self, claim: MemberClaim<'_>, now: Instant) -> Result<&mut Member, ErrorCode> {
         let generation = self.row.generation;
         let member = self.member(claim.member, claim.instance)?;
@@ -166,7 +168,7 @@ impl Group {
             })
     }
 
-    /// Kafka's name of the phase.
+    /// Kafka's name for the state of the group.
     pub(super) fn state(&self) -> &'static str {
         match self.phase {
             _ if !self.consumers.is_empty() => self.consumers.state(self.row.generation),
@@ -199,7 +201,7 @@ impl Group {
         }
     }
 
-    /// What it takes in memory, about.
+    /// Approximate memory of the group.
     pub(super) fn bytes(&self) -> usize {
         let members = self.members.values().map(|member| size_of::<Member>() + member.row.encoded_len());
         let offered = self.offered_ids.keys().map(|id| size_of::<Member>() + id.len());

@@ -1,4 +1,4 @@
-//! What the coordinator does with groups and their offsets.
+//! The coordinator's operations on consumer groups and their committed offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
@@ -21,7 +21,7 @@ use crate::codec::messages::{DescribedGroup, JoinGroupResponse, ListedGroup, Top
 type Position = (String, i32);
 
 impl Coordinator {
-    /// `topics` are those that [`Self::topics_to_join`] has named.
+    /// Handles `JoinGroup`. `topics` are those that [`Self::topics_to_join`] asked for.
     pub(crate) fn join(
         &self,
         join: Join,
@@ -52,14 +52,14 @@ impl Coordinator {
         let outcome = match topics {
             _ if group.consumers.is_empty() => group.join(join, &self.settings, Instant::now()),
             Some(topics) => group.join_mixed(join, &topics, &self.settings, Instant::now()).map(at_once),
-            // The group has changed its protocol since the caller has looked. The client retries.
+            // The group has changed its protocol since the caller's lookup. The client retries.
             None => Err(ErrorCode::CoordinatorLoadInProgress),
         };
         self.settle(group);
         outcome
     }
 
-    /// A classic heartbeat. `topics` are those that [`Self::topics_to_watch`] has named.
+    /// Handles a classic `Heartbeat`. `topics` are those that [`Self::topics_to_watch`] asked for.
     pub(crate) fn heartbeat(
         &self,
         id: &str,
@@ -75,7 +75,7 @@ impl Coordinator {
         })
     }
 
-    /// Runs a call of a member.
+    /// Runs a member's request against its group, and stores the resulting changes.
     pub(crate) fn with_members<T>(
         &self,
         id: &str,
@@ -101,7 +101,7 @@ impl Coordinator {
         Ok(())
     }
 
-    /// As in Kafka, a commit creates its group even if all its offsets have too much metadata.
+    /// Creates the group of a commit that was rejected with `OFFSET_METADATA_TOO_LARGE`, as Kafka does.
     pub(crate) fn note_refused(&self, id: &str, topics: &[TopicErrors]) {
         let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
         if !partitions.any(|one| one.error == ErrorCode::OffsetMetadataTooLarge) {
@@ -116,12 +116,12 @@ impl Coordinator {
         }
     }
 
-    /// Checks that nothing is about to commit for this group.
+    /// Checks that the group has no members, and no offsets in an unfinished transaction.
     pub(crate) fn check_inactive(&self, id: &str) -> Result<(), ErrorCode> {
         self.state.lock().check_inactive(id)
     }
 
-    /// Commits for an operator.
+    /// Resets the offsets of an inactive group for an operator.
     pub(crate) fn reset(&self, id: &str, rows: Vec<OffsetRow>) -> Result<(), ErrorCode> {
         let mut state = self.state.lock();
         state.check_inactive(id)?;
@@ -152,11 +152,12 @@ impl Coordinator {
         self.journal.confirm().await.map(|()| found)
     }
 
-    /// Deletes the offsets of the partitions that have no error yet, or gives them one.
+    /// Deletes the offsets of the partitions that have no error yet, except where a member subscribes to the
+    /// topic. Those partitions get an error.
     pub(crate) fn delete_offsets(&self, id: &str, topics: &mut [TopicErrors]) -> Result<(), ErrorCode> {
         let mut state = self.state.lock();
         let group = state.groups.get_mut(id).ok_or(ErrorCode::GroupIdNotFound)?;
-        // Only consumers tell which topics they read.
+        // Only the subscriptions of consumers can be decoded.
         if !group.is_empty() && group.row.protocol_type != PROTOCOL_TYPE {
             return Err(ErrorCode::NonEmptyGroup);
         }
@@ -175,7 +176,7 @@ impl Coordinator {
         for row in deleted.iter().filter_map(|position| group.offsets.remove(position)) {
             self.journal.delete(row.key());
         }
-        // Tools can see a group for a while after its last offset is gone, also if it never had a member.
+        // Keep the group visible for a while after its last offset is gone, even if it never had a member.
         group.is_changed |= group.is_empty() && group.offsets.is_empty();
         self.settle(group);
         self.delete_pending_offsets(&mut state, |row| row.group == id && deleted.contains(&row.position()));
@@ -195,7 +196,8 @@ impl Coordinator {
         Ok(())
     }
 
-    /// From version 6 on, a client learns that it has asked for no classic group (KIP-1043).
+    /// Describes a group for `DescribeGroups`. From version 6 on, an id that is not a classic group is an
+    /// error (KIP-1043).
     pub(crate) fn describe(&self, id: &str, version: i16) -> DescribedGroup {
         let dead = DescribedGroup { state: "Dead".to_owned(), ..Default::default() };
         let message = match self.state.lock().groups.get(id) {
@@ -224,13 +226,13 @@ impl Coordinator {
         }
     }
 
-    /// Ends each change of a group: returns it to the classic protocol if that is due, and stores it.
+    /// Finishes each change of a group: downgrades it to the classic protocol if that is due, and stores it.
     pub(super) fn settle(&self, group: &mut Group) {
         group.downgrade_if_due(&self.settings, Instant::now());
         let changed = group.consumers.take_changed();
-        // The retention of offsets counts from when the last member has left.
+        // Offset retention starts when the last member leaves.
         let is_deserted = !changed.is_empty() && group.consumers.is_empty();
-        // Before its members, so that none is ever stored with a later epoch than its group.
+        // Store the group first, so that no member is ever stored with a later epoch than its group.
         if std::mem::take(&mut group.is_changed) || is_deserted {
             group.row.changed_ms = unix_ms(SystemTime::now());
             self.journal
@@ -249,7 +251,7 @@ impl Coordinator {
         }
     }
 
-    /// Deletes old offsets of groups without members, and such groups once they have no offsets.
+    /// Deletes the expired offsets of empty groups, and empty groups that have no offsets left.
     pub(super) fn sweep_groups(&self, now_ms: u64, retention_ms: u64) {
         /// Tools can still see a group for this long after its last member has left without a commit.
         const EMPTY_GROUP_MS: u64 = 600_000;
@@ -288,7 +290,8 @@ impl CoordinatorState {
         }
     }
 
-    /// Offsets that only replace others always have room.
+    /// Accounts for the memory of these offsets, or fails if there is none. Offsets that only replace others
+    /// always fit.
     pub(super) fn make_room_for(&mut self, rows: &[OffsetRow]) -> Result<(), ErrorCode> {
         let growth = |row: &OffsetRow| match self.groups.get(&row.group) {
             Some(group) => {

@@ -1,4 +1,4 @@
-//! What a classic member asks for when it joins, whichever protocol its group has.
+//! Validates the `JoinGroup` request of a classic member, whichever protocol its group has.
 
 use bytes::Bytes;
 
@@ -8,16 +8,16 @@ use crate::codec::messages::JoinGroupRequest;
 use crate::config::Settings;
 use crate::limits::ID_BYTES_MAX;
 
-/// Most protocols that a member offers.
+/// Maximum protocols that a member may list.
 const PROTOCOLS_MAX: usize = 32;
-/// Most of a client's id that is kept, bytes.
+/// Client ids are truncated to this many bytes.
 pub(super) const CLIENT_ID_BYTES_MAX: usize = 255;
 
-/// What is known of a joining member beside its request.
+/// What is known about a joining member in addition to its request's body.
 pub(crate) struct Joiner {
     pub(crate) client_id: String,
     pub(crate) client_host: String,
-    /// Of its request.
+    /// The version of the `JoinGroup` request.
     pub(crate) version: i16,
 }
 
@@ -26,7 +26,7 @@ pub(crate) struct Join {
     pub(super) group: String,
     pub(super) protocol_type: String,
     pub(super) row: MemberRow,
-    /// It came without an id, and the row has a fresh one.
+    /// Whether the request had no member id, so that the row has a newly generated one.
     pub(super) is_new: bool,
     version: i16,
 }
@@ -54,12 +54,13 @@ impl Join {
         })
     }
 
-    /// Whether it is told to come back with an id (KIP-394). Then a join that it gives up leaves no member.
+    /// Whether the member must rejoin with its new id (KIP-394). An abandoned join then leaves no member
+    /// behind.
     pub(super) fn needs_id(&self) -> bool {
         self.is_new && self.row.instance.is_none() && self.version >= 4
     }
 
-    /// Whether it can be told that it leads, but must not assign (KIP-814).
+    /// Whether the member can be told that it is the leader but must skip the assignment (KIP-814).
     pub(super) fn can_skip_assignment(&self) -> bool {
         self.version >= 9
     }

@@ -1,10 +1,11 @@
-//! The compacted topic in which the coordinator keeps its rows.
+//! The journal: the compacted topic in which the coordinator stores its state, as one row per key.
 //!
-//! A gateway takes over by writing the key `owner`, and each later write holds only while that message is the
-//! newest of its key. So a coordinator that was replaced without noticing stores and confirms nothing.
+//! A gateway takes over by writing the key `owner`. Each later write is conditional on that message being the
+//! latest of its key. A coordinator that was replaced without noticing is therefore fenced: it can store and
+//! confirm nothing.
 //!
-//! A restore replaces the whole topic, and the new one may have its `owner` at the same offset. So the writes
-//! of a coordinator are also numbered: a topic that lacks the one before refuses them.
+//! A restore replaces the whole topic, and the new one may have its `owner` at the same offset. So a
+//! coordinator's writes also carry sequence numbers, and a topic that lacks the previous write rejects them.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
@@ -26,25 +27,26 @@ use crate::limits::BATCH_BYTES_MAX;
 
 pub(super) const TOPIC: &str = "~gateway.kafka.coordinator";
 pub(super) const OWNER_KEY: &str = "owner";
-/// Written only to find out whether this gateway is still the owner.
+/// The key that is written only to verify that this gateway is still the owner.
 const PROBE_KEY: &str = "probe";
-/// Rows of one write. Its first row may have any size.
+/// Maximum rows in one write. The first row of a write is exempt from the byte limit.
 const WRITE_ROWS_MAX: usize = 4096;
-/// What a row takes in a call beside its key and body, at most.
+/// Maximum bytes that a row takes in a call, in addition to its key and body.
 const ROW_OVERHEAD_BYTES: usize = 32;
-/// How often a coordinator looks whether a restore has brought another journal.
+/// How often a coordinator checks whether a restore has replaced the journal.
 const RESTORE_POLL: Duration = Duration::from_secs(2);
 
 pub(super) struct Journal {
     log: TopicLog,
-    /// Of the topic. It changes with a restore.
+    /// The uid of the journal's topic. It changes with a restore.
     pub(super) uid: u64,
-    /// Random. Under this id the writes are numbered.
+    /// The random producer id under which the writes are numbered.
     producer_id: u64,
     owner_offset: u64,
-    /// Its writes pass a full disk, so that groups and transactions can go on draining it.
+    /// Whether writes bypass the disk limit, so that groups and transactions can keep draining a full disk.
     ignores_limits: bool,
-    /// Whoever adds rows waits for them, so connections and their requests bound this.
+    /// Rows that are not written yet. Whoever adds rows waits for them, so the limits on connections and
+    /// requests bound this queue.
     waiting: Mutex<WaitingRows>,
     has_work: Notify,
     stored_count: watch::Sender<u64>,
@@ -54,12 +56,12 @@ pub(super) struct Journal {
 #[derive(Default)]
 struct WaitingRows {
     messages: VecDeque<Message>,
-    /// Rows that were ever put in line.
+    /// The number of rows that were ever queued.
     total_count: u64,
 }
 
 impl Journal {
-    /// The uid of the topic; `None`: there is none.
+    /// The uid of the journal's topic, or `None` if it does not exist.
     pub(super) async fn find(own: &Client) -> Result<Option<u64>, Error> {
         match own.admin().topic_info(TOPIC).await {
             Err(error) if error.is_queue_missing() => Ok(None),
@@ -67,7 +69,7 @@ impl Journal {
         }
     }
 
-    /// Waits until [`Self::find`] no longer finds `known`.
+    /// Waits until [`Self::find`] returns something other than `known`.
     pub(super) async fn until_replaced(own: &Client, known: Option<u64>) {
         loop {
             sleep(RESTORE_POLL).await;
@@ -131,12 +133,12 @@ impl Journal {
         self.enqueue(Message::default().group(key));
     }
 
-    /// Waits until all rows so far are stored.
+    /// Waits until all rows queued so far are stored.
     pub(super) async fn flush(&self) -> Result<(), ErrorCode> {
         self.flush_through(self.position()).await
     }
 
-    /// How many rows were put in line so far.
+    /// The number of rows queued so far.
     pub(super) fn position(&self) -> u64 {
         self.waiting.lock().total_count
     }
@@ -162,7 +164,7 @@ impl Journal {
         self.is_closed.cancelled().await;
     }
 
-    /// Writes rows as they come, until that fails. They share a call up to `bytes_max`.
+    /// Writes queued rows, in batches of up to `bytes_max`, until a write fails. Returns that error.
     pub(super) async fn write(&self, bytes_max: usize) -> Error {
         loop {
             let messages = self.take_waiting(bytes_max);
@@ -172,7 +174,7 @@ impl Journal {
                 continue;
             }
             let fence = IfLatest::new(OWNER_KEY, Some(self.owner_offset));
-            // The message of the owner has the number 0.
+            // The `owner` message has sequence number 0.
             let first = (*self.stored_count.borrow() + 1) % u64::from(SEQUENCE_MODULUS);
             let producer = ProducerSequence::new(self.producer_id, 0, first as u32);
             if let Err(error) = append(&self.log, producer, messages, vec![fence], self.ignores_limits).await

@@ -1,4 +1,4 @@
-//! How far groups are behind the ends of their partitions.
+//! Consumer lag: how far groups are behind the log end offsets of their partitions.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
@@ -17,48 +17,50 @@ use crate::partitions::TopicBounds;
 use crate::share::ShareProgress;
 use crate::topics::KafkaTopic;
 
-/// Most groups, and most offsets, that have metrics.
+/// Maximum groups, and maximum committed offsets, that are exported as metrics.
 const SERIES_MAX: usize = 10_000;
-/// Longest time for the reads of one sample.
+/// Timeout for all reads of one sample.
 const SAMPLE_WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// The topics that some groups read, without the deleted ones.
+/// The topics that a set of groups consumes, without deleted topics.
 pub(crate) struct ConsumedTopics {
-    /// `None`: the catalog did not answer.
+    /// The bounds of each topic, or `None` if the catalog did not respond.
     by_name: HashMap<String, Option<TopicBounds>>,
-    /// What could be read of each share group, by topic and partition.
+    /// The progress of each share group by topic id and partition, as far as it could be read.
     shares: HashMap<String, HashMap<(Uuid, i32), Option<ShareProgress>>>,
 }
 
-/// One group in one partition.
+/// The position of one group in one partition.
 pub(crate) struct PartitionLag<'a> {
     pub(crate) topic: &'a KafkaTopic,
     pub(crate) partition: i32,
     pub(crate) bounds: Option<LogBounds>,
     pub(crate) commit: Option<Commit>,
-    /// Positions among the members.
+    /// The members that own the partition, as indexes into the group's members.
     pub(crate) owners: Vec<usize>,
-    /// A share group may be done with records behind its offset, so it has counts of its own.
+    /// The progress of a share group, which has its own counts because it may have settled records past its
+    /// start offset.
     share: Option<ShareProgress>,
 }
 
 impl PartitionLag<'_> {
-    /// The records that the group can still read.
+    /// The number of records that the group has not read and that still exist.
     pub(crate) fn lag(&self) -> Option<u64> {
         let removed = if self.share.is_some() { 0 } else { self.missed_count() };
         Some(self.offset_lag()?.saturating_sub(removed))
     }
 
-    /// As Kafka's tools count it, with removed records. Without a commit, the group has read no record.
+    /// The lag as Kafka's tools count it, including removed records. A group without a commit has read
+    /// nothing.
     fn offset_lag(&self) -> Option<u64> {
         let bounds = self.bounds?;
-        // Many clients commit the offset behind their last record, and so never that of a marker.
+        // Many clients commit the offset after their last record, and so never get past a marker.
         let end_offset = bounds.hidden_from.unwrap_or(bounds.end_offset);
         let position = self.commit.map_or(bounds.first_offset, |commit| commit.offset);
         Some(self.share.map_or(end_offset.saturating_sub(position), |share| share.lag))
     }
 
-    /// The offsets between the group and the start of the log.
+    /// The number of offsets between the group's position and the log start offset.
     pub(crate) fn missed_count(&self) -> u64 {
         let Some((bounds, commit)) = self.bounds.zip(self.commit) else { return 0 };
         self.share.map_or(bounds.first_offset.saturating_sub(commit.offset), |share| share.missed_count)
@@ -66,7 +68,7 @@ impl PartitionLag<'_> {
 }
 
 impl ConsumedTopics {
-    /// Finds the topics, and leaves their bounds unknown.
+    /// Looks up the groups' topics, without reading their bounds.
     pub(crate) async fn find(gateway: &GatewayState, groups: &[GroupSnapshot], deadline: Instant) -> Self {
         let names: BTreeSet<String> = groups.iter().flat_map(|group| group.topics.keys()).cloned().collect();
         let missing = [ErrorCode::UnknownTopicOrPartition, ErrorCode::InvalidTopic];
@@ -113,7 +115,7 @@ impl ConsumedTopics {
         self.shares.insert(group.id.clone(), progress);
     }
 
-    /// Whether [`Self::topics_of`] has all.
+    /// Whether all of the group's topics could be looked up, so that [`Self::topics_of`] is complete.
     pub(crate) fn is_complete_for(&self, group: &GroupSnapshot) -> bool {
         group.topics.keys().all(|name| self.by_name.get(name).is_none_or(Option::is_some))
     }
@@ -121,7 +123,7 @@ impl ConsumedTopics {
     pub(crate) fn topics_of(&self, group: &GroupSnapshot) -> Vec<&TopicBounds> {
         let current = group.topics.iter().filter_map(|(name, used)| {
             let bounds = self.by_name.get(name)?.as_ref()?;
-            // What was committed for an earlier topic of this name says nothing about this one.
+            // Ignore offsets that were committed for a deleted topic of the same name.
             let has_commit = used.commits.values().any(|commit| commit.topic_id == bounds.topic.id);
             (has_commit || used.shared_ids.contains(&bounds.topic.uuid) || !used.owners.is_empty())
                 .then_some(bounds)
@@ -129,7 +131,7 @@ impl ConsumedTopics {
         current.collect()
     }
 
-    /// All partitions of the group's topics.
+    /// The group's position in every partition of its topics.
     pub(crate) fn lags_of(&self, group: &GroupSnapshot) -> Vec<PartitionLag<'_>> {
         let mut lags = Vec::new();
         for TopicBounds { topic, partitions } in self.topics_of(group) {
@@ -158,7 +160,7 @@ impl ConsumedTopics {
 }
 
 impl Coordinator {
-    /// Keeps the metrics, the history and the books current. Never returns.
+    /// Samples the lag periodically, and updates the metrics, the lag history and the books. Never returns.
     pub(super) async fn sample_lag(&self, gateway: &GatewayState) {
         loop {
             let started_at = Instant::now();

@@ -1,8 +1,8 @@
-//! How the members of a group meet.
+//! The rebalance protocol of classic groups.
 //!
-//! A rebalance has two rounds. `JoinGroup` is held back until all members have joined; then one of them, the
-//! leader, gets what all have sent. `SyncGroup` is held back until the leader has sent the assignments. The
-//! coordinator looks into neither.
+//! A rebalance has two phases. `JoinGroup` responses are held until all members have joined; then one member,
+//! the leader, receives every member's metadata. `SyncGroup` responses are held until the leader has sent the
+//! assignments. The coordinator passes metadata and assignments on unchanged.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ impl Group {
         settings: &Settings,
         now: Instant,
     ) -> Result<oneshot::Receiver<JoinGroupResponse>, ErrorCode> {
-        // The member that this join stands in for: itself, or the earlier life of a static member.
+        // The member that this join replaces: itself, or the previous incarnation of a static member.
         let earlier_id = if join.is_new {
             self.id_of_instance(join.row.instance.as_deref())
         } else if self.take_offer(&join.row) {
@@ -60,8 +60,8 @@ impl Group {
             // A rolling restart of static members may change the assignor that most of them prefer.
             if is_settled && (!is_new || self.choose_protocol() == self.row.protocol) {
                 self.is_changed |= is_new;
-                // Only the leader watches for new partitions, so its next life must know that it leads. An
-                // older client would then assign in vain, so it is told the earlier id.
+                // Only the leader watches for new partitions, so its next incarnation must know that it is
+                // the leader. An older client would then compute an unused assignment, so it gets the old id.
                 let skips_assignment = is_new && can_skip_assignment && id == self.row.leader;
                 let leader = if skips_assignment { id.clone() } else { earlier_leader };
                 return Ok(at_once(JoinGroupResponse {
@@ -74,7 +74,7 @@ impl Group {
         self.members.insert(id, Member { held_join: Some(held), ..Member::new(row, now) });
         match &mut self.phase {
             GroupPhase::Empty => self.begin_rebalance(settings.initial_rebalance_delay, now),
-            // Each further member of a new group prolongs the wait for more.
+            // Each additional member of a new group extends the initial rebalance delay.
             GroupPhase::Joining { not_before, .. } if *not_before > now => {
                 *not_before = now + settings.initial_rebalance_delay
             }
@@ -92,7 +92,7 @@ impl Group {
         Ok(JoinGroupResponse { error: ErrorCode::MemberIdRequired, member: row.id, ..Default::default() })
     }
 
-    /// Whether this member comes back with an id that it was offered.
+    /// Removes the member's id from the pending ids, and returns whether it was one of them.
     pub(super) fn take_offer(&mut self, row: &MemberRow) -> bool {
         row.instance.is_none() && self.offered_ids.remove(&row.id).is_some()
     }
@@ -152,7 +152,7 @@ impl Group {
         }
     }
 
-    /// Tools remove a static member by its instance alone.
+    /// Handles `LeaveGroup` for one member. Tools may identify a static member by its instance id alone.
     pub(crate) fn leave(&mut self, id: &str, instance: Option<&str>, now: Instant) -> Result<(), ErrorCode> {
         if self.offered_ids.remove(id).is_some() {
             self.end_joining_if_due(now);
@@ -169,7 +169,8 @@ impl Group {
         Ok(())
     }
 
-    /// Removes members that are silent or late, and ends a round whose time is over.
+    /// Removes members that missed their session timeout or `SyncGroup` deadline, and ends an overdue join
+    /// phase.
     pub(super) fn expire(&mut self, now: Instant) {
         self.offered_ids.retain(|_, until| *until > now);
         let count = self.members.len();
@@ -187,7 +188,7 @@ impl Group {
     fn needs_no_rebalance(&self, earlier: &MemberRow, joining: &MemberRow) -> bool {
         let is_same = earlier.protocols == joining.protocols;
         match self.phase {
-            // A static member has restarted. What it owned is part of its metadata, so that may differ.
+            // A static member has restarted. Its metadata includes owned partitions, so compare only topics.
             GroupPhase::Stable if earlier.id != joining.id => {
                 let topics = |row: &MemberRow| {
                     let chosen = row.protocols.iter().find(|protocol| protocol.name == self.row.protocol);
@@ -225,7 +226,7 @@ impl Group {
         if is_one_more || bytes > MEMBER_BYTES_MAX { Err(ErrorCode::GroupMaxSizeReached) } else { Ok(()) }
     }
 
-    /// Does nothing during a rebalance that is in its first round.
+    /// Starts a rebalance. Does nothing if one is already in its join phase.
     pub(super) fn begin_rebalance(&mut self, delay: Duration, now: Instant) {
         if matches!(self.phase, GroupPhase::Joining { .. }) {
             return;
@@ -253,7 +254,7 @@ impl Group {
         if now < deadline && !(have_all_joined && (!expects_more || self.members.is_empty())) {
             return;
         }
-        // A static member that is late keeps its place until its session is over.
+        // A static member that did not rejoin stays until its session times out.
         self.members.retain(|_, member| member.held_join.is_some() || member.row.instance.is_some());
         let joined = |member: &&Member| member.held_join.is_some();
         let leader =
@@ -285,7 +286,7 @@ impl Group {
         }
     }
 
-    /// Each member votes for the first of its protocols that all have.
+    /// Chooses the group's protocol. Each member votes for its first protocol that all members support.
     fn choose_protocol(&self) -> String {
         let offered = self.members.values().next().into_iter().flat_map(|member| &member.row.protocols);
         let shared: Vec<&String> = offered
@@ -333,7 +334,7 @@ impl Group {
     }
 }
 
-/// A response that need not wait for other members.
+/// Wraps a response that need not wait for other members.
 pub(super) fn at_once<T>(response: T) -> oneshot::Receiver<T> {
     let (sender, receiver) = oneshot::channel();
     let _ = sender.send(response);

@@ -1,9 +1,9 @@
-//! Books the records that have left a partition before a group had come to them.
+//! Accounts in the books for records that were removed from a partition before a group had read them.
 //!
-//! A partition knows no groups, so the coordinator reports the range between the slowest group and the start
-//! of the log. The partition counts no offset twice, so any coordinator may repeat a report. The range is
-//! forgotten when the group goes on. So it is looked for with each sample of the lag, and before a client
-//! that has learned of the gap can jump over it. What cannot be reported in that time is kept for later.
+//! A partition does not know its groups, so the coordinator reports the *gap* between the slowest group and
+//! the log start offset. The partition counts no offset twice, so any coordinator may report a gap again. A
+//! gap disappears when the group moves on, so the coordinator looks for gaps with each lag sample, and before
+//! a client that has learned of one can skip it. A gap that cannot be reported in time is kept and retried.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
@@ -23,24 +23,25 @@ use crate::gateway::GatewayState;
 use crate::share::ShareProgress;
 use crate::topics::KafkaTopic;
 
-/// Longest delay of a client's request, and longest time for one partition. The next sample tries again.
+/// Maximum delay of a client's request, and the timeout for one partition. The next sample retries.
 const BOOKING_WAIT_MAX: Duration = Duration::from_secs(3);
-/// Longest time for all partitions of one sample.
+/// Timeout for all partitions of one sample.
 const SAMPLE_BOOKING_WAIT_MAX: Duration = Duration::from_secs(30);
-/// Whoever commits more often is a running consumer, whose fetch finds the gap, ms.
+/// A client that commits at shorter intervals is a running consumer, whose fetch finds the gap.
 const RUNNING_COMMIT_GAP_MS: u64 = 1_000;
 
 /// The name of a topic, and a partition of it.
 type NamedPartition = (String, i32);
 
-/// For each partition that has overtaken a group, the offset up to which this coordinator has reported. It
-/// saves a write with each sample for a group that has gone away. `None`: no sample is complete yet.
+/// The offset up to which this coordinator has reported, for each partition with a gap. It saves one write
+/// per sample for an abandoned group. `None` until the first sample is complete.
 pub(super) type ReportedOffsets = Option<HashMap<(Uuid, i32), u64>>;
 
-/// The partitions whose booking has begun and not ended. `None`: it is not known yet whether there is a gap.
+/// The partitions whose report has started but not finished. The value is `None` while it is unknown whether
+/// there is a gap.
 pub(super) type UnbookedGaps = HashMap<NamedPartition, Option<MissedOffsets>>;
 
-/// The offsets between the slowest group and the start of a log.
+/// A gap: the offsets between the slowest group and the log start offset.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct MissedOffsets {
     topic: Uuid,
@@ -49,14 +50,15 @@ pub(super) struct MissedOffsets {
 }
 
 impl GatewayState {
-    /// Has the coordinator book what groups have missed in these partitions, wherever it runs.
+    /// Asks the coordinator, wherever it runs, to report the gaps of these partitions.
     pub(crate) async fn note_gaps(&self, partitions: Vec<NamedPartition>) {
         if !partitions.is_empty() {
             let _ = timeout(BOOKING_WAIT_MAX, self.tell_coordinator(partitions, None).boxed()).await;
         }
     }
 
-    /// Lets the records that groups have not read end unread with this topic, which is about to be deleted.
+    /// Asks the coordinator to report the unread records of a topic that is about to be deleted, so that the
+    /// books count them as unread.
     pub(crate) async fn note_deletion(&self, topic: &str) {
         let telling = self.tell_coordinator(Vec::new(), Some(topic.to_owned()));
         if timeout(BOOKING_WAIT_MAX, telling.boxed()).await.is_err() {
@@ -65,7 +67,7 @@ impl GatewayState {
     }
 
     async fn tell_coordinator(&self, partitions: Vec<NamedPartition>, topic_to_delete: Option<String>) {
-        // Without a journal there are no groups, and the question would create one.
+        // Without a journal there are no groups, and asking the coordinator would create a journal.
         if !self.level.is_at_least(BOOKS_LEVEL).await || self.has_journal().await == Some(false) {
             return;
         }
@@ -78,16 +80,17 @@ impl GatewayState {
 }
 
 impl Coordinator {
-    /// Books what groups have missed in these partitions, within the time that a request may wait.
+    /// Reports the gaps of these partitions, within the time that a request may wait.
     pub(crate) async fn book_missed(&self, gateway: &GatewayState, partitions: Vec<NamedPartition>) {
         if !partitions.is_empty() {
             let _ = timeout(BOOKING_WAIT_MAX, Box::pin(self.book_each(gateway, partitions))).await;
         }
     }
 
-    /// The partitions in which a commit may jump over a gap that no fetch has told this coordinator of: a
-    /// tool commits without fetching, and a member may have told the previous coordinator. So may any
-    /// commit where the search for a gap was cut short.
+    /// The partitions in which a commit may skip a gap that no fetch has reported to this coordinator.
+    ///
+    /// A tool commits without fetching, and a member may have reported to the previous coordinator. Any
+    /// commit may also skip a gap if the search for it was interrupted.
     pub(crate) fn possible_jumps(&self, claim: MemberClaim<'_>, rows: &[OffsetRow]) -> Vec<NamedPartition> {
         let is_told = !claim.is_outsider() && self.reported.lock().is_some();
         if is_told && self.unbooked.lock().is_empty() {
@@ -152,7 +155,7 @@ impl Coordinator {
                 return Ok(());
             }
         };
-        // The earlier gap goes first, because a partition ignores what lies before its last report.
+        // Report the earlier gap first, because a partition ignores offsets before its last report.
         let earlier = *self.unbooked.lock().entry(position.clone()).or_default();
         if let Some(gap) = earlier {
             self.report_gap(gateway, &topic, &position, gap).await?;
@@ -175,7 +178,7 @@ impl Coordinator {
         index: i32,
     ) -> Result<Option<MissedOffsets>, Refusal> {
         let log = gateway.own.log(topic.log_name(index)).uncommitted();
-        // Before the groups are read: Kafka Streams deletes records as soon as it has committed them.
+        // Read this before the groups: Kafka Streams deletes records as soon as it has committed them.
         let first_offset = log.bounds().await?.first_offset;
         let id = (topic.uuid, index);
         if self.reported.lock().as_ref().is_some_and(|reported| reported.get(&id) == Some(&first_offset)) {
@@ -194,7 +197,7 @@ impl Coordinator {
     ) -> Result<(), Refusal> {
         let index = position.1;
         if gap.topic == topic.uuid {
-            // The groups may have gone on with another coordinator.
+            // The groups may have advanced under another coordinator.
             self.confirm().await?;
             let log = gateway.own.log(topic.log_name(index));
             log.report_unread(gap.from, gap.end).await?;
@@ -206,7 +209,7 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Keeps a gap that another booking has found meanwhile.
+    /// Removes a partition from the pending reports, unless a concurrent report has found another gap.
     fn forget_unbooked(&self, position: &NamedPartition, booked: Option<MissedOffsets>) {
         let mut unbooked = self.unbooked.lock();
         if unbooked.get(position) == Some(&booked) {
@@ -214,7 +217,7 @@ impl Coordinator {
         }
     }
 
-    /// Tells each partition of a topic where its slowest group is.
+    /// Reports the position of the slowest group to each partition of a topic.
     pub(super) async fn report_lags(&self, gateway: &GatewayState, name: &str) {
         let Ok(topic) = gateway.topics.get(name).await else { return };
         let mut reports = Vec::new();
@@ -255,7 +258,8 @@ impl Coordinator {
         Ok(slowest)
     }
 
-    /// An offset in an unfinished transaction counts, because its records were read.
+    /// The lowest committed offset of any group. Offsets in unfinished transactions count, because their
+    /// records were read.
     fn lowest_commit(&self, topic: &KafkaTopic, index: i32) -> Option<u64> {
         let state = self.state.lock();
         let position = (topic.name.clone(), index);

@@ -1,8 +1,8 @@
 //! The coordinator of all consumer groups and transactions.
 //!
-//! One gateway has them in memory, and writes each change to a compacted topic, the journal. A call changes
-//! the memory, and is answered when the journal has all that was changed up to then. If a write fails, the
-//! memory is dropped and read again.
+//! One gateway holds their state in memory, and writes each change to a compacted topic, the journal. A
+//! request changes the state in memory, and gets its response once the journal has all changes up to that
+//! point. If a write fails, the state is dropped and reloaded from the journal.
 
 mod barrier;
 pub(crate) mod commits;
@@ -50,22 +50,22 @@ use crate::limits::COORDINATOR_BYTES_MAX;
 
 /// How often timeouts are checked.
 const TICK: Duration = Duration::from_millis(100);
-/// Ticks between two checks of what is kept.
+/// Ticks between two sweeps for expired offsets and groups.
 const TICKS_PER_SWEEP: u32 = 100;
-/// Longest wait of a call for the journal to be read.
+/// How long a request waits for the journal to be loaded.
 const LOAD_WAIT: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
-/// The coordinator, while this gateway is it.
+/// Holds the coordinator while this gateway has that role.
 #[derive(Default)]
 pub(crate) struct CoordinatorSlot {
     current: watch::Sender<Option<Arc<Coordinator>>>,
-    /// The journal is created only when a client needs it.
+    /// Notified when a client needs the coordinator. The journal is created only then.
     is_wanted: Notify,
 }
 
 pub(crate) struct Coordinator {
-    /// Rows are put in line for the journal under this lock, so they are stored in the order of the changes.
+    /// Rows are queued for the journal under this lock, so they are stored in the order of the changes.
     state: Mutex<CoordinatorState>,
     journal: Journal,
     settings: Settings,
@@ -77,15 +77,16 @@ pub(crate) struct Coordinator {
 #[derive(Default)]
 struct CoordinatorState {
     groups: HashMap<String, Group>,
-    /// No id is both here and among the other groups.
+    /// The share groups. No id is both here and in `groups`.
     shares: share::ShareGroups,
     transactions: HashMap<String, Transaction>,
-    /// At least the memory that groups take. Each sweep makes it exact.
+    /// An upper bound on the memory of all groups. Each sweep makes it exact.
     bytes: usize,
 }
 
 impl GatewayState {
-    /// As [`Self::coordinator`], but looking creates no journal. `None`: this gateway has no groups.
+    /// Like [`Self::coordinator`], but never creates the journal. `None` if this gateway coordinates no
+    /// groups.
     pub(crate) async fn coordinator_if_used(&self) -> Result<Option<Arc<Coordinator>>, ErrorCode> {
         if self.coordinator.current.borrow().is_none() {
             let is_elected = self.brokers.view(Network::Internal).await.coordinator.is_some();
@@ -96,7 +97,7 @@ impl GatewayState {
         self.coordinator().await.map(Some)
     }
 
-    /// Whether a client has ever used a group or a transaction. `None`: the cluster did not answer.
+    /// Whether a client has ever used a group or a transaction. `None` if the cluster did not respond.
     pub(crate) async fn has_journal(&self) -> Option<bool> {
         Some(timeout(LOAD_WAIT, Journal::find(&self.own)).await.ok()?.ok()?.is_some())
     }
@@ -115,7 +116,7 @@ impl GatewayState {
     }
 }
 
-/// Coordinates whenever it is this gateway's turn. Never returns.
+/// Runs the coordinator whenever this gateway has won the election. Never returns.
 pub(crate) async fn run(gateway: &GatewayState) {
     loop {
         gateway.brokers.until_coordinator_is(true).await;
@@ -137,7 +138,7 @@ async fn coordinate(gateway: &GatewayState) -> Result<(), Error> {
             () = Journal::until_replaced(&gateway.own, None) => {}
         }
     }
-    // A node that wakes from a pause would fence its successor, and all sessions would begin again.
+    // A node that resumes after a pause would otherwise fence its successor, and restart all sessions.
     while !gateway.brokers.is_confirmed_coordinator().await? {
         sleep(RETRY_PAUSE).await;
     }
@@ -168,7 +169,7 @@ async fn coordinate(gateway: &GatewayState) -> Result<(), Error> {
     }
 }
 
-/// When it is dropped, all calls that wait are told to look for the coordinator again.
+/// A guard for one term as coordinator. On drop, all waiting requests fail with `NOT_COORDINATOR`.
 struct CoordinatorTerm<'a>(&'a GatewayState);
 
 impl Drop for CoordinatorTerm<'_> {
@@ -192,10 +193,10 @@ impl Coordinator {
         self.journal.confirm().await
     }
 
-    /// Waits for a response that a group holds back, and until what it tells is stored.
+    /// Waits for a response that a group is holding, and then until the state behind it is stored.
     pub(crate) async fn when_stored<T>(&self, held: oneshot::Receiver<T>) -> Result<T, ErrorCode> {
         let response = tokio::select! {
-            // The member has sent the call again, or was removed.
+            // The member has retried the request, or was removed.
             response = held => response.map_err(|_| ErrorCode::RebalanceInProgress)?,
             () = self.journal.closed() => return Err(ErrorCode::NotCoordinator),
         };
@@ -251,7 +252,7 @@ impl CoordinatorState {
         self.groups.entry(id.to_owned()).or_insert_with(|| Group::new(id))
     }
 
-    /// Counts memory for something new, if there is room.
+    /// Accounts for `bytes` of new memory. Returns `false` if that would exceed the limit.
     fn grow(&mut self, bytes: usize) -> bool {
         let has_room = self.bytes + bytes <= COORDINATOR_BYTES_MAX;
         self.bytes += if has_room { bytes } else { 0 };

@@ -1,5 +1,5 @@
-//! How groups have moved through their partitions while this gateway was the coordinator. Time is an
-//! argument.
+//! The lag history: how groups have advanced in their partitions while this gateway was the coordinator. The
+//! current time is passed in.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
@@ -13,31 +13,32 @@ use crate::codec::Uuid;
 pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 /// A group is behind if a record waits this long for its commit. Kafka Connect commits once a minute.
 pub(crate) const DELAY_MAX: Duration = Duration::from_secs(90);
-/// The samples that span this delay.
+/// The number of samples that span [`DELAY_MAX`].
 pub(crate) const DELAY_SAMPLES: usize = (DELAY_MAX.as_secs() / SAMPLE_INTERVAL.as_secs()) as usize + 1;
-/// Ten minutes.
+/// Samples kept per partition: ten minutes' worth.
 const SAMPLES_MAX: usize = 60;
-/// Most partitions of all groups that have a history. Each takes about 1 KiB.
+/// Maximum partitions with a history, over all groups. Each takes about 1 KiB.
 const HISTORIES_MAX: usize = 50_000;
 
 #[derive(Default)]
 pub(crate) struct LagHistory {
     groups: HashMap<String, HashMap<(Uuid, i32), Progress>>,
-    /// Some partitions have none, because of the limit.
+    /// Whether some partitions have no history because of [`HISTORIES_MAX`].
     pub(crate) is_full: bool,
 }
 
-/// One group in one partition.
+/// The history of one group in one partition.
 #[derive(Default)]
 pub(crate) struct Progress {
-    /// The oldest first.
+    /// The lag in each sample, oldest first.
     pub(crate) lags: VecDeque<Option<u64>>,
     committed: Option<u64>,
-    /// When a sample last found a higher offset.
+    /// When a sample last found a higher committed offset.
     advanced_at: Option<Instant>,
-    /// The end in the first sample. A consumer that began there commits nothing until records come.
+    /// The log end offset in the first sample. A consumer that started there commits nothing until records
+    /// arrive.
     first_end: Option<u64>,
-    /// The end in each of the last samples that could read it, the oldest first.
+    /// The log end offset in each recent sample that could read it, oldest first.
     recent_ends: VecDeque<u64>,
 }
 
@@ -46,7 +47,7 @@ impl LagHistory {
         self.groups.get(group)?.get(&(one.topic.uuid, one.partition))
     }
 
-    /// A jump that an operator made is neither progress nor growing lag.
+    /// Drops a group's history after an offset reset, which is neither progress nor growing lag.
     pub(crate) fn forget(&mut self, group: &str) {
         self.groups.remove(group);
     }
@@ -74,7 +75,7 @@ impl LagHistory {
 }
 
 impl Progress {
-    /// Whether the group has not reached the end of [`DELAY_MAX`] ago.
+    /// Whether the group has not yet reached the offset at which the log ended [`DELAY_MAX`] ago.
     pub(crate) fn is_behind(&self, one: &PartitionLag<'_>) -> bool {
         self.recent_ends.len() == DELAY_SAMPLES && self.position(one) < self.recent_ends.front().copied()
     }

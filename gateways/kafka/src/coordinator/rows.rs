@@ -1,4 +1,4 @@
-//! The messages of the journal. A stored format: fields are only added.
+//! The rows of the journal. This is a stored format: fields may only be added.
 
 use bytes::Bytes;
 use phalanx_client::limits::GROUP_BYTES_MAX;
@@ -6,7 +6,7 @@ use phalanx_client::limits::GROUP_BYTES_MAX;
 use super::stage::partition_hash;
 use crate::group_configs::hex_digest;
 
-/// The body of a message. One of its fields is set. The ordering key is that of the field.
+/// The body of a journal message. Exactly one field is set, and it determines the message's ordering key.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Row {
     #[prost(message, optional, tag = "1")]
@@ -15,10 +15,10 @@ pub(super) struct Row {
     pub(super) offset: Option<OffsetRow>,
     #[prost(message, optional, tag = "3")]
     pub(super) transaction: Option<TransactionRow>,
-    /// From feature level 9 on.
+    /// Written from feature level 9 on.
     #[prost(message, optional, tag = "4")]
     pub(super) consumer: Option<ConsumerRow>,
-    /// From feature level 10 on.
+    /// Written from feature level 10 on.
     #[prost(message, optional, tag = "8")]
     pub(super) share: Option<super::share::ShareRow>,
 }
@@ -34,16 +34,17 @@ pub(super) struct GroupRow {
     pub(super) protocol_type: String,
     #[prost(string, tag = "4")]
     pub(super) protocol: String,
-    /// Empty in a group with members: it has returned to the classic protocol, and needs a rebalance.
+    /// The leader's member id. Empty although the group has members if it was downgraded to the classic
+    /// protocol, and needs a rebalance.
     #[prost(string, tag = "5")]
     pub(super) leader: String,
     #[prost(message, repeated, tag = "6")]
     pub(super) members: Vec<MemberRow>,
-    /// Milliseconds since 1970.
+    /// When the row was written, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "7")]
     pub(super) changed_ms: u64,
-    /// Its members, or its last ones, use the consumer protocol. They have rows of their own, and the
-    /// generation is the epoch of the group.
+    /// Whether the current or last members use the consumer protocol. If so, they have their own rows, and
+    /// `generation` is the group epoch.
     #[prost(bool, tag = "8")]
     pub(super) has_consumer_protocol: bool,
 }
@@ -63,22 +64,22 @@ pub(super) struct ConsumerRow {
     pub(super) client_host: String,
     #[prost(int32, tag = "6")]
     pub(super) epoch: i32,
-    /// The one that the member still has if a response was lost.
+    /// The epoch that the member still has if a response was lost.
     #[prost(int32, tag = "7")]
     pub(super) previous_epoch: i32,
     #[prost(uint32, tag = "8")]
     pub(super) rebalance_timeout_ms: u32,
-    /// The topics that it has named.
+    /// The topic names that the member subscribes to.
     #[prost(string, repeated, tag = "9")]
     pub(super) names: Vec<String>,
-    /// Empty: none.
+    /// The regular expression that the member subscribes to, or empty.
     #[prost(string, tag = "10")]
     pub(super) pattern: String,
     #[prost(string, optional, tag = "11")]
     pub(super) assignor: Option<String>,
     #[prost(message, repeated, tag = "12")]
     pub(super) topics: Vec<ConsumerTopicRow>,
-    /// From feature level 10 on, like the next.
+    /// The member's rack. This field and `classic` are written from feature level 10 on.
     #[prost(string, optional, tag = "13")]
     pub(super) rack: Option<String>,
     /// Set if the member itself uses the classic protocol.
@@ -102,7 +103,7 @@ pub(super) struct ConsumerTopicRow {
     pub(super) id_high: u64,
     #[prost(fixed64, tag = "2")]
     pub(super) id_low: u64,
-    /// Empty: the member no longer subscribes to it.
+    /// The topic's name. Empty if the member has unsubscribed from it.
     #[prost(string, tag = "3")]
     pub(super) name: String,
     #[prost(int32, tag = "4")]
@@ -132,7 +133,7 @@ pub(super) struct MemberRow {
     pub(super) session_timeout_ms: u32,
     #[prost(uint32, tag = "6")]
     pub(super) rebalance_timeout_ms: u32,
-    /// In the order of the member's preference.
+    /// The protocols that the member supports, in its order of preference.
     #[prost(message, repeated, tag = "7")]
     pub(super) protocols: Vec<ProtocolRow>,
     #[prost(bytes = "bytes", tag = "8")]
@@ -161,13 +162,14 @@ pub(crate) struct OffsetRow {
     pub(crate) offset: i64,
     #[prost(string, tag = "6")]
     pub(crate) metadata: String,
-    /// Milliseconds since 1970.
+    /// When the offset was committed, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "7")]
     pub(crate) committed_ms: u64,
-    /// What the client has sent with the offset. From feature level 9 on, like the next.
+    /// The leader epoch that the client committed. This field and `retention_ms` are written from feature
+    /// level 9 on.
     #[prost(int32, optional, tag = "8")]
     pub(crate) leader_epoch: Option<i32>,
-    /// How long the client wants it kept, in place of the gateway's setting.
+    /// The retention that the client requested, which overrides the gateway's setting.
     #[prost(uint64, optional, tag = "9")]
     pub(crate) retention_ms: Option<u64>,
 }
@@ -185,44 +187,45 @@ pub(super) struct TransactionRow {
     pub(super) timeout_ms: u32,
     #[prost(enumeration = "TransactionPhase", tag = "5")]
     pub(super) phase: i32,
-    /// When the phase began, milliseconds since 1970.
+    /// When the phase began, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "6")]
     pub(super) since_ms: u64,
-    /// Transactions that were committed under this producer id.
+    /// The number of staged transactions that were committed under this producer id.
     #[prost(uint32, tag = "7")]
     pub(super) commit_count: u32,
     /// The offset in the stage at which the current transaction begins.
     #[prost(uint64, tag = "8")]
     pub(super) stage_start: u64,
-    /// The offset at which it ends, once it is committing.
+    /// The offset in the stage at which the transaction ends, once it is committing.
     #[prost(uint64, tag = "9")]
     pub(super) stage_end: u64,
-    /// What it commits for groups.
+    /// The group offsets that the transaction commits.
     #[prost(message, repeated, tag = "10")]
     pub(super) offsets: Vec<OffsetRow>,
     /// Stages of earlier epochs that may still exist.
     #[prost(string, repeated, tag = "11")]
     pub(super) old_stages: Vec<String>,
-    /// The earlier epoch whose producer may ask for the next one: it was not replaced by another producer.
+    /// The previous epoch, if its producer may still ask for the next one because no other producer has
+    /// replaced it.
     #[prost(int32, optional, tag = "12")]
     pub(super) resumable_epoch: Option<i32>,
-    /// The uid that the journal had when the producer id was given; 0: not known.
+    /// The journal's uid when the producer id was issued, or 0 if unknown.
     #[prost(uint64, tag = "13")]
     pub(super) journal_uid: u64,
-    /// The partitions that were added to a staged transaction. Absent: not known, below feature level 9.
+    /// The partitions that were added to a staged transaction. Absent below feature level 9.
     #[prost(message, optional, tag = "14")]
     pub(super) partitions: Option<PartitionSet>,
-    /// The number by which partitions know the current or last transaction; 0: transactions are staged. From
-    /// feature level 10 on, like the next.
+    /// The number by which partitions identify the current or last transaction, or 0 while transactions are
+    /// staged. This field and `topics` are written from feature level 10 on.
     #[prost(uint64, tag = "15")]
     pub(super) number: u64,
-    /// The partitions that need a marker of the current transaction, in the order of their topics.
+    /// The partitions that need a marker for the current transaction, sorted by topic.
     #[prost(message, repeated, tag = "16")]
     pub(super) topics: Vec<TransactionTopicRow>,
-    /// The producer id of `resumable_epoch`, if its epochs were used up and it has been replaced.
+    /// The producer id of `resumable_epoch`, if that id was replaced because its epochs were exhausted.
     #[prost(int64, optional, tag = "17")]
     pub(super) resumable_producer_id: Option<i64>,
-    /// When the current or last transaction of this producer began, milliseconds since 1970.
+    /// When this producer's current or last transaction began, in milliseconds since the Unix epoch.
     #[prost(uint64, optional, tag = "18")]
     pub(super) begun_ms: Option<u64>,
 }
@@ -231,17 +234,18 @@ pub(super) struct TransactionRow {
 pub(crate) struct TransactionTopicRow {
     #[prost(string, tag = "1")]
     pub(crate) name: String,
-    /// It was not created through Kafka, so its only partition is the topic of Phalanx with this name.
+    /// Whether the topic was not created through Kafka, so that its only partition is the Phalanx topic with
+    /// this name.
     #[prost(bool, tag = "2")]
     pub(crate) is_native: bool,
-    /// Rising in the row of a transaction.
+    /// The partition indexes. Sorted in the row of a transaction.
     #[prost(int32, repeated, tag = "3")]
     pub(crate) partitions: Vec<i32>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct PartitionSet {
-    /// [`partition_hash`] of each, rising.
+    /// The [`partition_hash`] of each partition, sorted.
     #[prost(fixed64, repeated, tag = "1")]
     pub(super) hashes: Vec<u64>,
 }
@@ -251,11 +255,11 @@ pub(super) enum TransactionPhase {
     /// This epoch has had no transaction.
     Unused = 0,
     Open = 1,
-    /// It is decided, and its markers or staged batches are on their way to their partitions.
+    /// The commit is decided, and its markers or staged batches are being written to the partitions.
     Committing = 2,
     Committed = 3,
     Aborted = 4,
-    /// It is decided, and its markers are on their way. From feature level 10 on.
+    /// The abort is decided, and its markers are being written. Used from feature level 10 on.
     Aborting = 5,
 }
 
@@ -266,14 +270,14 @@ impl GroupRow {
 }
 
 impl ConsumerRow {
-    /// Both ids may have slashes.
+    /// The journal key of a member. It includes the group id's length, because both ids may contain slashes.
     pub(super) fn key(group: &str, id: &str) -> Bytes {
         fitted_key(format!("consumer/{}/{group}/{id}", group.len()))
     }
 }
 
 impl OffsetRow {
-    /// The name of a topic has no slash, so keys differ whatever the group is called.
+    /// The journal key of an offset. Topic names have no slashes, so keys are unique for any group id.
     pub(super) fn key(&self) -> Bytes {
         fitted_key(format!("offset/{}/{}/{}", self.group, self.topic, self.partition))
     }
@@ -282,14 +286,14 @@ impl OffsetRow {
         (self.topic.clone(), self.partition)
     }
 
-    /// What it takes in memory, about.
+    /// Approximate memory of the row.
     pub(super) fn bytes(&self) -> usize {
         2 * size_of::<Self>() + self.group.len() + 2 * self.topic.len() + self.metadata.len()
     }
 }
 
 impl TransactionRow {
-    /// `None`: not known.
+    /// Whether the partition is part of the transaction. `None` if the row does not list its partitions.
     pub(super) fn has_partition(&self, topic: &str, partition: i32) -> Option<bool> {
         if self.is_staged() {
             return Some(

@@ -16,17 +16,17 @@ pub(crate) struct GroupSnapshot {
     pub(crate) has_consumer_protocol: bool,
     pub(crate) is_share_group: bool,
     pub(crate) described: DescribedGroup,
-    /// The topics for which it has an offset or an assignment.
+    /// The topics for which the group has an offset or an assignment.
     pub(crate) topics: BTreeMap<String, TopicUse>,
 }
 
-/// The maps are by partition.
+/// A group's commits and owners in one topic. The maps are keyed by partition.
 #[derive(Default)]
 pub(crate) struct TopicUse {
     pub(crate) commits: BTreeMap<i32, Commit>,
-    /// Positions among the members.
+    /// The members that own each partition, as indexes into the group's members.
     pub(crate) owners: BTreeMap<i32, Vec<usize>>,
-    /// The topics of this name for which a share group has stores, in place of commits.
+    /// The ids of the topics with this name for which a share group has stores instead of commits.
     pub(crate) shared_ids: Vec<Uuid>,
 }
 
@@ -34,7 +34,7 @@ pub(crate) struct TopicUse {
 pub(crate) struct Commit {
     pub(crate) topic_id: u64,
     pub(crate) offset: u64,
-    /// A share group has none.
+    /// When the offset was committed. `None` for a share group.
     pub(crate) time_ms: Option<u64>,
 }
 
@@ -44,7 +44,8 @@ impl Coordinator {
         state.groups.get(id).map(GroupSnapshot::of).or_else(|| state.shares.snapshot(id))
     }
 
-    /// In the order of their ids. Clients get the lock between two groups.
+    /// Snapshots of all groups, sorted by id. The lock is released between groups, so clients are not
+    /// blocked.
     pub(crate) fn snapshots(&self) -> impl Iterator<Item = GroupSnapshot> {
         let mut ids: Vec<String> = self.state.lock().groups.keys().cloned().collect();
         ids.extend(self.state.lock().shares.ids().cloned());
@@ -57,13 +58,13 @@ impl GroupSnapshot {
     fn of(group: &Group) -> Self {
         let mut topics: BTreeMap<String, TopicUse> = BTreeMap::new();
         for row in group.offsets.values() {
-            // Clients take a negative offset for none.
+            // Clients treat a negative offset as no offset.
             let Ok(offset) = u64::try_from(row.offset) else { continue };
             let commit = Commit { topic_id: row.topic_id, offset, time_ms: Some(row.committed_ms) };
             topics.entry(row.topic.clone()).or_default().commits.insert(row.partition, commit);
         }
         let described = group.describe();
-        // Others, such as the workers of Kafka Connect, assign something else than partitions.
+        // Other protocol types, such as Kafka Connect's, assign something other than partitions.
         let consumers = described.members.iter().filter(|_| described.protocol_type == PROTOCOL_TYPE);
         for (position, member) in consumers.enumerate() {
             for (topic, partitions) in

@@ -1,9 +1,9 @@
-//! The stage: the log in which the batches of a transaction wait until it commits. Only for clusters below
-//! feature level 10, and for transactions that were open at an upgrade or in an older backup.
+//! The stage: a log that buffers the batches of a transaction until it commits. Used only below feature level
+//! 10, and for transactions that were open during an upgrade or in an older backup.
 //!
-//! Each epoch of a transactional producer has one, so deleting it fences that producer at every gateway. Its
-//! messages are whole batches with the headers `topic`, `topic-id` and `partition`. Names and ids here are
-//! stored formats.
+//! Each epoch of a transactional producer has its own stage, so deleting the stage fences that producer at
+//! every gateway. Its messages are whole batches with the headers `topic`, `topic-id` and `partition`. The
+//! names and ids in this module are stored formats.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -21,9 +21,10 @@ use crate::limits::BATCH_BYTES_MAX;
 use crate::partitions::{CheckedBatch, Destination, append_all};
 use crate::topics::{KafkaTopic, partition_name};
 
-/// Clients' producer ids are not negative, so they never have this bit.
+/// Set in the producer id under which staged batches are copied to their partitions. Clients' producer ids
+/// are not negative, so they never have this bit.
 pub(crate) const CARRIER_BIT: u64 = 1 << 63;
-/// Sequences of records wrap here.
+/// Record sequence numbers wrap at this value.
 pub(crate) const SEQUENCE_MODULUS: u32 = 1 << 31;
 
 /// The partition that a staged batch is for.
@@ -39,22 +40,24 @@ pub(crate) fn with_destination(batch: Message, topic: &KafkaTopic, partition: i3
     batch.header("partition", partition.to_string())
 }
 
-/// The transactional id is part of the name because access rules are about it.
+/// The name of a producer epoch's stage. It includes the transactional id, which access rules refer to.
 pub(crate) fn log_name(transactional_id: &str, producer_id: i64, epoch: i16) -> String {
     format!("~gateway.kafka.stage.{:016x}.{producer_id:x}.{epoch}", hash(transactional_id))
 }
 
-/// A producer numbers its records for each partition, so in the stage each partition counts as a producer.
+/// The producer id of a partition's batches within the stage. Sequence numbers are per partition, so each
+/// partition counts as a separate producer there.
 pub(crate) fn sequence_id(partition_log: &str) -> u64 {
     hash(partition_log)
 }
 
-/// Stands for a partition in the row of a transaction.
+/// The hash that identifies a partition in the row of a staged transaction.
 pub(crate) fn partition_hash(topic: &str, partition: i32) -> u64 {
     hash(&partition_name(topic, partition))
 }
 
-/// Checks what could refuse the commit: a coordinator of an older version, or the topic of another program.
+/// Rejects a batch that would make the commit fail later, at a coordinator of an older version or in a native
+/// topic.
 pub(crate) fn check_fits(topic: &KafkaTopic, one: &CheckedBatch) -> Result<(), Refusal> {
     if one.needs_parts(BATCH_BYTES_MAX) || !one.summary.fits_messages {
         let message = "so many records or such large headers in a transaction need feature level 10";
@@ -71,7 +74,7 @@ pub(crate) fn check_fits(topic: &KafkaTopic, one: &CheckedBatch) -> Result<(), R
 
 pub(super) async fn create(own: &Client, name: &str) -> Result<(), Error> {
     let settings = TopicSettings {
-        // Nothing may leave by retention: it is trimmed after each transaction.
+        // Retention must remove nothing. The stage is trimmed after each transaction.
         retain_bytes: Some(64 << 40),
         length_max: Some(1_000_000_000),
         body_bytes_max: Some(BATCH_BYTES_MAX as u64),
@@ -86,8 +89,8 @@ pub(super) async fn end_offset(gateway: &GatewayState, row: &TransactionRow) -> 
 
 /// Appends the batches of a committing transaction to their partitions.
 ///
-/// Any number of gateways may do this any number of times: each transaction is an epoch of one producer of
-/// the partitions, and its records are numbered from 0 in the order of the stage, so each is stored once.
+/// This is idempotent, even if several gateways run it: each transaction is one epoch of one producer in the
+/// partitions, and its records are numbered from 0 in stage order, so each is stored once.
 pub(super) async fn carry_out(gateway: &GatewayState, row: &TransactionRow) -> Result<(), Refusal> {
     let stage = gateway.own.log(row.stage());
     let mut sequences: HashMap<StagedFor, u32> = HashMap::new();
@@ -109,7 +112,7 @@ pub(super) async fn carry_out(gateway: &GatewayState, row: &TransactionRow) -> R
             page.messages.iter().filter(|one| one.offset < row.stage_end).filter_map(read_staged)
         {
             if row.has_partition(&position.topic, position.partition) == Some(false) {
-                // Producers add a partition before they write to it, so this is of an aborted transaction.
+                // Producers add a partition before they write to it, so this batch was aborted.
                 tracing::warn!(transactional_id = row.id, position.topic, "a late batch is left out");
                 continue;
             }
@@ -139,7 +142,7 @@ async fn carry_to(
     StagedFor { topic: name, topic_id, partition }: StagedFor,
     batches: Vec<CheckedBatch>,
 ) -> Result<(), Refusal> {
-    // Not from the cache alone: a partition that was just added must not be taken for a deleted one.
+    // Do not trust the cache alone: a newly added partition must not look like a deleted one.
     let topic = match gateway.topics.get_with(&name, partition).await {
         Ok(topic) if topic.id == topic_id => Ok(topic),
         _ => gateway.topics.read(&name).await,
@@ -159,7 +162,7 @@ async fn carry_to(
         | Some(Refusal { code: ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownProducerId, .. }) => {
             Ok(())
         }
-        // The partition has a later commit of this producer, so it has this one, too.
+        // The partition has a later commit of this producer, so it has this commit too.
         Some(Refusal { code: ErrorCode::InvalidProducerEpoch, .. }) => Ok(()),
         Some(refusal) => Err(refusal),
     }

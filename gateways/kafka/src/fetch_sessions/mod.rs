@@ -21,12 +21,12 @@ use crate::limits::{
 
 /// The epoch of a full fetch that asks for a new session.
 const INITIAL_EPOCH: i32 = 0;
-/// The epoch of a full fetch that wants no session. Versions before 7 have no other.
+/// The epoch of a full fetch that wants no session. Versions before 7 always have this epoch.
 const FINAL_EPOCH: i32 = -1;
 
 pub(crate) struct FetchSessions(Mutex<FetchSessionCache>);
 
-/// A fetch that is under way in a session.
+/// A fetch that is in progress in a session.
 pub(crate) struct FetchContext {
     session_id: i32,
     /// For an incremental fetch, the rank of each partition, by topic. The lowest is read first.
@@ -43,13 +43,13 @@ struct FetchSessionCache {
 }
 
 struct FetchSession {
-    /// Other callers can neither use nor close the session.
+    /// The caller that opened the session. Other callers can neither use nor close it.
     owner: Option<String>,
     uses_topic_ids: bool,
     next_epoch: i32,
     created_at: Instant,
     used_at: Instant,
-    /// What it counts in the limits.
+    /// The memory that the session counts against the limits.
     bytes: usize,
     partitions: CachedPartitions,
     /// Cancels [`FetchContext::superseded`].
@@ -61,8 +61,8 @@ impl FetchSessions {
         Self(Mutex::new(FetchSessionCache { by_id: HashMap::new(), bytes: 0, count }))
     }
 
-    /// Opens, continues or closes a session, and leaves all partitions to read in the request.
-    /// `None`: the fetch has no session.
+    /// Opens, continues or closes a session, and expands the request to all partitions that must be read.
+    /// Returns `None` if the fetch has no session.
     pub(crate) fn begin(
         &self,
         caller: Option<&str>,
@@ -89,7 +89,7 @@ impl FetchSessions {
         cache.advance(request)
     }
 
-    /// Turns the response for all partitions into that of the session.
+    /// Records the response in the session, and reduces an incremental response to the changed partitions.
     pub(crate) fn finish(
         &self,
         context: &FetchContext,
@@ -120,7 +120,7 @@ impl FetchSessionCache {
         if !self.make_room(bytes) {
             return None;
         }
-        // With a counter, a client from before a restart could continue the session of another.
+        // Ids are random: with a counter, a client from before a restart could continue another's session.
         let session_id =
             std::iter::repeat_with(rand::random::<i32>).find(|id| *id > 0 && !self.by_id.contains_key(id))?;
         let mut partitions = CachedPartitions::default();
@@ -143,10 +143,10 @@ impl FetchSessionCache {
     /// Applies an incremental request. A session ends when it is empty, or has outgrown the limits.
     fn advance(&mut self, request: &mut FetchRequest) -> Result<Option<FetchContext>, ErrorCode> {
         let session_id = request.session_id;
-        // It is taken out so that it cannot evict itself. The gauge goes on counting it.
+        // Take the session out, so that it cannot evict itself. The gauge keeps counting it.
         let mut session = self.by_id.remove(&session_id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
         self.bytes -= session.bytes;
-        // A request that is too large by itself must not be built up in memory first.
+        // Check first, so that an oversized request is not built up in memory.
         let is_bounded = bytes_of(&request.topics) <= FETCH_SESSION_BYTES_MAX;
         if is_bounded {
             session.partitions.update(&request.topics);
@@ -171,8 +171,8 @@ impl FetchSessionCache {
         Ok(Some(FetchContext { session_id, ranks, superseded }))
     }
 
-    /// Evicts sessions for one of this size, as Kafka does: first unused ones, then smaller ones that are not
-    /// new. Evicting the least recently used would take every session away once there are too many consumers.
+    /// Evicts sessions to fit one of this size, as Kafka does: first unused ones, then smaller ones that are
+    /// not new. Plain LRU would thrash all sessions once there are too many consumers.
     fn make_room(&mut self, bytes: usize) -> bool {
         if bytes > FETCH_SESSION_BYTES_MAX {
             return false;

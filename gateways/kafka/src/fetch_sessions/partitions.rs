@@ -1,20 +1,20 @@
-//! The partitions of one fetch session: where the consumer reads, and what it was last told.
+//! The partitions of one fetch session: their fetch offsets, and the state last reported to the consumer.
 
 use std::collections::BTreeMap;
 
 use crate::codec::messages::*;
 use crate::codec::{ErrorCode, Uuid};
 
-/// What a partition counts in the limits, bytes: its share of a half-empty node of its map.
+/// Memory accounted per partition: its share of a half-empty B-tree node.
 const PARTITION_BYTES: usize = 128;
-/// What a topic counts in addition to its name, bytes. Its map has at least one whole node.
+/// Memory accounted per topic, excluding its name. Its B-tree has at least one whole node.
 const TOPIC_BYTES: usize = 1024;
 /// The high watermark of a partition that was not read, because the fetch ran out of room or time.
 const UNKNOWN_OFFSET: i64 = -1;
 
 #[derive(Default)]
 pub(super) struct CachedPartitions {
-    /// By id and name. A version of the protocol has only one of them.
+    /// Keyed by topic id and name. Each protocol version sets only one of the two.
     topics: BTreeMap<(Uuid, String), BTreeMap<i32, CachedPartition>>,
     last_rank: u64,
 }
@@ -23,9 +23,10 @@ pub(super) struct CachedPartitions {
 struct CachedPartition {
     offset: i64,
     bytes_max: i32,
-    /// The lowest is read first. A partition gets the highest when it is added, brings records or fails.
+    /// The read order, lowest first. A partition moves to the back when it is added, returns records or
+    /// fails.
     rank: u64,
-    /// The start, stable offset and high watermark that the consumer knows.
+    /// The log start offset, last stable offset and high watermark last reported to the consumer.
     reported: Option<[i64; 3]>,
 }
 
@@ -38,7 +39,7 @@ impl CachedPartitions {
         self.topics.iter().map(|((_, name), partitions)| topic_bytes(name, partitions.len())).sum()
     }
 
-    /// Adds partitions, or moves their positions.
+    /// Adds partitions, or updates their fetch offsets and size limits.
     pub(super) fn update(&mut self, topics: &[FetchTopic]) {
         for topic in topics.iter().filter(|topic| !topic.partitions.is_empty()) {
             let partitions = self.topics.entry((topic.id, topic.name.clone())).or_default();
@@ -85,7 +86,7 @@ impl CachedPartitions {
         self.topics.values().map(|partitions| partitions.values().map(|one| one.rank).collect()).collect()
     }
 
-    /// Remembers what a response says. From an incremental one, it removes what the consumer knows already.
+    /// Records what a response reports. Removes the unchanged partitions from an incremental response.
     pub(super) fn note_response(&mut self, topics: &mut Vec<FetchedTopic>, is_incremental: bool) {
         let all = || topics.iter().flat_map(|topic| &topic.partitions);
         let is_stalled = all().any(is_unread) && all().all(|one| one.records.is_empty());
@@ -94,8 +95,7 @@ impl CachedPartitions {
             topic.partitions.retain(|fetched| {
                 let Some(cached) = partitions.get_mut(&fetched.index) else { return true };
                 let has_records = !fetched.records.is_empty();
-                // Partitions that use up the time of a fetch, as those without a leader do, must not
-                // stay ahead of the others.
+                // Partitions that use up a fetch's time, as leaderless ones do, must not stay in front.
                 let has_failed = fetched.error != ErrorCode::None;
                 if has_records || has_failed || (is_stalled && !is_unread(fetched)) {
                     self.last_rank += 1;
@@ -109,7 +109,7 @@ impl CachedPartitions {
 }
 
 impl CachedPartition {
-    /// Returns whether the consumer must be told of the error or the bounds.
+    /// Records a partition's state, and returns whether its error or its offsets must be reported.
     fn note_state(&mut self, fetched: &FetchedPartition) -> bool {
         if fetched.error != ErrorCode::None {
             // The consumer must also learn when the error has ended.
@@ -121,7 +121,7 @@ impl CachedPartition {
     }
 }
 
-/// The most that these partitions add to [`CachedPartitions::bytes`].
+/// An upper bound on what these partitions add to [`CachedPartitions::bytes`].
 pub(super) fn bytes_of(topics: &[FetchTopic]) -> usize {
     topics.iter().map(|topic| topic_bytes(&topic.name, topic.partitions.len())).sum()
 }

@@ -1,11 +1,12 @@
-//! The numbers in `[gateway.kafka]` that concern groups: defaults and bounds of their settings, and limits.
+//! The numeric keys of `[gateway.kafka]` for groups: the defaults and bounds of group configs, and size
+//! limits.
 
 use phalanx_gateway::config::{ConfigError, require, require_within};
 use serde::{Deserialize, Serialize};
 
 use crate::limits::MEMBERS_MAX;
 
-/// The largest number that Kafka takes.
+/// The largest value that Kafka accepts.
 const ANY: i128 = i32::MAX as i128;
 
 macro_rules! group_settings {
@@ -24,7 +25,7 @@ macro_rules! group_settings {
         }
 
         impl GroupSettings {
-            /// The values under the names that Kafka's brokers have for them.
+            /// The values under the names of the corresponding Kafka broker configs.
             pub(crate) fn by_kafka_name(&self) -> Vec<(&'static str, i64)> {
                 vec![$(($name, self.$key)),*]
             }
@@ -39,7 +40,7 @@ macro_rules! group_settings {
 
 // Key, default, range, and Kafka's name.
 group_settings! {
-    // Kafka's default is 6 s, but its operators can lower that, and programs rely on it.
+    // Kafka's default is 6 s, but its operators can lower that, and applications rely on it.
     classic_session_timeout_ms_min = 1_000, 1..=ANY, "group.min.session.timeout.ms";
     classic_session_timeout_ms_max = 1_800_000, 1..=ANY, "group.max.session.timeout.ms";
     classic_members = 4_096, 1..=MEMBERS_MAX as i128, "group.max.size";

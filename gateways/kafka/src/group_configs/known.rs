@@ -1,4 +1,4 @@
-//! Each setting that a group has in Kafka 4.4, with its default and the values that it takes.
+//! The group configs of Kafka 4.4, with their defaults and valid values.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use super::OffsetReset;
 use crate::config::Settings;
 
-/// Longest value of a setting, bytes.
+/// Maximum bytes of a config value.
 const VALUE_BYTES_MAX: usize = 1024;
 const INT_MAX: i64 = i32::MAX as i64;
 
@@ -14,7 +14,7 @@ pub(crate) struct Known {
     pub(crate) name: &'static str,
     pub(crate) default: String,
     pub(crate) value_type: ValueType,
-    /// Kafka shows it only if it is set.
+    /// Whether Kafka shows the config only if it is set.
     pub(crate) is_internal: bool,
 }
 
@@ -25,7 +25,7 @@ pub(crate) enum ValueType {
     OneOf(&'static [&'static str]),
     OffsetReset,
     TopicName,
-    /// Distinct words, with commas between them.
+    /// A comma-separated list of distinct words.
     List,
 }
 
@@ -101,7 +101,8 @@ fn of_share_groups(settings: &Settings) -> Vec<Known> {
     ]
 }
 
-/// They apply only to members with `group.protocol=streams`, which cannot join.
+/// The configs of streams groups. They have no effect, since members with `group.protocol=streams` cannot
+/// join.
 fn of_streams() -> Vec<Known> {
     vec![
         int("streams.session.timeout.ms", 45_000, 45_000..=60_000),
@@ -118,7 +119,7 @@ fn of_streams() -> Vec<Known> {
     ]
 }
 
-/// The bounds stretch to the default, so a configuration that names only the default is valid.
+/// An integer config. The bounds widen to include the default, so configuring only the default is valid.
 fn int(name: &'static str, default: i64, bounds: RangeInclusive<i64>) -> Known {
     let bounds = default.min(*bounds.start())..=default.max(*bounds.end());
     other(name, &default.to_string(), ValueType::Int(bounds))
@@ -129,7 +130,7 @@ fn other(name: &'static str, default: &str, value_type: ValueType) -> Known {
 }
 
 impl Known {
-    /// The value in the form in which it is stored and shown, or the rule that it breaks.
+    /// Validates a value and returns its canonical form, or a message with the rule that it breaks.
     pub(super) fn parse(&self, value: &str) -> Result<String, String> {
         let value = value.trim();
         let as_given = |is_valid: bool| is_valid.then(|| value.to_owned());
@@ -162,7 +163,8 @@ impl Known {
         parsed.ok_or_else(|| format!("{} must {rule}.", self.name))
     }
 
-    /// The value that counts. An operator may have narrowed the bounds since `given` was stored.
+    /// The effective value: `given` or the default, clamped to the bounds. An operator may have narrowed them
+    /// since `given` was stored.
     pub(super) fn effective(&self, given: Option<&String>) -> String {
         let value = given.unwrap_or(&self.default);
         match (&self.value_type, value.parse::<i64>()) {
@@ -171,7 +173,8 @@ impl Known {
         }
     }
 
-    /// The setting of a broker that gives the default. If there is none, Kafka repeats the name.
+    /// The name of the broker config that supplies the default. Without one, Kafka uses the config's own
+    /// name.
     pub(crate) fn broker_name(&self) -> String {
         if self.name == "streams.assignor.name" {
             "group.streams.assignors".to_owned()
@@ -188,7 +191,7 @@ impl Known {
 }
 
 impl ValueType {
-    /// Its number in `DescribeConfigs`.
+    /// The type's code in `DescribeConfigs`.
     pub(crate) fn code(&self) -> i8 {
         match self {
             Self::Boolean => 1,

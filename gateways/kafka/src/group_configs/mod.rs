@@ -1,7 +1,7 @@
-//! Settings of groups, which any gateway reads and changes.
+//! Group configs, which any gateway can read and change.
 //!
-//! Those of a group are one record in the catalog. As in Kafka, they can be set before the group exists, and
-//! they outlive it.
+//! The configs of a group are one record in the catalog. As in Kafka, they can be set before the group
+//! exists, and they outlive it.
 
 mod broker;
 pub(crate) mod known;
@@ -22,9 +22,9 @@ use crate::codec::ErrorCode;
 use crate::config::Settings;
 use crate::error::Refusal;
 
-/// The kind of the records. The key is a digest, since the id of a group can be any long string.
+/// The kind of the catalog records. Their key is a digest, since a group id can be any long string.
 const KIND: &str = "~gateway.kafka.group";
-/// Attempts of a change while others change the same group.
+/// Maximum attempts to change configs that others change concurrently.
 const ATTEMPTS_MAX: usize = 8;
 
 /// The values that were set, by name.
@@ -37,7 +37,7 @@ pub(crate) struct GroupConfigs {
     mirror: RecordMirror<ConfigTable>,
 }
 
-/// The value of a record, as JSON. A stored format: fields are only added.
+/// The value of a catalog record, as JSON. This is a stored format: fields may only be added.
 #[derive(Serialize, Deserialize)]
 struct ConfigRow {
     group: String,
@@ -61,8 +61,8 @@ impl GroupConfigs {
         }
     }
 
-    /// The settings of a group as they were a moment ago; the defaults until the gateway has loaded them.
-    /// Call [`Self::sync`] before a decision that cannot be taken back.
+    /// The cached configs of a group, which may be slightly stale, or the defaults until the gateway has
+    /// loaded them. Call [`Self::sync`] before an irreversible decision.
     pub(crate) fn get(&self, group: &str) -> GroupConfig {
         self.mirror.read().by_group.get(group).unwrap_or(&self.defaults).clone()
     }
@@ -72,7 +72,7 @@ impl GroupConfigs {
         self.mirror.sync().await.map_err(|error| Refusal::new(ErrorCode::RequestTimedOut, error.to_string()))
     }
 
-    /// The ids of the groups that have settings now, in order.
+    /// The sorted ids of the groups that currently have configs.
     pub(crate) async fn groups(&self) -> Result<Vec<String>, Refusal> {
         self.sync().await?;
         let mut groups: Vec<String> = self.mirror.read().by_group.keys().cloned().collect();
@@ -80,7 +80,7 @@ impl GroupConfigs {
         Ok(groups)
     }
 
-    /// What is set for a group now, and the version of its record, which is 0 if there is none.
+    /// Reads a group's explicitly set configs from the catalog, with the version of their record (0 if none).
     pub(crate) async fn read(&self, group: &str) -> Result<(GivenConfigs, u64), Error> {
         match self.records.get(KIND, &hex_digest(group)).await? {
             Some(record) => Ok((decode_row(&record)?.configs, record.version)),
@@ -88,7 +88,8 @@ impl GroupConfigs {
         }
     }
 
-    /// Checks and stores what `edit` makes of a group's settings. It may run several times.
+    /// Applies `edit` to a group's configs, then validates and stores them. Retries on a version conflict, so
+    /// `edit` may run several times.
     pub(crate) async fn change(
         &self,
         group: &str,
@@ -129,7 +130,7 @@ impl GroupConfigs {
         self.known.iter().find(|known| known.name == name)
     }
 
-    /// Also brings each value into its stored form.
+    /// Validates the configs, and converts each value to its canonical form.
     fn check(&self, configs: &mut GivenConfigs) -> Result<(), String> {
         for (name, value) in configs.iter_mut() {
             *value =
@@ -175,7 +176,8 @@ impl RecordTable for ConfigTable {
     }
 }
 
-/// Stands for a string that is too long for a key. Nobody can choose two strings with the same one.
+/// The SHA-256 of a string in hex. It replaces a string that is too long for a key, and nobody can construct
+/// a collision.
 pub(crate) fn hex_digest(text: &str) -> String {
     digest(&SHA256, text.as_bytes()).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -1,11 +1,11 @@
-//! The settings that count for one group, typed.
+//! The effective configs of one group, as typed values.
 
 use std::time::Duration;
 
 use super::GivenConfigs;
 use super::known::Known;
 
-/// What was set for a group, and the defaults for the rest.
+/// A group's effective configs: the values that were set, and the defaults for the rest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct GroupConfig {
     pub(crate) consumer: MemberTiming,
@@ -28,12 +28,12 @@ pub(crate) struct GroupConfig {
     pub(crate) copies_dead_letters: bool,
 }
 
-/// The settings that each protocol has under its own prefix.
+/// The timing configs that each group protocol has under its own prefix, such as `consumer.` or `share.`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct MemberTiming {
     pub(crate) session_timeout: Duration,
     pub(crate) heartbeat_interval: Duration,
-    /// The least time between two runs of the assignor.
+    /// The minimum time between two runs of the assignor.
     pub(crate) assignment_interval: Duration,
 }
 
@@ -42,7 +42,7 @@ pub(crate) struct MemberTiming {
 pub(crate) enum OffsetReset {
     Earliest,
     Latest,
-    /// At the first record that is at most this old.
+    /// Starts at the first record that is at most this old.
     ByDuration(Duration),
 }
 

@@ -1,4 +1,4 @@
-//! Where each partition is, as the clients of one listener are told.
+//! The leader, replicas and ISR of each partition, as reported to the clients of one listener.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,12 +14,14 @@ pub(crate) struct Layout {
     pub(crate) view: Arc<BrokerView>,
     pub(crate) health: Arc<ClusterHealth>,
     shard_of_log: Arc<HashMap<String, u64>>,
-    /// Stands in while the shard of a partition is not known, so that none looks healthier than it is.
+    /// The least healthy shard. It stands in for a partition whose shard is unknown, so that no partition
+    /// looks healthier than it is.
     worst: ShardHealth,
 }
 
 impl Layout {
-    /// The shards of logs are read only `for_partitions`, and only if they make a difference.
+    /// Reads the current layout. The shard of each log is read only if `for_partitions` is set and the shards
+    /// differ in health or placement.
     pub(crate) async fn read(session: &Session, for_partitions: bool) -> Self {
         let gateway = &session.gateway;
         let view = gateway.brokers.view(session.network).await;
@@ -48,7 +50,8 @@ impl Layout {
         } else {
             (ErrorCode::None, self.nearest_broker(shard, (topic.id as usize).wrapping_add(index as usize)))
         };
-        // The first replica is the preferred leader, and the cluster itself sees to their balance.
+        // The first replica is the preferred leader. List the leader first: the cluster balances leaders
+        // itself.
         let from_leader = |nodes: &[i32]| {
             let (lower, rest) = nodes.split_at(nodes.partition_point(|node| *node < leader));
             [rest, lower].concat()
@@ -64,7 +67,8 @@ impl Layout {
         }
     }
 
-    /// Any gateway serves any partition. The best is the one where that takes no further hop.
+    /// The broker to report as leader. Any gateway serves any partition, but the one on the shard's leader
+    /// saves a network hop.
     fn nearest_broker(&self, shard: &ShardHealth, spread: usize) -> i32 {
         let brokers = || self.view.brokers.iter().map(|broker| broker.id);
         if let Some(leader) = brokers().find(|id| shard.last_leader == Some(*id)) {

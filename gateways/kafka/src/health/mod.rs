@@ -1,7 +1,8 @@
-//! Follows the state of nodes and replicas in the background, so that no request has to ask other nodes.
+//! Monitors nodes and replicas in the background, so that no request has to query other nodes.
 //!
-//! The own node says where replicas belong and which nodes answer. Only a node itself knows whether its
-//! replicas keep up, so the others are asked, too. Healthy ones take turns, since every gateway asks.
+//! The local node reports where replicas are placed and which nodes are reachable. Only a node itself knows
+//! whether its replicas are caught up, so the other nodes are polled too. Healthy nodes are polled one at a
+//! time in turn, since every gateway polls.
 
 mod layout;
 mod shards;
@@ -19,17 +20,17 @@ pub(crate) use self::layout::Layout;
 pub(crate) use self::shards::{CATALOG, ClusterHealth, keeps_up};
 use crate::api::in_order;
 
-/// Pause between two reports of the own node, or of a node that is in trouble.
+/// The polling interval for the local node, and for nodes that have a problem.
 const PAUSE: Duration = Duration::from_millis(400);
-/// The same while requests wait for the first state.
+/// The polling interval while requests wait for the first complete state.
 const START_PAUSE: Duration = Duration::from_millis(50);
-/// How long after the gateway's start they do.
+/// How long after the gateway's start requests wait for the first complete state.
 const START_MAX: Duration = Duration::from_secs(3);
-/// A healthy node is not asked more often.
+/// The minimum polling interval for a healthy node.
 const HEALTHY_PAUSE: Duration = Duration::from_secs(2);
-/// Longest wait for the report of another node.
+/// Timeout for the report of another node.
 const REPORT_WAIT_MAX: Duration = Duration::from_secs(3);
-/// A node that is reachable, but misses more reports in a row, is out of sync.
+/// A reachable node that misses more consecutive reports than this is out of sync.
 const MISSED_REPORTS_MAX: u32 = 2;
 
 pub(crate) struct HealthMonitor {
@@ -42,7 +43,7 @@ pub(crate) struct HealthMonitor {
 #[derive(Default)]
 struct State {
     health: Arc<ClusterHealth>,
-    /// Each reachable node has reported.
+    /// Whether every reachable node has reported.
     is_complete: bool,
 }
 
@@ -57,17 +58,17 @@ impl HealthMonitor {
         Self { own, started_at: Instant::now(), reports: Mutex::default(), state: watch::Sender::default() }
     }
 
-    /// Waits only if the gateway has just started.
+    /// The latest health of the cluster. Waits only if the gateway has just started.
     pub(crate) async fn current(&self) -> Arc<ClusterHealth> {
         self.once(|state| state.is_complete).await
     }
 
-    /// `None`: the node does not know its cluster yet.
+    /// The cluster's feature level, or `None` if the node does not know its cluster yet.
     pub(crate) async fn feature_level(&self) -> Option<u32> {
         self.once(|state| state.health.feature_level.is_some()).await.feature_level
     }
 
-    /// Never returns.
+    /// Polls the nodes. Never returns.
     pub(crate) async fn follow(&self) {
         tokio::join!(self.follow_own_node(), self.follow_other_nodes());
     }
@@ -92,7 +93,7 @@ impl HealthMonitor {
         let status = own.status.clone();
         let reachable = || status.nodes.iter().filter(|node| node.reachable).map(|node| node.node);
         let mut kept = self.reports.lock();
-        // A node that comes back is out of sync until it says otherwise.
+        // A node that comes back is out of sync until it reports again.
         kept.retain(|id, kept| {
             kept.missed_count <= MISSED_REPORTS_MAX && reachable().any(|node| node == *id)
         });
@@ -110,7 +111,7 @@ impl HealthMonitor {
         }
     }
 
-    /// All nodes that may be in trouble, and the healthy one whose turn it is.
+    /// The nodes to poll now: all that may have a problem, and the healthy one whose turn it is.
     fn due_nodes(&self) -> Vec<u64> {
         let health = Arc::clone(&self.state.borrow().health);
         let reports = self.reports.lock();

@@ -1,4 +1,4 @@
-//! The reports of nodes in Kafka's terms. Pure.
+//! Translates the reports of nodes into Kafka's replica states. Does no I/O.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use phalanx_client::ConditionKind::*;
 use phalanx_client::{ClusterStatus, GroupStatus, NodeCondition, NodeReport, NodeStatus, Placement};
 use tokio::time::Instant;
 
-/// The Raft group that has what Kafka keeps in its metadata log.
+/// The Raft group of the catalog, which corresponds to Kafka's metadata log.
 pub(crate) const CATALOG: u64 = 0;
 /// A shard keeps its last leader for this long, so that an election causes no error for clients.
 const ELECTION_MAX: Duration = Duration::from_secs(5);
@@ -22,23 +22,24 @@ pub(crate) struct ClusterHealth {
     pub(super) shards: BTreeMap<u64, ShardHealth>,
 }
 
-/// The state of each partition on a shard. The numbers are ids of nodes, with or without a gateway.
+/// The state of a shard, and so of every partition on it. The numbers are node ids, whether or not the node
+/// runs a gateway.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ShardHealth {
-    /// In rising order, with those that are being added or removed.
+    /// All replicas, sorted, including those that are being added or removed.
     pub(crate) replicas: Vec<i32>,
     pub(crate) in_sync: Vec<i32>,
     pub(crate) offline: Vec<i32>,
     pub(crate) adding: Vec<i32>,
     pub(crate) removing: Vec<i32>,
-    /// It has had no leader for longer than an election takes.
+    /// Whether the shard has been leaderless for longer than an election takes.
     pub(crate) is_unavailable: bool,
     pub(super) last_leader: Option<i32>,
     leaderless_since: Option<Instant>,
 }
 
 impl ClusterHealth {
-    /// The replicas that each shard is to have at least. `None`: no shard is known yet.
+    /// The smallest target replica count of any shard. `None` if no shard is known yet.
     pub(crate) fn replication_factor(&self) -> Option<usize> {
         self.shards.values().map(|shard| shard.replicas.len() - shard.removing.len()).min()
     }
@@ -57,7 +58,7 @@ impl ClusterHealth {
         own.any(|shard| !shard.in_sync.contains(&id) || shard.leaderless_since.is_some())
     }
 
-    /// The state that follows this one. `reports` has only nodes that answer.
+    /// Computes the next state from new reports. `reports` contains only nodes that respond.
     pub(super) fn next(&self, status: &ClusterStatus, reports: &Reports<'_>, now: Instant) -> Self {
         let shards = status.placements.iter().filter(|placement| placement.group != CATALOG);
         let next = |placement: &Placement| {
@@ -66,7 +67,7 @@ impl ClusterHealth {
         Self {
             nodes: status.nodes.clone(),
             own_node: status.node,
-            // A node that does not know its cluster yet says 1.
+            // A node that does not know its cluster yet reports level 1.
             feature_level: self.feature_level.max(Some(status.feature_level).filter(|level| *level > 1)),
             shards: shards.map(next).collect(),
         }
@@ -84,7 +85,7 @@ impl ShardHealth {
         replicas.sort_unstable();
         replicas.dedup();
         let row_of = |node: u64| replica_in(reports.get(&node)?, *group);
-        // The own node may be the only one that does not reach the leader.
+        // The local node may be the only one that cannot reach the leader.
         let leader =
             placement.leader_node.or_else(|| replicas.iter().find_map(|node| row_of(*node)?.leader_node));
         let leaderless_since =
@@ -103,7 +104,8 @@ impl ShardHealth {
             replicas: those(&|_| true),
             in_sync: those(&is_in_sync),
             offline: those(&|node| !reports.contains_key(&node)),
-            // Tools do not count these as missing, so one that replaces a lost disk must not be among them.
+            // Tools do not count adding replicas as under-replicated, so one that replaces a lost disk must
+            // not be listed here.
             adding: those(&|node| is_changing && lacks_vote(node) && !leaving_nodes.contains(&node)),
             removing: those(&|node| !nodes.contains(&node)),
             is_unavailable: leaderless_since.is_some_and(|since| now - since >= ELECTION_MAX),
@@ -113,7 +115,8 @@ impl ShardHealth {
     }
 }
 
-/// Whether a node has a replica of the group with all that was committed some seconds ago.
+/// Whether a node's replica of the Raft group is caught up: it has everything that was committed a few
+/// seconds ago.
 pub(crate) fn keeps_up(report: &NodeReport, group: u64, has_leader: bool) -> bool {
     let holds_back = |condition: &NodeCondition| match condition.kind {
         _ if condition.group.is_some_and(|other| other != group) => false,

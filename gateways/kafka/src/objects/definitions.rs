@@ -31,7 +31,7 @@ pub(super) async fn export(session: &Session) -> Result<Export, ObjectError> {
     let logs: HashMap<_, _> = logs.map(|log| (&log.name, log)).collect();
     for topic in topics {
         let mut spec = Spec::from_iter([(PARTITIONS.to_owned(), json!(topic.partitions))]);
-        // With what the topic got from the operator's defaults: another cluster may keep records less long.
+        // Include the configs inherited from the gateway's defaults: another cluster may retain less.
         if !topic.configs.all_given().is_empty() {
             spec.insert(CONFIGS.to_owned(), json!(topic.configs.all_given()));
         }
@@ -93,7 +93,7 @@ pub(super) async fn apply(
         }
         Change::Created
     };
-    // Each change of a topic gives all its partitions the settings that its configs imply.
+    // Each change of a topic resets its partitions to the settings that its configs imply.
     if !is_dry_run && change != Change::Unchanged {
         let topic = gateway.topics.read(name).await?;
         for partition in spec.overlays.keys() {
@@ -180,7 +180,7 @@ async fn update(
     Ok(Change::Updated(changed))
 }
 
-/// Returns whether the partition was not as the file says.
+/// Applies the file's native settings to one partition. Returns whether the partition differed from the file.
 async fn apply_overlay(
     session: &Session,
     topic: &KafkaTopic,
@@ -190,7 +190,7 @@ async fn apply_overlay(
 ) -> Result<bool, ObjectError> {
     let admin = session.client.admin();
     let log = match admin.extended().topic_info(&topic.log_name(partition)).await {
-        // It was deleted by force. The change of the topic creates it again.
+        // The partition was force-deleted. Changing the topic recreates it.
         Err(error) if is_dry_run && error.is_queue_missing() => return Ok(true),
         info => info?.topic(),
     };
@@ -208,7 +208,7 @@ async fn apply_overlay(
     Ok(differs)
 }
 
-/// What operators have set natively on a partition.
+/// The native settings and annotations by which a partition differs from what its topic's configs imply.
 fn deviation(implied: &SettingValues, log: &Extended<Topic>) -> Option<Json> {
     Overlay::between(implied, &SettingValues::of(&log.settings()), &log.annotations, OWN_ANNOTATIONS)
         .to_json()

@@ -14,9 +14,9 @@ use crate::coordinator::snapshot::GroupSnapshot;
 
 pub(super) struct GroupLag<'a> {
     pub(super) group: &'a GroupSnapshot,
-    /// Those that the caller may see, the highest lag first.
+    /// The partitions that the caller may describe, highest lag first.
     pub(super) partitions: Vec<PartitionLag<'a>>,
-    /// Whether the cluster has answered for all of them.
+    /// Whether the bounds of all these partitions could be read.
     pub(super) is_measured: bool,
     has_hidden: bool,
     history: &'a LagHistory,
@@ -43,17 +43,17 @@ impl<'a> GroupLag<'a> {
         }
     }
 
-    /// `None` unless all parts are known.
+    /// The group's total lag. `None` if any partition is unmeasured or hidden from the caller.
     pub(super) fn total(&self) -> Option<u64> {
         (self.is_measured && !self.has_hidden).then(|| self.known_lag())
     }
 
-    /// The samples, and then the present.
+    /// The lag of one partition in each past sample, followed by its current lag.
     pub(super) fn trend_of(&self, one: &PartitionLag<'_>) -> Vec<Option<u64>> {
         self.progress(one).iter().flat_map(|progress| &progress.lags).copied().chain([one.lag()]).collect()
     }
 
-    /// A partition counts from when the group began to read it.
+    /// The total lag in each past sample, and now. A partition counts from when the group began to read it.
     pub(super) fn trend(&self) -> Vec<Option<u64>> {
         let mut sums = Vec::new();
         for one in &self.partitions {
@@ -68,7 +68,8 @@ impl<'a> GroupLag<'a> {
     }
 
     pub(super) fn trouble(&self, now: Instant) -> Option<Problem> {
-        // A group that has read all stands before the last marker. Only the books tell that from a record.
+        // A caught-up group can be one offset short, at the last marker. Only the books can tell that from a
+        // missed record.
         let gaps = self.partitions.iter().map(PartitionLag::missed_count).filter(|count| *count > 1);
         let missed: u64 = gaps.sum();
         let gap = format!("has missed {}, which retention or a deletion removed", counted(missed, "offset"));
@@ -86,7 +87,7 @@ impl<'a> GroupLag<'a> {
         let mut behind =
             self.partitions.iter().filter(|one| self.progress(one).is_some_and(|past| past.is_behind(one)));
         let is_behind = behind.clone().next().is_some();
-        // Consumers that choose their partitions themselves, as those of Flink do, commit and never join.
+        // Consumers with manually assigned partitions, such as Flink's, commit but never join.
         let has_consumers = !self.group.described.members.is_empty()
             || self.group.described.protocol_type.is_empty() && self.partitions.iter().any(is_advancing);
         let earlier_lag = self.trend().into_iter().nth_back(DELAY_SAMPLES).flatten();

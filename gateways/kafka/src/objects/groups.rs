@@ -22,7 +22,7 @@ use crate::coordinator::snapshot::GroupSnapshot;
 use crate::share::lifecycle;
 use crate::topics::KafkaTopic;
 
-/// Topics that the row of a group names.
+/// Maximum topics that are named in a group's row of the list.
 const NAMED_TOPICS_MAX: usize = 3;
 
 pub(super) async fn list(session: &Session, query: &Query) -> Result<Page, ObjectError> {
@@ -35,7 +35,7 @@ pub(super) async fn list(session: &Session, query: &Query) -> Result<Page, Objec
         may(session, AccessAction::Observe, &group.id)
             && by_name.matches(&Object::new(id_of(session, &GROUP, &group.id)))
     };
-    // One more than a page tells that another page follows.
+    // Take one more than a page, to tell whether another page follows.
     let count_max = if query.only_trouble || query.stored.is_some() {
         usize::MAX
     } else {
@@ -118,7 +118,7 @@ pub(super) async fn delete(
     Ok(Outcome::new(format!("Group {} is deleted.", group.id)))
 }
 
-/// A group that this gateway coordinates, and the caller may see.
+/// Finds a group that this gateway coordinates and that the caller may describe.
 pub(super) async fn find(
     session: &Session,
     id: &ObjectId,
@@ -161,7 +161,8 @@ fn topic_names<'a>(lag: &GroupLag<'a>) -> BTreeSet<&'a str> {
     lag.partitions.iter().map(|one| one.topic.name.as_str()).collect()
 }
 
-/// The rest of a group is shown also while the catalog cannot be read.
+/// Why share groups cannot write dead letters. Empty if the catalog cannot be read, so that the rest of a
+/// group is still shown.
 async fn dead_letter_failures(
     session: &Session,
     groups: &[GroupSnapshot],

@@ -1,4 +1,4 @@
-//! Topics, consumer groups and connections, as operators see and change them.
+//! Topics, consumer groups and connections as objects of the console and the command line.
 
 mod definitions;
 mod group_lag;
@@ -27,7 +27,7 @@ use crate::connection::Session;
 use crate::gateway::GatewayState;
 
 pub(crate) const TOPIC: Kind = Kind::new("topic", "topic", "topics", Section::Topics).defined();
-/// Local, because only the coordinator has groups.
+/// The kind of consumer groups. It is local to a node, because only the coordinator has groups.
 pub(crate) const GROUP: Kind =
     Kind::new("consumer-group", "consumer group", "consumer groups", Section::ConsumerGroups).local();
 
@@ -44,7 +44,7 @@ impl KafkaObjects {
         Self { gateway, rates: ProduceRates::default() }
     }
 
-    /// `None`: clients of Kafka do not use this namespace.
+    /// A session for an operator's request. `None` if Kafka clients do not use this namespace.
     fn session(&self, caller: &Caller, namespace: &str) -> Option<Session> {
         (namespace == self.gateway.settings.namespace)
             .then(|| Session::of_operator(Arc::clone(&self.gateway), caller))
@@ -157,7 +157,7 @@ fn id_of(session: &Session, kind: &Kind, name: &str) -> ObjectId {
     ObjectId::new(KafkaGateway::NAME, kind.name, &session.gateway.settings.namespace, name)
 }
 
-/// A mistyped `topic` must not widen a change to all topics.
+/// Rejects unknown inputs, so that a mistyped `topic` does not widen a change to all topics.
 fn check_inputs(inputs: &Inputs, known: &[&str]) -> Result<(), ObjectError> {
     match inputs.keys().find(|key| !known.contains(&key.as_str())) {
         Some(key) => Err(ObjectError::Invalid(format!("this action takes no {key:?}"))),
@@ -165,7 +165,7 @@ fn check_inputs(inputs: &Inputs, known: &[&str]) -> Result<(), ObjectError> {
     }
 }
 
-/// Such as `1 record` or `4,990 records`.
+/// Formats a count with its noun, such as `1 record` or `4,990 records`.
 fn counted(count: u64, noun: &str) -> String {
     format!("{} {noun}{}", thousands(count), if count == 1 { "" } else { "s" })
 }

@@ -1,4 +1,5 @@
-//! Records per second, from the ends that earlier questions have read. The cluster itself counts batches.
+//! Produce rates in records per second, derived from the end offsets that earlier requests read. The
+//! cluster's own counters count batches.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -12,10 +13,10 @@ use crate::partitions::TopicBounds;
 /// The shortest and the longest time over which a rate is measured.
 pub(super) const SPAN_MIN: Duration = Duration::from_secs(1);
 const SPAN_MAX: Duration = Duration::from_secs(70);
-/// While somebody keeps looking, a rate spans between this time and twice as much.
+/// While a topic is polled regularly, its rate is measured over one to two times this span.
 const SPAN_USUAL: Duration = Duration::from_secs(10);
 
-/// The older and the newer sample of each topic that was asked for lately.
+/// The older and the newer sample of each recently requested topic.
 #[derive(Default)]
 pub(super) struct ProduceRates(Mutex<HashMap<Uuid, [Sample; 2]>>);
 
@@ -26,7 +27,7 @@ struct Sample {
 }
 
 impl ProduceRates {
-    /// `None`: an end is unknown, or there is no sample from long enough ago.
+    /// The rate of each topic. `None` if an end offset is unknown, or no sample is old enough.
     pub(super) fn measure<'a>(
         &self,
         topics: impl Iterator<Item = &'a TopicBounds>,

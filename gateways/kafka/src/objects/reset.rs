@@ -1,7 +1,7 @@
-//! Moves the offsets of a group that has no members.
+//! Resets the offsets of a group that has no members.
 //!
-//! A preview returns the offsets that it has found, and the confirmed run commits these. So `latest` never
-//! skips records that came while somebody read the preview.
+//! A preview returns the exact offsets that it found, and the confirmed run commits those. `latest` therefore
+//! never skips records that arrived while the operator was reading the preview.
 
 use std::collections::BTreeSet;
 use std::slice;
@@ -31,11 +31,11 @@ struct OffsetChange {
     topic: Arc<KafkaTopic>,
     partition: i32,
     committed: Option<u64>,
-    /// The first record that the group has not committed, and the partition still has.
+    /// The offset of the first record that the group has not committed and that still exists.
     position: u64,
     new_offset: u64,
     end_offset: u64,
-    /// Why the new offset is not the one that was asked for. Mostly empty.
+    /// Why the new offset differs from the requested one. Usually empty.
     note: &'static str,
 }
 
@@ -59,7 +59,7 @@ pub(super) async fn run(
     check_inputs(inputs, &["to", "topic", "partition", "offsets"])?;
     check_inactive(&coordinator, &group)?;
     let changes = plan_all(session, &group, inputs).await.map_err(|error| match error {
-        // A missing topic would be taken for the answer of a gateway that lacks the group.
+        // `NotFound` would be mistaken for the response of a gateway that does not have the group.
         ObjectError::NotFound(text) => ObjectError::Invalid(text),
         other => other,
     })?;
@@ -157,7 +157,7 @@ async fn plan(
 ) -> Result<OffsetChange, ObjectError> {
     let found = Ok(Arc::clone(topic));
     let (topic, log) = session.log_of(&found, partition, AccessAction::Browse)?;
-    // Before a search by time: a record that comes after a search in vain must not be skipped.
+    // Read the bounds first: a record that arrives after an unsuccessful search must not be skipped.
     let bounds = session.client.log(log).uncommitted().bounds().await?;
     let within = |offset: u64| offset.max(bounds.first_offset).min(bounds.end_offset);
     let commit = group.topics.get(&topic.name).and_then(|used| used.commits.get(&partition));
@@ -205,7 +205,7 @@ fn summary(group: &str, changes: &[OffsetChange], is_preview: bool) -> String {
     )
 }
 
-/// What [`parse_offsets`] reads.
+/// Formats the new offsets as [`parse_offsets`] reads them.
 fn exact_offsets(changes: &[OffsetChange]) -> String {
     let topics = changes.chunk_by(|left, right| left.topic.name == right.topic.name).map(|changes| {
         let offsets: Vec<_> =

@@ -1,4 +1,4 @@
-//! Where a reset goes and which partitions it moves, as people write it.
+//! Parses the target and the partitions of an offset reset, as operators write them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,21 +8,21 @@ use phalanx_formats::parse::{count, duration_ms, unix_time};
 
 pub(super) const FORMS: &str = "earliest, latest, how long ago (1h), a time (2026-03-01 14:30, in UTC), \
                                 an offset, or a shift (-100, +100)";
-/// Longest target, bytes.
+/// Maximum bytes of a target.
 const TARGET_BYTES_MAX: usize = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Target {
     Earliest,
     Latest,
-    /// The first record with this timestamp or a later one, milliseconds since 1970.
+    /// The first record with this timestamp or a later one, in milliseconds since the Unix epoch.
     Time(u64),
     Offset(u64),
-    /// Records from the committed offset.
+    /// A number of records relative to the committed offset.
     Shift(i64),
 }
 
-/// By topic, then by partition.
+/// The targets of a reset by topic, then by partition.
 pub(super) type Targets = BTreeMap<String, BTreeMap<i32, Target>>;
 
 impl Target {
@@ -61,7 +61,7 @@ impl Target {
     }
 }
 
-/// RFC 3339, of which the zone, the seconds or the whole time of day may be missing.
+/// Parses an RFC 3339 time, in which the zone, the seconds or the whole time of day may be missing.
 fn calendar_time_ms(text: &str) -> Option<u64> {
     let text = text.to_uppercase();
     let text = text.trim_end_matches("UTC").trim_end().replacen('T', " ", 1);
@@ -69,11 +69,11 @@ fn calendar_time_ms(text: &str) -> Option<u64> {
     let parse = |text: &String| {
         ["%F %T%.f %#z", "%F %R %#z"].iter().find_map(|format| DateTime::parse_from_str(text, format).ok())
     };
-    // A year of two digits is before 1970, and so is refused.
+    // A two-digit year is before 1970, and so is rejected.
     u64::try_from(completed.iter().find_map(parse)?.timestamp_millis()).ok()
 }
 
-/// Reads `3`, `0, 2` or `4-7`. Empty: all of `partition_count`.
+/// Parses `3`, `0, 2` or `4-7`. An empty string selects all partitions.
 pub(super) fn parse_partitions(text: &str, partition_count: i32) -> Result<BTreeSet<i32>, String> {
     if text.is_empty() {
         return Ok((0..partition_count).collect());
@@ -98,7 +98,7 @@ pub(super) fn parse_partitions(text: &str, partition_count: i32) -> Result<BTree
     Ok(partitions)
 }
 
-/// Reads exact offsets: `clicks:0=17,1=20 orders:0=3`.
+/// Parses exact offsets, such as `clicks:0=17,1=20 orders:0=3`.
 pub(super) fn parse_offsets(text: &str) -> Result<Targets, String> {
     let partition = |word: &str| {
         let (partition, offset) = word.split_once('=')?;

@@ -1,4 +1,4 @@
-//! A topic as a file of `apply` has it.
+//! The definition of a topic in a file for `apply`.
 
 use std::collections::BTreeMap;
 
@@ -17,12 +17,12 @@ pub(super) const INHERITED: &str = "inherited";
 
 #[derive(Default)]
 pub(super) struct TopicSpec {
-    /// `None`: as many as the topic has, or as a new one gets.
+    /// The partition count. `None` keeps that of an existing topic, and gives a new one the default.
     pub(super) partitions: Option<i32>,
     pub(super) configs: Vec<ConfigValue>,
-    /// The names of the configs that came from an operator's defaults.
+    /// The names of the configs that were inherited from the gateway's defaults.
     pub(super) inherited: Vec<String>,
-    /// What operators have set natively, by partition.
+    /// The native settings that operators have overridden, by partition.
     pub(super) overlays: BTreeMap<i32, Overlay>,
 }
 
@@ -67,7 +67,7 @@ impl TopicSpec {
     }
 }
 
-/// In TOML, `retention.ms` without quotes is a table within the table.
+/// Flattens a table of configs. In TOML, an unquoted `retention.ms` is a nested table.
 fn configs_of(table: &Spec) -> Vec<ConfigValue> {
     let mut configs = Vec::new();
     let mut tables = vec![(String::new(), table)];

@@ -1,4 +1,4 @@
-//! A topic as one row, with its partitions. Topics that other programs created have their native rows.
+//! Shows a Kafka topic as one object with its partitions. Native topics are listed as such, not here.
 
 use std::sync::Arc;
 
@@ -18,12 +18,12 @@ use crate::partitions::{TopicBounds, read_partitions};
 use crate::topics::KafkaTopic;
 use crate::topics::known::KNOWN;
 
-/// Shown even if they have their defaults.
+/// The configs that are shown even if they have their default values.
 const MAIN_CONFIGS: [&str; 4] = ["cleanup.policy", "max.message.bytes", "retention.bytes", "retention.ms"];
 
 struct TopicFigures {
     bounds: TopicBounds,
-    /// By partition.
+    /// The info of each partition, if it could be read.
     infos: Vec<Option<TopicInfo>>,
     records_per_second: Option<f64>,
 }
@@ -37,7 +37,7 @@ pub(super) async fn list(
     let mut page = query.page(topics.iter().map(|topic| bare_object(session, topic)));
     topics.retain(|topic| page.objects.binary_search_by_key(&&topic.name, |object| &object.id.name).is_ok());
     let mut figures = TopicFigures::read(session, &topics).await;
-    // Whoever only looks for a name does not wait for a second sample, and nor does the collector of metrics.
+    // Searches and the metrics collector do not wait for a second sample of the rate.
     let may_wait = query.search.is_empty() && query.stored.is_none() && query.namespace.is_some();
     add_rates(session, rates, &mut figures, may_wait).await;
     for (object, figures) in page.objects.iter_mut().zip(&figures) {
@@ -100,14 +100,14 @@ pub(super) async fn delete(
     Ok(Outcome::new(summary).with_confirmed_inputs([("topic_id".to_owned(), topic.id.to_string())].into()))
 }
 
-/// By name.
+/// The Kafka topics that the caller may describe, sorted by name.
 pub(super) async fn visible(session: &Session) -> Result<Vec<Arc<KafkaTopic>>, ObjectError> {
     let mut topics = session.gateway.topics.list().await?;
     topics.retain(|topic| !topic.is_native && session.may_see(topic));
     Ok(topics)
 }
 
-/// As [`check_manages`], for previews: the audit log must not show a change that was not made.
+/// Like [`check_manages`], but not audited: the audit log must not show a change that was only previewed.
 pub(super) fn check_may_manage(
     session: &Session,
     topic: &KafkaTopic,
@@ -186,7 +186,8 @@ impl TopicFigures {
 
     fn records_in(&self, partition: usize) -> Option<u64> {
         let topic = &self.bounds.topic;
-        // Compaction leaves gaps between offsets. Such a topic has no batches, unless they are from before.
+        // Compaction leaves gaps in the offsets, so count messages. Each is one record, unless the topic has
+        // batches from before it was compacted.
         if topic.is_compacted && !topic.configs.is_compacted_late() {
             return self.infos[partition].as_ref().map(|info| info.stored);
         }

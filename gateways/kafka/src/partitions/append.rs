@@ -1,4 +1,5 @@
-//! Appends batches to a partition: whole, or each record as a message if other programs may read them.
+//! Appends batches to a partition: as one message per batch, or as one message per record if clients of other
+//! protocols may read them.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -17,31 +18,31 @@ use crate::feature_level::{APPEND_OPTIONS_LEVEL, APPEND_TIME_LEVEL};
 use crate::gateway::GatewayState;
 use crate::topics::KafkaTopic;
 
-/// What a record or a header takes in memory and in a call beside its own bytes, about.
+/// Approximate overhead of a record or a header, in memory and in a call.
 pub(super) const OVERHEAD_BYTES: usize = 128;
-/// What a whole batch takes in a call beside its own bytes, at most: a staged one names its topic.
+/// Maximum overhead of a whole batch in a call. A staged batch also carries its topic's name.
 const WHOLE_OVERHEAD_BYTES: usize = 512;
-/// A timestamp that is less ahead than this, as between ordinary clocks, does not prolong retention, ms.
+/// A timestamp less than this far in the future is ordinary clock skew, and does not extend retention.
 const AHEAD_MS_MIN: u64 = 100;
 
-/// A batch whose records have been checked.
+/// A batch whose records have been validated.
 pub(crate) struct CheckedBatch {
     pub(crate) batch: RecordBatch,
     pub(crate) summary: BatchSummary,
     pub(crate) producer: Option<ProducerSequence>,
     pub(crate) resumes_producer: bool,
-    /// It is part of a commit that is decided.
+    /// Whether the batch bypasses the partition's limits, because its commit is already decided.
     pub(crate) ignores_limits: bool,
-    /// The number of its transaction; 0: it has none, or that is staged.
+    /// The transaction number, or 0 if the batch is staged or not transactional.
     pub(crate) transaction: u64,
 }
 
-/// Where a batch is. `None`: that is not known.
+/// Where a batch was stored. Each field is `None` if it is unknown.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Stored {
-    /// The offset of its first record.
+    /// The base offset of the batch.
     pub(crate) offset: Option<u64>,
-    /// The offset at which its partition begins.
+    /// The log start offset of the partition.
     pub(crate) start_offset: Option<u64>,
 }
 
@@ -49,17 +50,17 @@ pub(crate) struct Stored {
 pub(crate) struct Destination {
     pub(crate) topic: Arc<KafkaTopic>,
     pub(crate) partition: i32,
-    /// The log where the batches wait until their transaction commits.
+    /// The stage in which the batches wait until their transaction commits, if they are staged.
     pub(crate) stage: Option<String>,
 }
 
 impl CheckedBatch {
-    /// Whether its records, as messages, are too many or too large for one call.
+    /// Whether the records, as individual messages, are too many or too large for one call.
     pub(crate) fn needs_parts(&self, bytes_max: usize) -> bool {
         self.batch.count() as usize > APPEND_MESSAGES_MAX || self.bytes_as_messages() > bytes_max
     }
 
-    /// Its records as messages, one at a time.
+    /// Converts the records to messages lazily.
     pub(super) async fn messages(
         &self,
         gateway: &GatewayState,
@@ -75,7 +76,7 @@ impl CheckedBatch {
         Ok(gateway.opener.run(&self.batch, RecordBatch::iter_records).await?.map(convert))
     }
 
-    /// Headers may be stored twice.
+    /// The estimated size of the records as individual messages. Headers may be stored twice.
     fn bytes_as_messages(&self) -> usize {
         let copies = if self.summary.header_count > self.batch.count() as usize { 2 } else { 1 };
         copies * self.summary.opened_bytes
@@ -102,7 +103,7 @@ impl CheckedBatch {
     }
 }
 
-/// Appends batches in their order.
+/// Appends batches in order, and returns the outcome of each.
 pub(crate) async fn append_all(
     gateway: &GatewayState,
     client: &Client,
@@ -118,7 +119,7 @@ pub(crate) async fn append_all(
     let (mut outcomes, bytes_max) = (Vec::with_capacity(batches.len()), gateway.settings.call_bytes_max());
     while outcomes.len() < batches.len() {
         let rest = &batches[outcomes.len()..];
-        // A repetition is recognized only in the form of its first attempt, so a batch with parts tries both.
+        // A retry is deduplicated only in the form of its first attempt, so a batch with parts tries both.
         if to.stage.is_none()
             && to.topic.stores_messages(to.partition)
             && (to.topic.always_stores_messages() || !parts::are_needed(gateway, to, &rest[0]).await)
@@ -141,7 +142,7 @@ pub(crate) async fn append_all(
             needs_messages |= matches!(outcome, Err(Error::SequenceGap { .. }))
                 && to.stage.is_none()
                 && parts::are_needed(gateway, to, one).await;
-            // What an idempotent producer sent behind a refused batch was refused for the gap.
+            // The later batches of an idempotent producer then failed with a sequence gap. Resend them too.
             if needs_messages && outcome.as_ref().is_err_and(|error| !error.is_outcome_unknown()) {
                 outcomes.extend(append_messages(gateway, &log, to, std::slice::from_ref(one)).await);
             } else {
@@ -166,7 +167,8 @@ async fn conclude(
     Ok(Stored { offset: Some(appended.first_offset), start_offset: appended.log_start_offset })
 }
 
-/// As many batches as one call takes, at least one. `size` says the messages and the bytes of a batch.
+/// The longest prefix of `batches` that fits into one call, but at least one batch. `size` returns the
+/// message count and the bytes of a batch.
 fn first_call(
     batches: &[CheckedBatch],
     (messages_max, bytes_max): (usize, usize),
@@ -233,7 +235,7 @@ pub(super) async fn append(
 pub(super) fn refusal(error: Error) -> Refusal {
     match error {
         Error::Invalid { message } => Refusal::new(ErrorCode::InvalidRecord, message),
-        // Clients repeat this without asking for metadata.
+        // Clients retry on this code without refreshing their metadata.
         _ if error.retry_after().is_some() || error.needs_feature_level() => {
             Refusal::new(ErrorCode::NotEnoughReplicas, error.to_string())
         }

@@ -1,4 +1,5 @@
-//! Reads of many partitions for people and metrics. What does not answer in time is unknown.
+//! Reads the offsets of many partitions for the console and for metrics. A partition that does not respond in
+//! time is reported as unknown.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::api::in_order;
 use crate::topics::KafkaTopic;
 
-/// A shard without a leader must leave time for the others.
+/// Timeout for one partition, so that a leaderless shard leaves time for the others.
 const READ_WAIT_MAX: Duration = Duration::from_secs(2);
 
 pub(crate) struct TopicBounds {
@@ -24,7 +25,7 @@ impl TopicBounds {
         topics.iter().cloned().zip(bounds).map(|(topic, partitions)| Self { topic, partitions }).collect()
     }
 
-    /// The records that were ever produced.
+    /// The number of records that were ever produced. `None` if any partition is unknown.
     pub(crate) fn produced_count(&self) -> Option<u64> {
         self.partitions.iter().map(|bounds| Some(bounds.as_ref()?.end_offset)).sum()
     }

@@ -1,7 +1,8 @@
-//! Keeps the batches of one connection in order for each partition. One append is in flight for a partition,
-//! and the next one takes all that has arrived meanwhile. Batches enter their lanes in [rounds](super::rounds).
+//! Keeps the batches of one connection in order, with a queue (a *lane*) per partition.
 //!
-//! A waiting batch holds memory of its request, so the pool of requests bounds batches and tasks.
+//! One append per partition is in flight, and the next one takes all batches that have arrived meanwhile.
+//! Batches enter their lanes in [rounds](super::rounds). A waiting batch holds its request's memory
+//! reservation, so the request pool bounds the number of batches and tasks.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -45,11 +46,11 @@ struct PartitionLanes {
 struct LaneKey {
     /// The log of the partition.
     log: String,
-    /// The stage in front of it.
+    /// The stage that the batches go to first, if they are staged.
     stage: Option<String>,
 }
 
-/// The request that a batch came with.
+/// The request that waits for a batch's outcome.
 struct Waiter {
     done: oneshot::Sender<Result<Stored, Refusal>>,
     _memory: Arc<Reservation>,
@@ -64,8 +65,8 @@ impl Default for AppendLanes {
 }
 
 impl AppendLanes {
-    /// The batch is appended even if nobody waits for the outcome, as with `acks=0`.
-    /// [`Self::end_request`] must follow the last batch of a request.
+    /// Queues a batch. It is appended even if nobody waits for the outcome, as with `acks=0`. Call
+    /// [`Self::end_request`] after the last batch of a request.
     pub(crate) fn enqueue(
         &self,
         (gateway, client): (&Arc<GatewayState>, &Client),
@@ -85,12 +86,12 @@ impl AppendLanes {
         outcome
     }
 
-    /// Ends a request with so many bytes of records. It is in flight until the result is dropped.
+    /// Ends a request that had `bytes` of records. It counts as in flight until the result is dropped.
     pub(crate) fn end_request(&self, bytes: usize) -> impl Send + use<> {
         self.rounds.end_request(bytes)
     }
 
-    /// Appends the batches that are held. Call it before waiting for them, or for their memory.
+    /// Starts appending the held batches. Call it before waiting for them, or for their memory.
     pub(crate) fn flush(&self) {
         self.rounds.flush();
     }
@@ -99,7 +100,7 @@ impl AppendLanes {
         self.rounds.has_requests_in_flight()
     }
 
-    /// For a batch that was refused before it reached its lane.
+    /// Records the error of a batch that was rejected before it reached its lane.
     pub(crate) fn note_refusal(
         &self,
         topic: &str,
@@ -112,8 +113,8 @@ impl AppendLanes {
 }
 
 impl PartitionLanes {
-    /// The lanes that a round opens share a task. With a task for each, a shard's batcher would run right
-    /// after the first of them, and cut an entry for that partition alone.
+    /// Starts a round. The lanes that it opens share one task: with a task each, a shard's batcher would run
+    /// right after the first lane, and cut a log entry for that partition alone.
     fn start(&self, round: Vec<RoundBatch>) {
         let mut opened = FuturesUnordered::new();
         for RoundBatch { gateway, client, to, batch, waiter } in round {

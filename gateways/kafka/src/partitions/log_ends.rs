@@ -1,4 +1,5 @@
-//! Follows the ends of the partitions that consumers wait at: one call for each partition, however many wait.
+//! Watches the end offsets of partitions for waiting fetches, with one long poll per partition however many
+//! fetches wait.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,9 +12,9 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// Time of one call, and how long an end is followed that nobody waits at or asks to follow.
+/// The duration of one long poll, and how long a partition stays watched while no fetch needs it.
 const WAIT: Duration = Duration::from_secs(10);
-/// Keeps fetches from asking without a pause while the call fails.
+/// Back-off after a failed poll, which keeps fetches from retrying in a tight loop.
 const FAILURE_PAUSE: Duration = Duration::from_millis(200);
 
 #[derive(Clone)]
@@ -26,7 +27,8 @@ pub(crate) struct LogEnds {
 
 struct FollowedEnd {
     bounds: watch::Sender<LogBounds>,
-    /// A fetch has asked to follow it since the last call returned. A busy consumer seldom holds a receiver.
+    /// Whether a fetch has asked for this partition since the last poll returned. The receiver count is not
+    /// enough, because a busy consumer rarely holds a receiver.
     is_wanted: bool,
 }
 
@@ -35,12 +37,12 @@ impl LogEnds {
         Self { own, followed: Arc::default(), count, shutdown }
     }
 
-    /// The bounds of a log if it is followed. They may lag a moment.
+    /// The bounds of a log, if it is being watched. They may be slightly stale.
     pub(crate) fn known(&self, log: &str) -> Option<LogBounds> {
         self.followed.lock().get(log).map(|end| *end.bounds.borrow())
     }
 
-    /// Follows a log that had the bounds `seen`. The channel is closed when the log cannot be read.
+    /// Watches a log whose bounds were last seen as `seen`. The channel closes when the log cannot be read.
     pub(crate) fn follow(&self, log: &str, seen: LogBounds) -> watch::Receiver<LogBounds> {
         let mut followed = self.followed.lock();
         if let Some(end) = followed.get_mut(log) {

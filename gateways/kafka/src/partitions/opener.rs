@@ -1,4 +1,4 @@
-//! Decompresses large batches beside the runtime's threads, and only a few of these at a time.
+//! Decompresses large batches on blocking threads, with limited concurrency.
 
 use phalanx_gateway::{MemoryPool, MemoryShare};
 use phalanx_kafka_records::{BatchError, BatchSummary, OPENED_BYTES_MAX, RecordBatch};
@@ -6,7 +6,8 @@ use phalanx_kafka_records::{BatchError, BatchSummary, OPENED_BYTES_MAX, RecordBa
 use crate::codec::ErrorCode;
 use crate::error::Refusal;
 
-/// A batch does not tell its size, so each reserves [`OPENED_BYTES_MAX`]. A small node runs fewer at a time.
+/// Maximum concurrent decompressions. A batch does not declare its decompressed size, so each reserves
+/// [`OPENED_BYTES_MAX`]. A node with little memory runs fewer.
 const DECOMPRESSIONS_MAX: usize = 4;
 /// Up to this size, decompressing takes less time than handing the batch to another thread and back.
 const IN_PLACE_BYTES_MAX: usize = 64 * 1024;
@@ -19,7 +20,7 @@ impl BatchOpener {
     }
 
     pub(crate) async fn summarize(&self, batch: &RecordBatch) -> Result<BatchSummary, Refusal> {
-        // A request may have thousands of batches.
+        // Yield to other tasks: a request may have thousands of batches.
         tokio::task::coop::consume_budget().await;
         match batch.summarize_within(IN_PLACE_BYTES_MAX) {
             Some(summary) => Ok(summary?),
@@ -39,7 +40,7 @@ impl BatchOpener {
         self.spawn(move || read(&batch)).await
     }
 
-    /// Runs work that decompresses one batch at a time.
+    /// Runs `work` on a blocking thread, with memory for one decompressed batch at a time.
     pub(crate) async fn spawn<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T, BatchError> + Send + 'static,

@@ -1,8 +1,9 @@
-//! Appends a batch whose records are too many for one call. Kafka limits a batch only by its compressed size,
-//! so clients cannot know of another limit.
+//! Appends, in several parts, a batch that has too many records for one call. Kafka limits only the
+//! compressed size of a batch, so clients cannot know of any other limit.
 //!
-//! The parts are numbered batches, and each but the last makes other appends wait, so their offsets follow
-//! each other. If a gateway dies between them, the producer's retry is cut alike and adds the rest.
+//! The parts carry sequence numbers, and each but the last blocks other appends, so their offsets are
+//! contiguous. If a gateway dies between two parts, the producer's retry is split the same way, and adds the
+//! rest.
 
 use std::time::Duration;
 
@@ -19,14 +20,14 @@ use crate::error::Refusal;
 use crate::feature_level::WHOLE_COMMITS_LEVEL;
 use crate::gateway::GatewayState;
 
-/// One append may match subscriptions this often.
+/// Maximum of records times subscriptions in one append.
 const MATCHES_MAX: usize = 1 << 20;
-/// So many records fit one append, even with as many subscriptions as a topic can have.
+/// This many records always fit into one append, even with the maximum number of subscriptions.
 const RECORDS_MIN: usize = 64;
-/// How long the number of a partition's subscriptions is not read again.
+/// How long a partition's subscription count is cached.
 const FAN_OUT_AGE_MAX: Duration = Duration::from_secs(5);
 
-/// How many records of these batches one call can take as messages.
+/// The maximum records of these batches that one call can append as individual messages.
 pub(super) async fn records_max(gateway: &GatewayState, to: &Destination, batches: &[CheckedBatch]) -> usize {
     if batches.iter().all(|one| one.batch.count() as usize <= RECORDS_MIN) {
         return APPEND_MESSAGES_MAX;
@@ -39,7 +40,7 @@ pub(super) async fn records_max(gateway: &GatewayState, to: &Destination, batche
         to.topic.fan_outs.lock().insert(to.partition, read);
         known = Some(read);
     }
-    // Rounded, so that a retry is cut alike although a subscription has come or gone.
+    // Rounded, so that a retry is split the same way even if a subscription was added or removed.
     APPEND_MESSAGES_MAX.min(MATCHES_MAX / known.map_or(1, |(count, _)| count.next_power_of_two()))
 }
 
@@ -67,12 +68,12 @@ pub(super) async fn append_in_parts(
     let mut messages = one.messages(gateway, &to.topic).await?.peekable();
     let mut producer =
         one.producer.unwrap_or_else(|| ProducerSequence::new(rand::random::<u64>() | CARRIER_BIT, 0, 0));
-    // A partition that has taken the first part must not refuse the others for being full.
+    // Once a partition has accepted the first part, it must not reject the others for being full.
     let passes_limits = gateway.level.is_at_least(WHOLE_COMMITS_LEVEL).await;
     let own_log = gateway.own.log(to.topic.log_name(to.partition));
     let mut stored = Stored::default();
     let mut stored_count = 0;
-    // Records at the start of a retry whose parts the partition has, but no longer knows the offsets of.
+    // Leading records of a retry that the partition has stored, but whose offsets it has forgotten.
     let mut forgotten_count = 0;
     while messages.peek().is_some() {
         let mut bytes = 0;
@@ -127,7 +128,7 @@ async fn confirm_position(
     };
     match confirmed {
         Ok(()) => Ok(stored),
-        // In a transaction, these numbers may be those of an aborted batch.
+        // In a transaction, the sequence numbers may belong to an aborted batch.
         Err(refusal) if one.transaction != 0 => Err(refusal),
         Err(_) => Ok(Stored { offset: None, ..stored }),
     }

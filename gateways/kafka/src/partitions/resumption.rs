@@ -1,9 +1,9 @@
-//! Lets an idempotent producer go on in a partition that does not know it: one that was deleted and created
-//! again, or that the producer has not used for a week. librdkafka would end with a fatal error otherwise.
+//! Lets an idempotent producer resume in a partition that has no state for it, because the partition was
+//! recreated or the producer has not used it for a week. librdkafka would otherwise fail with a fatal error.
 //!
-//! Kafka takes any batch of an unknown producer, also one that has overtaken a refused one. Here the batch is
-//! refused once, with a code that clients repeat. They repeat their oldest batch first, and only that one
-//! resumes the producer.
+//! Kafka accepts any batch of an unknown producer, even one that has overtaken a rejected batch. Here the
+//! batch is rejected once, with a retriable error. Clients retry their oldest batch first, and only that
+//! batch resumes the producer.
 
 use std::collections::HashMap;
 
@@ -14,7 +14,7 @@ use crate::codec::ErrorCode;
 use crate::error::Refusal;
 use crate::limits::PARTITIONS_MAX;
 
-/// For each log, the oldest batch of one connection that was refused and has not been stored since.
+/// For each log, the oldest batch of one connection that was rejected and has not been stored since.
 #[derive(Default)]
 pub(super) struct RefusedBatches(HashMap<String, ProducerSequence>);
 
@@ -23,7 +23,7 @@ impl RefusedBatches {
         batch.is_some() && self.0.get(log) == batch.as_ref()
     }
 
-    /// Notes the outcome of a batch, and makes it one that the client repeats if its producer is unknown.
+    /// Records the outcome of a batch, and turns `UNKNOWN_PRODUCER_ID` into a retriable error.
     pub(super) fn note(&mut self, log: &str, batch: ProducerSequence, outcome: &mut Result<Stored, Refusal>) {
         let Err(refusal) = outcome else {
             self.0.remove(log);

@@ -1,8 +1,9 @@
-//! Keeps a passing failure from looking like a gap in an idempotent producer's sequence.
+//! Keeps a transient failure from looking like a gap in an idempotent producer's sequence.
 //!
-//! The batches that were sent behind a refused one do not follow the last stored record. After
-//! `OUT_OF_ORDER_SEQUENCE_NUMBER`, librdkafka takes a new epoch and numbers all its open batches anew, so
-//! those in doubt are stored twice, in any partition. A code that it retries keeps their numbers.
+//! The batches that were sent after a rejected one do not follow the last stored record. After
+//! `OUT_OF_ORDER_SEQUENCE_NUMBER`, librdkafka bumps its epoch and renumbers all its outstanding batches, so
+//! those with an unknown outcome are stored twice, in any partition. A retriable error keeps their sequence
+//! numbers.
 
 use std::collections::HashMap;
 
@@ -13,17 +14,18 @@ use crate::coordinator::stage::SEQUENCE_MODULUS;
 use crate::error::Refusal;
 use crate::limits::PARTITIONS_MAX;
 
-/// As many batches as an idempotent producer has in flight for a partition.
+/// The most batches that an idempotent producer has in flight for one partition.
 const BATCHES_MAX: usize = 5;
-/// No topic has a longer name, bytes.
+/// An upper bound on the length of a valid topic name.
 const TOPIC_BYTES_MAX: usize = 255;
 
-/// By topic and partition, the batches that the client of one connection was told to send again.
+/// The batches that the client of one connection was told to retry, by topic and partition.
 #[derive(Default)]
 pub(super) struct AwaitedRetries(HashMap<(String, i32), Vec<ProducerSequence>>);
 
 impl AwaitedRetries {
-    /// Notes the outcome of a batch, and asks for a retry if an awaited batch explains its gap.
+    /// Records the outcome of a batch. Turns a sequence gap into a retriable error if a pending retry
+    /// explains it.
     pub(super) fn note(
         &mut self,
         topic: &str,

@@ -1,11 +1,11 @@
-//! Lets the requests of a producer with a backlog share their log entries (ADR 0092).
+//! Lets the requests of a producer with a backlog share their Raft log entries (ADR 0092).
 //!
-//! Such a producer keeps a window of requests in flight, and replaces each one that is answered. If each were
-//! appended as it came, the window would stay split over several entries, and an entry costs more than the
-//! batches in it. So its requests are held until the whole window is there, and start as one *round*.
+//! Such a producer keeps a window of requests in flight, and sends a new request for each response. If each
+//! were appended on arrival, the window would stay split over several entries, and an entry costs more than
+//! the batches in it. So its requests are held until the whole window has arrived, and start as one *round*.
 //!
 //! Invariants: items start in the order in which they were pushed. No request is held for longer than
-//! [`EARLIER_WAIT_MAX`] and [`REFILL_WAIT_MAX`] together.
+//! [`EARLIER_WAIT_MAX`] plus [`REFILL_WAIT_MAX`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,13 +17,13 @@ use tokio::time::{Instant, sleep, timeout};
 
 /// Kafka's idempotent producers have up to five requests in flight. One with fewer has no backlog.
 const WINDOW_REQUESTS: u64 = 5;
-/// Nor has one that sends a smaller request: this is half of Java's default batch, bytes.
+/// A producer whose request is smaller has no backlog. This is half of Java's default batch size.
 const BACKLOG_BYTES_MIN: usize = 8 * 1024;
-/// A round of this size starts at once, bytes.
+/// A round of this size starts immediately.
 const ROUND_BYTES_MAX: usize = 2 * 1024 * 1024;
-/// Longest wait for the responses to earlier rounds. A shard without a leader must not hold up the others.
+/// How long a round waits for the responses to earlier rounds. A leaderless shard must not block the others.
 const EARLIER_WAIT_MAX: Duration = Duration::from_millis(100);
-/// Longest wait after these responses, for the requests that replace them.
+/// How long a round waits, after the earlier responses, for the requests that refill the window.
 const REFILL_WAIT_MAX: Duration = Duration::from_millis(8);
 /// The window of a producer that has had nothing in flight for this long is forgotten.
 const IDLE_AFTER: Duration = Duration::from_millis(50);
@@ -39,22 +39,23 @@ struct RoundState<T> {
     start: Box<dyn Fn(Vec<T>) + Send>,
     held: Vec<T>,
     held_bytes: usize,
-    /// Requests that were ever read.
+    /// The number of requests read so far.
     read_count: u64,
-    /// Requests whose rounds have started.
+    /// The number of requests whose rounds have started.
     started_count: u64,
-    /// Requests that have their responses.
+    /// The number of requests that have their responses.
     answered_count: u64,
     /// The most requests that were in flight since the last round started.
     window: u64,
-    /// It once had more than [`WINDOW_REQUESTS`] in flight. Such a producer sends at its own pace, so no
-    /// response brings a replacement, and each held request would only widen the window that it waits for.
+    /// Whether the producer has ever had more than [`WINDOW_REQUESTS`] in flight. Such a producer sends at
+    /// its own pace, not in reaction to responses, so each held request would only widen the window that it
+    /// waits for.
     has_exceeded_window: bool,
     started_at: Instant,
     answered_at: Instant,
-    /// Starts the round if the window does not fill.
+    /// The timer that starts the round if the window does not fill.
     timer: Option<AbortHandle>,
-    /// Dropped to tell the timer that all earlier rounds are answered.
+    /// Dropped to tell the timer that all earlier rounds have their responses.
     earlier_rounds: Option<oneshot::Sender<()>>,
 }
 
@@ -82,7 +83,7 @@ impl<T: Send + 'static> ProduceRounds<T> {
         self.0.lock().held.push(item);
     }
 
-    /// Ends a request of so many bytes. Its items start now, or with its round.
+    /// Ends a request of `bytes`. Its items start now, or are held for the next round.
     pub(super) fn end_request(&self, bytes: usize) -> UnansweredProduce<T> {
         let mut state = self.0.lock();
         if state.in_flight_count() == 0 && state.answered_at.elapsed() >= IDLE_AFTER {
@@ -107,7 +108,7 @@ impl<T: Send + 'static> ProduceRounds<T> {
         UnansweredProduce(Arc::clone(&self.0))
     }
 
-    /// Starts what is held.
+    /// Starts the held items now.
     pub(super) fn flush(&self) {
         let mut state = self.0.lock();
         if !state.held.is_empty() {
@@ -120,7 +121,7 @@ impl<T: Send + 'static> ProduceRounds<T> {
     }
 }
 
-/// If its abort comes too late, it starts the next round early, which does no harm.
+/// The timer task of a round. If it is aborted too late, it starts the next round early, which is harmless.
 async fn start_late<T>(state: Arc<Mutex<RoundState<T>>>, earlier_answered: oneshot::Receiver<()>) {
     let _ = timeout(EARLIER_WAIT_MAX, earlier_answered).await;
     let wait = state.lock().refill_wait();
@@ -133,7 +134,8 @@ impl<T> RoundState<T> {
         self.read_count - self.answered_count
     }
 
-    /// Waiting for longer than the last round took would be slower than making two rounds.
+    /// How long to wait for the window to refill. Waiting longer than the last round took would be slower
+    /// than running two rounds.
     fn refill_wait(&self) -> Duration {
         self.answered_at.saturating_duration_since(self.started_at).min(REFILL_WAIT_MAX)
     }

@@ -1,4 +1,4 @@
-//! What is checked before a batch of a transaction is acknowledged.
+//! The checks that run before a transactional batch is acknowledged.
 
 use std::time::Duration;
 
@@ -12,10 +12,11 @@ use crate::error::Refusal;
 use crate::feature_level::MARKERS_LEVEL;
 use crate::gateway::GatewayState;
 
-/// A partition that had room is not asked again for this long.
+/// How long a partition is assumed to still have room.
 const ROOM_AGE_MAX: Duration = Duration::from_secs(1);
 
-/// A staged commit passes the limits of its partitions, so this is where a full one holds producers back.
+/// Applies back-pressure to staged writes if their partition is full. A staged commit bypasses the limits of
+/// its partitions, so they must be checked here.
 pub(super) async fn check_room(gateway: &GatewayState, to: &Destination) -> Result<(), Refusal> {
     if to.topic.had_room_at.lock().get(&to.partition).is_some_and(|at| at.elapsed() < ROOM_AGE_MAX) {
         return Ok(());
@@ -30,10 +31,10 @@ pub(super) async fn check_room(gateway: &GatewayState, to: &Destination) -> Resu
     }
 }
 
-/// Lets a batch count as a repetition only if the log has these very records.
+/// Accepts a batch as a duplicate only if the log has exactly these records.
 ///
-/// When librdkafka aborts, it gives the numbers of the batches that it was about to repeat to those of its
-/// next transaction, although the first attempt may still arrive.
+/// When librdkafka aborts, it reuses the sequence numbers of the batches that it was about to retry for its
+/// next transaction, although their first attempt may still arrive.
 pub(super) async fn confirm_repetition(
     gateway: &GatewayState,
     log: &TopicLog,
@@ -41,7 +42,7 @@ pub(super) async fn confirm_repetition(
     first_offset: u64,
 ) -> Result<(), Refusal> {
     let log = log.clone().uncommitted();
-    // The gateway, and some clients, give a repetition another time.
+    // Ignore timestamps: the gateway, and some clients, give a retry new ones.
     let timeless = |(_, record): (i64, Record)| Record { time_ms: 0, ..record };
     let mut repeated = gateway.opener.run(&one.batch, RecordBatch::iter_records).await?.map(timeless);
     let mut offset = first_offset;
@@ -68,7 +69,7 @@ pub(super) async fn confirm_repetition(
     if repeated.next().is_none() { Ok(()) } else { Err(ErrorCode::DuplicateSequenceNumber.into()) }
 }
 
-/// The outcome of a batch as its transactional producer must understand it.
+/// Maps the outcome of a batch to the one that makes a transactional producer react correctly.
 pub(super) async fn explain(
     gateway: &GatewayState,
     to: &Destination,
@@ -79,15 +80,15 @@ pub(super) async fn explain(
         Ok(stored) => return Ok(stored),
         Err(refusal) => refusal,
     };
-    // The coordinator may have been an outdated one. When the producer retries, it learns the truth.
+    // The coordinator may have been a stale one. The producer learns its real state when it retries.
     let retry = Refusal::new(ErrorCode::NotEnoughReplicas, "the transaction has ended");
     Err(match refusal.code {
-        // Producers would take this code for a success. After the other they abort, and take a new epoch.
+        // Producers treat this code as success. After `UNKNOWN_PRODUCER_ID` they abort and bump their epoch.
         ErrorCode::DuplicateSequenceNumber => {
             Refusal::new(ErrorCode::UnknownProducerId, "another batch had these sequence numbers")
         }
         ErrorCode::InvalidProducerEpoch if to.stage.is_none() => retry,
-        // The next epoch deletes a stage, and so does an upgrade.
+        // A stage is deleted by the next epoch, and also by an upgrade.
         ErrorCode::UnknownTopicOrPartition if to.stage.is_some() => {
             if gateway.level.has_reached(MARKERS_LEVEL).await.unwrap_or(true) {
                 retry

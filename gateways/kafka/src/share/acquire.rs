@@ -20,13 +20,15 @@ use crate::connection::Session;
 use crate::error::Refusal;
 use crate::group_configs::GroupConfig;
 
-/// Nothing tells a gateway of locks that expire or are released elsewhere, so it looks this often.
+/// The polling interval while records are locked. Nothing notifies a gateway of locks that expire or are
+/// released elsewhere.
 const LOCKED_POLL: Duration = Duration::from_millis(500);
-/// The same while no record is in flight, when only a reset could bring one without a new record.
+/// The polling interval while no record is in flight. Then only an offset reset can make a record available
+/// without a new one arriving.
 const EMPTY_POLL: Duration = Duration::from_secs(10);
-/// Most references of one append. A larger batch is delivered in parts.
+/// Maximum references in one append. A larger batch is delivered in parts.
 const REFERENCES_MAX: usize = 10_000;
-/// What a reference takes in a call, or a record in a batch beside its message, at most, bytes.
+/// Maximum size of a reference in a call, and the maximum overhead of a record in a batch.
 const OVERHEAD_BYTES: usize = 64;
 
 /// The records between a group's start offset and its position, as far as one fetch needs to know them.
@@ -36,7 +38,7 @@ pub(super) struct Window<'a> {
     config: &'a GroupConfig,
     position: Position,
     bounds: LogBounds,
-    /// The offsets that it spans.
+    /// The number of offsets that the window spans.
     length: u64,
     ready: Vec<Pending>,
 }
@@ -45,15 +47,15 @@ pub(super) struct Window<'a> {
 #[derive(Default)]
 pub(super) struct Offer {
     pub(super) batches: Vec<u8>,
-    /// A limit has ended the reading, so waiting would not bring more.
+    /// Whether a limit ended the read, so that waiting would not add records.
     pub(super) is_full: bool,
-    /// The sequences and offsets of those that have references.
+    /// The sequences and offsets of the offered records that already have references.
     known: Vec<(u64, u64)>,
     /// The sequences of references whose records were deleted, compacted away or aborted.
     gone: BTreeMap<u64, EndReason>,
     new: Vec<Reference>,
     next_offset: u64,
-    /// The rest of a batch gets references, too, and waits for the next fetch.
+    /// Maximum records to lease. The rest of a batch gets references too, and waits for the next fetch.
     leases_max: usize,
 }
 
@@ -97,7 +99,7 @@ impl<'a> Window<'a> {
         let window = Self { source, lock, config, position, bounds, length, ready };
         let is_leaving = first.first().is_some_and(|first| matches!(first.state, PeekState::Leaving));
         if is_leaving && window.room() == 0 && window.ready.is_empty() {
-            // An error ends a fetch at once, so without the pause its member would spin.
+            // An error ends a fetch immediately, so without the idle period its member would spin.
             Box::pin(dead_letters::check_room(&store.own)).await.inspect_err(|_| window.note_idle())?;
         }
         Ok(window)
@@ -108,7 +110,7 @@ impl<'a> Window<'a> {
         if self.config.reads_committed { self.bounds.stable_offset } else { self.bounds.end_offset }
     }
 
-    /// How many records a fetch could get, at most.
+    /// An upper bound on the records that a fetch could acquire.
     pub(super) fn available_count(&self) -> usize {
         let unread = self.end_offset().saturating_sub(self.position.row.next_offset);
         self.ready.len() + unread.min(self.room()) as usize
@@ -119,7 +121,7 @@ impl<'a> Window<'a> {
         self.lock.note_idle(time, (self.room() > 0).then_some(self.bounds));
     }
 
-    /// The first batch comes however large it is.
+    /// Reads the records to offer, without leasing them. The first batch is included whatever its size.
     pub(super) async fn offer(
         &self,
         session: &Session,
@@ -199,7 +201,7 @@ impl<'a> Window<'a> {
             match self.receive(page, holder, &mut acquired).await {
                 Ok(()) => {}
                 Err(error) if acquired.is_empty() => return Err(error),
-                // What is leased must reach the member. The rest waits for the next fetch.
+                // Records that are already leased must reach the member. The rest waits for the next fetch.
                 Err(_) => break,
             }
         }
@@ -221,7 +223,8 @@ impl<'a> Window<'a> {
         let mut leases = partition.leases.lock();
         for one in received {
             let Reference { offset, .. } = decode(&one.message)?;
-            // A new store of this name has other records. A member would discard what the response lacks.
+            // The store may have been recreated with other records. A member would discard an acquired offset
+            // that is missing from the response.
             if wanted.binary_search(&(one.sequence, offset)).is_err() {
                 continue;
             }
@@ -242,7 +245,7 @@ impl<'a> Window<'a> {
         Ok(())
     }
 
-    /// By how many offsets it may grow. As in Kafka, the last batch may exceed that.
+    /// The number of offsets by which the window may grow. As in Kafka, the last batch may exceed it.
     fn room(&self) -> u64 {
         u64::from(self.config.record_locks_max).saturating_sub(self.length)
     }
@@ -257,7 +260,7 @@ impl Offer {
 }
 
 impl Collected {
-    /// Whether the response has this message now.
+    /// Adds a message if it fits, and returns whether the response contains it.
     fn add(&mut self, fetched: &FetchedMessage) -> bool {
         let bytes = fetched.message.size() + OVERHEAD_BYTES;
         match self.messages.last() {

@@ -1,7 +1,8 @@
 //! Dead-letter topics (KIP-1191).
 //!
-//! The engine moves references that are rejected or out of deliveries to one queue. The coordinator settles
-//! each in the transaction that writes its record, so a dead-letter topic gets it exactly once.
+//! The engine moves references that were rejected or have exhausted their deliveries to one queue. The
+//! coordinator settles each in the same transaction that writes its record, so the dead-letter topic gets it
+//! exactly once.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -32,12 +33,13 @@ use crate::topics::KafkaTopic;
 use crate::topics::configs::TopicConfigs;
 
 pub(super) const QUEUE: &str = "~gateway.kafka.share.dead-letters";
-/// The setting by which a topic agrees to get dead letters. They are written without access rules.
+/// The topic config that opts a topic in to receiving dead letters, which are written without an access
+/// check.
 const CONSENT: &str = "errors.deadletterqueue.group.enable";
-/// Pause while there is no share group, and before the first retry of a dead letter.
+/// The polling interval while there is no share group, and the first back-off of a dead letter.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(600);
-/// Records that are read before they are written, bytes.
+/// Bytes of records that are read ahead before they are written.
 const READ_AHEAD_BYTES: usize = 1024 * 1024;
 
 struct DeadLetterRelay<'a> {
@@ -48,15 +50,15 @@ struct DeadLetterRelay<'a> {
 /// The unsettled dead letters of one group and partition.
 #[derive(Default)]
 struct Letters {
-    /// Those whose records are made.
+    /// The dead letters whose records are ready to be written.
     moves: VecDeque<Move>,
     unread: VecDeque<Delivery>,
 }
 
-/// Reads the records that dead letters stand for.
+/// Reads the original records of dead letters.
 struct Originals<'a> {
     reader: RecordReader<'a>,
-    /// What is left of the last batch, by offset.
+    /// The remaining records of the last decompressed batch, by offset.
     opened: BTreeMap<u64, Record>,
 }
 
@@ -66,7 +68,7 @@ pub(super) async fn create_queue(own: &Client) -> Result<(), Error> {
         max_deliveries: Some(u32::MAX),
         count_all_deliveries: true,
         length_max: Some(SHARE_DEAD_LETTERS_MAX),
-        // Further ones stay in their stores, where they hold the window and so stop their partitions.
+        // Further dead letters stay in their stores, where they pin the window and stall their partitions.
         overflow: Overflow::Reject,
         ..Default::default()
     };
@@ -76,7 +78,7 @@ pub(super) async fn create_queue(own: &Client) -> Result<(), Error> {
     }
 }
 
-/// Tells the members of a group why its partition has stopped, if that is for lack of room here.
+/// Fails if the dead-letter queue is full, to tell the members of a group why their partition has stalled.
 pub(super) async fn check_room(own: &Client) -> Result<(), Refusal> {
     let info = own.admin().queue_info(QUEUE).await?;
     let count = info.ready + info.leased;
@@ -87,7 +89,7 @@ pub(super) async fn check_room(own: &Client) -> Result<(), Refusal> {
     Err(Refusal::new(ErrorCode::PolicyViolation, why))
 }
 
-/// Never returns.
+/// Moves dead letters from the queue to their topics. Never returns.
 pub(super) async fn relay(gateway: &GatewayState, coordinator: &Coordinator) {
     while coordinator.list_share_groups().is_empty() {
         sleep(RETRY_PAUSE).await;
@@ -118,7 +120,8 @@ impl Relay for DeadLetterRelay<'_> {
 impl DeadLetterRelay<'_> {
     async fn move_all(&self, mover: &mut Mover<'_>, stop: &CancellationToken) -> Result<(), Refusal> {
         while let Some(deliveries) = mover.receive(Duration::ZERO, stop).await? {
-            // Letters of an unknown group, or of one without a topic, are dropped. Neither may be stale news.
+            // Letters of an unknown group, or of one without a dead-letter topic, are dropped. So make sure
+            // that neither the configs nor the coordinator's state is stale.
             self.gateway.group_configs.sync().await?;
             self.coordinator.confirm().await?;
             let mut by_source: BTreeMap<String, Letters> = BTreeMap::new();
@@ -240,7 +243,7 @@ impl DeadLetterRelay<'_> {
 }
 
 impl Originals<'_> {
-    /// `None`: the partition no longer has it.
+    /// The record at `offset`, or `None` if it has been removed from the partition.
     async fn take(&mut self, gateway: &GatewayState, offset: u64) -> Result<Option<Record>, Refusal> {
         if !self.opened.contains_key(&offset)
             && let Next::Record(found, message) = self.reader.seek(offset).await?
@@ -255,7 +258,7 @@ impl Originals<'_> {
     }
 }
 
-/// Ends a letter that has no topic to go to.
+/// Discards a dead letter that has no topic to go to.
 fn discard(letter: Delivery) {
     let is_rejected = header(&letter, dead_letter::REASON) == "rejected";
     drop(letter.discard(if is_rejected { EndReason::Rejected } else { EndReason::OutOfAttempts }));
@@ -279,11 +282,11 @@ fn context(letter: &Delivery, group: &str, topic: &str, partition: i32, offset: 
     Record { headers: headers.into(), ..Record::default() }
 }
 
-/// The key and the value are left out if the topic could never take them.
+/// Builds the message of a dead letter. The key and value are omitted if the topic could never accept them.
 fn to_letter(context: Record, original: Option<Record>, target: &KafkaTopic) -> Message {
     let Record { key, value, .. } = original.unwrap_or_default();
     let bytes: usize = key.iter().chain(&value).map(Bytes::len).sum();
-    // A record with a large key becomes a batch, which needs a time of its own.
+    // A record with a large key is stored as a batch, which needs its own timestamp.
     let time_ms = unix_ms(SystemTime::now()) as i64;
     let record = Record { time_ms, key, value, headers: context.headers.clone() };
     let copy = to_fitting_message(&record, target.is_compacted, false, BATCH_BYTES_MAX).message;

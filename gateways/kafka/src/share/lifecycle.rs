@@ -1,7 +1,7 @@
-//! Creates, resets and deletes the stores of a group, at the coordinator.
+//! Creates, resets and deletes the stores of a share group. Runs on the coordinator.
 //!
-//! Each step can be repeated. It follows a write to the journal, so a coordinator that was replaced without
-//! noticing does not begin it.
+//! Each step is idempotent. It follows a write to the journal, so a coordinator that was replaced without
+//! noticing never starts it.
 
 use std::collections::HashSet;
 use std::hash::{BuildHasher as _, RandomState};
@@ -22,7 +22,7 @@ use crate::gateway::GatewayState;
 use crate::limits::CALLS_PER_REQUEST_MAX;
 use crate::topics::KafkaTopic;
 
-/// Groups share this many locks, since a lock must outlive the deletion of its group.
+/// The number of lock stripes. Groups share locks, since a lock must outlive the deletion of its group.
 const LOCK_COUNT: usize = 32;
 /// Pause between two searches for the stores of deleted topics.
 const SWEEP_PAUSE: Duration = Duration::from_secs(60);
@@ -35,7 +35,7 @@ pub(crate) struct GroupLocks {
     locks: [Mutex<()>; LOCK_COUNT],
 }
 
-/// While it exists, no member joins the group and nobody else changes its stores.
+/// A locked share group. While the lock is held, no member joins and nobody else changes the group's stores.
 pub(crate) struct LockedGroup<'a> {
     gateway: &'a GatewayState,
     coordinator: &'a Coordinator,
@@ -60,7 +60,7 @@ impl<'a> LockedGroup<'a> {
         coordinator.check_share_group_is_empty(id).map(|()| locked)
     }
 
-    /// Does nothing if the share group exists.
+    /// Creates the share group, unless it exists.
     pub(super) async fn create(&self) -> Result<(), Refusal> {
         let is_possible = self.gateway.level.has_reached(SHARE_GROUPS_LEVEL).await;
         if !is_possible.map_err(|_| ErrorCode::CoordinatorLoadInProgress)? {
@@ -70,7 +70,8 @@ impl<'a> LockedGroup<'a> {
         self.coordinator.create_share_group(self.id)
     }
 
-    /// Gives each partition of a topic a store. If this is cancelled, the next call goes on where it stopped.
+    /// Creates a store for each partition of a topic. If it is cancelled, the next call resumes where it
+    /// stopped.
     pub(crate) async fn prepare(&self, topic: &KafkaTopic) -> Result<(), Refusal> {
         let mut row = self.coordinator.share_topic(self.id, topic.uuid).unwrap_or_else(|| ShareTopic {
             id: StoredUuid::new(topic.uuid),
@@ -145,8 +146,9 @@ pub(crate) async fn delete_group(
     coordinator.flush().await
 }
 
-/// Makes heartbeats create the stores that the journal has and the catalog lacks. A standby copies the two
-/// separately, so after its promotion a group could otherwise never read such a partition.
+/// Finds stores that the journal lists but the catalog lacks, and makes heartbeats recreate them. A standby
+/// copies the journal and the catalog separately, so after its promotion a group might otherwise never read
+/// such a partition.
 pub(super) async fn find_lost_stores(gateway: &GatewayState, coordinator: &Coordinator) {
     for listed in coordinator.list_share_groups() {
         for row in coordinator.share_topics(&listed.group) {
@@ -181,7 +183,7 @@ pub(super) async fn sweep(gateway: &GatewayState, coordinator: &Coordinator) {
     let mut missing = HashSet::new();
     loop {
         sleep(SWEEP_PAUSE).await;
-        // A topic must be missing twice, since it also is for a moment while a backup is restored.
+        // A topic must be missing in two sweeps, since it is also briefly missing during a restore.
         let missing_before = std::mem::take(&mut missing);
         for listed in coordinator.list_share_groups() {
             for row in coordinator.share_topics(&listed.group) {

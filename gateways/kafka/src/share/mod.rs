@@ -1,8 +1,9 @@
-//! Share groups (KIP-932): members lock and acknowledge single records. See ADR 0076.
+//! Share groups (KIP-932), whose members lock and acknowledge individual records. See ADR 0076.
 //!
-//! For each partition, a group has a *store*: an internal topic with a subscription. A fetch appends a
-//! *reference* for each record that it is about to deliver, and leases these. So locks, delivery counts and
-//! dead letters are the engine's, and any gateway serves any member. Members are in `coordinator/share/`.
+//! A group has a *store* for each partition: an internal topic with a subscription. A fetch appends a
+//! *reference* to the store for each record that it is about to deliver, and leases those references. The
+//! engine therefore provides the locks, delivery counts and dead letters, and any gateway can serve any
+//! member. Membership is in `coordinator/share/`.
 
 mod acquire;
 pub(crate) mod api;
@@ -27,13 +28,13 @@ use crate::coordinator::Coordinator;
 use crate::error::Refusal;
 use crate::gateway::GatewayState;
 
-/// Longest wait for one step in one partition. A shard without a leader must not hold up the others for long.
+/// Timeout for one step in one partition. A leaderless shard must not block the others for long.
 const STEP_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The id of a topic, and a partition of it.
 type PartitionId = (Uuid, i32);
 
-/// The coordinator's work in the background. Never returns.
+/// Runs the coordinator's background work for share groups. Never returns.
 pub(crate) async fn maintain(gateway: &GatewayState, coordinator: &Coordinator) {
     tokio::join!(
         Box::pin(dead_letters::relay(gateway, coordinator)),
@@ -42,7 +43,7 @@ pub(crate) async fn maintain(gateway: &GatewayState, coordinator: &Coordinator) 
     );
 }
 
-/// The step is boxed, because the futures of the client's calls are large.
+/// Runs a step with the timeout [`STEP_WAIT_MAX`]. The step is boxed, because the client's futures are large.
 fn in_time<T, E: Into<Refusal>>(
     step: impl Future<Output = Result<T, E>>,
 ) -> impl Future<Output = Result<T, Refusal>> {

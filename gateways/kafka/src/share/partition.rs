@@ -1,7 +1,7 @@
-//! What one gateway knows of one group in one partition. All of it only saves calls.
+//! One gateway's cache for one share partition. It only saves calls: the engine has the real state.
 //!
-//! Its fetches take turns, so they do not compete for the same records. One that finds nothing leaves a note,
-//! and the others make no call until something has happened.
+//! The gateway's fetches take turns, so that they do not compete for the same records. A fetch that finds
+//! nothing marks the partition idle, and the others make no call until something has happened.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -19,7 +19,7 @@ pub(super) struct SharePartition {
     pub(super) store: ShareStore,
     /// The last known lease of each offset in the window. The engine decides whether it still holds.
     pub(super) leases: Mutex<BTreeMap<u64, Lease>>,
-    /// The limit that the subscription was last seen with; 0: not known.
+    /// The delivery limit that the subscription was last seen with, or 0 if unknown.
     delivery_count_max: AtomicU32,
     activity: watch::Sender<Activity>,
 }
@@ -33,7 +33,7 @@ pub(super) struct Lease {
 #[derive(Clone, Copy, Default)]
 struct Activity {
     is_locked: bool,
-    /// Something has changed that the holder of the lock may not have seen.
+    /// Whether something has changed that the lock holder may not have seen.
     is_outdated: bool,
     idle: Option<Idle>,
 }
@@ -41,7 +41,7 @@ struct Activity {
 #[derive(Clone, Copy)]
 struct Idle {
     until: Instant,
-    /// Records behind these bounds end it early. `None`: the window has no room for them.
+    /// Records past these bounds end the idle period early. `None` if the window has no room for new records.
     bounds: Option<LogBounds>,
 }
 
@@ -62,7 +62,7 @@ impl SharePartition {
         }
     }
 
-    /// Gives the subscription the group's current limit.
+    /// Updates the subscription to the group's current delivery limit.
     pub(super) async fn limit_deliveries(&self, count_max: u32) -> Result<(), Error> {
         if self.delivery_count_max.load(Ordering::Relaxed) != count_max {
             Box::pin(self.store.limit_deliveries(count_max)).await?;
@@ -71,7 +71,7 @@ impl SharePartition {
         Ok(())
     }
 
-    /// Makes fetches look again.
+    /// Ends the idle period, so that waiting fetches check the partition again.
     pub(super) fn wake(&self) {
         self.activity.send_modify(|activity| {
             activity.idle = None;
@@ -79,7 +79,7 @@ impl SharePartition {
         });
     }
 
-    /// `None`: another fetch has the lock, or there is nothing to get.
+    /// Takes the fetch lock. `None` if another fetch holds it, or the partition is idle.
     pub(super) fn try_lock<'a>(&'a self, log_ends: &'a LogEnds, log: &'a str) -> Option<FetchLock<'a>> {
         let may_have_grown =
             |seen: LogBounds| log_ends.known(log).is_none_or(|now| now.end_offset > seen.end_offset);
@@ -94,7 +94,7 @@ impl SharePartition {
         is_taken.then(|| FetchLock { activity: &self.activity, log_ends, log })
     }
 
-    /// Returns when [`Self::try_lock`] is worth another call.
+    /// Waits until [`Self::try_lock`] may succeed.
     pub(super) async fn until_active(&self, log_ends: &LogEnds, log: &str) {
         let mut activity = self.activity.subscribe();
         loop {

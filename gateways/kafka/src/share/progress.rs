@@ -1,4 +1,4 @@
-//! Where a group begins in a partition, and how far it has come.
+//! The start offset and the lag of a share group in a partition.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -18,18 +18,19 @@ use crate::topics::KafkaTopic;
 
 #[derive(Clone, Copy)]
 pub(crate) struct ShareProgress {
-    /// The group is done with all records before this one.
+    /// The share-partition start offset: the group has settled all records before it.
     pub(crate) start_offset: u64,
-    /// The records in flight, and the offsets behind them (KIP-1226).
+    /// The records in flight, plus the offsets after them (KIP-1226).
     pub(crate) lag: u64,
-    /// The offsets that have left the log before they were offered to the group.
+    /// The number of offsets that were removed from the log before they were offered to the group.
     pub(crate) missed_count: u64,
-    /// The group has had no record yet, and nobody has set its offset.
+    /// Whether the group has received no record yet, and nobody has set its offset.
     pub(super) is_initial: bool,
 }
 
 impl ShareProgress {
-    /// The first offset that was not offered to the group, if that has begun in this partition.
+    /// The first offset that was not offered to the group. `None` if the group has not started in this
+    /// partition.
     pub(crate) async fn next_offset(
         own: &Client,
         group: &str,
@@ -41,7 +42,7 @@ impl ShareProgress {
         }
     }
 
-    /// `None`: the group has not begun in this partition.
+    /// Reads a group's progress. `None` if the group has not started in this partition.
     pub(crate) async fn read(
         own: &Client,
         group: &str,
@@ -70,9 +71,9 @@ impl ShareProgress {
     }
 }
 
-/// Stores the first position, as `share.auto.offset.reset` says, unless another gateway is faster.
+/// Stores the initial position according to `share.auto.offset.reset`, unless another gateway does so first.
 pub(super) async fn begin(session: &Session, group: &str, source: &Readable) -> Result<Position, Refusal> {
-    // Before anything that takes time, so that `latest` skips no record that comes meanwhile.
+    // Read the bounds before anything slow, so that `latest` skips no record that arrives meanwhile.
     let bounds = session.client.log(&source.log).uncommitted().bounds().await?;
     session.gateway.group_configs.sync().await?;
     let next_offset = match session.gateway.group_configs.get(group).offset_reset {
@@ -87,7 +88,7 @@ pub(super) async fn begin(session: &Session, group: &str, source: &Readable) -> 
         }
     };
     let store = &source.partition.store;
-    // This proves that the store has its subscription. References from before that would reach nobody.
+    // This proves that the store has its subscription. References appended before that would be lost.
     store.limit_deliveries(session.gateway.group_configs.get(group).delivery_count_max).await?;
     store.append(None, &[], PositionRow { next_offset, first_sequence: 0 }).await?;
     Ok(store.position().await?.ok_or(ErrorCode::NotLeaderOrFollower)?)

@@ -1,4 +1,4 @@
-//! Reads the records of a partition at rising offsets, as a share group sees them.
+//! Reads the records of a partition in offset order, as a share group sees them.
 
 use std::collections::VecDeque;
 
@@ -7,7 +7,7 @@ use phalanx_kafka_records::{append_page, mark_empty_value};
 
 use crate::topics::KafkaTopic;
 
-/// A fetch may want a single record, so pages begin small and double, bytes.
+/// The size of the first page. A fetch may want only one record, so pages start small and double.
 const PAGE_BYTES_MIN: u32 = 32 * 1024;
 const PAGE_BYTES_MAX: u32 = 1024 * 1024;
 
@@ -20,11 +20,11 @@ pub(super) struct RecordReader<'a> {
     page_bytes: u32,
 }
 
-/// What a partition has at an offset or next behind it.
+/// What a partition has at or after an offset.
 pub(super) enum Next {
     /// The offset of a record, and the message that holds it.
     Record(u64, Box<FetchedMessage>),
-    /// Nothing before this offset, and what comes from there on is not known yet.
+    /// There are no more records before this offset, and those from it on are not known yet.
     End(u64),
 }
 
@@ -40,7 +40,7 @@ impl<'a> RecordReader<'a> {
         }
     }
 
-    /// `offset` must not be below that of an earlier call.
+    /// Finds the first record at or after `offset`, which must not decrease between calls.
     pub(super) async fn seek(&mut self, mut offset: u64) -> Result<Next, Error> {
         let mut fetched_at = None;
         loop {
@@ -69,7 +69,7 @@ impl<'a> RecordReader<'a> {
         }
     }
 
-    /// Messages that this reader has returned, as record batches.
+    /// Encodes messages that this reader has returned as record batches.
     pub(super) fn to_batches(&self, mut messages: Vec<FetchedMessage>) -> Vec<u8> {
         let mut batches = Vec::new();
         if let Some((mut page, offset)) = self.page.clone().zip(messages.first().map(|first| first.offset)) {
@@ -83,7 +83,7 @@ impl<'a> RecordReader<'a> {
     }
 }
 
-/// The offset behind the last record of a message.
+/// The offset after the last record of a message.
 pub(super) fn end_of(message: &FetchedMessage) -> u64 {
     message.offset + u64::from(message.records.max(1))
 }

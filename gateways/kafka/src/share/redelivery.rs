@@ -1,7 +1,8 @@
-//! Which of the records that wait in a store a fetch gets, by the rules of Kafka's `SharePartition`. Pure.
+//! Selects the records that a fetch redelivers, by the rules of Kafka's `SharePartition`. Does no I/O.
 //!
-//! One record may crash each consumer that gets it. So that it does not use up the deliveries of its
-//! neighbours, a run is halved with each late delivery, and the last delivery of a record is alone.
+//! A poison record may crash every consumer that receives it. To keep it from using up the deliveries of its
+//! neighbours, a run is halved with each late delivery, and a record's last delivery contains only that
+//! record.
 
 use super::store::Pending;
 
@@ -9,13 +10,14 @@ use super::store::Pending;
 #[derive(Clone, Copy)]
 pub(super) struct Demand {
     pub(super) records_max: usize,
-    /// `share.acquire.mode=record_limit`. Otherwise a batch or a run is not divided for the limit.
+    /// Whether `share.acquire.mode` is `record_limit`. Otherwise a batch or a run is not split to meet the
+    /// limit.
     pub(super) is_strict: bool,
     /// New records form runs of about this length.
     pub(super) run_length: usize,
 }
 
-/// How many of the first records to deliver, and whether the fetch must get no others.
+/// Returns how many of the first records to deliver, and whether the fetch must get no others.
 pub(super) fn select(ready: &[Pending], demand: Demand, delivery_count_max: u32) -> (usize, bool) {
     let limit = if demand.is_strict { demand.records_max } else { usize::MAX };
     let throttled_from = delivery_count_max.div_ceil(2).max(2);

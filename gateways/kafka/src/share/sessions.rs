@@ -1,6 +1,6 @@
 //! Share sessions: the partitions that a member fetches from this gateway.
 //!
-//! Any connection may use a session, and it ends with the one that has opened it.
+//! Any connection may use a session. The session ends when the connection that opened it closes.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Weak};
@@ -33,7 +33,7 @@ pub(crate) struct ShareSessions {
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct SessionKey {
     pub(super) group: String,
-    /// The member as a consumer of the engine. It is the same at all gateways.
+    /// The member's consumer id in the engine. It is the same at all gateways.
     pub(super) holder: Id,
 }
 
@@ -55,7 +55,7 @@ struct SessionTable {
 #[derive(Default)]
 struct PartitionTable {
     by_queue: HashMap<String, Weak<SharePartition>>,
-    /// Unused entries are removed when there are twice as many as after the last time.
+    /// The size of the table after the last pruning. Unused entries are pruned when the size has doubled.
     pruned_count: usize,
 }
 
@@ -71,7 +71,7 @@ impl ShareSessions {
         Self { own, sessions_max, table: Mutex::default(), partitions: Mutex::default() }
     }
 
-    /// What all sessions of a group share for a partition.
+    /// The state of a partition that all sessions of a group share.
     pub(super) fn partition(&self, group: &str, id: PartitionId) -> Arc<SharePartition> {
         let store = ShareStore::new(&self.own, group, id);
         let mut table = self.partitions.lock();
@@ -87,7 +87,7 @@ impl ShareSessions {
         partition
     }
 
-    /// Opens, continues or closes a session, as `epoch` says. Returns what it is then.
+    /// Opens, continues or closes a session, depending on `epoch`. Returns the resulting session.
     pub(super) fn advance(
         &self,
         key: &SessionKey,
@@ -113,7 +113,7 @@ impl ShareSessions {
         session.next_epoch = epoch.checked_add(1).unwrap_or(1);
         *partition_count -= session.partitions.len();
         for (id, partition) in added {
-            // Its offset may have been reset while the group had no members.
+            // The partition's offset may have been reset while the group had no members.
             if session.partitions.insert(*id, Arc::clone(partition)).is_none() {
                 partition.wake();
             }

@@ -1,4 +1,5 @@
-//! Acknowledgements in one partition. As in Kafka, one record that the member does not hold fails them all.
+//! Applies acknowledgements in one partition. As in Kafka, one record that the member does not hold fails
+//! them all.
 
 use std::ops::Range;
 
@@ -11,19 +12,19 @@ use crate::codec::messages::AckBatch;
 use crate::error::Refusal;
 use crate::group_configs::GroupConfig;
 
-// The types 0, for an offset without a record, and 1, which accepts one, just end its delivery.
+// Acknowledge types. 0 (a gap: an offset without a record) and 1 (accept) simply end the delivery.
 const RELEASE: u8 = 2;
 const REJECT: u8 = 3;
 const RENEW: u8 = 4;
 
-/// One offset of a request.
+/// The acknowledgement of one offset.
 struct Ack {
     offset: u64,
     token: u64,
     kind: u8,
 }
 
-/// `may_renew` is the request's `IsRenewAck`.
+/// Validates acknowledgement batches. `may_renew` is the request's `is_renew_ack`.
 pub(super) fn check_batches(batches: &[AckBatch], may_renew: bool) -> Result<(), Refusal> {
     let type_max = if may_renew { RENEW } else { REJECT };
     let mut before = -1;
@@ -42,7 +43,7 @@ pub(super) fn check_batches(batches: &[AckBatch], may_renew: bool) -> Result<(),
 }
 
 impl SharePartition {
-    /// The batches must have passed [`check_batches`].
+    /// Applies a member's acknowledgements. The batches must have passed [`check_batches`].
     pub(super) async fn acknowledge(
         &self,
         holder: Id,
@@ -69,7 +70,7 @@ impl SharePartition {
         invalid_state("The offset cannot be acknowledged. The offset is not acquired.")
     }
 
-    /// Returns the records that this gateway knows a member to hold. Their deliveries count, as in Kafka.
+    /// Releases the records that this gateway knows a member to hold. As in Kafka, their deliveries count.
     pub(super) async fn release_all(&self, holder: Id) -> Result<(), Error> {
         self.give_back(holder, |_| true, |token| SettleItem::nack(token, None)).await
     }
@@ -89,7 +90,7 @@ impl SharePartition {
         Ok(())
     }
 
-    /// Learns all leases from the engine. Returns the offsets of the window.
+    /// Loads all leases from the engine. Returns the offset range of the window.
     pub(super) async fn read_leases(&self) -> Result<Range<u64>, Error> {
         let Some(position) = self.store.position().await? else { return Ok(0..0) };
         let pending = self.store.pending(position.sequences(), None, usize::MAX).await?;
@@ -104,7 +105,8 @@ impl SharePartition {
         Ok(start_offset..next_offset)
     }
 
-    /// Settles the offsets from `start_offset` on. `false`: a lease is over, or is not known here.
+    /// Settles the offsets from `start_offset` on. Returns `false` if a lease has ended or is not cached
+    /// here.
     async fn try_settle(
         &self,
         holder: Id,
@@ -115,7 +117,7 @@ impl SharePartition {
         let Some(acks) = self.find_leases(holder, batches, start_offset) else { return Ok(false) };
         let (renewals, ends): (Vec<_>, Vec<_>) = acks.into_iter().partition(|ack| ack.kind == RENEW);
         let extend = |ack: &Ack| SettleItem::extend(ack.token, Some(config.lock_duration));
-        // Several transactions must not fail in part, so their locks are checked and renewed first.
+        // Acks that take several transactions must not fail halfway, so check and renew their locks first.
         let checked = ends.iter().filter(|_| ends.len() > SETTLES_PER_FRAME);
         let renewals: Vec<_> = renewals.iter().chain(checked).map(extend).collect();
         let outcomes = self.store.own.settle_as(&self.store.queue, holder, &renewals).await?;

@@ -1,8 +1,9 @@
-//! What the engine keeps for one group in one partition. Names and bodies are a stored format.
+//! The store: the engine's state for one share group in one partition. Names and bodies are a stored format.
 //!
-//! The topic is compacted, and its only key holds the position. References have no key, so they go when the
-//! subscription has settled them. Each append ends with the new position, and holds only if the old one is
-//! still the newest. So each record gets one reference, however many gateways try at once.
+//! The topic is compacted, and its only key holds the position. References have no key, so they are removed
+//! once the subscription has settled them. Each append ends with the new position, and is conditional on the
+//! old one still being the latest. So each record gets exactly one reference, however many gateways try
+//! concurrently.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -23,19 +24,19 @@ use crate::group_configs::hex_digest;
 const PREFIX: &str = "~gateway.kafka.share.";
 const SUBSCRIPTION: &str = "records";
 const POSITION_KEY: &str = "position";
-/// The routing key of references, by which the subscription leaves positions out.
+/// The routing key of references. The subscription matches only this key, and so skips positions.
 const REFERENCE_KEY: &str = "r";
 
 pub(super) struct ShareStore {
     pub(super) own: Client,
     topic: String,
-    /// The subscription, by its name as a queue.
+    /// The queue name of the subscription.
     pub(super) queue: String,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(super) struct PositionRow {
-    /// The first offset of the partition that has had no reference.
+    /// The first offset of the partition that has never had a reference.
     #[prost(uint64, tag = "1")]
     pub(super) next_offset: u64,
     /// References with lower sequences are from before a reset, and do not count.
@@ -43,7 +44,7 @@ pub(super) struct PositionRow {
     pub(super) first_sequence: u64,
 }
 
-/// The newest position, with the place of its message in the store.
+/// The latest position, with the sequence and offset of its message in the store.
 #[derive(Clone, Copy)]
 pub(super) struct Position {
     pub(super) row: PositionRow,
@@ -51,7 +52,8 @@ pub(super) struct Position {
     offset: u64,
 }
 
-/// Stands for one record. A *run* is the records that were first offered together: Kafka's in-flight batch.
+/// A reference to one record. A *run* is the records that were first offered together, which Kafka calls an
+/// in-flight batch.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(super) struct Reference {
     #[prost(uint64, tag = "1")]
@@ -71,19 +73,19 @@ pub(super) struct Pending {
 }
 
 impl Position {
-    /// The sequences of the references that count. Their offsets rise with them.
+    /// The sequences of the valid references. Their offsets increase with their sequences.
     pub(super) fn sequences(&self) -> Range<u64> {
         self.row.first_sequence..self.sequence
     }
 
-    /// Whether it is still what `share.auto.offset.reset` made it.
+    /// Whether the position is still the one that `share.auto.offset.reset` set.
     pub(super) fn is_initial(&self) -> bool {
         self.offset == 0 && self.row.first_sequence == 0
     }
 }
 
 impl Pending {
-    /// The first sequence behind its run.
+    /// The first sequence after this reference's run.
     pub(super) fn run_end(&self) -> u64 {
         self.sequence + u64::from(self.reference.run_length.saturating_sub(self.reference.run_index))
     }
@@ -95,20 +97,20 @@ impl ShareStore {
         Self { own: own.clone(), queue: format!("{topic}/{SUBSCRIPTION}"), topic }
     }
 
-    /// The digest of the group and the partition, from the name of a subscription.
+    /// Parses the group's digest and the partition from the queue name of a subscription.
     pub(super) fn parse_queue(queue: &str) -> Option<(&str, PartitionId)> {
         let mut parts = queue.strip_prefix(PREFIX)?.split(['.', '/']);
         Some((parts.next()?, (Uuid::from_str_radix(parts.next()?, 16).ok()?, parts.next()?.parse().ok()?)))
     }
 
-    /// Creates what is missing. On the shard of the partition's `log`, no backup or standby can have a
-    /// position that is ahead of the records.
+    /// Creates the topic and the subscription, unless they exist. The topic is placed on the shard of the
+    /// partition's `log`, so that no backup or standby can have a position that is ahead of the records.
     pub(super) async fn create(&self, log: &str, delivery_count_max: u32) -> Result<(), Error> {
         let admin = self.own.admin();
         let compacted = TopicSettings { compact: true, ..Default::default() };
         admin.create_topic_beside(&self.topic, log, compacted).await?;
         match admin.create_subscription(&self.topic, SUBSCRIPTION, settings(delivery_count_max)).await {
-            // An earlier attempt had another limit.
+            // An earlier attempt created it with another delivery limit.
             Err(Error::AlreadyExists { .. }) => Ok(()),
             outcome => outcome.map(drop),
         }
@@ -121,7 +123,7 @@ impl ShareStore {
         }
     }
 
-    /// Does nothing if the group has begun in this partition.
+    /// Sets the position to offset 0, unless the group has already started in this partition.
     pub(super) async fn begin_at_start(&self) -> Result<(), Error> {
         self.append(None, &[], PositionRow { next_offset: 0, first_sequence: 1 }).await.map(drop)
     }
@@ -139,21 +141,22 @@ impl ShareStore {
         Ok(())
     }
 
-    /// `None`: the group has not begun in this partition.
+    /// The latest position. `None` if the group has not started in this partition.
     pub(super) async fn position(&self) -> Result<Option<Position>, Error> {
         let newest = self.own.log(&self.topic).latest(vec![POSITION_KEY.into()]).await?.pop().flatten();
         let Some(newest) = newest else { return Ok(None) };
         Ok(Some(Position { row: decode(&newest.message)?, sequence: newest.sequence, offset: newest.offset }))
     }
 
-    /// Returns the sequence of the first reference. `None`: the position is no longer `before`.
+    /// Appends references and the new position, and returns the sequence of the first reference. Returns
+    /// `None` if the position has changed since `before`.
     pub(super) async fn append(
         &self,
         before: Option<&Position>,
         references: &[Reference],
         position: PositionRow,
     ) -> Result<Option<u64>, Error> {
-        // With its length, a body is never empty, which would delete the key.
+        // The length prefix keeps the body from being empty, which would delete the key.
         let position = Message::new(position.encode_length_delimited_to_vec()).group(POSITION_KEY);
         let references = references
             .iter()
@@ -166,7 +169,7 @@ impl ShareStore {
         }
     }
 
-    /// Lets the group begin anew at an offset, in one step. `false`: a fetch came in between.
+    /// Atomically resets the group to an offset. Returns `false` if a concurrent fetch changed the position.
     pub(super) async fn reset(&self, next_offset: u64) -> Result<bool, Error> {
         let before = self.position().await?;
         let first_sequence = before.map_or(0, |before| before.sequence) + 1;
@@ -183,7 +186,8 @@ impl ShareStore {
         Ok(true)
     }
 
-    /// The first references with these sequences, in any state or in one. Linearizable for each page.
+    /// The first `count_max` references in `sequences`, optionally only those in `state`. Each page is a
+    /// linearizable read.
     pub(super) async fn pending(
         &self,
         mut sequences: Range<u64>,

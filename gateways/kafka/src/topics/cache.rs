@@ -1,4 +1,4 @@
-//! What was read of topics. Producers and consumers go on with it while the catalog has no leader.
+//! The cache of topic metadata. Producers and consumers keep working from it while the catalog has no leader.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,17 +13,18 @@ use super::ids::TopicNames;
 use crate::codec::ErrorCode;
 use crate::error::Refusal;
 
-/// Topics that are known.
+/// Maximum cached topics.
 pub(super) const TOPICS_MAX: usize = 100_000;
-/// How long what was read is used. Changes of records end that sooner.
+/// How long an entry is fresh. A change of the topic's record invalidates it sooner.
 const AGE_MAX: Duration = Duration::from_secs(10);
-/// What is older is used after all if the catalog does not answer within this time.
+/// A stale entry is used if the catalog does not respond within this time.
 const REFRESH_WAIT: Duration = Duration::from_millis(500);
-/// Longest wait for the shards of logs while none are known. Their list grows with the partitions. A client
-/// that gets guessed leaders instead keeps them for minutes, and most of its calls take a second hop.
+/// How long to wait for the shards of logs while none are cached. The list grows with the partition count. A
+/// client that gets guessed leaders instead keeps them for minutes, and most of its requests take an extra
+/// hop.
 const SHARDS_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// Clones share what is known.
+/// The topic cache. Clones share their entries.
 #[derive(Clone)]
 pub(super) struct TopicCache {
     topics: Arc<LookupCache<String, Found>>,
@@ -33,9 +34,9 @@ pub(super) struct TopicCache {
 }
 
 type Found = Result<Arc<KafkaTopic>, Refusal>;
-/// `None`: they cannot be read.
+/// All topics, or `None` if they cannot be read.
 type All = Option<Arc<[Arc<KafkaTopic>]>>;
-/// The shard of each log. `None`: they cannot be read.
+/// The shard of each log, or `None` if the shards cannot be read.
 type Shards = Option<Arc<HashMap<String, u64>>>;
 
 impl TopicCache {
@@ -74,7 +75,7 @@ impl TopicCache {
         self.topics.get_fresh(name, read).await
     }
 
-    /// They are only a hint, so the wait for them is limited even if none are known.
+    /// The shard of each log. It is only a hint, so the wait is limited even if nothing is cached.
     pub(super) async fn shards<F: Future<Output = Shards>>(&self, read: impl FnOnce() -> F) -> Shards {
         let read = || async { timeout(SHARDS_WAIT_MAX, read()).await.ok()? };
         self.shards.get_or_stale(&(), REFRESH_WAIT, read).await
@@ -91,7 +92,7 @@ impl TopicCache {
     }
 }
 
-/// A topic may have no record, so the cache cannot be a copy of the records. Their changes only end entries.
+/// Changes of records only invalidate entries. A native topic has no record, so the cache cannot mirror them.
 impl RecordTable for TopicCache {
     fn empty(&self) -> Self {
         self.clone()

@@ -1,8 +1,8 @@
 //! Creates, changes and deletes topics.
 //!
-//! The record says first what is to be, and then the partitions follow. Each step can be repeated, so any
-//! gateway finishes what another has begun. Partitions carry the id of their topic, so a late step for a
-//! deleted topic does not touch a new one of that name.
+//! A change first writes the desired state to the topic's record, and then reconciles the partitions. Each
+//! step is idempotent, so any gateway can finish what another has started. Partitions carry the id of their
+//! topic, so a delayed step for a deleted topic does not touch a new topic of the same name.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,9 +17,9 @@ use crate::error::{Refusal, ok_if_missing};
 use crate::feature_level::KAFKA_4_TOPICS_LEVEL;
 use crate::limits::CALLS_PER_REQUEST_MAX;
 
-/// The annotation of a partition that has the id of its topic.
+/// The annotation of a partition that holds the id of its topic.
 pub const TOPIC_ID_ANNOTATION: &str = "kafka.topic-id";
-/// Attempts of a change while others change the same topic.
+/// Maximum attempts to change a topic that others change concurrently.
 const ATTEMPTS_MAX: usize = 8;
 
 impl Topics {
@@ -49,7 +49,8 @@ impl Topics {
         self.finish_change(name, row, version).await.map(|()| uuid_of(name, id))
     }
 
-    /// Changes the number of partitions and the settings. `edit` may run several times.
+    /// Changes the partition count and the configs. Retries on a version conflict, so `edit` may run several
+    /// times.
     pub(crate) async fn change(
         &self,
         name: &str,
@@ -82,7 +83,8 @@ impl Topics {
         Err(contended())
     }
 
-    /// Adds what settings have from feature level 10 on, or refuses what needs that level.
+    /// Adapts configs to the feature level: adds the fields of level 10, or below it rejects configs that
+    /// need it.
     pub(crate) async fn fit_level(&self, configs: &mut TopicConfigs) -> Result<(), Refusal> {
         if configs.retention_check_ms.is_none() && !self.level.has_reached(KAFKA_4_TOPICS_LEVEL).await? {
             return configs.fit_level_9();
@@ -91,7 +93,7 @@ impl Topics {
         Ok(())
     }
 
-    /// With an id, a later topic of that name stays. Returns the id.
+    /// Deletes a topic and returns its id. With `only_id`, a later topic of the same name is not deleted.
     pub(crate) async fn delete(&self, name: &str, only_id: Option<Uuid>) -> Result<Uuid, Refusal> {
         let check =
             |id| if only_id.is_none_or(|only| only == id) { Ok(id) } else { Err(ErrorCode::UnknownTopicId) };
@@ -112,13 +114,13 @@ impl Topics {
         Err(contended())
     }
 
-    /// A topic as it is now, after a change that is under way.
+    /// Reads a topic from the catalog, and first finishes any change that is in progress.
     pub(crate) async fn read_settled(&self, name: &str) -> Result<Arc<KafkaTopic>, Refusal> {
         let topic = self.read(name).await?;
         if !topic.is_changing {
             return Ok(topic);
         }
-        // All consumers of a topic ask at once, and each would otherwise go through all its partitions.
+        // All consumers of a topic ask at once, and each would otherwise reconcile all its partitions.
         let _alone = self.settling.lock().await;
         if let Some((row, version)) =
             self.read_row(name).await?.filter(|(row, _)| row.changing && !row.deleting)
@@ -157,7 +159,7 @@ impl Topics {
         Err(contended())
     }
 
-    /// Takes back partitions that cannot all be created, for example because of a quota.
+    /// Rolls back a change whose partitions cannot all be created, for example because of a quota.
     async fn give_up(&self, name: &str, row: &TopicRow, version: u64) -> Result<(), Error> {
         let is_new = row.ready == 0;
         let partitions = if is_new { row.partitions } else { row.ready };
@@ -183,7 +185,7 @@ impl Topics {
             Some((id, uid)) if id == row.id => {
                 admin.only_uid(uid).extended().update_topic(&log, settings, None, None).await.map(drop)
             }
-            // A gateway that was late for an earlier topic of this name has left it.
+            // A leftover from a delayed step for an earlier topic of this name.
             Some((_, uid)) if self.read_row(name).await?.is_some_and(|(now, _)| now.id == row.id) => {
                 ok_if_missing(admin.only_uid(uid).delete_topic(&log).await)?;
                 admin.extended().create_topic(&log, "", settings, annotations).await.map(drop)
@@ -227,7 +229,7 @@ impl Topics {
         Ok(id.map(|id| (id, partition.uid)))
     }
 
-    /// The new version. `None`: somebody else has changed the row.
+    /// Writes a row if it still has `version`, and returns the new version. `None` on a version conflict.
     pub(super) async fn put_row(
         &self,
         name: &str,

@@ -1,4 +1,4 @@
-//! The settings of a topic by Kafka's names.
+//! The configs of a topic, under Kafka's names.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Not, RangeInclusive};
@@ -15,7 +15,8 @@ use crate::limits::{BATCH_BYTES_MAX, MIB};
 const AHEAD_MAX: &str = "message.timestamp.after.max.ms";
 const SKEW_MAX: &str = "message.timestamp.difference.max.ms";
 const OPENED_MAX: &str = "max.decompressed.message.bytes";
-/// Settings with which a higher value keeps more records. The maximum lag must rise before the minimum.
+/// The configs for which a higher value retains more records. The order matters: the maximum compaction lag
+/// must be raised before the minimum.
 const RETENTION_LIMITS: [&str; 7] = [
     "retention.ms",
     "retention.bytes",
@@ -26,27 +27,29 @@ const RETENTION_LIMITS: [&str; 7] = [
     "min.compaction.lag.ms",
 ];
 
-/// Part of a topic's record, so a stored format.
+/// The configs of a topic. They are part of its catalog record, so this is a stored format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct TopicConfigs {
-    /// What a client has set, and the operator's defaults of that time.
+    /// The values that a client has set, and those inherited from the gateway's defaults at the time.
     #[serde(rename = "configs")]
     given: BTreeMap<String, String>,
-    /// The names of those defaults. Earlier releases leave them out below feature level 9.
+    /// The names of the inherited values. Earlier releases omit them below feature level 9.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     inherited: BTreeSet<String>,
-    /// `compact` was taken from the policy. The partitions stay compacted topics, and keep replaced records.
+    /// Whether `compact` was removed from the policy. The partitions remain compacted topics, but keep
+    /// replaced records.
     #[serde(skip_serializing_if = "Not::not")]
     was_compacted: bool,
-    /// `compact` was added to the policy of partitions that were created without it.
+    /// Whether `compact` was added to the policy after the partitions were created.
     #[serde(skip_serializing_if = "Not::not")]
     compacted_late: bool,
-    /// The topic is from before feature level 10 or from another program. As in Kafka 3.9, its producers may
-    /// use timestamps far ahead unless it has a limit of its own.
+    /// Whether the topic predates feature level 10 or is native. As in Kafka 3.9, it then accepts timestamps
+    /// far in the future, unless it has its own limit.
     #[serde(default = "yes", skip_serializing_if = "Clone::clone")]
     has_old_defaults: bool,
-    /// The operator's `retention_check_interval_ms` at the topic's last change. From feature level 10 on.
+    /// The gateway's `retention_check_interval_ms` at the topic's last change. Written from feature level 10
+    /// on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) retention_check_ms: Option<u64>,
     /// The names of the limits that have no effect until they are set again.
@@ -55,7 +58,7 @@ pub(crate) struct TopicConfigs {
 }
 
 impl TopicConfigs {
-    /// Shows the settings of a topic that another program has created.
+    /// The Kafka configs that correspond to the settings of a native topic.
     pub(super) fn of_native(settings: &Extended<TopicSettings>) -> Self {
         let (policy, time, bytes) = match (settings.extra.key_ttl, settings.extra.compacted_bytes) {
             _ if !settings.compact => ("delete", settings.retain, settings.retain_bytes),
@@ -91,17 +94,17 @@ impl TopicConfigs {
         }
     }
 
-    /// The values with these names, as if a client had set them.
+    /// Keeps only the values whose names pass `is_kept`, as if a client had set them.
     pub(crate) fn only(&self, is_kept: impl Fn(&str) -> bool) -> Self {
         let mut given = self.given.clone();
         given.retain(|name, _| is_kept(name));
         Self { given, ..Self::default() }
     }
 
-    /// `None` restores the default.
+    /// Validates and sets a config. `None` restores the default.
     pub(crate) fn set(&mut self, name: &str, value: Option<&str>) -> Result<(), Refusal> {
         self.activate(name);
-        // Tools send back what they have read, and earlier releases stored values that are refused now.
+        // Tools send back what they have read, and earlier releases stored values that are invalid today.
         if value.is_some() && value.map(str::trim) == self.given(name) {
             self.inherited.remove(name);
             return Ok(());
@@ -130,7 +133,8 @@ impl TopicConfigs {
         &self.inherited
     }
 
-    /// Takes these values for an operator's earlier defaults, which give way to `defaults` that keep more.
+    /// Marks these configs as inherited from earlier defaults, so that they follow `defaults` that retain
+    /// more.
     pub(crate) fn mark_inherited(&mut self, names: &[String], defaults: &Self) {
         if !names.is_empty() {
             self.inherited.extend(names.iter().filter(|name| self.given.contains_key(*name)).cloned());
@@ -138,8 +142,9 @@ impl TopicConfigs {
         }
     }
 
-    /// For a row that may have lost the names of its defaults: takes a retention that equals the configured
-    /// default for inherited. A wrong guess only keeps more records. Returns whether there was one.
+    /// Marks a retention config as inherited if it equals the configured default, and returns whether any was
+    /// marked. This repairs a row that may have lost its `inherited` names. A wrong guess only retains more
+    /// records.
     pub(super) fn recognise_defaults(&mut self, defaults: &Self) -> bool {
         let count_before = self.inherited.len();
         for name in ["retention.ms", "retention.bytes"] {
@@ -150,7 +155,7 @@ impl TopicConfigs {
         self.inherited.len() > count_before
     }
 
-    /// Takes the operator's default, unless a client has set another value.
+    /// Inherits the gateway's default for a config, unless the config already has a value.
     pub(crate) fn inherit(&mut self, name: &str, value: String) {
         if self.given(name).is_none() && known::find(name).is_some_and(|known| known.1 != value) {
             self.given.insert(name.to_owned(), value);
@@ -158,8 +163,8 @@ impl TopicConfigs {
         }
     }
 
-    /// These settings with the operator's current defaults, as far as those keep more records. Kafka also
-    /// follows the others, but here a restore into another cluster would then delete records.
+    /// These configs with the gateway's current defaults, where those retain more records. Kafka also follows
+    /// defaults that retain less, but here a restore into another cluster would then delete records.
     pub(super) fn with_longer_defaults(&self, defaults: &Self) -> Self {
         let mut configs = self.clone();
         for name in RETENTION_LIMITS.into_iter().filter(|name| defaults.limit(name) > self.limit(name)) {
@@ -178,7 +183,7 @@ impl TopicConfigs {
         configs
     }
 
-    /// Leaves a value that a client has set.
+    /// Replaces an inherited or missing value with a new default. Keeps a value that a client has set.
     fn replace_default(&mut self, name: &str, value: String) {
         if self.inherited.remove(name) {
             self.given.remove(name);
@@ -186,8 +191,8 @@ impl TopicConfigs {
         self.inherit(name, value);
     }
 
-    /// Becomes `wanted`. A setting that this takes back gets the value of `defaults`. No other setting does,
-    /// so that a change of one never shortens the retention by the way.
+    /// Replaces these configs with `wanted`. A config that `wanted` removes gets its value from `defaults`.
+    /// No other config does, so that changing one config never shortens the retention as a side effect.
     pub(crate) fn change_to(&mut self, mut wanted: Self, defaults: &Self) {
         for name in self.given.keys() {
             let source = if self.is_inherited(name) { &*self } else { defaults };
@@ -200,7 +205,7 @@ impl TopicConfigs {
         *self = wanted;
     }
 
-    /// Checks the settings against each other. Values that the topic had `before` stay allowed.
+    /// Checks the configs for consistency. A combination that the topic had `before` stays allowed.
     pub(crate) fn check_together(&self, before: &Self) -> Result<(), Refusal> {
         let lags = |configs: &Self| {
             ["min.compaction.lag.ms", "max.compaction.lag.ms"].map(|name| configs.limit(name))
@@ -214,7 +219,7 @@ impl TopicConfigs {
         Ok(())
     }
 
-    /// Leaves out, or refuses, what needs feature level 10.
+    /// Adapts the configs to a cluster below feature level 10, and rejects those that need that level.
     pub(super) fn fit_level_9(&mut self) -> Result<(), Refusal> {
         self.has_old_defaults = true;
         let what = if self.get("cleanup.policy").is_empty() {
@@ -227,7 +232,7 @@ impl TopicConfigs {
         Err(Refusal::new(ErrorCode::InvalidConfig, format!("{what} needs feature level 10")))
     }
 
-    /// Refuses what needs feature level 9.
+    /// Rejects configs that need feature level 9.
     pub(super) fn check_older_nodes(&self) -> Result<(), Refusal> {
         let message = if self.was_compacted || self.compacted_late {
             "cleanup.policy: adding or removing `compact` needs feature level 9"
@@ -243,17 +248,17 @@ impl TopicConfigs {
         self.compacted_late
     }
 
-    /// Whether the end of a partition also waits for transactions that have sent no offsets.
+    /// Whether a partition's end offset also waits for staged transactions that have sent no offsets.
     pub(crate) fn awaits_open_transactions(&self) -> bool {
         self.get("phalanx.await.transactions").eq_ignore_ascii_case("true")
     }
 
-    /// Whether the partitions are compacted topics, which they then stay.
+    /// Whether the partitions are compacted topics. Once they are, they remain so.
     pub(super) fn has_compacted_logs(&self) -> bool {
         self.is_compacted() || self.was_compacted
     }
 
-    /// The times that a producer may give its records, counted from now. `None`: any.
+    /// The allowed range of record timestamps, relative to now. `None` if there is no limit.
     pub(crate) fn allowed_skew_ms(&self) -> Option<RangeInclusive<i64>> {
         let read =
             |name| i64::try_from(self.limit_in_force(name)).ok().filter(|time_ms| *time_ms != i64::MAX);
@@ -275,12 +280,12 @@ impl TopicConfigs {
         self.limit("max.message.bytes").min(BATCH_BYTES_MAX as u64) as usize
     }
 
-    /// The largest record of a compressed batch, once it is decompressed.
+    /// The maximum size of one record of a compressed batch after decompression.
     pub(crate) fn opened_record_bytes_max(&self) -> usize {
         self.limit(OPENED_MAX) as usize
     }
 
-    /// Whether consumers from before Kafka 0.11 are served.
+    /// Whether records are down-converted for consumers older than Kafka 0.11.
     pub(crate) fn converts_down(&self) -> bool {
         self.get("message.downconversion.enable").eq_ignore_ascii_case("true")
     }
@@ -289,12 +294,12 @@ impl TopicConfigs {
         self.get("phalanx.messages").eq_ignore_ascii_case("true")
     }
 
-    /// Whether records go for their age or size.
+    /// Whether records are deleted by age or size.
     pub(crate) fn deletes(&self) -> bool {
         self.get("cleanup.policy").contains("delete")
     }
 
-    /// A negative one means no limit.
+    /// The value of a numeric limit. A negative value means no limit, and is returned as `u64::MAX`.
     pub(super) fn limit(&self, name: &str) -> u64 {
         self.get(name).parse().unwrap_or(u64::MAX)
     }

@@ -1,4 +1,4 @@
-//! The keys of `[gateway.kafka]` that are defaults for topics, other than those for retention and size.
+//! The keys of `[gateway.kafka]` that are defaults for topic configs, except those for retention and size.
 
 use phalanx_gateway::config::{ConfigError, require};
 use serde::{Deserialize, Serialize};
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::configs::TopicConfigs;
 use super::known::FOREVER;
 
-/// In a key whose name has `max`.
+/// Means "no limit" in a key whose name contains `max`.
 const NO_LIMIT: i64 = -1;
 
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -58,7 +58,7 @@ impl TopicDefaults {
         Ok(())
     }
 
-    /// Each key, the setting of a topic that it is the default for, and its value.
+    /// Each key, the topic config that it is the default for, and its value.
     fn values(&self) -> [(&'static str, &'static str, String); 9] {
         let limit = |value: i64| if value == NO_LIMIT { FOREVER.to_owned() } else { value.to_string() };
         [

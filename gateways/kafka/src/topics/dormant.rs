@@ -1,5 +1,5 @@
-//! Limits that a topic only stored below feature level 9. They would delete or refuse records, so they stay
-//! without effect until they are set again (ADR 0087).
+//! Dormant configs: limits that a topic stored but did not enforce below feature level 9. Enforcing them
+//! would delete or reject records, so they have no effect until they are set again (ADR 0087).
 
 use phalanx_client::{Client, Error, Record};
 use phalanx_gateway::upgrade::{DORMANT_SETTINGS_LEVEL, LevelStep, UpgradeNote};
@@ -9,9 +9,10 @@ use super::{KIND, TopicRow, Topics, decode_row};
 use crate::feature_level::KEY_RETENTION_LEVEL;
 
 const POLICY: &str = "cleanup.policy";
-/// With `compact,delete`, they delete the newest record of a key.
+/// The limits that can delete the latest record of a key under `compact,delete`.
 const KEY_LIMITS: [&str; 2] = ["retention.bytes", "retention.ms"];
-/// They can remove a replaced record before `delete.retention.ms`, for which it used to stay.
+/// The limits that can remove a replaced record before `delete.retention.ms`. Below level 9, the record stays
+/// that long.
 const COMPACTION_LIMITS: [&str; 2] = ["max.compaction.lag.ms", "segment.ms"];
 const TIMESTAMP_LIMITS: [&str; 3] = [
     "message.timestamp.after.max.ms",
@@ -30,15 +31,15 @@ impl Topics {
 }
 
 impl TopicRow {
-    /// Whether it has limits of timestamps that f1fe735b enforces at level 9 without rewriting the row.
+    /// Whether the row has timestamp limits that version 0.2.0 enforces at level 9 without rewriting the row.
     fn has_unmarked_limits(&self) -> bool {
         self.level == 0
             && !self.configs.changes_logs_at_level_9()
             && TIMESTAMP_LIMITS.iter().any(|name| self.configs.limit(name) < i64::MAX.unsigned_abs())
     }
 
-    /// Only a cluster that has run f1fe735b is at level 9. When it leaves that level, the catalog stores what
-    /// is assumed here.
+    /// Marks the row's dormant limits. Only a cluster that has run version 0.2.0 is at level 9. When it
+    /// leaves that level, the catalog stores what is assumed here.
     fn with_dormant(mut self, is_at_level_9: bool) -> Self {
         if is_at_level_9 && self.has_unmarked_limits() {
             self.level = KEY_RETENTION_LEVEL;
@@ -50,12 +51,12 @@ impl TopicRow {
 }
 
 impl TopicConfigs {
-    /// Whether the partitions get other settings at that level.
+    /// Whether the partitions get different settings at feature level 9.
     pub(super) fn changes_logs_at_level_9(&self) -> bool {
         self.is_compacted() || self.given("retention.bytes").is_some()
     }
 
-    /// For a row that was written below level 9.
+    /// Marks the dormant limits of a row that was written below level 9.
     fn mark_dormant(&mut self) {
         let mut names = TIMESTAMP_LIMITS.to_vec();
         if self.is_compacted() {
@@ -67,17 +68,17 @@ impl TopicConfigs {
         self.dormant = names.into_iter().map(str::to_owned).collect();
     }
 
-    /// Such as `retention.ms=5000`.
+    /// The dormant configs with their values, such as `retention.ms=5000`.
     pub(crate) fn dormant_settings(&self) -> Vec<String> {
         self.dormant.iter().map(|name| format!("{name}={}", self.get(name))).collect()
     }
 
-    /// As [`Self::limit`], but a dormant one is none.
+    /// Like [`Self::limit`], but a dormant config means no limit.
     pub(super) fn limit_in_force(&self, name: &str) -> u64 {
         if self.dormant.contains(name) { u64::MAX } else { self.limit(name) }
     }
 
-    /// Call it when a client sets `name`.
+    /// Activates a dormant config. Call it when a client sets `name`.
     pub(super) fn activate(&mut self, name: &str) {
         self.dormant.remove(name);
         if name == POLICY {
@@ -85,8 +86,8 @@ impl TopicConfigs {
         }
     }
 
-    /// For settings that replace all of `before`. Their sender must repeat those that it does not mean to
-    /// change, so only another value activates one.
+    /// Carries the dormant marks over to configs that replace all of `before`. Their sender must resend the
+    /// values that it does not mean to change, so only a different value activates a config.
     pub(crate) fn keep_dormant(&mut self, before: &Self) {
         self.dormant.clone_from(&before.dormant);
         for (name, value) in self.all_given().clone() {
@@ -96,7 +97,8 @@ impl TopicConfigs {
         }
     }
 
-    /// An `AlterConfigs` that changes nothing can only be meant to set its values again.
+    /// Activates all given configs if an `AlterConfigs` changes nothing, since such a request can only be
+    /// meant to set its values again.
     pub(crate) fn activated_if_repeated(mut self, before: &Self) -> Self {
         let given = self.all_given().clone();
         if given.iter().all(|(name, value)| before.get(name) == value.as_str())

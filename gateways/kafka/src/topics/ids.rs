@@ -1,7 +1,7 @@
-//! The ids by which clients name topics (KIP-516).
+//! Topic ids (KIP-516).
 //!
-//! An id is a hash of the name, followed by what tells a topic from earlier ones of that name. So nothing
-//! more is stored, and the name that was once found for an id stays right.
+//! An id is a hash of the name, followed by a number that distinguishes the topic from earlier ones of that
+//! name. So nothing extra is stored, and the name found for an id never becomes stale.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -16,19 +16,20 @@ use crate::codec::{ErrorCode, Uuid};
 use crate::coordinator::stage::hash;
 use crate::error::Refusal;
 
-/// Longest wait for the list of topics. The other topics of a request must not be held up for long.
+/// Timeout for listing the topics. The other topics of a request must not be delayed for long.
 const LIST_WAIT_MAX: Duration = Duration::from_secs(3);
 
-/// Learns from the changes of records. Only the topics of other programs have to be listed.
+/// The names of topics by their hash. It is filled from changes of catalog records, so only native topics
+/// have to be found by listing.
 #[derive(Default)]
 pub(super) struct TopicNames {
     by_hash: RwLock<HashMap<u64, String>>,
-    /// Held while topics are listed, so that all consumers of a new topic share one list.
+    /// Held while topics are listed, so that all consumers of a new topic share one listing.
     listing: Mutex<()>,
 }
 
 pub(crate) fn uuid_of(name: &str, id: u64) -> Uuid {
-    // Without its first bit, its Base64 does not begin with a dash, which tools take for an option.
+    // The top bit is 0, so the id's Base64 never begins with a dash, which tools would parse as an option.
     Uuid::from(hash(name) >> 1) << 64 | Uuid::from(id)
 }
 
@@ -50,7 +51,7 @@ impl TopicNames {
 }
 
 impl Topics {
-    /// Kafka refuses `a_b` beside `a.b`, since their metrics would have the same name.
+    /// Rejects a name such as `a_b` if `a.b` exists, as Kafka does because their metrics would collide.
     pub(crate) async fn check_collision(&self, name: &str) -> Result<(), Refusal> {
         if !name.contains(['.', '_']) {
             return Ok(());
@@ -62,7 +63,7 @@ impl Topics {
         let similar: Vec<String> =
             self.cache.names.by_hash.read().values().filter(collides).cloned().collect();
         for other in similar {
-            // The names of deleted topics are still known.
+            // The cache still has the names of deleted topics.
             if self.read_row(&other).await?.is_some_and(|(row, _)| !row.deleting) {
                 let message = format!("Topic '{name}' collides with existing topic: {other}");
                 return Err(Refusal::new(ErrorCode::InvalidTopic, message));
@@ -71,7 +72,7 @@ impl Topics {
         Ok(())
     }
 
-    /// For each id, the only name under which its topic can be. It lists the topics at most once.
+    /// For each id, the only name that its topic can have. Lists the topics at most once.
     pub(crate) async fn names_of(&self, ids: &[Uuid]) -> Vec<Result<String, ErrorCode>> {
         let is_known = |id: &Uuid| *id == 0 || self.cache.names.by_hash.read().contains_key(&name_hash(*id));
         let learn = async {

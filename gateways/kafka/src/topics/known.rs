@@ -1,28 +1,28 @@
-//! Each setting of a topic, with what it does here. The guide's table is made from this one.
+//! Every topic config, with its effect in Phalanx. The table in the manual is generated from this one.
 
 use ValueType::{Boolean, GzipLevel, Int, List, Long, OneOf, Ratio, Replicas};
 use phalanx_gateway::SettingEffect::{self, AsInOriginal, Different, Irrelevant, Own};
 use phalanx_gateway::config::split_list;
 
-/// Longest value of a setting, bytes.
+/// Maximum bytes of a config value.
 const VALUE_BYTES_MAX: usize = 1024;
-/// Longest list of replicas, bytes. Two of them must fit into the record of a topic.
+/// Maximum bytes of a list of replicas. Two such lists must fit into the record of a topic.
 const REPLICAS_BYTES_MAX: usize = 24 * 1024;
 pub(super) const FOREVER: &str = "9223372036854775807";
 
 #[derive(Clone, Copy)]
 pub(crate) enum ValueType {
     Boolean,
-    /// With its lowest and its highest value.
+    /// An integer, with its minimum and maximum.
     Int(i32, i32),
     GzipLevel,
     /// `*`, or a list of `PARTITION:BROKER`.
     Replicas,
-    /// With its lowest value.
+    /// A long, with its minimum.
     Long(i64),
     Ratio,
     OneOf(&'static [&'static str]),
-    /// Of these words; of any if there are none.
+    /// A list of these words, or of any words if none are given.
     List(&'static [&'static str]),
 }
 
@@ -46,10 +46,11 @@ const NO_MOVES: SettingEffect = Irrelevant("the cluster moves replicas itself");
 const NO_TIERS: SettingEffect = Irrelevant("it needs tiered storage");
 const SYNCED: SettingEffect = Irrelevant("each record is synced before it is acknowledged");
 
-/// Name, default, type and effect.
+/// A config's name, default, type and effect.
 pub(crate) type Known = (&'static str, &'static str, ValueType, SettingEffect);
 
-/// Those of Kafka 4.4 and those that 4.0 has removed, by name. Each takes what Kafka 3.9 or 4.4 takes.
+/// The topic configs of Kafka 4.4 and those that 4.0 removed, sorted by name. Each accepts the values that
+/// Kafka 3.9 or 4.4 accepts.
 pub(crate) const KNOWN: &[Known] = &[
     ("cleanup.policy", "delete", List(&["delete", "compact"]), POLICY),
     ("compression.gzip.level", "-1", GzipLevel, CODECS),
@@ -105,7 +106,7 @@ pub(crate) fn find(name: &str) -> Option<&'static Known> {
     KNOWN.iter().find(|known| known.0 == name)
 }
 
-/// The setting of a broker that is the default for this one of a topic.
+/// The name of the broker config that supplies the default for this topic config.
 pub(crate) fn broker_name(name: &str) -> Option<String> {
     let renamed = match name {
         "delete.retention.ms" | "max.compaction.lag.ms" | "min.compaction.lag.ms" => {

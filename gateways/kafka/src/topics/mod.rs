@@ -1,7 +1,8 @@
-//! Which topics exist.
+//! Topic metadata: which topics exist, with their partitions and configs.
 //!
-//! A topic of Kafka is a record in the catalog, and a topic `NAME~P` of Phalanx for each partition. A topic
-//! of Phalanx whose name Kafka allows is a topic with one partition.
+//! A Kafka topic is a record in the catalog, plus a Phalanx topic `NAME~P` for each partition `P`. A *native*
+//! topic, one that was created through Phalanx's own API, is a Kafka topic with one partition if Kafka allows
+//! its name.
 
 mod cache;
 mod changes;
@@ -32,27 +33,27 @@ pub(crate) use self::ids::uuid_of;
 use crate::codec::{ErrorCode, Uuid};
 use crate::error::Refusal;
 
-/// The kind of the records. Their keys are the names of the topics.
+/// The kind of the catalog records. Their keys are the topic names.
 const KIND: &str = "~gateway.kafka.topic";
-/// With `~` and a partition it still is a name in Phalanx.
+/// Maximum bytes of a topic name. With `~` and a partition number appended, it is still a valid Phalanx name.
 const NAME_BYTES_MAX: usize = 249;
 
-/// The value of a topic's record, as JSON. A stored format: fields are only added.
+/// The value of a topic's catalog record, as JSON. This is a stored format: fields may only be added.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 struct TopicRow {
-    /// Random. A later topic of the same name has another one.
+    /// A random id. A later topic of the same name has a different one.
     id: u64,
-    /// Partitions that the topic is to have.
+    /// The desired number of partitions.
     partitions: i32,
-    /// Partitions that exist.
+    /// The number of partitions that exist.
     ready: i32,
     #[serde(flatten)]
     configs: TopicConfigs,
-    /// The partitions may not be as this row says yet. Whoever sees that finishes the change.
+    /// Whether the partitions may not match this row yet. Any gateway that sees this finishes the change.
     changing: bool,
     deleting: bool,
-    /// The feature level for which the partitions have their settings; 0: below 9.
+    /// The feature level that the partitions' settings were computed for, or 0 below level 9.
     #[serde(skip_serializing_if = "is_zero")]
     level: u32,
 }
@@ -61,22 +62,23 @@ struct TopicRow {
 pub(crate) struct KafkaTopic {
     pub(crate) name: String,
     pub(crate) id: u64,
-    /// The id that clients know.
+    /// The topic id that clients see.
     pub(crate) uuid: Uuid,
     pub(crate) partitions: i32,
     pub(crate) configs: TopicConfigs,
-    /// Its partitions are compacted topics, whatever its policy is by now.
+    /// Whether the partitions are compacted topics, regardless of the current cleanup policy.
     pub(crate) is_compacted: bool,
-    /// Another program has created it as a topic of Phalanx.
+    /// Whether the topic was created as a Phalanx topic, not through Kafka.
     pub(crate) is_native: bool,
     is_changing: bool,
     /// See [`TopicRow::level`].
     level: u32,
-    /// Partitions that have refused whole batches. They are tried again when the topic is read again.
+    /// The partitions that have rejected whole batches because they have subscriptions. Whole batches are
+    /// tried again when the topic is reloaded.
     subscribed: Mutex<HashSet<i32>>,
     /// When each partition was last seen to have room for a transaction.
     pub(crate) had_room_at: Mutex<HashMap<i32, Instant>>,
-    /// How many subscriptions and bindings each partition had, and when.
+    /// The cached number of subscriptions and bindings of each partition, and when it was read.
     pub(crate) fan_outs: Mutex<HashMap<i32, (usize, Instant)>>,
 }
 
@@ -87,12 +89,12 @@ pub(crate) struct Topics {
     cache: TopicCache,
     /// Drops topics from the cache when their records change.
     mirror: RecordMirror<TopicCache>,
-    /// Held while a change that another call has begun is finished.
+    /// Held while finishing a change that another request has started.
     settling: tokio::sync::Mutex<()>,
 }
 
 impl KafkaTopic {
-    /// The topic of Phalanx that is this partition.
+    /// The name of the Phalanx topic that stores this partition.
     pub(crate) fn log_name(&self, partition: i32) -> String {
         if self.is_native { self.name.clone() } else { partition_name(&self.name, partition) }
     }
@@ -101,12 +103,12 @@ impl KafkaTopic {
         (0..self.partitions).map(|partition| self.log_name(partition))
     }
 
-    /// What the gateway has given each partition.
+    /// The Phalanx settings that the configs imply for each partition.
     pub(crate) fn log_settings(&self) -> Extended<TopicSettings> {
         self.configs.settings(self.level)
     }
 
-    /// Whether records go only when a newer one has their key.
+    /// Whether records are removed only when a newer record has the same key.
     pub(crate) fn is_only_compacted(&self) -> bool {
         self.configs.is_compacted() && !self.configs.deletes()
     }
@@ -120,7 +122,7 @@ impl KafkaTopic {
         self.always_stores_messages() || self.subscribed.lock().contains(&partition)
     }
 
-    /// Whether that is so with and without subscriptions.
+    /// Whether each record is stored as a message even if the partition has no subscriptions.
     pub(crate) fn always_stores_messages(&self) -> bool {
         self.is_native || self.is_compacted || self.configs.wants_messages()
     }
@@ -161,18 +163,18 @@ impl Topics {
         Self { own, level, retention_check_ms, cache, mirror, settling: tokio::sync::Mutex::default() }
     }
 
-    /// A topic as it was a moment ago. That it does not exist is never taken from the cache.
+    /// Looks up a topic in the cache, which may be slightly stale. A missing topic is never cached.
     pub(crate) async fn get(&self, name: &str) -> Result<Arc<KafkaTopic>, Refusal> {
         self.cache.topic(name, || self.read_uncached(name)).await
     }
 
-    /// A topic that has this partition.
+    /// Like [`Self::get`], but fails unless the topic has this partition.
     pub(crate) async fn get_with(&self, name: &str, partition: i32) -> Result<Arc<KafkaTopic>, Refusal> {
         let topic = self.get(name).await?;
         if topic.has(partition) { Ok(topic) } else { Err(ErrorCode::UnknownTopicOrPartition.into()) }
     }
 
-    /// A topic as it is now.
+    /// Reads a topic from the catalog, bypassing the cache.
     pub(crate) async fn read(&self, name: &str) -> Result<Arc<KafkaTopic>, Refusal> {
         self.cache.current_topic(name, || self.read_uncached(name)).await
     }
@@ -193,7 +195,7 @@ impl Topics {
         topic.inspect(|_| self.cache.names.note(name)).map(Arc::new).ok_or_else(unknown)
     }
 
-    /// All topics, by name.
+    /// Reads all topics from the catalog, sorted by name.
     pub(crate) async fn list(&self) -> Result<Vec<Arc<KafkaTopic>>, Error> {
         let mut topics = BTreeMap::new();
         for topic in self.own.admin().extended().list_topics().await? {
@@ -210,12 +212,12 @@ impl Topics {
         Ok(topics.into_values().map(Arc::new).collect())
     }
 
-    /// All topics as they were a moment ago. `None`: they cannot be listed.
+    /// The cached list of all topics. `None` if they cannot be listed.
     pub(crate) async fn recent(&self) -> Option<Arc<[Arc<KafkaTopic>]>> {
         self.cache.all(|| async { Some(self.list().await.ok()?.into()) }).await
     }
 
-    /// The shard of each log, as far as it is known. Only a hint depends on it.
+    /// The shard of each log, as far as it is known. It is used only as a hint.
     pub(crate) async fn shards(&self) -> Arc<HashMap<String, u64>> {
         let read = || async {
             let topics = self.own.admin().list_topics().await.ok()?;
@@ -229,7 +231,7 @@ impl Topics {
         self.mirror.follow().await;
     }
 
-    /// The row and its version.
+    /// Reads a topic's row and its version.
     async fn read_row(&self, name: &str) -> Result<Option<(TopicRow, u64)>, Error> {
         let Some(record) = self.own.records().get(KIND, name).await? else { return Ok(None) };
         Ok(Some((self.decode(&record).await?, record.version)))
@@ -258,7 +260,8 @@ pub(crate) fn check_name(name: &str) -> Result<(), Refusal> {
     Err(Refusal::new(ErrorCode::InvalidTopic, rule))
 }
 
-/// Whether Kafka keeps this name for a topic of its own. Tools would take an empty one for the truth.
+/// Whether Kafka reserves this name for an internal topic. Tools would be misled by an empty topic of that
+/// name.
 pub(crate) fn is_reserved(name: &str) -> bool {
     ["__consumer_offsets", "__transaction_state", "__share_group_state", "__cluster_metadata"].contains(&name)
 }

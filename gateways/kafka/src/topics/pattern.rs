@@ -1,7 +1,7 @@
-//! Patterns for the names of topics, in the syntax of RE2, which Kafka uses. Pure.
+//! Regular expressions for topic names in the syntax of RE2, which Kafka uses.
 //!
-//! The crate `regex` lacks some of that syntax, such as `\Q..\E`, and gives another meaning to some, such as
-//! `[a&&b]`. So a pattern is rewritten, with each literal as an escaped byte. Names are ASCII, so the
+//! The crate `regex` lacks some of that syntax, such as `\Q..\E`, and interprets some differently, such as
+//! `[a&&b]`. So a pattern is rewritten, with each literal as an escaped byte. Topic names are ASCII, so the
 //! byte 255 stands for all other characters.
 
 use regex::bytes::{Regex, RegexBuilder};
@@ -10,13 +10,13 @@ use crate::codec::ErrorCode;
 use crate::error::Refusal;
 use crate::limits::MIB;
 
-/// Largest compiled pattern, bytes.
+/// Maximum size of a compiled pattern.
 const PATTERN_BYTES_MAX: usize = MIB;
 /// Highest count of a repetition in RE2.
 const REPEAT_MAX: u32 = 1000;
 const POSIX_CLASSES: &str =
     "alnum alpha ascii blank cntrl digit graph lower print punct space upper word xdigit";
-/// Unicode's categories and scripts that have no character of a topic's name.
+/// The Unicode categories and scripts that contain no character allowed in a topic name.
 const FOREIGN_CLASSES: &str = "\
     Arabic Armenian Avestan Balinese Bamum Batak Bengali Bopomofo Brahmi Braille Buginese Buhid C \
     Canadian_Aboriginal Carian Cc Cf Cham Cherokee Co Coptic Cs Cuneiform Cypriot Cyrillic Deseret \
@@ -34,11 +34,11 @@ type Parsed<T> = Result<T, &'static str>;
 
 struct Parser<'a> {
     rest: &'a str,
-    /// Groups that are open.
+    /// The number of open groups.
     depth: usize,
 }
 
-/// The result matches only whole names.
+/// Compiles an RE2 pattern into a regular expression that matches only whole names.
 pub(crate) fn compile(pattern: &str) -> Result<Regex, Refusal> {
     let invalid = |why: &str| {
         Refusal::new(
@@ -71,7 +71,7 @@ impl<'a> Parser<'a> {
         Ok(output)
     }
 
-    /// Takes `*`, `+`, `?` or counts in braces. Other braces are literals.
+    /// Consumes `*`, `+`, `?` or counts in braces. Other braces are literals.
     fn repetition(&mut self) -> Parsed<Option<&'a str>> {
         if self.rest.starts_with(['*', '+', '?']) {
             return Ok(Some(self.take(1)));
@@ -120,7 +120,7 @@ impl<'a> Parser<'a> {
             let name = self.until(">")?;
             let is_word =
                 !name.is_empty() && name.bytes().all(|one| one.is_ascii_alphanumeric() || one == b'_');
-            // The crate takes no name that begins with a digit.
+            // The crate `regex` rejects a name that begins with a digit.
             return if is_word { Ok(format!("(?P<_{name}>")) } else { Err("a group has an invalid name") };
         }
         if !self.skip("?") {
@@ -169,7 +169,7 @@ impl<'a> Parser<'a> {
         Ok(format!("[{negation}{items}]"))
     }
 
-    /// Takes a class such as `\d` or `\p{Lu}`.
+    /// Consumes a class such as `\d` or `\p{Lu}`.
     fn named_class(&mut self) -> Parsed<Option<String>> {
         if let Some(same) = [r"\d", r"\D", r"\s", r"\S", r"\w", r"\W"].into_iter().find(|one| self.skip(one))
         {
@@ -202,7 +202,7 @@ impl<'a> Parser<'a> {
         Ok(Some(format!("[{}{items}]", if is_negated { "^" } else { "" })))
     }
 
-    /// Takes a character or its escape, and returns its code point.
+    /// Consumes a character or its escape, and returns its code point.
     fn literal(&mut self) -> Parsed<u32> {
         const INVALID: &str = "an escape is invalid";
         if !self.skip("\\") {
@@ -238,14 +238,14 @@ impl<'a> Parser<'a> {
         self.take(1).chars().next().ok_or("it ends too early")
     }
 
-    /// Takes all before `end`, and skips that.
+    /// Consumes the input up to and including `end`, and returns what precedes `end`.
     fn until(&mut self, end: &str) -> Parsed<&'a str> {
         let (before, after) = self.rest.split_once(end).ok_or("it ends too early")?;
         self.rest = after;
         Ok(before)
     }
 
-    /// Takes whole characters, and less at the end.
+    /// Consumes `bytes`, rounded up to a character boundary, or fewer at the end of the input.
     fn take(&mut self, bytes: usize) -> &'a str {
         let (taken, after) = self.rest.split_at(self.rest.ceil_char_boundary(bytes));
         self.rest = after;

@@ -1,7 +1,7 @@
-//! What the settings of a topic mean for its partitions.
+//! Translates the retention and compaction configs of a topic into the settings of its partitions.
 //!
-//! Kafka neither deletes by size nor compacts within its newest segment, and programs rely on that. There are
-//! no segments here, so a partition keeps that much more.
+//! Kafka neither deletes by size nor compacts within its active segment, and applications rely on that. There
+//! are no segments here, so a partition keeps a segment's worth more.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::configs::TopicConfigs;
 use crate::feature_level::KEY_RETENTION_LEVEL;
 use crate::limits::{BATCH_BYTES_MAX, MIB};
 
-// The most that a topic of Phalanx allows.
+// The maximum values that a Phalanx topic allows.
 const RETAIN_MS_MAX: u64 = 3_653 * DAY_MS;
 const RETAIN_BYTES_MAX: u64 = 64 << 40;
 const LENGTH_MAX: u64 = 1_000_000_000;
@@ -19,7 +19,8 @@ const LENGTH_MAX: u64 = 1_000_000_000;
 const DAY_MS: u64 = 24 * 3_600_000;
 /// Room for the largest message, so that dropping one never leaves less than `retention.bytes`.
 const SEGMENT_BYTES_MIN: u64 = (BATCH_BYTES_MAX + MIB) as u64;
-/// A consumer that keeps up must see each record. In Kafka, the pauses of the cleaner give it that time.
+/// The minimum time before compaction. A consumer that keeps up must see every record, and in Kafka the log
+/// cleaner's back-off gives it that time.
 const UNCOMPACTED_MS_MIN: u64 = 10_000;
 
 impl TopicConfigs {
@@ -33,11 +34,11 @@ impl TopicConfigs {
             ..TopicSettings::default()
         });
         let limit = |name| if self.deletes() { self.limit_in_force(name) } else { u64::MAX };
-        // Kafka deletes at its next check, so consumers are used to records that stay up to that much longer.
+        // Kafka deletes at its next check, so consumers expect records to stay up to that much longer.
         let retention = span(limit("retention.ms").saturating_add(self.retention_check_ms.unwrap_or(0)));
         let segment_bytes = self.limit("segment.bytes").max(SEGMENT_BYTES_MIN);
         let bytes = limit("retention.bytes").saturating_add(segment_bytes).min(RETAIN_BYTES_MAX);
-        // Kafka counts the time of a tombstone from its first compaction on.
+        // Kafka counts a tombstone's retention from its first compaction.
         let tombstone_ms = |lag_ms: u64| lag_ms.saturating_add(self.limit("delete.retention.ms"));
         if !self.is_compacted() {
             settings.retain = retention;
@@ -60,7 +61,7 @@ impl TopicConfigs {
         settings
     }
 
-    /// How long a record stays although a later one has its key.
+    /// How long a record is kept although a later record has the same key.
     fn uncompacted_ms(&self) -> u64 {
         let usual_ms = self.limit("delete.retention.ms").max(DAY_MS);
         let longest_ms = self.limit_in_force("segment.ms").min(self.limit_in_force("max.compaction.lag.ms"));
@@ -68,7 +69,8 @@ impl TopicConfigs {
     }
 }
 
-/// `None`: no limit. For Phalanx, 0 would mean that, too.
+/// Converts a retention to a duration, or to `None` for no limit. It is at least 1 ms, because Phalanx treats
+/// 0 as no limit.
 fn span(time_ms: u64) -> Option<Duration> {
     (time_ms <= RETAIN_MS_MAX).then(|| Duration::from_millis(time_ms.max(1)))
 }

@@ -13,11 +13,11 @@ use crate::config::Settings;
 use crate::error::Refusal;
 use crate::feature_level::{KAFKA_4_TOPICS_LEVEL, KEY_RETENTION_LEVEL};
 
-/// A restore can bring older topics at any time.
+/// How often all topics are checked. A restore can bring back older topics at any time.
 const INTERVAL: Duration = Duration::from_secs(30);
 
 impl Topics {
-    /// Never returns.
+    /// Upgrades topics periodically while this gateway is the coordinator. Never returns.
     pub(crate) async fn keep_upgraded(&self, brokers: &Brokers, settings: &Settings) {
         static LOG_LIMIT: LogLimit = LogLimit::new();
         let defaults = settings.with_defaults(TopicConfigs::default());
@@ -33,7 +33,7 @@ impl Topics {
                     continue;
                 };
                 let is_affected = row.configs.changes_logs_at_level_9();
-                // A release raises a row to level 9 without the names of the defaults that it has lost.
+                // An earlier release may have raised the row to level 9 without its `inherited` names.
                 let may_lack_names =
                     row.level == 0 || follows_defaults && row.configs.retention_check_ms.is_none();
                 let outcome = if may_lack_names && row.configs.recognise_defaults(&defaults) {
@@ -54,7 +54,8 @@ impl Topics {
         }
     }
 
-    /// An operator who raises the default retention to save a lagging group expects it to hold everywhere.
+    /// Applies longer default retentions to an existing topic. An operator who raises the default to save a
+    /// lagging group expects it to apply everywhere.
     async fn follow_defaults(
         &self,
         name: &str,
@@ -72,8 +73,8 @@ impl Topics {
         let before = row.configs.settings(row.level);
         let row = TopicRow { configs, level: row.level.max(KEY_RETENTION_LEVEL), ..row };
         let after = row.configs.settings(row.level);
-        // An ordinary change would replace what an operator has set on a partition. The row comes last here,
-        // because only the former one shows which settings those are.
+        // An ordinary change would overwrite native settings on a partition. The row is written last here,
+        // because only the old row shows which settings are native.
         let admin = self.own.admin();
         for partition in 0..row.partitions {
             let log = admin.extended().topic_info(&partition_name(name, partition)).await?.topic();
@@ -94,8 +95,9 @@ impl Topics {
     }
 }
 
-/// A round that was interrupted leaves limits between the row's and today's default. Taken for an operator's,
-/// they would delete records earlier than the topic says.
+/// Finishes raising the limits of a partition. An interrupted round leaves limits between the row's and the
+/// current default. If they were mistaken for native settings, they would delete records earlier than the
+/// topic's configs say.
 fn finish_raising(
     mut actual: Extended<TopicSettings>,
     before: &Extended<TopicSettings>,
@@ -109,7 +111,7 @@ fn finish_raising(
     actual
 }
 
-/// `None`: no limit.
+/// Sets `actual` to `after` if it lies between `before` and `after`. `None` means no limit.
 fn raise<T: Copy + Ord>(actual: &mut Option<T>, before: Option<T>, after: Option<T>) {
     if before.is_some() && *actual > before && (after.is_none() || *actual < after) {
         *actual = after;

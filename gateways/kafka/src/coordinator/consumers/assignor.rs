@@ -1,19 +1,19 @@
-//! Divides partitions among the members that subscribe to them. Pure.
+//! The server-side assignors of the consumer protocol. They do no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Partitions, SubscribedTopics};
 use crate::codec::Uuid;
 
-/// Most further passes over all partitions, which only members with different subscriptions need.
+/// Maximum extra balancing passes over all partitions. Only members with different subscriptions need them.
 const PASSES_MAX: usize = 16;
 
 #[derive(Clone, Copy, Default)]
 pub(crate) enum Assignor {
-    /// Evenly, with few moves.
+    /// Balances the partitions evenly, and moves as few as possible.
     #[default]
     Uniform,
-    /// Topics with the same subscribers and as many partitions are divided alike, as joins need it.
+    /// Assigns topics with the same subscribers and partition count identically, as joins require.
     Range,
 }
 
@@ -22,11 +22,11 @@ pub(super) struct Subscriber<'a> {
     pub(super) earlier: &'a Partitions,
 }
 
-/// Members are known by their positions.
+/// The assignment of one topic. Members are identified by their index in the list of members.
 #[derive(Default)]
 struct Topic {
     subscribers: Vec<usize>,
-    /// By partition.
+    /// The owner of each partition.
     owners: Vec<Option<usize>>,
 }
 
@@ -42,14 +42,14 @@ impl Assignor {
         }
     }
 
-    /// The target of each member.
+    /// Computes the target assignment of each member.
     pub(super) fn assign(self, members: &[Subscriber<'_>]) -> Vec<Partitions> {
         let mut topics: BTreeMap<Uuid, Topic> = BTreeMap::new();
         for (position, member) in members.iter().enumerate() {
             for (id, (_, count)) in member.topics {
                 let topic = topics.entry(*id).or_default();
                 topic.subscribers.push(position);
-                // Members hear of new partitions one after another.
+                // Members learn of new partitions at different times, so take the highest count.
                 topic.owners.resize(topic.owners.len().max(*count as usize), None);
             }
         }
@@ -81,7 +81,8 @@ fn assign_uniformly(topics: &mut BTreeMap<Uuid, Topic>, members: &[Subscriber<'_
     }
     let total: usize = topics.values().map(|topic| topic.owners.len()).sum();
     let mut pass = |kept| topics.values_mut().map(|topic| topic.level(&mut loads, kept)).sum::<usize>();
-    // First what nobody has, then what is above the average: otherwise some would give, and get others back.
+    // Assign unowned partitions first, then those above the average load. Otherwise some members would give
+    // up partitions and get others back.
     for kept in [usize::MAX, total.div_ceil(members.len().max(1)), total / members.len().max(1)] {
         pass(kept);
     }
@@ -103,8 +104,8 @@ impl Topic {
         self.owners = ranges.collect();
     }
 
-    /// Gives partitions to the subscriber with the fewest, where that evens the loads out. Each owner keeps
-    /// at least `kept`. Returns how many were given.
+    /// Moves partitions to the least loaded subscriber where that evens out the loads. Each owner keeps at
+    /// least `kept`. Returns the number of partitions assigned.
     fn level(&mut self, loads: &mut [usize], kept: usize) -> usize {
         let mut by_load: BTreeSet<(usize, usize)> =
             self.subscribers.iter().map(|member| (loads[*member], *member)).collect();

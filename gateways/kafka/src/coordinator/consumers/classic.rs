@@ -1,8 +1,8 @@
 //! Classic members in a group of the consumer protocol.
 //!
-//! None of them leads, and none waits for the others. `Heartbeat` reports a rebalance when the member can get
-//! nearer to its target. `JoinGroup` tells what it still owns, and takes that step. `SyncGroup` brings its
-//! partitions. Its generation is its own epoch.
+//! No member is the leader, and none waits for the others. `Heartbeat` reports a rebalance when the member
+//! can get closer to its target assignment. With `JoinGroup` the member reports the partitions that it still
+//! owns, and is reconciled one step. `SyncGroup` returns its assignment. Its generation is its member epoch.
 
 use std::collections::BTreeSet;
 
@@ -21,13 +21,14 @@ use crate::coordinator::{Coordinator, Join, MemberClaim};
 use crate::limits::MEMBER_BYTES_MAX;
 
 impl Coordinator {
-    /// The topics that the caller must look up for this join. `None`: the group is a classic one.
+    /// The topics that the caller must look up for this join. `None` if the group is a classic one.
     pub(crate) fn topics_to_join(&self, join: &Join) -> Option<BTreeSet<String>> {
         self.state.lock().groups.get(&join.group).filter(|group| !group.consumers.is_empty())?;
         Some(subscription_of(&join.row).unwrap_or_default().into_names().collect())
     }
 
-    /// The same for a heartbeat. Without a leader, the coordinator must notice new partitions.
+    /// The topics that the caller must look up for a classic member's heartbeat. The group has no leader, so
+    /// the coordinator must notice new partitions. `None` if the member is not in such a group.
     pub(crate) fn topics_to_watch(&self, group: &str, member: &str) -> Option<BTreeSet<String>> {
         Some(
             self.state
@@ -84,7 +85,7 @@ impl Group {
         if self.consumers.renew_targets(settings, now) {
             self.raise_epoch();
         }
-        // An eager member has given everything up before it joined, so it needs no second round.
+        // An eager member revokes everything before it joins, so it needs no second round.
         let owned = with_ids(&subscription.owned, topics);
         let member = self.consumers.find(&id, None)?;
         member.revoking.retain(|one| owned.contains(one));
@@ -112,7 +113,7 @@ impl Group {
         {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
-        // One that must give partitions up keeps its epoch until it has, and learns here which they are.
+        // A member that must revoke partitions keeps its epoch until it has. It learns here which ones.
         if member.row.epoch != self.row.generation && member.revoking.is_empty() {
             return Err(ErrorCode::RebalanceInProgress);
         }
@@ -144,7 +145,7 @@ impl Group {
         }
         let free = self.consumers.free_for(claim.member);
         let member = self.consumers.find(claim.member, None)?;
-        // Each join stops an eager member, so it waits until it can have all that it lacks.
+        // Every rejoin stops an eager member, so wait until all its missing partitions are free.
         let can_complete = !free.is_empty() && member.target.difference(&member.assigned).eq(&free);
         let has_surplus = !member.revoking.is_empty() || !member.assigned.is_subset(&member.target);
         if member.row.epoch == self.row.generation && !can_complete && !has_surplus {
@@ -157,7 +158,7 @@ impl Group {
 }
 
 impl Consumers {
-    /// By how much a join may raise [`Self::bytes`].
+    /// An upper bound on how much a join increases [`Self::bytes`].
     pub(crate) fn classic_growth(&self, join: &Join, topics: Option<&TopicsByName>) -> usize {
         let Some(named) = topics else { return 0 };
         let topics = subscribed(named.keys(), named);
@@ -165,7 +166,7 @@ impl Consumers {
         self.growth_to(&join.row.id, bytes, &topics)
     }
 
-    /// The classic members must be able to form a classic group again.
+    /// Checks that the classic members, with this one added, could still form a classic group.
     fn check_fits(&self, row: &MemberRow, earlier_id: &str) -> Result<(), ErrorCode> {
         let others =
             || self.by_id.values().filter(|one| one.row.classic.is_some() && one.row.id != earlier_id);
@@ -197,7 +198,8 @@ impl Consumers {
     }
 }
 
-/// A consumer sends the same topics and partitions with each of its assignors.
+/// The subscription of a classic member. A consumer sends the same topics and partitions with each of its
+/// assignors, so the first protocol is enough.
 pub(super) fn subscription_of(row: &MemberRow) -> Option<Subscription> {
     Subscription::read(&row.protocols.first()?.metadata)
 }
@@ -223,7 +225,7 @@ pub(super) fn consumer_row(
     }
 }
 
-/// The topics of these names that exist.
+/// The existing topics among `names`.
 pub(super) fn subscribed<'a>(
     names: impl IntoIterator<Item = &'a String>,
     topics: &TopicsByName,
@@ -232,7 +234,7 @@ pub(super) fn subscribed<'a>(
     names.into_iter().filter_map(find).collect()
 }
 
-/// Leaves out the partitions of topics that do not exist.
+/// Converts topic names to topic ids, and drops the partitions of topics that do not exist.
 pub(super) fn with_ids(partitions: &NamedPartitions, topics: &TopicsByName) -> Partitions {
     let found =
         partitions.iter().filter_map(|(name, indexes)| Some((topics.get(name)?.as_ref()?.0, indexes)));

@@ -1,8 +1,9 @@
-//! How a group with members changes from the classic protocol to the consumer protocol, and back.
+//! Online migration of a group from the classic protocol to the consumer protocol (upgrade), and back
+//! (downgrade).
 //!
-//! A conversion takes several rows, and a coordinator may fail between any two. The row of the group decides
-//! which protocol it has. So an upgrade writes that row last, and a downgrade writes it first. The rows of
-//! members beside the row of a classic group are leftovers.
+//! A migration writes several rows, and the coordinator may fail between any two. The group's row decides
+//! which protocol the group has, so an upgrade writes that row last, and a downgrade writes it first. Member
+//! rows whose group row is classic are leftovers.
 
 use std::collections::BTreeSet;
 use std::mem::take;
@@ -34,10 +35,10 @@ pub(crate) enum MigrationPolicy {
     Disabled,
 }
 
-/// The members of a classic group as the consumer protocol keeps them.
+/// A planned upgrade: the members of a classic group, converted to the consumer protocol's form.
 pub(super) struct Upgrade {
     members: Vec<Consumer>,
-    /// A rebalance is under way, so all must join again to learn their partitions.
+    /// Whether a rebalance is in progress, so that all members must rejoin to learn their partitions.
     is_rebalancing: bool,
 }
 
@@ -64,12 +65,12 @@ impl Upgrade {
 
 impl Coordinator {
     /// The topics that the caller must look up before a member of the consumer protocol joins this group.
-    /// `None`: it is no classic group with members.
+    /// `None` unless it is a classic group with members.
     pub(crate) fn topics_to_upgrade(&self, id: &str) -> Option<BTreeSet<String>> {
         self.state.lock().groups.get(id).filter(|group| !group.members.is_empty()).map(Group::classic_topics)
     }
 
-    /// The caller stores the row of the group afterwards.
+    /// Applies a planned upgrade, and stores the members. The caller stores the group's row afterwards.
     pub(super) fn upgrade(&self, group: &mut Group, upgrade: Upgrade) {
         for mut member in take(&mut group.members).into_values() {
             member.refuse_held(ErrorCode::RebalanceInProgress);
@@ -86,7 +87,7 @@ impl Coordinator {
         self.store_consumers(group, group.consumers.by_id.keys().cloned().collect());
     }
 
-    /// Deletes what the previous coordinator has left of conversions, before any call is served.
+    /// Deletes the leftovers of the previous coordinator's migrations. Runs before any request is served.
     pub(in crate::coordinator) fn recover_conversions(&self) {
         for group in self.state.lock().groups.values_mut() {
             if !group.row.has_consumer_protocol {
@@ -99,7 +100,7 @@ impl Coordinator {
 }
 
 impl Group {
-    /// Changes nothing. `None`: there are no members to convert.
+    /// Plans an upgrade without changing the group. `None` if there are no members to convert.
     pub(super) fn plan_upgrade(
         &self,
         topics: Option<&TopicsByName>,
@@ -125,7 +126,7 @@ impl Group {
             self.phase != GroupPhase::Stable || members.iter().any(|one| !one.revoking.is_empty());
         let mut taken: Partitions = members.iter().flat_map(|one| &one.assigned).copied().collect();
         for member in &mut members {
-            // It need not give up what nobody else was assigned.
+            // A member need not revoke partitions that are assigned to nobody else.
             member.assigned.extend(member.revoking.extract_if(.., |one| taken.insert(*one)));
             member.target = member.assigned.clone();
             member.epochs = member.held().map(|one| (*one, self.row.generation)).collect();
@@ -133,8 +134,9 @@ impl Group {
         Ok(Some(Upgrade { members, is_rebalancing }))
     }
 
-    /// Returns to the classic protocol once only classic members are left. These must all have the epoch of
-    /// the group, which becomes their generation: one with another would be fenced, and lose its last commit.
+    /// Downgrades to the classic protocol once only classic members are left. They must all have the group
+    /// epoch, which becomes their generation: a member with another epoch would be fenced, and lose its last
+    /// commit.
     pub(in crate::coordinator) fn downgrade_if_due(&mut self, settings: &Settings, now: Instant) {
         let is_ready = |one: &Consumer| {
             one.row.classic.is_some()
@@ -157,12 +159,12 @@ impl Group {
         }
         self.row.has_consumer_protocol = false;
         self.is_changed = true;
-        // Only a rebalance tells a member that it leads, and must watch for new partitions.
+        // Only a rebalance tells a member that it is the leader, and must watch for new partitions.
         self.row.leader.clear();
         self.begin_rebalance(Duration::ZERO, now);
     }
 
-    /// Whether it has a member with this instance id, and is classic or about to become so.
+    /// Whether the group has a member with this instance id, and is classic or about to be downgraded.
     pub(super) fn is_classic_with(&self, instance: Option<&str>, settings: &Settings) -> bool {
         let is_downgrading = settings.consumer_migration_policy.allows(MigrationPolicy::Downgrade)
             && self.consumers.by_id.values().all(|one| one.row.classic.is_some());
@@ -180,7 +182,7 @@ impl Group {
         let row = consumer_row(&self.row.id, member.row.clone(), &subscription, self.row.generation);
         Ok(Consumer {
             topics: subscribed(&row.names, topics),
-            // In and between the rounds of a cooperative rebalance, it reads more than it is assigned.
+            // During a cooperative rebalance, a member owns more partitions than it is assigned.
             revoking: &with_ids(&subscription.owned, topics) - &assigned,
             assigned,
             sync_due: member.sync_due,

@@ -1,4 +1,4 @@
-//! What tools are told about a group.
+//! Describes groups of the consumer protocol for `ConsumerGroupDescribe` and `DescribeGroups`.
 
 use std::collections::HashMap;
 
@@ -8,7 +8,7 @@ use crate::codec::messages::*;
 use crate::coordinator::embedded::Subscription;
 
 impl Consumers {
-    /// Kafka's name of the state of a group with this epoch.
+    /// Kafka's name for the state of the group, given the group epoch.
     pub(crate) fn state(&self, epoch: i32) -> &'static str {
         let is_settled =
             |one: &Consumer| [epoch, PAUSE_EPOCH].contains(&one.row.epoch) && one.assigned == one.target;
@@ -54,7 +54,7 @@ impl Consumers {
         }
     }
 
-    /// For tools that know only `DescribeGroups`, and would take the group for an unused one.
+    /// Describes the group for tools that know only `DescribeGroups`, and would otherwise consider it unused.
     pub(crate) fn describe_as_classic(&self, epoch: i32) -> DescribedGroup {
         let group = self.describe(epoch);
         let members =

@@ -1,4 +1,4 @@
-//! One member, and its row.
+//! A member of a group of the consumer protocol, and its journal row.
 
 use std::collections::BTreeMap;
 use std::mem::take;
@@ -15,34 +15,35 @@ use crate::coordinator::embedded::{ClassicAssignment, Subscription};
 use crate::coordinator::join::CLIENT_ID_BYTES_MAX;
 use crate::coordinator::rows::{ConsumerRow, ConsumerTopicRow, ProtocolRow};
 
-/// What an entry of a set or a map takes in memory beside its text, about.
+/// Approximate memory of one entry of a set or a map, excluding its strings.
 const ENTRY_BYTES: usize = 64;
-/// What a partition takes: an entry in a target, in an assignment, and for its epoch.
+/// Approximate memory of one partition: an entry each in a target, an assignment and the epochs.
 pub(super) const PARTITION_BYTES: usize = 3 * ENTRY_BYTES;
 
 pub(super) struct Consumer {
-    /// Without its topics.
+    /// The member's journal row, with an empty `topics` field.
     pub(super) row: ConsumerRow,
     pub(super) topics: SubscribedTopics,
     pub(super) target: Partitions,
-    /// What it is told to read.
+    /// The partitions that the member has been assigned.
     pub(super) assigned: Partitions,
-    /// What it was told to give up, and may still read.
+    /// The partitions that the member was told to revoke, and may still be reading.
     pub(super) revoking: Partitions,
     pub(super) revoking_since: Instant,
     pub(super) heard_at: Instant,
-    /// The epoch in which it got each partition that it has or gives up (KIP-1251).
+    /// The epoch in which the member received each assigned or revoking partition (KIP-1251).
     pub(super) epochs: BTreeMap<(Uuid, i32), i32>,
-    /// Until when a classic member that was told of a rebalance must join.
+    /// The deadline for `JoinGroup` of a classic member that was told of a rebalance.
     pub(super) join_due: Option<Instant>,
-    /// Until when a classic member that has joined must ask for its assignment.
+    /// The deadline for `SyncGroup` of a classic member that has joined.
     pub(super) sync_due: Option<Instant>,
-    /// It comes from the row of a classic group, which may lack a later life of this static member.
+    /// Whether the member was restored from a classic group's row, which may lack a later incarnation of this
+    /// static member.
     pub(super) is_in_doubt: bool,
 }
 
 impl Consumer {
-    /// Its timeouts begin anew.
+    /// Restores a member from its row. Its timeouts restart at `now`.
     pub(super) fn from_row(mut row: ConsumerRow, now: Instant) -> Self {
         let (mut topics, mut assigned, mut revoking) =
             (SubscribedTopics::new(), Partitions::new(), Partitions::new());
@@ -52,7 +53,7 @@ impl Consumer {
             assigned.extend(topic.assigned.iter().map(|index| (id, *index)));
             revoking.extend(topic.revoking.iter().map(|index| (id, *index)));
             let held = topic.assigned.iter().chain(&topic.revoking).map(|index| (id, *index));
-            // An older row has no epochs. The member's own is the latest that each can be.
+            // An older row has no epochs. The member epoch is an upper bound for each.
             epochs.extend(held.zip(topic.epochs.into_iter().chain(std::iter::repeat(row.epoch))));
             if !topic.name.is_empty() {
                 topics.insert(id, (topic.name, topic.partition_count));
@@ -73,7 +74,7 @@ impl Consumer {
         }
     }
 
-    /// Without `has_details`, it has only the fields of feature level 9.
+    /// The member's journal row. Without `has_details`, it has only the fields of feature level 9.
     pub(super) fn to_row(&self, has_details: bool) -> ConsumerRow {
         let mut rows: BTreeMap<Uuid, ConsumerTopicRow> = BTreeMap::new();
         for (id, (name, partition_count)) in self.topics.clone() {
@@ -93,7 +94,7 @@ impl Consumer {
         ConsumerRow { topics: topics.collect(), rack, ..self.row.clone() }
     }
 
-    /// Takes what a heartbeat says about the member. Returns whether any of it is new.
+    /// Applies the fields of a heartbeat to the member. Returns whether anything changed.
     pub(super) fn update(&mut self, heartbeat: Heartbeat<'_>) -> bool {
         let Heartbeat { request, topics, client_id, client_host, .. } = heartbeat;
         let mut row = self.row.clone();
@@ -119,29 +120,29 @@ impl Consumer {
         topics.is_some_and(|topics| self.subscribe(topics)) || is_changed
     }
 
-    /// Returns whether these are other topics, or have other partitions.
+    /// Sets the subscribed topics. Returns whether the topics or their partition counts changed.
     pub(super) fn subscribe(&mut self, topics: SubscribedTopics) -> bool {
         if topics == self.topics {
             return false;
         }
-        // It gives up the topics that it has left without waiting for the assignor.
+        // Revoke unsubscribed topics without waiting for the assignor.
         self.target.retain(|(id, _)| topics.contains_key(id));
         self.topics = topics;
         true
     }
 
-    /// The partitions that it may be reading.
+    /// The partitions that the member may be reading: those assigned and those being revoked.
     pub(super) fn held(&self) -> impl Iterator<Item = &(Uuid, i32)> {
         self.assigned.iter().chain(&self.revoking)
     }
 
-    /// Whether nobody else can have had this partition since the member had this epoch.
+    /// Whether the member has owned this partition without interruption since `epoch`.
     pub(super) fn has_held_since(&self, partition: (Uuid, i32), epoch: i32) -> bool {
         (self.assigned.contains(&partition) || self.revoking.contains(&partition))
             && self.epochs.get(&partition).is_some_and(|since| *since <= epoch)
     }
 
-    /// Its partitions as the leader of a classic group would write them.
+    /// The member's assignment, encoded as the leader of a classic group would encode it.
     pub(super) fn classic_assignment(&self) -> Bytes {
         let subscription = self.protocols().first().and_then(|first| Subscription::read(&first.metadata));
         let with_name =
@@ -150,7 +151,7 @@ impl Consumer {
         ClassicAssignment::write(subscription.map_or(0, |read| read.version), &partitions)
     }
 
-    /// Empty unless it is a classic member.
+    /// The protocols that the member supports. Empty unless it is a classic member.
     pub(super) fn protocols(&self) -> &[ProtocolRow] {
         self.row.classic.as_ref().map_or(&[], |classic| &classic.protocols)
     }
@@ -159,7 +160,8 @@ impl Consumer {
         Duration::from_millis(self.row.rebalance_timeout_ms.into())
     }
 
-    /// A classic member has a session timeout of its own.
+    /// Whether the member has missed its session timeout or a rebalance deadline. A classic member has its
+    /// own session timeout, which overrides `session_timeout`.
     pub(super) fn is_late(&self, session_timeout: Duration, now: Instant) -> bool {
         let own =
             self.row.classic.as_ref().map(|classic| Duration::from_millis(classic.session_timeout_ms.into()));
@@ -168,13 +170,13 @@ impl Consumer {
             || self.join_due.into_iter().chain(self.sync_due).any(|due| now >= due)
     }
 
-    /// What it takes in memory without its partitions, about.
+    /// Approximate memory of the member, excluding its partitions.
     pub(super) fn bytes(&self) -> usize {
         member_bytes(self.row.encoded_len() + self.row.id.len(), self.row.names.len(), &self.topics)
     }
 }
 
-/// [`Consumer::bytes`] of a member with strings of this length, which has named so many topics.
+/// [`Consumer::bytes`] of a member with `text_bytes` of strings and `name_count` subscribed topic names.
 pub(super) fn member_bytes(text_bytes: usize, name_count: usize, topics: &SubscribedTopics) -> usize {
     let topic_bytes: usize = topics.values().map(|(name, _)| ENTRY_BYTES + name.len()).sum();
     size_of::<Consumer>() + text_bytes + ENTRY_BYTES * name_count + topic_bytes

@@ -1,4 +1,7 @@
-//! The members of one group. No partition is ever assigned to one while another has it. Time is an argument.
+//! The members of one group of the consumer protocol, and the reconciliation of their assignments.
+//!
+//! Invariant: a partition is never assigned to a member while another member owns it. The current time is
+//! passed in.
 
 use std::collections::BTreeMap;
 use std::mem::take;
@@ -19,17 +22,17 @@ use crate::topics::uuid_of;
 #[derive(Default)]
 pub(in crate::coordinator) struct Consumers {
     pub(super) by_id: BTreeMap<String, Consumer>,
-    /// What the targets were worked out from has changed.
+    /// Whether the target assignments are stale, because members or subscriptions have changed.
     pub(super) needs_targets: bool,
-    /// When the targets were last worked out.
+    /// When the target assignments were last computed.
     assigned_at: Option<Instant>,
     /// The group's `consumer.assignment.interval.ms`.
     pub(in crate::coordinator) assignment_interval: Duration,
     pub(super) assignor: Assignor,
     /// Whether the cluster is known to have the feature level for all fields of a member's row.
     pub(super) stores_details: bool,
-    /// Members that the journal does not have as they are. In the order of their changes: a partition must
-    /// leave one row before it enters another.
+    /// The ids of members whose journal rows are stale, in the order of their changes. The order matters: a
+    /// partition must leave one row before it enters another.
     pub(super) changed: Vec<String>,
 }
 
@@ -56,8 +59,8 @@ impl Consumers {
         self.by_id.get(id).map(|member| member.to_row(self.stores_details || member.row.classic.is_some()))
     }
 
-    /// A commit may cross the heartbeat that raises its member's epoch. So an earlier epoch holds for the
-    /// partitions that the member has had ever since (KIP-1251).
+    /// Validates an offset commit. A commit may race with the heartbeat that bumps the member epoch, so an
+    /// earlier epoch is valid for partitions that the member has owned ever since (KIP-1251).
     pub(crate) fn check_commit(&self, claim: MemberClaim<'_>, rows: &[OffsetRow]) -> Result<(), ErrorCode> {
         let member = self.by_id.get(claim.member).ok_or(ErrorCode::UnknownMemberId)?;
         let is_own = |row: &OffsetRow| {
@@ -70,7 +73,7 @@ impl Consumers {
         }
     }
 
-    /// Checks that a call comes from a member with its current epoch.
+    /// Checks that a request comes from a member, with its current epoch.
     pub(crate) fn check_epoch(&self, claim: MemberClaim<'_>) -> Result<(), ErrorCode> {
         let row = &self.by_id.get(claim.member).ok_or(ErrorCode::UnknownMemberId)?.row;
         match row.classic {
@@ -84,7 +87,7 @@ impl Consumers {
         self.by_id.values().flat_map(|member| member.topics.values()).any(|(name, _)| name == topic)
     }
 
-    /// Removes the members that are silent, or do not give partitions up in time.
+    /// Removes the members whose session has timed out, or that did not revoke partitions in time.
     pub(crate) fn expire(&mut self, session_timeout: Duration, now: Instant) {
         for (id, _) in self.by_id.extract_if(.., |_, member| member.is_late(session_timeout, now)) {
             self.changed.push(id);
@@ -92,13 +95,13 @@ impl Consumers {
         }
     }
 
-    /// What they take in memory, about.
+    /// Approximate memory of all members.
     pub(crate) fn bytes(&self) -> usize {
         let bytes = |one: &Consumer| one.bytes() + PARTITION_BYTES * one.target.len().max(one.epochs.len());
         self.by_id.values().map(bytes).sum()
     }
 
-    /// By how much a heartbeat may raise [`Self::bytes`].
+    /// An upper bound on how much a heartbeat increases [`Self::bytes`].
     pub(super) fn growth(&self, heartbeat: &Heartbeat<'_>) -> usize {
         let request = &heartbeat.request;
         if request.epoch != JOIN_EPOCH && !self.by_id.contains_key(&request.member) {
@@ -116,7 +119,7 @@ impl Consumers {
         )
     }
 
-    /// The same for a member that is about to take `bytes`, and to have these topics.
+    /// How much [`Self::bytes`] increases if member `id` takes `bytes` and subscribes to `topics`.
     pub(super) fn growth_to(&self, id: &str, bytes: usize, topics: &SubscribedTopics) -> usize {
         let known = self.by_id.get(id);
         let is_new =
@@ -125,7 +128,7 @@ impl Consumers {
         bytes.saturating_sub(known.map_or(0, Consumer::bytes)) + PARTITION_BYTES * partitions as usize
     }
 
-    /// Takes the heartbeat of a member that joins or stays.
+    /// Handles the heartbeat of a member that joins or stays.
     pub(super) fn hear(&mut self, heartbeat: Heartbeat<'_>, now: Instant) -> Result<(), ErrorCode> {
         let (request, id) = (&heartbeat.request, heartbeat.request.member.clone());
         let mut owned: Option<Partitions> = request.owned.as_ref().map(|topics| {
@@ -171,7 +174,7 @@ impl Consumers {
         Ok(())
     }
 
-    /// For tools, which name a static member by its instance alone.
+    /// Removes a member. Tools may identify a static member by its instance id alone.
     pub(crate) fn remove(&mut self, id: &str, instance: Option<&str>) -> Result<(), ErrorCode> {
         let id =
             self.holder(instance).filter(|_| id.is_empty()).map_or(id, |holder| &holder.row.id).to_owned();
@@ -182,7 +185,8 @@ impl Consumers {
         Ok(())
     }
 
-    /// Returns whether a target has changed.
+    /// Recomputes the target assignments if they are stale and the assignment interval has passed. Returns
+    /// whether any target changed.
     pub(super) fn renew_targets(&mut self, settings: &Settings, now: Instant) -> bool {
         if self.assigned_at.is_some_and(|at| now < at + self.assignment_interval)
             || !take(&mut self.needs_targets)
@@ -192,7 +196,7 @@ impl Consumers {
         self.assigned_at = Some(now);
         self.choose_assignor(settings);
         let mut members: Vec<&mut Consumer> = self.by_id.values_mut().collect();
-        // A static member keeps its place when its id changes.
+        // Sort by instance id, so that a static member keeps its place when its member id changes.
         members.sort_by(|one, other| one.row.instance.cmp(&other.row.instance));
         let subscribers: Vec<_> =
             members.iter().map(|one| Subscriber { topics: &one.topics, earlier: &one.target }).collect();
@@ -204,7 +208,7 @@ impl Consumers {
         is_changed
     }
 
-    /// Brings a member that was just heard one step nearer to its target.
+    /// Moves a member one step closer to its target assignment, after a request from that member.
     pub(super) fn reconcile(&mut self, id: &str, group_epoch: i32, now: Instant) -> &Consumer {
         let mut free = self.free_for(id);
         let member = self.by_id.get_mut(id).expect("it was just heard");
@@ -215,7 +219,7 @@ impl Consumers {
         }
         let surplus: Partitions =
             member.assigned.extract_if(.., |one| !member.target.contains(one)).collect();
-        // One that has just joined reads nothing yet.
+        // A member that has just joined reads nothing yet, so it has nothing to revoke.
         if surplus.is_empty() || member.row.epoch <= JOIN_EPOCH {
             if member.row.epoch != group_epoch {
                 (member.row.previous_epoch, member.row.epoch) = (member.row.epoch, group_epoch);
@@ -232,7 +236,7 @@ impl Consumers {
         member
     }
 
-    /// The part of a member's target that nobody has.
+    /// The partitions in a member's target that no member owns.
     pub(super) fn free_for(&self, id: &str) -> Partitions {
         let mut free: Partitions = &self.by_id[id].target - &self.by_id[id].assigned;
         if !free.is_empty() {
@@ -243,7 +247,7 @@ impl Consumers {
         free
     }
 
-    /// Takes the one that most members ask for, and in a tie the one that the operator has named first.
+    /// Chooses the assignor that most members request. A tie goes to the one listed first in the settings.
     pub(super) fn choose_assignor(&mut self, settings: &Settings) {
         let votes = |name: &&String| {
             self.by_id.values().filter(|one| one.row.assignor.as_ref() == Some(name)).count()
@@ -252,8 +256,8 @@ impl Consumers {
         self.assignor = chosen.and_then(|name| Assignor::named(name)).unwrap_or_default();
     }
 
-    /// A static member takes the place of its earlier life, but only if that has left. A classic one does not
-    /// say that it leaves.
+    /// Adds a joining member. A static member replaces its previous incarnation, but only if that one has
+    /// left or is a classic member, which does not announce that it leaves.
     fn admit(&mut self, request: &ConsumerHeartbeatRequest, now: Instant) -> Result<(), ErrorCode> {
         let earlier_id = match self.holder(request.instance.as_deref()) {
             Some(Consumer { row, .. })
@@ -267,7 +271,7 @@ impl Consumers {
         Ok(())
     }
 
-    /// Adds a member that reads nothing yet. It gets the partitions of `earlier_id`, if that is a member.
+    /// Adds a member that reads nothing yet. It inherits the partitions of `earlier_id`, if that is a member.
     pub(super) fn begin_life(&mut self, id: &str, earlier_id: String, now: Instant) {
         if self.is_empty() {
             self.assigned_at = None;
@@ -275,7 +279,7 @@ impl Consumers {
         let mut member = Consumer::from_row(ConsumerRow::default(), now);
         if let Some(Consumer { row, topics, target, assigned, .. }) = self.by_id.remove(&earlier_id) {
             member = Consumer { topics, target, assigned, ..member };
-            // The earlier life is fenced by its id, so the group needs no new epoch.
+            // The previous incarnation is fenced by its member id, so the group needs no new epoch.
             member.row.epoch = if earlier_id == id { row.epoch.min(JOIN_EPOCH) } else { PAUSE_EPOCH };
         }
         self.by_id.insert(id.to_owned(), member);
@@ -298,7 +302,7 @@ impl Consumers {
     }
 
     fn member(&mut self, request: &ConsumerHeartbeatRequest) -> Result<&mut Consumer, ErrorCode> {
-        // One that was just admitted does not have its instance id yet.
+        // A member that was just admitted does not have its instance id yet.
         let member =
             self.find(&request.member, request.instance.as_deref().filter(|_| request.epoch != JOIN_EPOCH))?;
         if member.row.classic.is_some() { Err(ErrorCode::UnknownMemberId) } else { Ok(member) }

@@ -1,10 +1,11 @@
 //! Groups of the consumer protocol (KIP-848).
 //!
-//! The coordinator works out a *target* for each member, and the epoch of the group rises when that changes.
-//! With its heartbeats, each member first gives up what is not in its target, then gets the group's epoch,
-//! and then each partition of its target that no other member has any more. Nobody waits for the whole group.
+//! The coordinator computes a *target assignment* for each member, and bumps the group epoch when one
+//! changes. Each member is then reconciled through its heartbeats: it first revokes the partitions outside
+//! its target, then receives the group epoch, and then each partition of its target that no other member owns
+//! any more. There is no group-wide barrier.
 //!
-//! Targets are not stored. The next coordinator works them out from what the members have.
+//! Targets are not stored. The next coordinator recomputes them from the members' current assignments.
 
 mod assignor;
 mod classic;
@@ -31,25 +32,26 @@ use crate::config::Settings;
 use crate::error::Refusal;
 use crate::group_configs::MemberTiming;
 
-/// The epoch of a member that joins. One that leaves has a negative one.
+/// The member epoch of a heartbeat that joins the group. A heartbeat that leaves has a negative epoch.
 pub(crate) const JOIN_EPOCH: i32 = 0;
-/// A static member leaves, and its partitions wait for its next life until its session is over.
+/// The member epoch with which a static member leaves temporarily. Its partitions are kept for its next
+/// incarnation until its session times out.
 pub(crate) const PAUSE_EPOCH: i32 = -2;
-/// What all consumers call their protocol.
+/// The protocol type of all consumers.
 pub(super) const PROTOCOL_TYPE: &str = "consumer";
 
-/// The name of each topic, and its number of partitions.
+/// The name and partition count of each topic, by topic id.
 pub(crate) type SubscribedTopics = BTreeMap<Uuid, (String, i32)>;
-/// The id and the number of partitions of each topic that was looked up. `None`: there is no such topic.
+/// The id and partition count of each topic that was looked up, or `None` if it does not exist.
 pub(crate) type TopicsByName = BTreeMap<String, Option<(Uuid, i32)>>;
 type Partitions = BTreeSet<(Uuid, i32)>;
 
 pub(crate) struct Heartbeat<'a> {
-    /// What has not changed is null in it.
+    /// The request. Fields that have not changed since the last heartbeat are null.
     pub(crate) request: ConsumerHeartbeatRequest,
-    /// What the member's subscription means now. `None`: not known.
+    /// The topics that the member's subscription currently resolves to. `None` if they are unknown.
     pub(crate) topics: Option<SubscribedTopics>,
-    /// What [`Coordinator::topics_to_upgrade`] has named.
+    /// The topics that [`Coordinator::topics_to_upgrade`] asked for.
     pub(crate) classic_topics: Option<TopicsByName>,
     /// Whether the cluster has the feature level for all fields of a member's row.
     pub(crate) stores_details: bool,
@@ -79,7 +81,7 @@ impl Coordinator {
             return Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
         }
         let group = state.groups.get(&request.group);
-        // If it joined again, it would fence its own successor.
+        // Fail fatally: if this member rejoined, it would fence its own successor.
         if request.epoch > JOIN_EPOCH
             && group.is_some_and(|group| group.is_classic_with(request.instance.as_deref(), &self.settings))
         {
@@ -116,7 +118,8 @@ impl Coordinator {
         Ok(outcome?)
     }
 
-    /// After the error, clients ask for a classic group.
+    /// Describes a group of the consumer protocol. After `GROUP_ID_NOT_FOUND`, clients fall back to
+    /// `DescribeGroups`.
     pub(crate) fn describe_consumers(&self, id: &str) -> Result<DescribedConsumers, Refusal> {
         let message = match self.state.lock().groups.get(id) {
             Some(group) if group.row.has_consumer_protocol => {
@@ -130,7 +133,7 @@ impl Coordinator {
 }
 
 impl Group {
-    /// A member that takes the place of another one always has room.
+    /// Checks the group's size limit. A member that replaces another one always fits.
     fn check_room(&self, id: &str, instance: Option<&str>, settings: &Settings) -> Result<(), ErrorCode> {
         let has_room = ((self.consumers.len() + self.members.len()) as i64)
             < settings.groups.consumer_members
@@ -164,7 +167,7 @@ impl Group {
         // A member sends all fields when it joins, and when a response may be lost.
         let is_whole = heartbeat.request.rebalance_timeout_ms >= 0;
         self.consumers.hear(heartbeat, now)?;
-        // A member that joins again gets a new epoch, which fences what it has sent before.
+        // A member that rejoins gets a new epoch, which fences its earlier requests.
         let is_new_life = epoch == JOIN_EPOCH && self.consumers.by_id[&id].row.epoch != PAUSE_EPOCH;
         if self.consumers.renew_targets(settings, now) || is_new_life {
             self.raise_epoch();
@@ -174,9 +177,10 @@ impl Group {
         Ok(ConsumerHeartbeatResponse {
             member: Some(id),
             epoch: row.epoch,
-            // Not shorter while it waits for partitions: librdkafka gives a heartbeat up after this time.
+            // Not shortened while partitions are pending: librdkafka uses it as the heartbeat's timeout.
             interval_ms: timing.heartbeat_interval.as_millis() as i32,
-            // Not otherwise: librdkafka would take a late repetition for that of its next subscription.
+            // Sent only then: librdkafka would mistake a late duplicate for the assignment of its next
+            // subscription.
             assignment: (is_whole || *assigned != before).then(|| Assignment { topics: by_topic(assigned) }),
             ..Default::default()
         })

@@ -1,4 +1,4 @@
-//! Spreads members over partitions, so that each has work and few move. Pure.
+//! The assignor of share groups. It gives every member work, and moves as few partitions as possible.
 //!
 //! As with Kafka's `simple` assignor, members share a partition only if they outnumber the partitions.
 
@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::codec::Uuid;
 
-/// Rising partitions for each topic that a member subscribes to.
+/// A member's target assignment: the sorted partitions of each topic that it subscribes to.
 pub(super) type Target = BTreeMap<Uuid, Vec<i32>>;
 
-/// The new target of each member, from the earlier ones.
+/// Computes the new target of each member from the previous targets.
 pub(super) fn assign(earlier: &[&Target], partition_count: impl Fn(Uuid) -> i32) -> Vec<Target> {
     let mut subscribers: BTreeMap<Uuid, Vec<usize>> = BTreeMap::new();
     let mut targets = vec![Target::new(); earlier.len()];
@@ -19,7 +19,7 @@ pub(super) fn assign(earlier: &[&Target], partition_count: impl Fn(Uuid) -> i32)
             targets[member].insert(*id, Vec::new());
         }
     }
-    // Topics with the same subscribers are divided together.
+    // Topics with the same subscribers are assigned together.
     let mut pools: BTreeMap<Vec<usize>, Vec<(Uuid, i32)>> = BTreeMap::new();
     for (id, members) in subscribers {
         pools.entry(members).or_default().extend((0..partition_count(id)).map(|index| (id, index)));
@@ -38,7 +38,8 @@ pub(super) fn assign(earlier: &[&Target], partition_count: impl Fn(Uuid) -> i32)
     targets
 }
 
-/// The members of each partition, from the partitions that each member held. Both are known by position.
+/// Computes the members of each partition from the partitions that each member held. Members and partitions
+/// are identified by index.
 fn divide(held: &[Vec<usize>], partition_count: usize) -> Vec<BTreeSet<usize>> {
     let sharing = held.len().div_ceil(partition_count);
     let quota = sharing * partition_count / held.len();

@@ -1,4 +1,4 @@
-//! What tools and operators are told about share groups.
+//! Describes share groups for `ShareGroupDescribe`, `ListGroups` and the console.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! The members of one share group. None owns a partition, so each gets its target at once.
+//! The members of one share group. No member owns a partition exclusively, so each receives its target
+//! assignment immediately.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,7 +13,7 @@ use super::{JOIN_EPOCH, ShareHeartbeat};
 use crate::codec::messages::*;
 use crate::codec::{ErrorCode, Uuid};
 
-/// What a topic takes in memory beside its name, in a group or in a member, about.
+/// Approximate memory of a topic in a group or a member, excluding its name.
 pub(super) const TOPIC_BYTES: usize = 256;
 
 #[derive(Default)]
@@ -20,7 +21,7 @@ pub(in crate::coordinator) struct ShareGroup {
     pub(super) epoch: i32,
     pub(super) members: BTreeMap<String, ShareMember>,
     pub(super) topics: BTreeMap<Uuid, ShareTopic>,
-    /// What the targets were worked out from has changed.
+    /// Whether the target assignments are stale, because members or topics have changed.
     pub(super) needs_targets: bool,
     assigned_at: Option<Instant>,
 }
@@ -37,7 +38,7 @@ impl ShareMember {
         Self { row, heard_at: now, target }
     }
 
-    /// Returns whether the topics have changed.
+    /// Sets the subscribed topics, and returns whether they changed.
     fn subscribe(&mut self, ids: &BTreeSet<Uuid>) -> bool {
         let is_changed = !self.target.keys().eq(ids);
         self.target = ids.iter().map(|id| (*id, self.target.remove(id).unwrap_or_default())).collect();
@@ -53,7 +54,7 @@ impl MemberRow {
 }
 
 impl ShareGroup {
-    /// Each member has a whole session timeout to find this coordinator.
+    /// Restores one row of the group. Each member has a full session timeout to find this coordinator.
     pub(super) fn restore(&mut self, row: ShareRow, now: Instant) {
         self.epoch = self.epoch.max(row.epoch);
         self.members.extend(row.member.map(|member| (member.id.clone(), ShareMember::new(member, now))));
@@ -61,7 +62,7 @@ impl ShareGroup {
         self.needs_targets = true;
     }
 
-    /// Takes the heartbeat of a member that joins or stays. Returns its row from before.
+    /// Handles the heartbeat of a member that joins or stays. Returns the member's previous row.
     pub(super) fn hear(&mut self, heartbeat: ShareHeartbeat, now: Instant) -> Result<MemberRow, ErrorCode> {
         let ShareHeartbeat { request, topics, timing, client_id, client_host } = heartbeat;
         if request.epoch == JOIN_EPOCH && !self.members.contains_key(&request.member) {
@@ -108,12 +109,12 @@ impl ShareGroup {
         self.assigned_at = Some(now);
     }
 
-    /// Kafka's name of its state.
+    /// Kafka's name for the state of the group.
     pub(super) fn state(&self) -> &'static str {
         if self.members.is_empty() { "Empty" } else { "Stable" }
     }
 
-    /// What it takes in memory, about.
+    /// Approximate memory of the group.
     pub(super) fn bytes(&self) -> usize {
         let members = self.members.values().map(|ShareMember { row, .. }| {
             size_of::<ShareMember>() + 2 * row.encoded_len() + TOPIC_BYTES * row.names.len()

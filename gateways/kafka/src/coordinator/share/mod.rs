@@ -27,14 +27,14 @@ use crate::limits::SHARE_PARTITIONS_MAX;
 #[derive(Default)]
 pub(super) struct ShareGroups {
     by_id: HashMap<String, ShareGroup>,
-    /// The names of stores have only the digest of their group's id.
+    /// The group ids by digest, since the name of a store contains only the digest.
     id_by_digest: HashMap<String, String>,
 }
 
 pub(crate) struct ShareHeartbeat {
-    /// What has not changed is null in it.
+    /// The request. Fields that have not changed since the last heartbeat are null.
     pub(crate) request: ShareHeartbeatRequest,
-    /// What the member's subscription means now. `None`: not known.
+    /// The topics that the member's subscription currently resolves to. `None` if they are unknown.
     pub(crate) topics: Option<BTreeSet<Uuid>>,
     pub(crate) timing: MemberTiming,
     pub(crate) client_id: String,
@@ -55,7 +55,7 @@ impl ShareGroups {
         self.by_id.keys()
     }
 
-    /// What they take in memory, about.
+    /// Approximate memory of all share groups.
     pub(super) fn bytes(&self) -> usize {
         self.by_id.iter().map(|(id, group)| 2 * id.len() + group.bytes()).sum()
     }
@@ -74,13 +74,13 @@ impl Coordinator {
         self.state.lock().shares.id_by_digest.get(digest).cloned()
     }
 
-    /// Does nothing if the share group exists.
+    /// Creates a share group, unless it exists.
     pub(crate) fn create_share_group(&self, id: &str) -> Result<(), Refusal> {
         let mut state = self.state.lock();
         if state.shares.has(id) {
             return Ok(());
         }
-        // The commit of such a transaction would create a consumer group.
+        // Committing a transaction with offsets for this id would create a consumer group.
         let mut pending = state.transactions.values().flat_map(|transaction| &transaction.row.offsets);
         if state.groups.contains_key(id) || pending.any(|row| row.group == id) {
             return Err(Refusal::new(
@@ -100,7 +100,7 @@ impl Coordinator {
         if is_empty { Ok(()) } else { Err(ErrorCode::NonEmptyGroup.into()) }
     }
 
-    /// The group must have no members and no topics.
+    /// Removes a share group, which must have no members and no topics.
     pub(crate) fn remove_share_group(&self, id: &str) {
         let mut state = self.state.lock();
         state.shares.by_id.remove(id);
@@ -117,7 +117,7 @@ impl Coordinator {
         self.state.lock().shares.by_id.get(id)?.topics.get(&topic).cloned()
     }
 
-    /// A topic without planned partitions is removed.
+    /// Stores a topic of a share group, or removes it if it has no planned partitions.
     pub(crate) fn put_share_topic(&self, id: &str, topic: ShareTopic) -> Result<(), Refusal> {
         let mut state = self.state.lock();
         let topic_id = topic.id.get();
@@ -143,14 +143,14 @@ impl Coordinator {
         Ok(())
     }
 
-    /// The topics that a member has named.
+    /// The topic names that a member subscribes to.
     pub(crate) fn share_subscription(&self, id: &str, member: &str) -> Result<Vec<String>, ErrorCode> {
         let state = self.state.lock();
         let member = state.shares.by_id.get(id).and_then(|group| group.members.get(member));
         Ok(member.ok_or(ErrorCode::UnknownMemberId)?.row.names.clone())
     }
 
-    /// Returns the member's epoch, and its assignment unless it knows that.
+    /// Handles a heartbeat. Returns the member epoch, and the assignment unless the member already has it.
     pub(crate) fn share_heartbeat(
         &self,
         heartbeat: ShareHeartbeat,

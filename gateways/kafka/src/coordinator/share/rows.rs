@@ -1,11 +1,12 @@
-//! What the journal has of share groups, from feature level 10 on. A stored format: fields are only added.
+//! The journal rows of share groups, written from feature level 10 on. This is a stored format: fields may
+//! only be added.
 
 use bytes::Bytes;
 
 use crate::codec::Uuid;
 use crate::group_configs::hex_digest;
 
-/// A change of a share group. Without a member and a topic, it is the group's own row.
+/// A row of a share group: for a member, for a topic, or, with neither, for the group itself.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(in crate::coordinator) struct ShareRow {
     #[prost(string, tag = "1")]
@@ -25,7 +26,7 @@ pub(super) struct MemberRow {
     pub(super) id: String,
     #[prost(int32, tag = "2")]
     pub(super) epoch: i32,
-    /// The one that the member still has if a response was lost.
+    /// The epoch that the member still has if a response was lost.
     #[prost(int32, tag = "3")]
     pub(super) previous_epoch: i32,
     #[prost(string, tag = "4")]
@@ -34,10 +35,10 @@ pub(super) struct MemberRow {
     pub(super) client_host: String,
     #[prost(string, optional, tag = "6")]
     pub(super) rack: Option<String>,
-    /// The topics that it has named.
+    /// The topic names that the member subscribes to.
     #[prost(string, repeated, tag = "7")]
     pub(super) names: Vec<String>,
-    /// Those of them that exist, by id.
+    /// The subscribed topics that exist, by id, with the assigned partitions.
     #[prost(message, repeated, tag = "8")]
     pub(super) topics: Vec<AssignedRow>,
 }
@@ -57,13 +58,14 @@ pub(crate) struct ShareTopic {
     pub(crate) id: StoredUuid,
     #[prost(string, tag = "2")]
     pub(crate) name: String,
-    /// Partitions that may have a store. It rises before they are created, so that none is left behind.
+    /// The number of partitions that may have a store. It is raised before the stores are created, so that
+    /// none is leaked.
     #[prost(int32, tag = "3")]
     pub(crate) planned_count: i32,
-    /// Partitions that have one. Only these are assigned.
+    /// The number of partitions that have a store. Only these are assigned.
     #[prost(int32, tag = "4")]
     pub(crate) ready_count: i32,
-    /// Partitions that the topic had when the group first subscribed to it.
+    /// The topic's partition count when the group first subscribed to it.
     #[prost(int32, tag = "5")]
     pub(crate) initial_count: i32,
 }

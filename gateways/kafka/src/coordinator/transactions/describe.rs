@@ -5,7 +5,7 @@ use crate::codec::messages::{DescribedTransaction, TopicPartitions};
 use crate::coordinator::Coordinator;
 use crate::coordinator::rows::TransactionRow;
 
-/// Kafka's names of the phases, by their stored numbers. The last two do not occur here.
+/// Kafka's names for the phases, indexed by their stored numbers. The last two never occur here.
 pub(crate) const STATES: [&str; 8] = [
     "Empty",
     "Ongoing",

@@ -1,4 +1,5 @@
-//! Commits and aborts: those that producers ask for, timeouts, and what an earlier coordinator has left.
+//! Commits and aborts transactions: on `EndTxn`, on a timeout, or to finish the work of a previous
+//! coordinator.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,25 +19,27 @@ use crate::error::ok_if_missing;
 use crate::feature_level::MARKERS_LEVEL;
 use crate::gateway::GatewayState;
 
-/// How often unfinished and overdue transactions are looked for.
+/// How often the coordinator looks for unfinished and timed-out transactions.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Transactions that are finished at a time without a call of their producer.
+/// Maximum transactions that are finished concurrently in the background.
 const FINISHING_MAX: usize = 256;
 
 /// How a producer ends its transaction.
 #[derive(Clone, Copy)]
 pub(crate) struct Ending {
     pub(crate) commits: bool,
-    /// Each transaction has an epoch of its own (KIP-890).
+    /// Whether ending the transaction bumps the producer epoch (KIP-890).
     pub(crate) raises_epoch: bool,
-    /// The number of the connection that the call came by.
+    /// The number of the connection that the request arrived on.
     pub(crate) connection: u64,
 }
 
 impl Coordinator {
-    /// Returns when all partitions have the outcome, with the producer's next id and epoch, or -1 if they
-    /// stay. `None`: nothing was done, because the call came by an older connection than the transaction. Its
-    /// epoch does not tell the transaction, so it may be meant for an earlier one.
+    /// Handles `EndTxn`, and returns once all partitions have the outcome.
+    ///
+    /// Returns the producer's next id and epoch, or -1 for both if they are unchanged. Returns `None` and
+    /// does nothing if the request arrived on an older connection than the one that began the transaction:
+    /// its epoch does not identify the transaction, so it may be meant for an earlier one.
     pub(crate) async fn end_transaction(
         &self,
         gateway: &GatewayState,
@@ -103,7 +106,7 @@ impl Coordinator {
         self.finish(gateway, &row.id).await
     }
 
-    /// Aborts the open transaction without its producer. The caller has the turn.
+    /// Aborts the open transaction and fences its producer. The caller must hold the transaction's `turn`.
     pub(super) async fn fence(
         &self,
         gateway: &GatewayState,
@@ -114,8 +117,8 @@ impl Coordinator {
         Box::pin(self.finish(gateway, id)).await
     }
 
-    /// Finishes what no call does: decisions of an earlier coordinator, timeouts, stages that are not needed
-    /// any more, and ids that are not used any more. Never returns.
+    /// Finishes in the background what no request does: a previous coordinator's decisions, timed-out
+    /// transactions, obsolete stages and expired transactional ids. Never returns.
     pub(in crate::coordinator) async fn finish_transactions(&self, gateway: &GatewayState) {
         let finish = |(id, turn): (String, OwnedMutexGuard<()>)| async move {
             let _turn = turn;
@@ -153,14 +156,15 @@ impl Coordinator {
         turns.take(count_max).collect()
     }
 
-    /// The caller has the turn.
+    /// Does whatever is due for a transactional id: aborts on timeout, writes a decided outcome to the
+    /// partitions, and deletes old stages. The caller must hold the transaction's `turn`.
     pub(super) async fn finish(&self, gateway: &GatewayState, id: &str) -> Result<(), ErrorCode> {
         self.change_if(id, Transaction::is_overdue, |row| row.fence(true));
         let (ending, position) = self.read(id, |current| {
             Ok((current.row.is_ending().then(|| current.row.clone()), current.journal_position))
         })?;
         if let Some(row) = ending {
-            // Only what is stored may have effects.
+            // The decision must be durable before it has any effect.
             self.journal.flush_through(position).await?;
             if row.is_staged() {
                 Box::pin(stage::carry_out(gateway, &row))

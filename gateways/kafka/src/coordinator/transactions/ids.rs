@@ -1,4 +1,4 @@
-//! Transactional ids: their producers' epochs, and how long they are kept.
+//! Transactional ids: `InitProducerId`, expiry, and eviction at the limit.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -15,14 +15,14 @@ use crate::coordinator::{Coordinator, stage};
 use crate::error::ok_if_missing;
 use crate::gateway::GatewayState;
 
-/// At the limit of ids, one that was not used for this long makes room even if its timeout is longer, ms.
-/// Flink takes new ids for each checkpoint, each with a timeout of an hour.
+/// At the limit of ids, an id that was unused for this long may be evicted even if its transaction timeout is
+/// longer. Flink uses new ids for each checkpoint, each with a timeout of an hour.
 const IDLE_MS_MAX: u32 = 900_000;
 
 impl Transaction {
-    /// It has no transaction, and has begun none for as long as one may take.
+    /// Whether the id has no transaction, and has begun none within its transaction timeout.
     fn is_idle(&self) -> bool {
-        // A new coordinator begins each deadline anew.
+        // A new coordinator restarts each deadline, so the stored time is checked too.
         let is_old =
             self.row.since_ms + u64::from(self.row.timeout_ms.min(IDLE_MS_MAX)) <= unix_ms(SystemTime::now());
         !self.row.is_busy() && self.row.old_stages.is_empty() && (is_old || self.deadline <= Instant::now())
@@ -35,7 +35,8 @@ impl Transaction {
 }
 
 impl Coordinator {
-    /// Begins a new epoch. A claim with a producer id comes from a producer that goes on after an error.
+    /// Handles `InitProducerId`: starts a new epoch. A claim with a producer id comes from a producer that is
+    /// recovering from an error.
     pub(crate) async fn init_producer(
         &self,
         gateway: &GatewayState,
@@ -57,7 +58,7 @@ impl Coordinator {
             self.fence(gateway, claim.id, is_claimed).await?;
             row = self.read(claim.id, |current| Ok(current.row.clone()))?;
         }
-        // Nobody has used the epoch that such a producer has missed, unless a staged transaction has.
+        // A resuming producer can take the epoch that it missed, unless a staged transaction used it.
         if !(is_claimed && row.is_resumed_by(claim)) || row.is_staged() {
             row.raise_epoch(false);
             row.resumable_epoch = is_claimed.then_some(claim.epoch.into());
@@ -83,7 +84,7 @@ impl Coordinator {
         Ok((row.producer_id, row.epoch as i16))
     }
 
-    /// Forgets an id. The caller has its turn.
+    /// Removes a transactional id. The caller must hold its `turn`.
     pub(super) async fn remove(&self, gateway: &GatewayState, id: &str) -> Result<(), ErrorCode> {
         if let Some(stage) =
             self.read(id, |Transaction { row, .. }| Ok(row.is_staged().then(|| row.stage())))?
@@ -98,7 +99,7 @@ impl Coordinator {
         Ok(())
     }
 
-    /// The id that is least likely to be used again, with its turn.
+    /// The id that has been idle longest, with its `turn` locked.
     fn longest_idle(&self) -> Option<(String, OwnedMutexGuard<()>)> {
         let state = self.state.lock();
         let idle = state.transactions.values().filter(|one| one.is_idle() && one.turn.try_lock().is_ok());
@@ -106,7 +107,7 @@ impl Coordinator {
         Some((oldest.row.id.clone(), Arc::clone(&oldest.turn).try_lock_owned().ok()?))
     }
 
-    /// `false`: there is no room.
+    /// Adds a transactional id unless it exists. Returns `false` if the limit of ids is reached.
     fn add_if_missing(&self, id: &str, timeout_ms: i32, ids_max: usize) -> bool {
         let transactions = &mut self.state.lock().transactions;
         if !transactions.contains_key(id) {

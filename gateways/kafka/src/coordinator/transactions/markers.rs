@@ -1,7 +1,7 @@
 //! Writes the markers that end transactions in their partitions.
 //!
-//! A marker names its transaction by a number, so any number of coordinators may write it at any time: the
-//! partition stores it once, and it never ends a later transaction.
+//! A marker identifies its transaction by number, so any coordinator may write it at any time, and more than
+//! once: the partition stores it once, and it never ends a later transaction.
 
 use std::time::{Duration, SystemTime};
 
@@ -20,7 +20,7 @@ use crate::topics::partition_name;
 
 /// Time between two searches for orphans.
 const ORPHANS_INTERVAL: Duration = Duration::from_secs(600);
-/// The same while some partition cannot be searched.
+/// Time between two searches while some partition cannot be searched.
 const ORPHANS_RETRY_PAUSE: Duration = Duration::from_secs(10);
 
 /// Writes the markers of a transaction whose end is decided and stored.
@@ -39,7 +39,7 @@ pub(super) async fn write_all(gateway: &GatewayState, row: &TransactionRow) -> R
     in_order(writes).await.into_iter().collect()
 }
 
-/// A partition that was deleted needs no marker.
+/// Writes a marker to one partition. Succeeds if the partition was deleted.
 async fn write(gateway: &GatewayState, log: String, marker: &AppendBatch) -> Result<(), Error> {
     let mut marker = marker.clone();
     marker.messages[0].time_ms = Some(unix_ms(SystemTime::now()));
@@ -48,8 +48,9 @@ async fn write(gateway: &GatewayState, log: String, marker: &AppendBatch) -> Res
 }
 
 impl Coordinator {
-    /// Ends the transactions that are open in a partition, and not in the journal. A promoted standby or a
-    /// forced recovery can have such *orphans*, which would hold up readers for ever. Never returns.
+    /// Ends transactions that are open in a partition but not in the journal. A promoted standby or a forced
+    /// recovery can leave such *orphans*, which would block `read_committed` consumers forever. Never
+    /// returns.
     pub(in crate::coordinator) async fn end_orphans(&self, gateway: &GatewayState) {
         loop {
             let is_done =
@@ -72,8 +73,8 @@ impl Coordinator {
         !in_order(logs.into_iter().map(search)).await.contains(&false)
     }
 
-    /// Ends the orphans of a partition. The transaction of `aborted`, a producer id with its epoch, is
-    /// aborted even if it is no orphan, and then in all its partitions.
+    /// Ends the orphans of a partition. `aborted` is a producer id and epoch whose transaction is aborted
+    /// even if it is not an orphan, and in that case in all its partitions.
     pub(super) async fn end_open(
         &self,
         gateway: &GatewayState,
@@ -81,10 +82,10 @@ impl Coordinator {
         aborted: Option<(i64, i32)>,
     ) -> Result<(), ErrorCode> {
         let producers = gateway.own.log(log).producers().await.map_err(|_| ErrorCode::NotLeaderOrFollower)?;
-        // A successor's transactions would look like orphans.
+        // If this coordinator was replaced, its successor's transactions would look like orphans.
         self.journal.confirm().await?;
         for open in producers {
-            // Higher ids are left to other programs.
+            // Ids above `i64::MAX` do not belong to Kafka clients.
             let Ok(producer_id) = i64::try_from(open.id) else { continue };
             let aborted_epoch = aborted.filter(|(id, _)| *id == producer_id).map(|(_, epoch)| epoch);
             if aborted_epoch.is_some_and(|epoch| epoch < open.epoch as i32) {
@@ -105,7 +106,7 @@ impl Coordinator {
                     TransactionPhase::Open | TransactionPhase::Committing | TransactionPhase::Aborting,
                 )) => {}
                 known => {
-                    // If it has ended since the partition was read, this marker counts as a repetition.
+                    // If the transaction has ended since the read, this marker is a duplicate.
                     let commits = matches!(known, Some((_, TransactionPhase::Committed)));
                     let outcome = if commits { LogMarker::Commit } else { LogMarker::Abort };
                     let marker = AppendBatch::marker(open.id, open.epoch, open.transaction, outcome);
@@ -116,8 +117,7 @@ impl Coordinator {
         Ok(())
     }
 
-    /// The transactional id and the phase of a partition's open transaction, if it is the last one of that
-    /// id.
+    /// The transactional id and phase of a partition's open transaction, if it is that id's latest one.
     fn find_transaction(&self, open: &LogProducer) -> Option<(String, TransactionPhase)> {
         let state = self.state.lock();
         let mut rows = state.transactions.values().map(|transaction| &transaction.row);

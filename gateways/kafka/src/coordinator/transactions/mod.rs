@@ -1,8 +1,9 @@
-//! Transactional producers (ADR 0075).
+//! The transaction coordinator (ADR 0075).
 //!
-//! A partition is in the stored row of a transaction before it takes a batch of it. The end is decided when
-//! the row says `Committing` or `Aborting`. Then each partition gets a marker, and last the offsets of a
-//! commit become those of their groups. Whoever coordinates finishes that.
+//! A partition is stored in a transaction's row before it accepts a batch of that transaction. The outcome is
+//! decided once the row says `Committing` or `Aborting`. Then each partition gets a marker, and finally the
+//! offsets of a commit become the committed offsets of their groups. Whichever gateway is the coordinator
+//! finishes these steps.
 
 mod describe;
 mod ending;
@@ -26,14 +27,14 @@ use crate::codec::ErrorCode;
 use crate::error::Refusal;
 use crate::gateway::GatewayState;
 
-/// Longest wait of a call for another one of the same transactional id.
+/// How long a request waits for another request of the same transactional id.
 const TURN_WAIT: Duration = Duration::from_secs(5);
 
 pub(super) struct Transaction {
     pub(super) row: TransactionRow,
-    /// Held by whatever takes several steps.
+    /// Serializes the operations on this id that take several steps.
     turn: Arc<Mutex<()>>,
-    /// When the current transaction times out. A new coordinator begins the time anew.
+    /// When the current transaction times out. A new coordinator restarts the timeout.
     deadline: Instant,
     /// The number of the connection that has begun the current transaction.
     connection: u64,
@@ -41,7 +42,7 @@ pub(super) struct Transaction {
     journal_position: u64,
 }
 
-/// Who a call says that it comes from.
+/// The transactional id, producer id and epoch that a request claims.
 #[derive(Clone, Copy)]
 pub(crate) struct ProducerClaim<'a> {
     pub(crate) id: &'a str,
@@ -49,7 +50,7 @@ pub(crate) struct ProducerClaim<'a> {
     pub(crate) epoch: i16,
 }
 
-/// Ids are random, so gateways need not agree on them.
+/// Generates a producer id. Ids are random, so gateways need not coordinate them.
 pub(crate) fn new_producer_id() -> i64 {
     (rand::random::<u64>() >> 1) as i64
 }
@@ -82,8 +83,8 @@ impl Transaction {
 }
 
 impl Coordinator {
-    /// Lets an error that ends a producer pass only if this gateway still coordinates: a successor may know
-    /// better.
+    /// Returns an error that is fatal for the producer only after confirming that this gateway is still the
+    /// coordinator. A successor may have newer state.
     pub(crate) async fn confirm_fatal<T>(&self, outcome: Result<T, ErrorCode>) -> Result<T, ErrorCode> {
         use ErrorCode::{InvalidProducerEpoch, InvalidProducerIdMapping, InvalidTxnState};
         if matches!(outcome, Err(InvalidProducerEpoch | InvalidProducerIdMapping | InvalidTxnState)) {
@@ -92,7 +93,7 @@ impl Coordinator {
         outcome
     }
 
-    /// Waits for other calls of this id, and finishes what they have left.
+    /// Locks the `turn` of this id, and finishes what earlier requests have left undone.
     async fn take_turn(&self, gateway: &GatewayState, id: &str) -> Result<OwnedMutexGuard<()>, ErrorCode> {
         let turn = self.read(id, |current| Ok(Arc::clone(&current.turn)))?;
         let turn =
@@ -125,7 +126,8 @@ impl Coordinator {
     }
 }
 
-/// Producers repeat their call after this code. Most others would end them.
+/// Logs a failed step, and returns `COORDINATOR_NOT_AVAILABLE`. Producers retry on that code, whereas most
+/// others are fatal.
 fn unavailable(id: &str, cause: impl Into<Refusal>) -> ErrorCode {
     let reason = cause.into().message;
     tracing::warn!(transactional_id = id, reason, "a step of a transaction has failed");

@@ -16,7 +16,7 @@ use crate::gateway::GatewayState;
 use crate::limits::TRANSACTION_BYTES_MAX;
 
 impl Coordinator {
-    /// Opens a transaction unless one is open, and adds these partitions. Returns its number.
+    /// Opens a transaction unless one is open, and adds these partitions. Returns the transaction number.
     pub(crate) async fn begin_transaction(
         &self,
         gateway: &GatewayState,
@@ -45,7 +45,7 @@ impl Coordinator {
             }
             Ok(transaction.row.number)
         })?;
-        // Several gateways add partitions at a time, and can share a write.
+        // Unlock before the flush, so that gateways that add partitions concurrently can share a write.
         drop(turn);
         self.flush().await.map(|()| number)
     }
@@ -56,8 +56,8 @@ impl Coordinator {
         mut row: TransactionRow,
     ) -> Result<TransactionRow, ErrorCode> {
         if row.is_staged() && row.phase() == TransactionPhase::Aborted {
-            // An append that the producer had given up may have arrived after the abort. It must be gone
-            // before a new batch can be taken for its repetition.
+            // An append that the producer gave up on may have arrived after the abort. It must be trimmed, or
+            // a new batch could be mistaken for its duplicate.
             row.stage_start =
                 stage::end_offset(gateway, &row).await.map_err(|error| unavailable(&row.id, error))?;
             self.journal.confirm().await?;
@@ -71,8 +71,9 @@ impl Coordinator {
         Ok(row)
     }
 
-    /// The number of the open transaction, if its stored row has all these partitions. A coordinator that was
-    /// replaced may name one that has ended, but its markers then refuse the batches.
+    /// Returns the number of the open transaction, if its stored row has all these partitions. A replaced
+    /// coordinator may return a transaction that has ended, but the partitions then have its markers, and
+    /// reject the batches.
     pub(crate) async fn verify(
         &self,
         claim: ProducerClaim<'_>,
@@ -123,7 +124,7 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Takes deleted offsets out of unfinished transactions, whose commits would bring them back.
+    /// Removes deleted offsets from unfinished transactions, whose commits would otherwise restore them.
     pub(in crate::coordinator) fn delete_pending_offsets(
         &self,
         state: &mut CoordinatorState,
@@ -138,14 +139,14 @@ impl Coordinator {
 }
 
 impl CoordinatorState {
-    /// When the group's current offset for the partition of this row was written; 0: it has none.
+    /// When the group's current offset for this row's partition was committed, or 0 if it has none.
     pub(super) fn committed_ms(&self, row: &OffsetRow) -> u64 {
         let current = self.groups.get(&row.group).and_then(|group| group.offsets.get(&row.position()));
         current.map_or(0, |current| current.committed_ms)
     }
 
-    /// At a commit, the offset that was written last wins. An earlier coordinator's clock may have been
-    /// ahead.
+    /// Raises the commit times of `rows` to at least those of the group's known offsets. When a transaction
+    /// commits, the latest offset wins, and a previous coordinator's clock may have been ahead.
     fn date_after_known(&self, group: &str, rows: &mut [OffsetRow]) {
         let pending = self.transactions.values().flat_map(|transaction| &transaction.row.offsets);
         let pending_ms =

@@ -1,8 +1,8 @@
-//! What any gateway asks the coordinator: whether a transaction may write to partitions, to abort one, and to
-//! book the records that groups have missed.
+//! Requests from any gateway to the coordinator: to verify that a transaction may write to partitions, to
+//! abort a transaction, and to report records that groups have missed.
 //!
-//! The nodes relay these questions as they do those of operators (ADR 0066). Gateways of two versions
-//! exchange them, so fields are only added.
+//! The nodes relay these requests as they do those of operators (ADR 0066). Gateways of different versions
+//! exchange them, so fields may only be added.
 
 use std::time::Duration;
 
@@ -17,16 +17,16 @@ use crate::coordinator::{Coordinator, TransactionTopicRow};
 use crate::feature_level::MARKERS_LEVEL;
 use crate::gateway::GatewayState;
 
-/// The name under which the coordinator takes questions.
+/// The protocol name under which the coordinator receives these requests.
 const PROTOCOL: &str = "~kafka.coordinator";
-/// Questions that are worked on at a time: as many as a node relays.
+/// Maximum requests handled concurrently: as many as a node relays.
 const QUESTIONS_MAX: usize = 256;
-/// Longest wait for an answer. The requests behind the one that asks wait, too.
+/// Timeout for the coordinator's response. Later requests on the client's connection wait, too.
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(5);
-/// Time between two attempts to take questions.
+/// Delay between attempts to attach to the node's relay.
 const ATTACH_PAUSE: Duration = Duration::from_millis(200);
 
-/// The asking gateway has checked what its client may do.
+/// A request to the coordinator. The sending gateway has already authorized its client.
 #[derive(prost::Message)]
 pub(crate) struct PeerQuestion {
     #[prost(string, tag = "1")]
@@ -38,30 +38,31 @@ pub(crate) struct PeerQuestion {
     /// The partitions that the producer is about to write to.
     #[prost(message, repeated, tag = "4")]
     pub(crate) topics: Vec<TransactionTopicRow>,
-    /// They are added to the transaction, which begins if need be (KIP-890). Otherwise it must have them.
+    /// Whether to add `topics` to the transaction, and begin it if necessary (KIP-890). Otherwise they are
+    /// only verified.
     #[prost(bool, tag = "5")]
     pub(crate) adds: bool,
-    /// In place of all that, the transaction is aborted that the producer has open in this log.
+    /// If set, the request instead aborts the transaction that the producer has open in this log.
     #[prost(string, optional, tag = "6")]
     pub(crate) aborts_in: Option<String>,
-    /// In place of all that, the records are booked that groups have missed in these partitions.
+    /// If not empty, the request instead reports the records that groups have missed in these partitions.
     #[prost(message, repeated, tag = "7")]
     pub(crate) gaps: Vec<TransactionTopicRow>,
-    /// In place of all that, the partitions of this topic learn what its groups have not read.
+    /// If set, the request instead reports the groups' unread records to the partitions of this topic.
     #[prost(string, optional, tag = "8")]
     pub(crate) topic_to_delete: Option<String>,
 }
 
 #[derive(prost::Message)]
 struct PeerAnswer {
-    /// An [`ErrorCode`]. Absent if the coordinator has not answered, since the body is empty then.
+    /// An [`ErrorCode`]. Absent if the coordinator did not respond, since the body is empty then.
     #[prost(int32, optional, tag = "1")]
     error: Option<i32>,
     #[prost(uint64, tag = "2")]
     number: u64,
 }
 
-/// Returns the number of the producer's transaction; 0 if it is staged.
+/// Sends a request to the coordinator. Returns the producer's transaction number, or 0 if it is staged.
 pub(crate) async fn ask(gateway: &GatewayState, question: &PeerQuestion) -> Result<u64, ErrorCode> {
     match gateway.coordinator().await {
         Err(ErrorCode::NotCoordinator) => {}
@@ -83,7 +84,7 @@ pub(crate) async fn ask(gateway: &GatewayState, question: &PeerQuestion) -> Resu
 }
 
 impl Coordinator {
-    /// Answers the other gateways. Never returns.
+    /// Serves the requests of other gateways. Never returns.
     pub(in crate::coordinator) async fn answer_peers(&self, gateway: &GatewayState) {
         loop {
             // The console of an older node would show the name as a protocol.
@@ -97,7 +98,7 @@ impl Coordinator {
                     let outcome = self.answer_relayed(gateway, question).await;
                     let error = Some(outcome.err().unwrap_or_default() as i32);
                     let body = PeerAnswer { error, number: outcome.unwrap_or(0) }.encode_to_vec();
-                    // If the stream has ended, the node has told the asker.
+                    // If the stream has ended, the node has already told the sender.
                     let _ = answers.send((id, GatewayOutcome::Unknown, body.into())).await;
                 };
                 questions.for_each_concurrent(QUESTIONS_MAX, answer).await;

@@ -1,4 +1,4 @@
-//! How the row of a transactional id changes. Nothing here calls the cluster.
+//! The state transitions of a transactional id's row. Nothing here calls the cluster.
 
 use std::time::SystemTime;
 
@@ -8,9 +8,9 @@ use super::{ProducerClaim, new_producer_id};
 use crate::coordinator::rows::{TransactionPhase, TransactionRow, TransactionTopicRow};
 use crate::coordinator::stage;
 
-/// Beyond this epoch a producer gets a new id. A timeout can still add one.
+/// Beyond this epoch a producer gets a new id. It leaves room for one more bump by a timeout.
 const EPOCH_MAX: i32 = i16::MAX as i32 - 2;
-/// The number in a row that is no longer staged, and has had no transaction since.
+/// The transaction number of a row that has stopped staging, and has had no transaction since.
 pub(super) const FIRST_NUMBER: u64 = 1;
 
 impl TransactionRow {
@@ -18,7 +18,7 @@ impl TransactionRow {
         stage::log_name(&self.id, self.producer_id, self.epoch as i16)
     }
 
-    /// Whether the end of its transaction is decided, and the partitions may not know it yet.
+    /// Whether the transaction's outcome is decided, but may not have reached all partitions.
     pub(super) fn is_ending(&self) -> bool {
         matches!(self.phase(), TransactionPhase::Committing | TransactionPhase::Aborting)
     }
@@ -27,7 +27,7 @@ impl TransactionRow {
         self.phase() == TransactionPhase::Open || self.is_ending()
     }
 
-    /// Whether a producer has missed only the last rise of its epoch, which no other producer has caused.
+    /// Whether the claiming producer has missed only the last epoch bump, and no other producer caused it.
     pub(super) fn is_resumed_by(&self, claim: ProducerClaim<'_>) -> bool {
         self.resumable_epoch == Some(claim.epoch.into())
             && self.resumable_producer_id.unwrap_or(self.producer_id) == claim.producer_id
@@ -88,7 +88,8 @@ impl TransactionRow {
         }
     }
 
-    /// Fences the current epoch. `is_resumable`: its producer may go on with the next one.
+    /// Bumps the epoch, which fences the current one. With `is_resumable`, its producer may continue with the
+    /// new epoch.
     pub(super) fn raise_epoch(&mut self, is_resumable: bool) {
         if self.is_staged() {
             self.old_stages.push(self.stage());
@@ -101,11 +102,11 @@ impl TransactionRow {
         self.epoch += 1;
     }
 
-    /// Decides to abort the open transaction without its producer, whose later calls are refused.
+    /// Decides to abort the open transaction, and fences its producer.
     pub(super) fn fence(&mut self, is_resumable: bool) {
         self.raise_epoch(is_resumable);
         self.offsets.clear();
-        // A staged transaction goes with its stage.
+        // A staged transaction needs no markers: it is discarded with its stage.
         self.enter(if self.is_staged() { TransactionPhase::Unused } else { TransactionPhase::Aborting });
     }
 
@@ -122,8 +123,8 @@ impl TransactionRow {
         self.commit_count = 0;
     }
 
-    /// Lets the next transactions write to their partitions. Deleting the stage turns away the gateways that
-    /// do not know this yet.
+    /// Switches from staging to writing directly to partitions. Deleting the stage rejects the writes of
+    /// gateways that do not know of the switch yet.
     pub(super) fn end_staging(&mut self) {
         if self.epoch >= 0 {
             self.old_stages.push(self.stage());

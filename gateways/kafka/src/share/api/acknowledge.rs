@@ -1,4 +1,4 @@
-//! `ShareAcknowledge`, and the acknowledgements that come with a fetch.
+//! `ShareAcknowledge`, and the acknowledgements that are piggybacked on a `ShareFetch`.
 
 use std::collections::BTreeMap;
 
@@ -43,7 +43,7 @@ pub(crate) async fn acknowledge(session: &Session, request: ShareAckRequest) -> 
     })
 }
 
-/// An outcome for each of the `partitions`, which are those of `topics`.
+/// Applies the acknowledgements in `topics`, and returns an outcome for each of their `partitions`.
 pub(super) async fn settle_all(
     session: &Session,
     key: &SessionKey,
@@ -72,7 +72,7 @@ pub(super) async fn settle_all(
     in_order(settles).await
 }
 
-/// Releases what a member holds when it closes its session. If that fails, its locks expire.
+/// Releases the records that a member holds when it closes its session. If that fails, its locks expire.
 pub(super) async fn release_all(session: &Session, key: &SessionKey, partitions: &Partitions) {
     let releases = resolve(session, partitions).await.into_iter().map(|(_, readable)| async move {
         let partition = readable?.partition;

@@ -1,4 +1,4 @@
-//! `ShareFetch`. A fetch that waits holds no records.
+//! `ShareFetch`. A waiting fetch holds no records.
 
 use std::time::Duration;
 
@@ -24,10 +24,10 @@ use crate::share::sessions::{CLOSING_EPOCH, OPENING_EPOCH, SessionKey, ShareSess
 // The values of `share.acquire.mode` (KIP-1206).
 const BATCH_OPTIMIZED: i8 = 0;
 const RECORD_LIMIT: i8 = 1;
-/// A fetch that has found fewer bytes than it wants reads them again no sooner than this.
+/// Minimum delay before a fetch that found fewer than `min_bytes` reads its partitions again.
 const REREAD_PAUSE: Duration = Duration::from_millis(100);
 
-/// The reservation is for the records in the response.
+/// `ShareFetch`. Returns the response, and the memory reservation for its records.
 pub(crate) async fn fetch(
     session: &mut Session,
     request: ShareFetchRequest,
@@ -36,7 +36,7 @@ pub(crate) async fn fetch(
     match answer(session, request, deadline).await {
         Ok(answered) => answered,
         Err(Refusal { code, message }) => {
-            // Clients ask again at once.
+            // Delay this error, because clients retry immediately.
             if code == ErrorCode::ShareSessionLimitReached {
                 sleep_until(deadline).await;
             }
@@ -54,7 +54,7 @@ async fn answer(
     check(&request)?;
     let epoch = request.session_epoch;
     if epoch == OPENING_EPOCH {
-        // A gateway that has just started would go by the default isolation level and delivery limit.
+        // A gateway that has just started would otherwise use the default isolation level and delivery limit.
         in_time(session.gateway.group_configs.sync()).await.map_err(|_| ErrorCode::ShareSessionNotFound)?;
     }
     let topics = std::mem::take(&mut request.topics);
@@ -148,7 +148,7 @@ async fn acquire(
     }
 }
 
-/// The partitions to read. They take turns at being the first.
+/// The partitions to read, in an order that rotates with each fetch.
 async fn sources(session: &mut Session, share: &ShareSession, answers: &mut Answers) -> Vec<Readable> {
     let mut sources = Vec::new();
     for (id, readable) in resolve(session, &share.partitions).await {

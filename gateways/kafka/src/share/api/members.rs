@@ -22,9 +22,9 @@ use crate::share::lifecycle::LockedGroup;
 use crate::topics::KafkaTopic;
 
 const LEAVE_EPOCH: i32 = -1;
-/// Longest wait of a heartbeat for topics, for the group's lock, and for new stores.
+/// How long a heartbeat waits for each of: its topics, the group's lock, and new stores.
 const WAIT_MAX: Duration = Duration::from_secs(2);
-/// Heartbeats create the stores, so they come at least this often until all exist.
+/// The maximum heartbeat interval until all stores exist, since heartbeats create them.
 const PREPARING_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(crate) async fn heartbeat(
@@ -58,7 +58,7 @@ async fn answer(
     let is_joining = request.epoch == JOIN_EPOCH;
     let known =
         if is_joining { Vec::new() } else { coordinator.share_subscription(&group, &request.member)? };
-    // While the catalog does not answer, the member goes on with the topics that it has.
+    // If the catalog does not respond in time, the member keeps its current topics.
     let names = request.topics.as_ref().unwrap_or(&known);
     let topics = timeout(WAIT_MAX, resolve(session, names)).await.unwrap_or(Ok(None))?;
     let unprepared = || -> Vec<&KafkaTopic> {
@@ -110,7 +110,7 @@ fn check(request: &ShareHeartbeatRequest) -> Result<(), Refusal> {
     Err(Refusal::new(ErrorCode::InvalidRequest, rule))
 }
 
-/// The named topics that exist. `None`: they cannot be read.
+/// The existing topics among `names`. `None` if they cannot be read.
 async fn resolve(session: &Session, names: &[String]) -> Result<Option<Vec<Arc<KafkaTopic>>>, Refusal> {
     let too_large = || {
         let limits = format!("{SUBSCRIBED_TOPICS_MAX} topics and {SUBSCRIBED_PARTITIONS_MAX} partitions");
@@ -134,7 +134,8 @@ async fn resolve(session: &Session, names: &[String]) -> Result<Option<Vec<Arc<K
     Ok(Some(topics))
 }
 
-/// Only a limit fails the heartbeat. After other errors, the next one tries again.
+/// Creates the stores for these topics. Only a limit fails the heartbeat: after other errors, the next
+/// heartbeat retries.
 async fn prepare(locked: &LockedGroup<'_>, topics: Vec<&KafkaTopic>) -> Result<(), Refusal> {
     static LOG_LIMIT: LogLimit = LogLimit::new();
     for topic in topics {

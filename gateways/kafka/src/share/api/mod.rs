@@ -1,4 +1,4 @@
-//! The calls of share groups.
+//! The request handlers of share groups.
 
 pub(crate) mod acknowledge;
 pub(crate) mod fetch;

@@ -49,7 +49,7 @@ async fn describe_group(
         let topic = &session.topic(&name).await;
         let read = |index| describe_partition(session, group, topic, index);
         let partitions = in_order(partitions.into_iter().map(read)).await;
-        // Tools leave out a partition with an error, and would show too low a lag.
+        // Tools omit a partition with an error, and would show too low a lag.
         if partitions.iter().any(|one| is_transient(one.error)) {
             return Err(ErrorCode::CoordinatorLoadInProgress.into());
         }
@@ -58,7 +58,7 @@ async fn describe_group(
     Ok(described)
 }
 
-/// Those of the group's topics that still exist, and that the caller may see.
+/// All partitions of the group's topics that still exist and that the caller may describe.
 async fn all_partitions(
     session: &Session,
     coordinator: &Coordinator,

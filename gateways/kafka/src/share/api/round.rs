@@ -19,9 +19,10 @@ use crate::share::redelivery::Demand;
 use crate::share::sessions::SessionKey;
 use crate::share::{PartitionId, STEP_WAIT_MAX, in_time};
 
-/// Partitions that are read at a time. Each brings at least one batch, whatever room is left.
+/// Maximum partitions that are read concurrently. Each read returns at least one batch, however little room
+/// is left in the response.
 const READS_MAX: usize = 8;
-/// Once a fetch holds locks, it reads further partitions for at most this part of their duration.
+/// Once a fetch holds locks, it reads more partitions for at most the lock duration divided by this.
 const LOCK_DURATION_DIVISOR: u32 = 20;
 
 pub(super) struct Round<'a> {
@@ -33,7 +34,7 @@ pub(super) struct Round<'a> {
     pub(super) bytes_max: usize,
 }
 
-/// What a response has so far.
+/// The partial response of a fetch.
 #[derive(Default)]
 pub(super) struct Answers {
     pub(super) partitions: BTreeMap<PartitionId, AcquiredPartition>,
@@ -53,7 +54,7 @@ impl Answers {
         self.has_errors = true;
         let answer = self.of(id);
         answer.message = refusal.message;
-        // Java's consumer throws for a code that it does not expect of a fetch.
+        // Java's consumer throws an exception for a code that it does not expect from a fetch.
         answer.error = match refusal.code {
             ErrorCode::RequestTimedOut => ErrorCode::NotLeaderOrFollower,
             ErrorCode::InvalidRequest => ErrorCode::UnknownServerError,
@@ -63,7 +64,7 @@ impl Answers {
 }
 
 impl<'a> Round<'a> {
-    /// Whether waiting for `bytes_min` is over. It leases nothing.
+    /// Whether the fetch can stop waiting for `min_bytes`. Leases nothing.
     pub(super) async fn has_at_least(&self, bytes_min: usize, mut sources: &'a [Readable]) -> bool {
         let mut found = Answers::default();
         let mut is_full = false;
@@ -86,7 +87,7 @@ impl<'a> Round<'a> {
             && Instant::now() < until
         {
             let mut offers = self.next_offers(&mut sources, answers).await;
-            // The first batch comes however large it is, or the group would stand still for ever (KIP-74).
+            // The first batch is returned whatever its size, or the group could never advance (KIP-74).
             offers.retain(|(_, offer)| {
                 let is_first = bytes == 0;
                 bytes += offer.batches.len();
