@@ -57,7 +57,7 @@ impl From<Error> for Refusal {
             _ if error.is_producer_fenced() => ErrorCode::InvalidProducerEpoch,
             _ if error.is_retryable() => ErrorCode::NotLeaderOrFollower,
             _ => {
-                tracing::warn!(%error, "a call for a client of Kafka failed");
+                tracing::warn!(%error, "a call on behalf of a Kafka client failed");
                 ErrorCode::UnknownServerError
             }
         };

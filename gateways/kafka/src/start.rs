@@ -59,7 +59,7 @@ impl Gateway for KafkaGateway {
             if port == 0 {
                 port = split_address(&listener.address).map_or(0, |(_, port)| port);
             }
-            tracing::info!(host, port, listener = spec.key, "clients of Kafka are told this address");
+            tracing::info!(host, port, listener = spec.key, "advertising this address to Kafka clients");
             // An external listener that is the only one is the main one.
             if listeners.is_empty() {
                 (settings.host, settings.port) = (host, port);

@@ -76,7 +76,7 @@ const TRANSACTIONAL_ID: ResourceKind = ResourceKind {
     code: 5,
     prefix: TRANSACTION_PREFIX,
     actions: &[(Send, &[WRITE]), (Observe, &[DESCRIBE])],
-    advice: "a transactional id takes Write, Describe and All",
+    advice: "a transactional id has only the operations Write, Describe and All",
 };
 const KINDS: [ResourceKind; 3] = [TOPIC, GROUP, TRANSACTIONAL_ID];
 
@@ -132,7 +132,7 @@ impl ResourceKind {
 pub(crate) fn to_rules(acl: &Acl, namespace: &str) -> Result<(String, Vec<AccessRule>), &'static str> {
     check_form(acl)?;
     if acl.host != WILDCARD {
-        return Err("access rules hold for all hosts: the host must be *");
+        return Err("access rules apply to all hosts: the host must be *");
     }
     let (actions, names) = match operations::of(acl) {
         Some(operation) => (vec![operation.action], vec![operation.names_of(acl.pattern, &acl.name)]),
@@ -171,7 +171,7 @@ pub(crate) fn check_form(acl: &Acl) -> Result<(), &'static str> {
 fn actions_and_names(acl: &Acl) -> Result<(Vec<AccessAction>, Vec<AccessNames>), &'static str> {
     if acl.kind == operations::CLUSTER {
         return Err(
-            "the right to administer the cluster also covers nodes and backups: use `phalanx access`",
+            "the permission to administer the cluster also covers nodes and backups: use `phalanx access`",
         );
     }
     let kind = KINDS

@@ -218,12 +218,12 @@ async fn change(
             outcome => return outcome.map(|()| before).map_err(refusal),
         }
     }
-    Err(Refusal::new(ErrorCode::RequestTimedOut, "others keep changing the rules of this principal"))
+    Err(Refusal::new(ErrorCode::RequestTimedOut, "the principal's rules were changed concurrently: retry"))
 }
 
 async fn entries(session: &Session) -> Result<Vec<Access>, Refusal> {
     if !session.gateway.callers.directory().is_proof_required() {
-        return Err(Refusal::new(ErrorCode::SecurityDisabled, "access.enabled is off, so no ACL would hold"));
+        return Err(Refusal::new(ErrorCode::SecurityDisabled, "access.enabled is off, so ACLs would not be enforced"));
     }
     session.client.admin().access_list().await.map_err(refusal)
 }

@@ -80,7 +80,7 @@ async fn check_factor(session: &Session, wanted: usize) -> Result<(), Refusal> {
         return Err(Refusal::new(ErrorCode::InvalidReplicationFactor, message));
     }
     if let Some(silent) = LOG_LIMIT.admit() {
-        tracing::warn!(wanted, silent, "a Kafka topic gets cluster.replicas, which is less than it asks for");
+        tracing::warn!(wanted, silent, "a Kafka topic gets only cluster.replicas, fewer than requested");
     }
     Ok(())
 }

@@ -316,12 +316,12 @@ pub(crate) async fn warn_of_unmet(session: &Session, topic: &str, configs: &Topi
         && exceeds_majority_of(replication_factor(session).await)
         && let Some(silent) = IN_SYNC_LOG.admit()
     {
-        tracing::warn!(topic, wanted, silent, "min.insync.replicas is only kept: a majority acknowledges");
+        tracing::warn!(topic, wanted, silent, "min.insync.replicas is ignored: a majority acknowledges");
     }
     if configs.get("remote.storage.enable").eq_ignore_ascii_case("true")
         && let Some(silent) = TIERS_LOG.admit()
     {
-        tracing::warn!(topic, silent, "remote.storage.enable is only kept: all records stay on the nodes");
+        tracing::warn!(topic, silent, "remote.storage.enable is ignored: all records stay on the nodes");
     }
 }
 

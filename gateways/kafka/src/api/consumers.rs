@@ -96,7 +96,7 @@ fn check(request: &ConsumerHeartbeatRequest, settings: &Settings) -> Result<(), 
     let is_whole =
         request.rebalance_timeout_ms >= 0 && (request.topics.is_some() || request.pattern.is_some());
     if request.epoch < PAUSE_EPOCH || request.epoch == JOIN_EPOCH && !is_whole {
-        return invalid("a member begins with the epoch 0, a rebalance timeout and a subscription");
+        return invalid("a first heartbeat needs the epoch 0, a rebalance timeout and a subscription");
     }
     if let Some(name) = request.assignor.as_ref().filter(|name| !settings.consumer_assignors.contains(name)) {
         let known = settings.consumer_assignors.join(", ");

@@ -191,7 +191,7 @@ fn refusal(error: ErrorCode, version: i16) -> Refusal {
         _ => {
             return Refusal::new(
                 ErrorCode::NotEnoughReplicas,
-                format!("the coordinator said {}", error.name()),
+                format!("the coordinator returned {}", error.name()),
             );
         }
     };

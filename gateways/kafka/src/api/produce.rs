@@ -165,7 +165,7 @@ async fn enqueue(
         let invalid_records =
             gateway.opener.run(&batch, |batch| batch.find_keyless(INVALID_RECORDS_MAX)).await?;
         let refusal =
-            Refusal::new(ErrorCode::InvalidRecord, "a compacted topic takes no record without a key");
+            Refusal::new(ErrorCode::InvalidRecord, "a record for a compacted topic must have a key");
         return Err(BatchRefusal { refusal, invalid_records });
     }
     let stamp = batch.producer();

@@ -56,7 +56,7 @@ async fn check_times(
     let find = move |batch: &RecordBatch| batch.find_time_outside(&(first_ms..=last_ms));
     let Some(time_ms) = gateway.opener.run(batch, find).await? else { return Ok(()) };
     let message =
-        format!("a record has the timestamp {time_ms}, and the topic takes {first_ms} to {last_ms}");
+        format!("a record has the timestamp {time_ms}, but the topic allows {first_ms} to {last_ms}");
     let records = gateway.opener.run(batch, RecordBatch::iter_records).await?;
     let invalid =
         records.filter(|(_, one)| one.time_ms != -1 && !(first_ms..=last_ms).contains(&one.time_ms));

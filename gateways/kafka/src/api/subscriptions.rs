@@ -93,7 +93,7 @@ pub(super) async fn resolve(
 
 fn too_large() -> Refusal {
     let message = format!(
-        "a member has at most {SUBSCRIBED_TOPICS_MAX} topics and {SUBSCRIBED_PARTITIONS_MAX} partitions"
+        "a member can have at most {SUBSCRIBED_TOPICS_MAX} topics and {SUBSCRIBED_PARTITIONS_MAX} partitions"
     );
     Refusal::new(ErrorCode::InvalidRequest, message)
 }

@@ -107,7 +107,7 @@ pub(crate) async fn delete(
             let name = match &name {
                 Some(name) if id == 0 => name,
                 None if id != 0 => name.insert(by_id?.name.clone()),
-                _ => return Err(Refusal::new(ErrorCode::InvalidRequest, "give a name or an id")),
+                _ => return Err(Refusal::new(ErrorCode::InvalidRequest, "give either a topic name or a topic id")),
             };
             session.topic_for(&DELETE_TOPIC, name, 0, Some("kafka/DeleteTopics")).await?;
             session.gateway.note_deletion(name).await;
@@ -136,7 +136,7 @@ pub(crate) async fn create_partitions(
             let assigned = assignments::check_lists(session, &name, &lists).await;
             let grow = |partitions: &mut i32, _: &mut _| {
                 if count <= *partitions {
-                    let message = format!("the topic has {partitions} partitions, and can only get more");
+                    let message = format!("the topic has {partitions} partitions: the count can only increase");
                     return Err(Refusal::new(ErrorCode::InvalidPartitions, message));
                 }
                 if !lists.is_empty() && lists.len() as i32 != count - *partitions {
@@ -171,5 +171,5 @@ pub(crate) fn check_count(partitions: i32) -> Result<(), Refusal> {
     if (1..=PARTITIONS_MAX).contains(&partitions) {
         return Ok(());
     }
-    Err(Refusal::new(ErrorCode::InvalidPartitions, format!("a topic has 1 to {PARTITIONS_MAX} partitions")))
+    Err(Refusal::new(ErrorCode::InvalidPartitions, format!("a topic must have 1 to {PARTITIONS_MAX} partitions")))
 }

@@ -156,7 +156,7 @@ impl RequestHeader {
         let mut decoder = Decoder::new(frame, 0, false);
         let (key, version) = (i16::decode(&mut decoder)?, i16::decode(&mut decoder)?);
         let key =
-            *ApiKey::ALL.iter().find(|known| **known as i16 == key).ok_or(DecodeError("unknown call"))?;
+            *ApiKey::ALL.iter().find(|known| **known as i16 == key).ok_or(DecodeError("unknown API key"))?;
         let (correlation_id, client_id) = (Wire::decode(&mut decoder)?, Wire::decode(&mut decoder)?);
         let is_announced = key.versions().contains(&version);
         if !is_announced && key != ApiKey::ApiVersions {

@@ -22,7 +22,7 @@ type TaggedField = (u32, Vec<u8>);
 #[error("malformed: {0}")]
 pub struct DecodeError(pub &'static str);
 
-const TRUNCATED: DecodeError = DecodeError("it ends too early");
+const TRUNCATED: DecodeError = DecodeError("the message is truncated");
 
 /// Reads values in one version of a call.
 #[derive(Debug)]
@@ -267,7 +267,7 @@ impl<T: Wire> Wire for Option<Vec<T>> {
     fn decode(decoder: &mut Decoder) -> Result<Self, DecodeError> {
         let Some(count) = decoder.length(LengthWidth::Long)? else { return Ok(None) };
         decoder.elements_left =
-            decoder.elements_left.checked_sub(count).ok_or(DecodeError("it has too many elements"))?;
+            decoder.elements_left.checked_sub(count).ok_or(DecodeError("too many array elements"))?;
         (0..count).map(|_| T::decode(decoder)).collect::<Result<_, _>>().map(Some)
     }
     fn encode(&self, encoder: &mut Encoder) {

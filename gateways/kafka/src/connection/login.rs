@@ -151,7 +151,7 @@ impl Login {
                 if self.has_caller && caller.identity() != session.caller.identity() =>
             {
                 session.record_failed_login();
-                Err(LoginError::Refused("a connection cannot change its caller".to_owned()))
+                Err(LoginError::Refused("re-authentication cannot change the principal".to_owned()))
             }
             Step::Done { token, caller } => {
                 (self.step, self.has_caller) = (SaslStep::Handshake, true);

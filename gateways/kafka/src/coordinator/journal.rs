@@ -107,7 +107,7 @@ impl Journal {
         bodies.retain(|key, _| key != OWNER_KEY && key != PROBE_KEY);
         let decode = |(key, body): (Bytes, Bytes)| {
             Row::decode(&body[..])
-                .inspect_err(|error| tracing::error!(?key, %error, "a row is not understood"))
+                .inspect_err(|error| tracing::error!(?key, %error, "cannot decode a journal row"))
                 .ok()
         };
         let (waiting, has_work, stored_count, is_closed) = Default::default();

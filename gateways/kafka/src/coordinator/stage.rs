@@ -60,13 +60,13 @@ pub(crate) fn partition_hash(topic: &str, partition: i32) -> u64 {
 /// topic.
 pub(crate) fn check_fits(topic: &KafkaTopic, one: &CheckedBatch) -> Result<(), Refusal> {
     if one.needs_parts(BATCH_BYTES_MAX) || !one.summary.fits_messages {
-        let message = "so many records or such large headers in a transaction need feature level 10";
+        let message = "this many records or such large headers in a transaction need feature level 10";
         return Err(Refusal::new(ErrorCode::MessageTooLarge, message));
     }
     if topic.is_native && one.summary.opened_bytes > topic.configs.batch_bytes_max() {
         return Err(Refusal::new(
             ErrorCode::MessageTooLarge,
-            "the batch is too large without its compression",
+            "the batch is too large after decompression",
         ));
     }
     Ok(())
@@ -113,7 +113,7 @@ pub(super) async fn carry_out(gateway: &GatewayState, row: &TransactionRow) -> R
         {
             if row.has_partition(&position.topic, position.partition) == Some(false) {
                 // Producers add a partition before they write to it, so this batch was aborted.
-                tracing::warn!(transactional_id = row.id, position.topic, "a late batch is left out");
+                tracing::warn!(transactional_id = row.id, position.topic, "skipped a late batch");
                 continue;
             }
             let next = sequences.entry(position.clone()).or_default();

@@ -118,7 +118,7 @@ impl GroupConfigs {
                 Err(error) => return Err(error.into()),
             }
         }
-        Err(Refusal::new(ErrorCode::RequestTimedOut, "others are changing the settings of this group"))
+        Err(Refusal::new(ErrorCode::RequestTimedOut, "the group's configs were changed concurrently: retry"))
     }
 
     /// Keeps [`Self::get`] in step with the records. Never returns.
@@ -165,7 +165,7 @@ impl RecordTable for ConfigTable {
                 self.by_group.insert(group.clone(), GroupConfig::new(&self.known, &configs));
                 self.group_by_key.insert(record.key, group);
             }
-            Err(error) => tracing::error!(%error, "the settings of a group are not understood"),
+            Err(error) => tracing::error!(%error, "cannot decode the configs of a group"),
         }
     }
 

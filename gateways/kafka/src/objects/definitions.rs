@@ -142,7 +142,7 @@ async fn update(
     let defaults = session.gateway.settings.with_defaults(TopicConfigs::default());
     let edit = |partitions: &mut i32, configs: &mut TopicConfigs| {
         if spec.partitions.is_some_and(|wanted| wanted < *partitions) {
-            let message = format!("the topic has {partitions} partitions, and can only get more");
+            let message = format!("the topic has {partitions} partitions: the count can only increase");
             return Err(Refusal::new(ErrorCode::PolicyViolation, message));
         }
         *partitions = spec.partitions.unwrap_or(*partitions);

@@ -122,7 +122,7 @@ async fn targets(session: &Session, group: &GroupSnapshot, inputs: &Inputs) -> R
     }
     if topics.len() > 1 && !input("partition").is_empty() {
         return Err(ObjectError::Invalid(
-            "the group reads several topics: name that of the partition".to_owned(),
+            "the group reads several topics: name the topic of the partition".to_owned(),
         ));
     }
     let mut targets = Targets::new();

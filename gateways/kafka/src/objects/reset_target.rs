@@ -86,7 +86,7 @@ pub(super) fn parse_partitions(text: &str, partition_count: i32) -> Result<BTree
     let ranges: BTreeSet<(i32, i32)> =
         text.split(',').map(range).collect::<Option<_>>().ok_or_else(|| {
             format!(
-                "the topic has the partitions 0 to {}: name some, with commas between",
+                "the topic has the partitions 0 to {}: name some, separated by commas",
                 partition_count - 1
             )
         })?;

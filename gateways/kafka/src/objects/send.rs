@@ -38,7 +38,7 @@ pub(super) async fn run(
         return Err(ObjectError::Denied(format!("not allowed to send to {log}")));
     }
     if key.is_none() && topic.configs.is_compacted() {
-        return Err(ObjectError::Invalid("a compacted topic takes no record without a key".to_owned()));
+        return Err(ObjectError::Invalid("a record for a compacted topic must have a key".to_owned()));
     }
     let bytes_max = topic.configs.batch_bytes_max();
     if inputs.values().map(String::len).sum::<usize>() > bytes_max {

@@ -196,7 +196,7 @@ pub(super) async fn sweep(gateway: &GatewayState, coordinator: &Coordinator) {
                 if missing_before.contains(&id) {
                     let locked = LockedGroup::new(gateway, coordinator, &listed.group).await;
                     if let Err(refusal) = locked.delete_topic(row).await {
-                        tracing::info!(group = listed.group, ?refusal, "a deleted topic's share state stays");
+                        tracing::info!(group = listed.group, ?refusal, "cannot remove a deleted topic's share state");
                     }
                 }
             }

@@ -34,7 +34,7 @@ pub(super) fn check_batches(batches: &[AckBatch], may_renew: bool) -> Result<(),
             && (types.len() == 1 || types.len() as i64 - 1 == last_offset - first_offset)
             && types.iter().all(|kind| *kind <= type_max);
         if !is_valid {
-            let rule = "acknowledgements have rising offsets, and one known type for each or for all";
+            let rule = "acknowledgements need ascending offsets, and one valid type per offset or per batch";
             return Err(Refusal::new(ErrorCode::InvalidRequest, rule));
         }
         before = *last_offset;

@@ -254,5 +254,5 @@ where
 }
 
 fn contended() -> Refusal {
-    Refusal::new(ErrorCode::RequestTimedOut, "others keep changing this topic")
+    Refusal::new(ErrorCode::RequestTimedOut, "the topic was changed concurrently: retry")
 }

@@ -256,7 +256,7 @@ pub(crate) fn check_name(name: &str) -> Result<(), Refusal> {
         return Ok(());
     }
     let rule =
-        format!("the name of a topic has 1 to {NAME_BYTES_MAX} ASCII letters, digits, '.', '_' and '-'");
+        format!("a topic name must have 1 to {NAME_BYTES_MAX} ASCII letters, digits, '.', '_' and '-'");
     Err(Refusal::new(ErrorCode::InvalidTopic, rule))
 }
 

@@ -126,7 +126,7 @@ impl Coordinator {
         if growth > 0 {
             let all = state.shares.by_id.values().flat_map(|group| group.topics.values());
             if all.map(|topic| topic.planned_count).sum::<i32>() + growth > SHARE_PARTITIONS_MAX {
-                let message = format!("share groups read at most {SHARE_PARTITIONS_MAX} partitions in all");
+                let message = format!("all share groups can read at most {SHARE_PARTITIONS_MAX} partitions");
                 return Err(Refusal::new(ErrorCode::GroupMaxSizeReached, message));
             }
             make_room(&mut state, TOPIC_BYTES + topic.name.len())?;

@@ -90,11 +90,11 @@ fn check(request: &ShareFetchRequest) -> Result<(), Refusal> {
     let mut partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
     let limits = [request.wait_ms, request.bytes_min, request.bytes_max, request.records_max];
     let rule = if request.session_epoch == OPENING_EPOCH && partitions.any(|one| !one.batches.is_empty()) {
-        "the first request of a share session has no acknowledgements"
+        "the first request of a share session must not have acknowledgements"
     } else if request.is_renew_ack && limits != [0; 4] {
-        "with IsRenewAck, MaxWaitMs, MinBytes, MaxBytes and MaxRecords are 0"
+        "if IsRenewAck is set, MaxWaitMs, MinBytes, MaxBytes and MaxRecords must be 0"
     } else if ![BATCH_OPTIMIZED, RECORD_LIMIT].contains(&request.acquire_mode) {
-        "the acquire mode is 0 or 1"
+        "the acquire mode must be 0 or 1"
     } else {
         return Ok(());
     };

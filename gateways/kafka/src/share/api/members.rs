@@ -114,7 +114,7 @@ fn check(request: &ShareHeartbeatRequest) -> Result<(), Refusal> {
 async fn resolve(session: &Session, names: &[String]) -> Result<Option<Vec<Arc<KafkaTopic>>>, Refusal> {
     let too_large = || {
         let limits = format!("{SUBSCRIBED_TOPICS_MAX} topics and {SUBSCRIBED_PARTITIONS_MAX} partitions");
-        Err(Refusal::new(ErrorCode::InvalidRequest, format!("a member has at most {limits}")))
+        Err(Refusal::new(ErrorCode::InvalidRequest, format!("a member can have at most {limits}")))
     };
     if names.len() > SUBSCRIBED_TOPICS_MAX {
         return too_large();
@@ -148,7 +148,7 @@ async fn prepare(locked: &LockedGroup<'_>, topics: Vec<&KafkaTopic>) -> Result<(
                 topic = topic.name,
                 ?refusal,
                 silent,
-                "a share group cannot begin with a topic yet"
+                "a share group's stores for a topic cannot be created yet"
             );
         }
     }

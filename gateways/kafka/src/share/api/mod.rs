@@ -45,7 +45,7 @@ fn admit(session: &Session, group: &str, member: &str) -> Result<SessionKey, Ref
 fn named(session: &Session, group: &str, topics: &[TopicAcks]) -> Result<Partitions, Refusal> {
     let ids = topics.iter().flat_map(|topic| topic.partitions.iter().map(|one| (topic.id, one.index)));
     if ids.clone().count() > SUBSCRIBED_PARTITIONS_MAX as usize {
-        let message = format!("a member has at most {SUBSCRIBED_PARTITIONS_MAX} partitions");
+        let message = format!("a member can have at most {SUBSCRIBED_PARTITIONS_MAX} partitions");
         return Err(Refusal::new(ErrorCode::InvalidRequest, message));
     }
     Ok(ids.map(|id| (id, session.gateway.share_sessions.partition(group, id))).collect())

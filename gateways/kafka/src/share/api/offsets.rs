@@ -130,7 +130,7 @@ async fn alter_topic(
     let alter = |NewStartOffset { index, start_offset }| async move {
         let reset = async {
             let (topic, _) = session.log_of(found, index, AccessAction::Browse)?;
-            let negative = |_| Refusal::new(ErrorCode::InvalidRequest, "a start offset is at least 0");
+            let negative = |_| Refusal::new(ErrorCode::InvalidRequest, "a start offset cannot be negative");
             locked.reset(&topic, index, u64::try_from(start_offset).map_err(negative)?).await
         };
         let (error, message) = Refusal::split(reset.await);
